@@ -22,9 +22,8 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use crate::LogRetention;
-use crate::apply::Raft;
-use crate::disk_space::DiskSpace;
 use crate::log::LogStore;
+use crate::node::RaftNode;
 use crate::peer::Peers;
 use crate::raft::types::{LogId, TypeConfig};
 use crate::state::durable::DurablePosition;
@@ -45,12 +44,11 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The task that compacts the log.
 pub(crate) struct LogCompaction {
-    pub(crate) raft: Raft,
+    pub(crate) node: Arc<RaftNode>,
     pub(crate) durable: DurablePosition,
     pub(crate) log: LogStore,
     pub(crate) peers: Peers,
     pub(crate) retention: LogRetention,
-    pub(crate) disk_space: Arc<DiskSpace>,
 }
 
 impl LogCompaction {
@@ -61,7 +59,7 @@ impl LogCompaction {
 
     async fn enforce_limits(&self) -> Result<Infallible, Stopped> {
         let metronome = self.peers.election().metronome;
-        let mut flushes = self.raft.watch_snapshot_progress();
+        let mut flushes = self.node.raft.watch_snapshot_progress();
         let mut requested = 0;
         loop {
             self.limit_size().await?;
@@ -87,7 +85,7 @@ impl LogCompaction {
     async fn limit_entries(&self, requested: u64) -> Result<u64, Stopped> {
         let (durable, purged) = {
             // Read in place: the metrics change all the time, and copying them is expensive.
-            let metrics = self.raft.metrics();
+            let metrics = self.node.raft.metrics();
             let current = metrics.borrow_watched();
             (self.durable.purgeable(&current), current.purged)
         };
@@ -101,7 +99,7 @@ impl LogCompaction {
         }
 
         // Raft purges at once, or when it no longer needs these entries for replication.
-        self.raft.trigger().purge_log(end - 1).await?;
+        self.node.raft.trigger().purge_log(end - 1).await?;
         Ok(end)
     }
 
@@ -113,7 +111,7 @@ impl LogCompaction {
     /// Purges the log until it is within its size limit.
     async fn limit_size(&self) -> Result<(), Stopped> {
         let mut is_blocked = false;
-        while let Some(upto) = self.log.purge_target(self.disk_space.log_bytes_max(&self.retention)) {
+        while let Some(upto) = self.log.purge_target(self.node.disk_space.log_bytes_max(&self.retention)) {
             is_blocked = !self.purge_to(upto, is_blocked).await?;
             sleep(PURGE_PAUSE).await;
         }
@@ -125,20 +123,20 @@ impl LogCompaction {
     async fn purge_to(&self, upto: LogId, is_blocked: bool) -> Result<bool, Stopped> {
         if !is_blocked && self.peers.holds().lowest_index().is_some_and(|held| held < upto.index()) {
             warn!(
-                bytes_max = self.disk_space.log_bytes_max(&self.retention),
+                bytes_max = self.node.disk_space.log_bytes_max(&self.retention),
                 "the log limit forces a purge of entries that a member needs after its snapshot; \
                  it will receive another snapshot. If this repeats, raise corral.logMaxMiB"
             );
         }
 
         if self.purgeable() < Some(upto) {
-            self.raft.trigger().snapshot().await?;
+            self.node.raft.trigger().snapshot().await?;
             if !self.wait_for(|current| self.durable.purgeable(current) >= Some(upto)).await? {
                 return Ok(false);
             }
         }
 
-        self.raft.trigger().purge_log(upto.index()).await?;
+        self.node.raft.trigger().purge_log(upto.index()).await?;
         let mut floor = upto.index() + 1;
         if is_blocked {
             // openraft purges up to a position of its own choice or not at all, and that position
@@ -154,7 +152,7 @@ impl LogCompaction {
     }
 
     fn purgeable(&self) -> Option<LogId> {
-        self.durable.purgeable(&self.raft.metrics().borrow_watched())
+        self.durable.purgeable(&self.node.raft.metrics().borrow_watched())
     }
 
     /// Waits for the condition. Returns false if it was not met in time.
@@ -162,7 +160,7 @@ impl LogCompaction {
         &self,
         condition: impl Fn(&RaftMetrics<TypeConfig>) -> bool + Send,
     ) -> Result<bool, Stopped> {
-        match self.raft.wait(Some(RETRY_AFTER)).metrics(condition, "compact the log").await {
+        match self.node.raft.wait(Some(RETRY_AFTER)).metrics(condition, "compact the log").await {
             Ok(_) => Ok(true),
             Err(WaitError::Timeout(..)) => Ok(false),
             Err(_) => Err(Stopped),

@@ -155,18 +155,18 @@ impl Consensus {
     /// everything applied so far, and before those of everything applied later. `read` must be
     /// short, because it blocks the writer.
     pub fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
-        self.member.replica.read_blocking(read)
+        self.member.node.replica.read_blocking(read)
     }
 
     /// Reads the replica as [`Self::read`] does, unless an apply is under way.
     pub fn try_read<T>(&self, read: impl FnOnce(&Machine) -> T) -> Option<T> {
-        self.member.replica.try_read(read)
+        self.member.node.replica.try_read(read)
     }
 
     /// Returns false while a long apply is known to hold up [`Self::read`]. Then `waker` is woken
     /// when it is worth asking again. A caller that waits in this way takes no thread.
     pub fn is_readable(&self, waker: &Waker) -> bool {
-        self.member.replica.read_gate.is_open(waker)
+        self.member.node.replica.read_gate.is_open(waker)
     }
 
     /// Waits until the replica meets `condition`, by an apply or by a snapshot. It may miss a state
@@ -174,7 +174,7 @@ impl Consensus {
     ///
     /// The caller needs a time limit, because the wait does not end when the member stops.
     pub async fn wait_for(&self, condition: impl Fn(&Machine) -> bool) {
-        self.member.replica.wait_for(condition).await;
+        self.member.node.replica.wait_for(condition).await;
     }
 
     /// Waits until this member has applied everything that was committed on any member at the time
@@ -196,44 +196,45 @@ impl Consensus {
         {
             return Err(NotInSync::Overdue(work, age));
         }
-        self.member.sync_check.run(&self.member.read_index, scope).await
+        self.member.sync_check().run(&self.member.read_index, scope).await
     }
 
     /// A member of another ensemble that takes this one for its peer, and still calls it.
     pub fn foreign_caller(&self) -> Option<MemberId> {
-        self.member.sync_check.peers.identity().processes.recent_stranger()
+        self.member.peers.identity().processes.recent_stranger()
     }
 
     /// Whether a quorum can rely on this member.
     pub fn is_fit(&self) -> bool {
         let is_disk_full = self.disk_status().is_full;
         let overdue = self.unfinished_work().overdue();
-        let is_recovering = self.member.status.borrow().is_recovering();
-        Fitness { is_disk_full, overdue, is_recovering }.check(self.member.sync_check.own).is_ok()
+        let is_recovering = self.member.node.status.borrow().is_recovering();
+        Fitness { is_disk_full, overdue, is_recovering }.check(self.member.node.id).is_ok()
     }
 
     /// Whether a quorum can rely on `member`. Another member is asked, and must answer.
     pub async fn is_member_fit(&self, member: MemberId) -> bool {
-        let check = &self.member.sync_check;
-        if member == check.own { self.is_fit() } else { check.check_peer(member, true).await.is_ok() }
+        let check = &self.member.sync_check();
+        if member == check.node.id { self.is_fit() } else { check.check_peer(member, true).await.is_ok() }
     }
 
     /// Replaces the server lines with which this member was started, as a restart with an edited
     /// file would. The members change when a majority has the same lines.
     pub fn request_members(&self, members: &PublishedMembers) {
-        self.member.announcements.replace_own(ServerList::parse(&members.lines));
+        self.member.node.announcements.replace_own(ServerList::parse(&members.lines));
     }
 
     /// The server lines for this member's file: the published ones, and its edits that the log does
     /// not have. `None` before the first `reconfig`, and while this member is not in sync.
     pub fn server_lines(&self) -> Option<BTreeMap<MemberId, ServerLine>> {
         let is_current = |status: &Status| status.recovered && !status.server_lines.is_empty();
-        if !is_current(&self.member.status.borrow()) {
+        if !is_current(&self.member.node.status.borrow()) {
             return None;
         }
 
         let published = ServerList::parse(&self.read(Machine::member_list));
-        let lines = published.with_edits(&self.member.announcements.own(), &self.member.addresses.edited());
+        let lines =
+            published.with_edits(&self.member.node.announcements.own(), &self.member.node.addresses.edited());
         Some(lines.0.into_iter().map(|(id, line)| (MemberId::new(id), line)).collect())
     }
 
@@ -244,13 +245,13 @@ impl Consensus {
 
     /// How long the members wait for a disk or a peer: `syncLimit`.
     pub fn patience(&self) -> Duration {
-        self.member.election.timeouts.patience()
+        self.member.node.election.timeouts.patience()
     }
 
     /// For how long a client may stay connected without a confirmation from a leader, however long
     /// its session timeout is.
     pub fn confirmation_timeout(&self) -> Duration {
-        self.member.expiry.confirmation_timeout()
+        self.member.leader.session_tracker.confirmation_timeout()
     }
 
     /// Records that a connection serves the session. Until [`Self::disconnected`], this member does
@@ -281,10 +282,10 @@ impl Consensus {
     /// The age of this member's unfinished work, by the caller's clock. The age of a client's write
     /// counts from the first call that has seen it.
     pub fn unfinished_work(&self) -> UnfinishedWork {
-        let detector = &self.member.election.stall_detector;
+        let detector = &self.member.node.election.stall_detector;
         UnfinishedWork {
             log_sync: detector.log_sync_age(),
-            state_write: self.member.store.unfinished_for(),
+            state_write: self.member.node.store.unfinished_for(),
             raft_thread: detector.thread_blocked_for(),
             client_write: self.member.pending.oldest_age(),
         }
@@ -292,33 +293,33 @@ impl Consensus {
 
     /// The members that call this one but cannot be called, each with the time since when.
     pub fn one_way_links(&self) -> BTreeMap<MemberId, Duration> {
-        self.member.sync_check.peers.one_way_links()
+        self.member.peers.one_way_links()
     }
 
     /// Whether this member receives or installs a snapshot.
     pub fn receives_snapshot(&self) -> bool {
-        self.member.sync_check.peers.snapshot_slot().is_occupied()
+        self.member.peers.snapshot_slot().is_occupied()
     }
 
     /// Time left until each session expires if its client stays silent, in no particular order.
     /// `None` if this member does not lead.
     pub fn session_deadlines(&self) -> Option<Vec<(Duration, SessionId)>> {
-        self.member.expiry.deadlines()
+        self.member.leader.session_tracker.deadlines()
     }
 
     /// The free space of this member's disks.
     pub fn disk_status(&self) -> DiskStatus {
-        self.member.disk_space.status()
+        self.member.node.disk_space.status()
     }
 
     /// The shortest recent round trip to each other member that has answered.
     pub fn round_trips(&self) -> BTreeMap<MemberId, Duration> {
-        self.member.election.timeouts.round_trips().all()
+        self.member.node.election.timeouts.round_trips().all()
     }
 
     /// Watches this member's view of the ensemble.
     pub fn status(&self) -> watch_channel::Receiver<Status> {
-        self.member.status.clone()
+        self.member.node.status.clone()
     }
 
     /// Takes a backup of the whole state, with everything that was acknowledged on any member at
@@ -334,9 +335,9 @@ impl Consensus {
             return Err(BackupError::NoLeader);
         }
 
-        let view = self.member.store.view_after_queued().await?.await;
+        let view = self.member.node.store.view_after_queued().await?.await;
         let view = view.map_err(|_| Fault::Other("the state store was closed".to_owned()))??;
-        let member = self.member.digest_comparison.own;
+        let member = self.member.node.id;
         Ok(runtime::run_low_priority(move || Backup::read(view, member, stale)).await?)
     }
 
@@ -347,7 +348,7 @@ impl Consensus {
     /// # Errors
     /// [`LeaderRequestError`] if no leader carries out the request.
     pub async fn compare(&self) -> Result<Vec<MemberDigest>, LeaderRequestError> {
-        self.member.digest_comparison.run().await
+        self.member.digest_comparison().run().await
     }
 
     /// Returns the ensemble's feature level and what each member supports, as its leader knows
@@ -356,7 +357,7 @@ impl Consensus {
     /// # Errors
     /// [`LeaderRequestError`] if no leader carries out the request.
     pub async fn feature_levels(&self) -> Result<FeatureLevelsReply, LeaderRequestError> {
-        self.member.feature_level_query.run(false).await
+        self.member.feature_level_query().run(false).await
     }
 
     /// Raises the feature level by one, if all members support the next one. Members with older
@@ -366,7 +367,7 @@ impl Consensus {
     /// The same as those of [`Self::feature_levels`]. If the level was not raised, the reply says
     /// why.
     pub async fn raise_feature_level(&self) -> Result<FeatureLevelsReply, LeaderRequestError> {
-        self.member.feature_level_query.run(true).await
+        self.member.feature_level_query().run(true).await
     }
 
     /// Sets what answers the questions of other members. Only the first call counts.
@@ -390,7 +391,7 @@ impl Consensus {
     /// member does not lead. A session that reconnects meanwhile lives on.
     pub async fn expire_session(&self, id: SessionId) -> bool {
         let attachment = self.read(|machine| machine.session(id).map(|session| session.attachment));
-        let Some(sender) = self.member.sequencer.try_sender() else { return false };
+        let Some(sender) = self.member.leader.sequencer.try_sender() else { return false };
         let Some(attachment) = attachment else { return false };
 
         sender.push(entry::encode_expiry(id, attachment)).await.is_ok()
@@ -398,7 +399,7 @@ impl Consensus {
 
     /// The newest feature level that all members support; `None` if this member does not lead.
     pub fn supported_feature_level(&self) -> Option<u32> {
-        self.member.feature_level_query.supported_by_all()
+        self.member.feature_level_query().supported_by_all()
     }
 
     /// Transfers leadership to another member, if this one leads and another is ready. Call this
@@ -421,7 +422,7 @@ impl Consensus {
     /// Whether this member would accept a transfer: its log is complete, it was not removed, and it
     /// has not just handed over.
     pub fn may_stand_for_election(&self) -> bool {
-        self.member.election.eligibility.may_stand()
+        self.member.node.election.eligibility.may_stand()
     }
 
     /// Stops this member: waits a short time until its proposals are applied, transfers leadership

@@ -4,35 +4,35 @@ use std::sync::Arc;
 
 use proto::MemberId;
 
-use crate::apply::{ApplyFailure, Raft};
+use crate::Status;
+use crate::apply::Raft;
 use crate::disk_space::DiskSpace;
 use crate::election::Election;
-use crate::election::leadership::{Leadership, RoleChanges};
-use crate::log::LogStore;
+use crate::election::leadership::Leadership;
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::announcements::Announcements;
-use crate::peer::Peers;
-use crate::recovery::Standing;
 use crate::replica::Replica;
 use crate::runtime::watch_channel;
 use crate::state::StateStore;
 use crate::state::digest::MarkerDigests;
 
-/// Raft and the parts that work with it, whether this member leads or not.
+/// Raft and the parts that work with it, whether this member leads or not. The tasks of a member
+/// share it in an [`Arc`].
+///
+/// The log is not among these parts. Its files close when its last handle is dropped, and clients
+/// may keep the node after a shutdown.
 pub(crate) struct RaftNode {
-    pub(crate) member: MemberId,
+    pub(crate) id: MemberId,
     pub(crate) raft: Raft,
-    pub(crate) log: LogStore,
-    pub(crate) store: StateStore,
+    /// The state machine in memory.
     pub(crate) replica: Arc<Replica>,
+    /// The state on disk.
+    pub(crate) store: StateStore,
     pub(crate) digests: MarkerDigests,
-    pub(crate) addresses: PeerAddresses,
-    pub(crate) announcements: Arc<Announcements>,
-    pub(crate) peers: Peers,
-    pub(crate) leadership: watch_channel::Receiver<Leadership>,
-    pub(crate) role_changes: RoleChanges,
-    pub(crate) election: Election,
-    pub(crate) apply_failure: ApplyFailure,
     pub(crate) disk_space: Arc<DiskSpace>,
-    pub(crate) standing: watch_channel::Sender<Standing>,
+    pub(crate) addresses: PeerAddresses,
+    pub(crate) announcements: Announcements,
+    pub(crate) election: Election,
+    pub(crate) leadership: watch_channel::Receiver<Leadership>,
+    pub(crate) status: watch_channel::Receiver<Status>,
 }

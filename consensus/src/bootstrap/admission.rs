@@ -4,6 +4,7 @@
 //! its log lacks. No answer outlives its round, so a conclusion ends together with its cause.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -16,9 +17,11 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::{last_commit, recall};
+use crate::log::LogStore;
 use crate::membership::incarnations::Incarnation;
 use crate::membership::logged_nodes::has_server_lines;
 use crate::node::RaftNode;
+use crate::peer::Peers;
 use crate::peer::recall::describe;
 use crate::raft::types::StoredMembership;
 use crate::recovery::Disk;
@@ -26,7 +29,7 @@ use crate::recovery::Standing;
 use crate::recovery::decision::{Decision, Situation, Step, decide};
 use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::{clock, watch_channel};
-use crate::{Config, Hindrance, Restart, Status};
+use crate::{Config, Hindrance, Restart};
 
 /// Pause between two rounds while this member counts for no quorum, or is one by itself.
 const URGENT_PAUSE: Duration = Duration::from_millis(50);
@@ -40,15 +43,17 @@ const REPORT_AFTER: Duration = Duration::from_secs(5);
 /// The task that runs the rounds.
 pub(crate) struct Admission {
     pub(crate) config: Config,
-    pub(crate) node: RaftNode,
-    pub(crate) status: watch_channel::Receiver<Status>,
+    pub(crate) node: Arc<RaftNode>,
+    pub(crate) peers: Peers,
+    pub(crate) log: LogStore,
+    pub(crate) standing: watch_channel::Sender<Standing>,
 }
 
 impl Admission {
     /// Runs until this member stops, or must start again. Before its first step, the member neither
     /// stands for election nor serves.
     pub(crate) async fn run(self) -> Option<()> {
-        let mut status = self.status.clone();
+        let mut status = self.node.status.clone();
         let log_limiter = LogLimiter::default();
         let mut last_decision = None::<Decision>;
         let mut decided_at = Instant::now();
@@ -113,7 +118,7 @@ impl Admission {
 
     /// The silence of all peers undoes neither a removal nor a rival.
     fn keeps_refusing(&self, situation: &Situation, has_leader: bool) -> bool {
-        let was_refused = match self.node.standing.borrow().hindrance {
+        let was_refused = match self.standing.borrow().hindrance {
             Some(Hindrance::Removed) => !has_leader,
             Some(Hindrance::OtherEnsemble(_)) => situation.is_excluded && situation.must_ask_first(),
             _ => false,
@@ -123,7 +128,8 @@ impl Admission {
 
     /// The situation without the answers of the peers.
     async fn own_situation(&self) -> Option<Situation> {
-        let RaftNode { raft, log, peers, replica, election, announcements, .. } = &self.node;
+        let Self { node, peers, log, .. } = self;
+        let RaftNode { raft, replica, election, announcements, .. } = &**node;
         let id = self.config.member.get();
         let mut file = announcements.own().voters();
         if file.is_empty() {
@@ -148,8 +154,8 @@ impl Admission {
             is_written: !(disk.is_alone(id) && is_applied() && replica.read(Machine::is_unwritten)),
             answers: BTreeMap::new(),
             callers: peers.identity().processes.recent_callers(),
-            has_leader: self.status.borrow().leader.is_some(),
-            is_excluded: self.node.standing.borrow().excluded,
+            has_leader: self.node.status.borrow().leader.is_some(),
+            is_excluded: self.standing.borrow().excluded,
             may_promise: election.voter_recovery.may_promise(),
             old_votes_expired: election.voter_recovery.old_votes_expired(),
             file,
@@ -159,7 +165,8 @@ impl Admission {
 
     /// Adds the answers of the peers, and learns their addresses and incarnations.
     async fn ask(&self, own: Situation, ensemble: Option<ClusterId>) -> Option<Situation> {
-        let RaftNode { member, addresses, peers, .. } = &self.node;
+        let RaftNode { id: member, addresses, .. } = &*self.node;
+        let peers = &self.peers;
         // A claim is valid only in an ensemble whose address for this member leads to this process.
         let mut calling_ensembles = own.callers.values().flatten();
         let calling = calling_ensembles.find(|calling| ensemble.is_none_or(|own| own == **calling));
@@ -200,7 +207,8 @@ impl Admission {
 
     /// Takes addresses and incarnations from the answer of a peer.
     fn learn_from(&self, own: &Situation, disk: &Disk, membership: &StoredMembership) {
-        let RaftNode { member, addresses, peers, log, .. } = &self.node;
+        let Self { node, peers, log, .. } = self;
+        let RaftNode { id: member, addresses, .. } = &**node;
 
         // That peer cannot call this member, whose election it may need to catch up.
         if disk.has_data() && addresses.is_missed_by(*member, membership) {
@@ -224,7 +232,8 @@ impl Admission {
 
     /// Returns `None` if this member cannot go on.
     async fn take(&self, step: Step, situation: &Situation) -> Option<()> {
-        let RaftNode { member, raft, log, election, .. } = &self.node;
+        let RaftNode { id: member, raft, election, .. } = &*self.node;
+        let log = &self.log;
         // What it learns and promises holds for this ensemble alone.
         if let (Step::Learn | Step::Join(_), Some(ensemble)) = (step, situation.ensemble()) {
             log.known_cluster_id().set(ensemble);
@@ -261,8 +270,7 @@ impl Admission {
         };
         let excluded = *step == Step::Refuse || restart.is_some() || *hindrance == Some(Hindrance::NotAdded);
 
-        let before =
-            self.node.standing.send_replace(Standing { excluded, hindrance: hindrance.clone(), restart });
+        let before = self.standing.send_replace(Standing { excluded, hindrance: hindrance.clone(), restart });
         if before.excluded != excluded {
             self.node.election.eligibility.set_excluded(excluded);
         }

@@ -16,15 +16,14 @@ use tonic::{Code, Status};
 use tracing::debug;
 
 use super::renewals::RenewalQueue;
-use crate::disk_space::DiskSpace;
 use crate::election::leadership::Leadership;
 use crate::leader::{LastAnswer, SessionTracker, changed_session};
+use crate::node::RaftNode;
 use crate::peer::Peers;
 use crate::raft::convert::encode_millis;
 use crate::replica::ApplyHook;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::watch_channel;
 
 /// Every packet of every client is recorded here, from many threads. With this many shards they
 /// rarely contend for a lock.
@@ -217,21 +216,22 @@ impl ApplyHook for SessionTouches {
 }
 
 /// Sends [`SessionTouches`] to the leader.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct TouchSender {
+    pub(crate) node: Arc<RaftNode>,
     pub(crate) touches: Arc<SessionTouches>,
-    pub(crate) leadership: watch_channel::Receiver<Leadership>,
-    pub(crate) status: watch_channel::Receiver<crate::Status>,
     pub(crate) peers: Peers,
     pub(crate) tracker: Arc<SessionTracker>,
-    pub(crate) disk_space: Arc<DiskSpace>,
 }
 
 impl TouchSender {
     /// Reports as often as the leader expects it.
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(self) {
+        let mut leadership = self.node.leadership.clone();
+        let mut status = self.node.status.clone();
+
         let mut ticks = self.peers.election().metronome.ticks(self.tracker.touch_interval());
-        let mut own_disk = self.disk_space.watch_low();
+        let mut own_disk = self.node.disk_space.watch_low();
         loop {
             // Also without sessions, because the answer renews the right to serve. The leader must
             // learn of a low disk at once, before the reserve is used up.
@@ -239,8 +239,8 @@ impl TouchSender {
                 biased;
                 _ = ticks.tick() => {}
                 Ok(()) = own_disk.changed() => {}
-                Ok(()) = self.leadership.changed() => {}
-                Ok(()) = self.status.changed() => {}
+                Ok(()) = leadership.changed() => {}
+                Ok(()) = status.changed() => {}
             }
             self.report().await;
         }
@@ -249,7 +249,7 @@ impl TouchSender {
     /// Sends everything recorded so far. What no leader answers is kept for the next report.
     pub(crate) async fn report(&self) {
         let renewals = self.touches.renewals.take();
-        let leadership = *self.leadership.borrow();
+        let leadership = *self.node.leadership.borrow();
         let Some(leader) = leadership.leader else { return };
 
         let taken_at = Instant::now();
@@ -265,7 +265,7 @@ impl TouchSender {
                 .iter()
                 .map(|(_, touch)| touch.connection == ConnectionState::Ended)
                 .collect(),
-            low_disk: self.disk_space.is_low(),
+            low_disk: self.node.disk_space.is_low(),
             interval_ms: encode_millis(self.tracker.touch_interval()),
             term: Some(leadership.term),
             boot: Some(self.touches.boot),
@@ -287,7 +287,7 @@ impl TouchSender {
         };
 
         // The clients of a member that does not serve must move, each by its own timeout.
-        if self.status.borrow().obstacle().is_none() {
+        if self.node.status.borrow().obstacle().is_none() {
             let age = Duration::from_millis(answer.confirmed_ago_ms.into());
             if let Some(confirmed_at) = taken_at.checked_sub(age) {
                 self.touches.confirm(confirmed_at);
@@ -314,7 +314,7 @@ impl TouchSender {
             }
         };
 
-        let mut leadership_change = self.leadership.clone();
+        let mut leadership_change = self.node.leadership.clone();
         let sent_at = Instant::now();
         let answer = tokio::select! {
             biased;
@@ -325,7 +325,7 @@ impl TouchSender {
 
         // A rejection is an answer if the leader is just changing, or if this member still waits
         // for its cluster id. Any other may come from a wrong party.
-        let is_new = self.status.borrow().cluster_id.is_none();
+        let is_new = self.node.status.borrow().cluster_id.is_none();
         match answer.as_ref().map_err(Status::code) {
             Ok(answer) => contact.record_answer(leadership.term, answer.get_ref().committed),
             Err(Code::FailedPrecondition) => contact.record_answer(leadership.term, 0),

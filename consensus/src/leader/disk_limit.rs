@@ -18,12 +18,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{info, warn};
 
-use crate::apply::Raft;
 use crate::disk_space::DiskSpace;
-use crate::election::Election;
-use crate::election::leadership::{Leadership, while_leading};
+use crate::election::leadership::while_leading;
 use crate::leader::transfer::transfer_leadership_to;
-use crate::runtime::watch_channel;
+use crate::node::RaftNode;
 
 /// The reports about the disks of the voters, and the decision of this member as the leader.
 #[derive(Debug)]
@@ -140,16 +138,14 @@ impl DiskLimit {
 
 /// The task that judges the disks while this member leads.
 pub(crate) struct DiskLimitTask {
+    pub(crate) node: Arc<RaftNode>,
     pub(crate) limit: Arc<DiskLimit>,
-    pub(crate) raft: Raft,
-    pub(crate) leadership: watch_channel::Receiver<Leadership>,
-    pub(crate) election: Election,
 }
 
 impl DiskLimitTask {
     /// Runs until the member stops.
     pub(crate) async fn run(self) {
-        while_leading(self.leadership.clone(), async move |term| {
+        while_leading(self.node.leadership.clone(), async move |term| {
             self.limit.start_term();
             term.run(self.enforce()).await;
             *self.limit.is_full.lock() = None;
@@ -172,7 +168,7 @@ impl DiskLimitTask {
             }
 
             let (own, configs) = {
-                let metrics = self.raft.metrics();
+                let metrics = self.node.raft.metrics();
                 let metrics = metrics.borrow_watched();
                 (metrics.id, metrics.membership_config.membership().get_joint_config().clone())
             };
@@ -193,7 +189,7 @@ impl DiskLimitTask {
             let low_for = low_since.get_or_insert_with(Instant::now).elapsed();
             if low_for >= LOW_DISK_LEADER_TIMEOUT || self.limit.own.is_running_out() {
                 let has_space = |id| self.limit.has_reported_space(id);
-                transfer_leadership_to(&self.raft, &self.election, has_space).await;
+                transfer_leadership_to(&self.node.raft, &self.node.election, has_space).await;
             }
         }
     }

@@ -16,12 +16,11 @@ use proto::{ClusterId, MemberId};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
-use crate::apply::Raft;
 use crate::entry;
 use crate::leader::sequencer::{AppendError, append};
 use crate::membership::feature_levels::FeatureLevels;
+use crate::node::RaftNode;
 use crate::raft::types::Membership;
-use crate::replica::Replica;
 use crate::runtime::clock;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
@@ -32,10 +31,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The duty to raise the feature level. Clones share the requests of operators.
 #[derive(Clone)]
 pub(crate) struct FeatureLevelRaise {
-    pub(crate) own_id: MemberId,
+    pub(crate) node: Arc<RaftNode>,
     pub(crate) levels: FeatureLevels,
-    pub(crate) raft: Raft,
-    pub(crate) replica: Arc<Replica>,
     /// How long a member may be silent and still count as running.
     pub(crate) silence_max: Duration,
     /// How long all members must have supported a level before it is used.
@@ -66,14 +63,14 @@ impl FeatureLevelRaise {
     /// has not called yet is taken to run this build, and is refused if it does not.
     pub(super) async fn found(&self, term: u64, cluster: ClusterId) -> Result<(), AppendError> {
         let (current, is_new) =
-            self.replica.read(|machine| (machine.feature_level(), machine.is_unwritten()));
+            self.node.replica.read(|machine| (machine.feature_level(), machine.is_unwritten()));
         let levels = std::iter::successors(current.next(), |level| level.next());
         let raises = levels.take_while(|level| is_new && level.number() <= self.levels.allowed_by_callers());
 
         let mut transactions = vec![entry::encode_cluster_id(cluster)];
         transactions.extend(raises.map(entry::encode_feature_level));
         let batch = entry::encode_batch(clock::wall(), EntryFlags::default(), transactions);
-        append(&self.raft, term, batch).await.await
+        append(&self.node.raft, term, batch).await.await
     }
 
     /// Waits until the level is to be raised, and returns the new one.
@@ -105,7 +102,7 @@ impl FeatureLevelRaise {
     pub(super) async fn raise(&self, term: u64, to: FeatureLevel) -> Result<(), AppendError> {
         let transactions = vec![entry::encode_feature_level(to)];
         let batch = entry::encode_batch(clock::wall(), EntryFlags::default(), transactions);
-        append(&self.raft, term, batch).await.await
+        append(&self.node.raft, term, batch).await.await
     }
 
     /// Raises the level now, if all members support the next one. Does nothing if this build has no
@@ -119,7 +116,7 @@ impl FeatureLevelRaise {
 
         // A request that has failed must not raise the level later.
         let _waiting = WaitingRequest::new(&self.requests);
-        let raised = self.replica.wait_for(|machine| machine.feature_level() >= next);
+        let raised = self.node.replica.wait_for(|machine| machine.feature_level() >= next);
         let obstacles = match timeout(FEATURE_LEVEL_RAISE_TIMEOUT, raised).await {
             Ok(()) => Vec::new(),
             Err(_) => vec!["the leader is changing the membership, or has lost its majority".to_owned()],
@@ -132,7 +129,7 @@ impl FeatureLevelRaise {
         let own = self.levels.own();
         let members = self.membership().nodes().map(|(id, _)| MemberId::new(*id)).collect::<BTreeSet<_>>();
         let members = members.into_iter().map(|member| {
-            let (levels, silent_ms) = if member == self.own_id {
+            let (levels, silent_ms) = if member == self.node.id {
                 (own.clone(), Some(0))
             } else if let Some(report) = self.levels.last_report(member) {
                 let silent_ms = u64::try_from(report.at.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -158,7 +155,7 @@ impl FeatureLevelRaise {
 
     /// The next level that this build supports.
     fn next(&self) -> Option<FeatureLevel> {
-        let next = self.replica.read(Machine::feature_level).next();
+        let next = self.node.replica.read(Machine::feature_level).next();
         next.filter(|next| *next <= self.levels.newest())
     }
 
@@ -171,10 +168,10 @@ impl FeatureLevelRaise {
             obstacles.push("the membership is changing".to_owned());
         }
         if is_automatic && self.levels.own().allowed < to.number() {
-            obstacles.push(format!("member {} does not allow it", self.own_id));
+            obstacles.push(format!("member {} does not allow it", self.node.id));
         }
 
-        let others = membership.nodes().map(|(id, _)| MemberId::new(*id)).filter(|id| *id != self.own_id);
+        let others = membership.nodes().map(|(id, _)| MemberId::new(*id)).filter(|id| *id != self.node.id);
         for member in others {
             #[cfg(any(test, feature = "simulation"))]
             if is_injected(Bug::RaiseIgnoresObservers)
@@ -202,6 +199,6 @@ impl FeatureLevelRaise {
     }
 
     fn membership(&self) -> Membership {
-        self.raft.metrics().borrow_watched().membership_config.membership().clone()
+        self.node.raft.metrics().borrow_watched().membership_config.membership().clone()
     }
 }

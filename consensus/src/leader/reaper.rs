@@ -13,22 +13,20 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info};
 
 use crate::config::ContainerCleanup;
-use crate::election::leadership::{Leadership, while_leading};
+use crate::election::leadership::while_leading;
 use crate::entry;
 use crate::leader::Sequencer;
-use crate::replica::Replica;
+use crate::node::RaftNode;
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
-use crate::runtime::watch_channel;
 
 /// The delay that deletions make up for by following each other without a pause.
 const LATENESS_MADE_UP: Duration = Duration::from_millis(5);
 
 /// The task that looks for znodes to delete.
 pub(crate) struct Reaper {
+    pub(crate) node: Arc<RaftNode>,
     pub(crate) config: ContainerCleanup,
-    pub(crate) leadership: watch_channel::Receiver<Leadership>,
-    pub(crate) replica: Arc<Replica>,
     pub(crate) sequencer: Sequencer,
 }
 
@@ -39,7 +37,7 @@ impl Reaper {
     }
 
     async fn run(self) {
-        while_leading(self.leadership.clone(), async move |term| {
+        while_leading(self.node.leadership.clone(), async move |term| {
             term.run(self.check_repeatedly()).await;
         })
         .await;
@@ -67,7 +65,7 @@ impl Reaper {
             let now = clock::wall();
             let never_used_ms = self.config.never_used_ms;
             let (expired, last) =
-                self.replica.read(|machine| next_expired(machine, after.as_ref(), now, never_used_ms));
+                self.node.replica.read(|machine| next_expired(machine, after.as_ref(), now, never_used_ms));
 
             for path in expired {
                 // A deletion that is not proposed now is found again at the next check.

@@ -24,7 +24,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::debug;
 
 use crate::apply::Raft;
-use crate::election::leader_lease::LeaderLease;
 use crate::election::leadership::{LeaderTerm, Leadership, while_leading};
 use crate::entry;
 use crate::leader::disk_limit::DiskLimit;
@@ -32,6 +31,7 @@ use crate::leader::log_clock::LogClock;
 use crate::leader::memory_limit::{Admitted, MemoryLimit};
 use crate::leader::pending_transactions::PendingTransactions;
 use crate::leader::window::{EntrySize, Window};
+use crate::node::RaftNode;
 use crate::raft::types::Batch;
 use crate::replica::{ApplyListener, Measurement, Replica};
 use crate::runtime::clock;
@@ -359,16 +359,14 @@ impl<L: RaftLog> SequencerTask<L> {
 
 /// A Raft instance that corrects the replicated clock, and reports measurements of its entries.
 pub(crate) struct MeteredRaft {
-    pub(crate) raft: Raft,
-    pub(crate) replica: Arc<Replica>,
-    pub(crate) leader_lease: LeaderLease,
+    pub(crate) node: Arc<RaftNode>,
     pub(crate) clock: Arc<LogClock>,
     pub(crate) listener: Arc<dyn ApplyListener>,
 }
 
 impl RaftLog for MeteredRaft {
     fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
-        self.replica.read(read)
+        self.node.replica.read(read)
     }
 
     fn batched(&self, waited: Duration) {
@@ -376,7 +374,7 @@ impl RaftLog for MeteredRaft {
     }
 
     async fn confirm_leadership(&self) -> Result<(), AppendError> {
-        match self.raft.get_read_linearizer(self.leader_lease.read_index()).await {
+        match self.node.raft.get_read_linearizer(self.node.election.leader_lease.read_index()).await {
             Ok(_) => Ok(()),
             Err(error) => Err(AppendError(error.to_string())),
         }
@@ -385,13 +383,13 @@ impl RaftLog for MeteredRaft {
     async fn append(&self, term: u64, batch: Bytes) -> BoxFuture<'static, Result<(), AppendError>> {
         if let Some(correction) = self.clock.correction(clock::wall()) {
             // If Raft rejects the correction, it rejects the batch too.
-            drop(append(&self.raft, term, correction).await);
+            drop(append(&self.node.raft, term, correction).await);
         }
 
         self.listener.measured(Measurement::Proposed(batch.len()));
         let started_at = Instant::now();
         let listener = self.listener.clone();
-        let applied = append(&self.raft, term, batch).await;
+        let applied = append(&self.node.raft, term, batch).await;
         Box::pin(async move {
             applied.await?;
             listener.measured(Measurement::Committed(started_at.elapsed()));

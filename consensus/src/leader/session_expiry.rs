@@ -14,10 +14,9 @@ use tracing::{debug, info};
 use super::backlog::Backlog;
 use super::sequencer::{ProposalSender, Sequencer};
 use super::session_tracker::SessionTracker;
-use crate::apply::Raft;
 use crate::election::leadership::{Leadership, while_leading};
 use crate::entry;
-use crate::replica::Replica;
+use crate::node::RaftNode;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::watch_channel;
@@ -30,17 +29,16 @@ const LOGGED_SESSIONS_MAX: usize = 10;
 
 /// The task of a [`SessionTracker`].
 pub(crate) struct SessionExpiry {
+    pub(crate) node: Arc<RaftNode>,
     pub(crate) tracker: Arc<SessionTracker>,
-    pub(crate) replica: Arc<Replica>,
     pub(crate) sequencer: Sequencer,
-    pub(crate) raft: Raft,
 }
 
 impl SessionExpiry {
     /// Runs until Raft has stopped.
     pub(crate) async fn run(self, leadership: watch_channel::Receiver<Leadership>) {
         while_leading(leadership, async move |term| {
-            self.replica.read(|machine| self.tracker.start_term(term.number, machine));
+            self.node.replica.read(|machine| self.tracker.start_term(term.number, machine));
             term.run(self.expire_sessions(term.number)).await;
             *self.tracker.clocks.lock() = None;
         })
@@ -54,9 +52,9 @@ impl SessionExpiry {
         loop {
             tracker.election.metronome.next_beat(tracker.touch_interval()).await;
             // Members answer no pings during a long apply, so it must delay this check too.
-            self.replica.read(|_| ());
+            self.node.replica.read(|_| ());
 
-            let stuck_since = backlog.stuck_since(&self.raft.metrics().borrow_watched());
+            let stuck_since = backlog.stuck_since(&self.node.raft.metrics().borrow_watched());
             let previous = std::mem::replace(&mut served_at, self.served_at(term));
             let Some(served_at) = served_at else { continue };
 
@@ -126,14 +124,14 @@ impl SessionExpiry {
         for (session, attachment) in expired {
             let describe = |it: &Session| (it.timeout_ms, it.address.to_string());
             let (timeout_ms, address) =
-                self.replica.read(|machine| machine.session(session).map(describe)).unzip();
+                self.node.replica.read(|machine| machine.session(session).map(describe)).unzip();
             if few {
                 info!(%session, timeout_ms, address, %attachment, "{EXPIRING}");
             } else {
                 debug!(%session, timeout_ms, address, %attachment, "{EXPIRING}");
             }
 
-            items += self.replica.read(|machine| machine.items_of_session(session));
+            items += self.node.replica.read(|machine| machine.items_of_session(session));
             if sender.push(entry::encode_expiry(session, attachment)).await.is_err() {
                 return;
             }
@@ -142,7 +140,7 @@ impl SessionExpiry {
                 let has_ended_or_moved = |machine: &Machine| {
                     machine.session(session).is_none_or(|current| current.attachment != attachment)
                 };
-                self.replica.wait_for(has_ended_or_moved).await;
+                self.node.replica.wait_for(has_ended_or_moved).await;
                 items = 0;
             }
         }

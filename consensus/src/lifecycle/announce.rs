@@ -2,6 +2,7 @@
 //! they change.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -13,10 +14,9 @@ use tonic::Code;
 use tracing::warn;
 
 use crate::Status;
-use crate::membership::addresses::PeerAddresses;
 use crate::membership::server_list::ServerList;
+use crate::node::RaftNode;
 use crate::peer::Peers;
-use crate::runtime::watch_channel;
 
 /// Pause after an announcement that no leader has received.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -26,32 +26,32 @@ const REPEAT_PAUSE: Duration = Duration::from_secs(10);
 
 /// Announces the lines.
 pub(super) struct Announcer {
-    pub(super) own: MemberId,
-    pub(super) configured: watch_channel::Receiver<ServerList>,
-    pub(super) addresses: PeerAddresses,
+    pub(super) node: Arc<RaftNode>,
     pub(super) peers: Peers,
 }
 
 impl Announcer {
     /// Runs until this member stops.
-    pub(super) async fn run(mut self, mut status: watch_channel::Receiver<Status>) {
+    pub(super) async fn run(self) {
+        let mut status = self.node.status.clone();
+        let mut configured = self.node.announcements.watch_own();
         let leadership = |status: &Status| status.leader.map(|leader| (leader, status.term));
         let mut has_warned = false;
-        let mut address_changes = self.addresses.changes();
+        let mut address_changes = self.node.addresses.changes();
 
         loop {
             let known = leadership(&status.borrow());
-            let list = self.configured.borrow_and_update().clone();
-            let edited = self.addresses.edited();
-            let is_managed = self.addresses.is_managed_by_reconfig(self.own);
+            let list = configured.borrow_and_update().clone();
+            let edited = self.node.addresses.edited();
+            let is_managed = self.node.addresses.is_managed_by_reconfig(self.node.id);
             if is_managed && !has_warned {
                 has_warned = warn_if_overruled(&list, &edited, &status.borrow());
             }
 
             let is_received = match known {
-                Some((leader, term)) => leader == self.own || self.send(&list, leader, Some(term)).await,
+                Some((leader, term)) => leader == self.node.id || self.send(&list, leader, Some(term)).await,
                 // No other file may name this observer, and any voter may lead.
-                None if list.is_observer(self.own.get()) && !is_managed => {
+                None if list.is_observer(self.node.id.get()) && !is_managed => {
                     let voters = list.voters().into_iter().map(MemberId::new);
                     join_all(voters.map(|voter| self.send(&list, voter, None))).await;
                     false
@@ -65,8 +65,8 @@ impl Announcer {
                 tokio::select! {
                     biased;
                     changed = status.wait_for(|status| leadership(status) != known) => changed.is_err(),
-                    reloaded = self.configured.changed() => reloaded.is_err(),
-                    changed = address_changes.wait_for(|_| self.addresses.edited() != edited) => changed.is_err(),
+                    reloaded = configured.changed() => reloaded.is_err(),
+                    changed = address_changes.wait_for(|_| self.node.addresses.edited() != edited) => changed.is_err(),
                 }
             };
             if timeout(pause, has_stopped).await == Ok(true) {
@@ -78,7 +78,7 @@ impl Announcer {
     /// Returns whether the peer has received the lines, or runs a build that ignores them.
     async fn send(&self, list: &ServerList, to: MemberId, term: Option<u64>) -> bool {
         let Some(mut peer) = self.peers.recovery_client(to) else { return false };
-        let edited = self.addresses.edited().into_iter().collect();
+        let edited = self.node.addresses.edited().into_iter().collect();
         let call = peer.announce(Announcement { lines: list.lines(), term, edited });
 
         match timeout(PEER_REPLY_TIMEOUT, call).await {

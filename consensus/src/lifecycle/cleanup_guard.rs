@@ -17,21 +17,19 @@ use tracing::{debug, warn};
 use crate::Fault;
 use crate::apply::ApplyLock;
 use crate::log::LogStore;
+use crate::node::RaftNode;
 use crate::offline::DataDirs;
-use crate::replica::Replica;
 use crate::runtime;
 use crate::runtime::metronome::Metronome;
-use crate::state::StateStore;
 
 /// Pause between two renewals of the times. Cleanup jobs count in days.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 
 /// The files of a running member, and the parts that can write them again.
 pub(super) struct CleanupGuard {
+    pub(super) node: Arc<RaftNode>,
     pub(super) dirs: DataDirs,
     pub(super) log: LogStore,
-    pub(super) store: StateStore,
-    pub(super) replica: Arc<Replica>,
     pub(super) apply_lock: ApplyLock,
 }
 
@@ -60,13 +58,13 @@ impl CleanupGuard {
     /// Writes the state again from memory, if one of its files was deleted. Otherwise the loss
     /// would show only at the next start, when the last copy is gone.
     async fn restore_state(&self) -> Result<(), Fault> {
-        let Some(database) = self.store.database() else { return Ok(()) };
+        let Some(database) = self.node.store.database() else { return Ok(()) };
         if !runtime::blocking(move || Ok(database.has_lost_files())).await? {
             return Ok(());
         }
 
         let _lock = self.apply_lock.lock().await;
-        self.store.rewrite(self.replica.clone()).await?;
+        self.node.store.rewrite(self.node.replica.clone()).await?;
         warn!(
             directory = %self.dirs.state.display(),
             "files were deleted, and the state has been written again; keep cleanup jobs away from `dataDir`"

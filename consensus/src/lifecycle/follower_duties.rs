@@ -8,6 +8,7 @@ use crate::forward::read_index::ReadIndex;
 use crate::forward::session_touches::TouchSender;
 use crate::forward::{self, PendingProposals};
 use crate::leader::Sequencer;
+use crate::lifecycle::start_raft::StartedRaft;
 use crate::node::RaftNode;
 use crate::peer::warm_up;
 use crate::runtime::tasks::Tasks;
@@ -16,13 +17,15 @@ use crate::runtime::tasks::Tasks;
 /// starts the recovery of a lost vote, which needs a read index.
 pub(super) fn start(
     tasks: &Tasks,
-    node: &RaftNode,
+    started: &StartedRaft,
     pending: Arc<PendingProposals>,
     sequencer: Sequencer,
     touch_sender: TouchSender,
     client_runtime: &Handle,
 ) -> ReadIndex {
-    let RaftNode { raft, leadership, peers, .. } = node;
+    let StartedRaft { node, peers, log, .. } = started;
+    let RaftNode { raft, leadership, .. } = &**node;
+
     {
         // On the clients' runtime: the thread that reads a request then also forwards it.
         // Waking another thread would cost as much as the work itself.
@@ -38,7 +41,7 @@ pub(super) fn start(
         async move { read_index.wait().await.is_ok() }
     };
     let voter_recovery = node.election.voter_recovery.clone();
-    tasks.spawn("recover the vote", voter_recovery.run(raft.clone(), node.log.clone(), confirm_caught_up));
+    tasks.spawn("recover the vote", voter_recovery.run(raft.clone(), log.clone(), confirm_caught_up));
 
     tasks.spawn("send session heartbeats", touch_sender.run());
     read_index

@@ -11,10 +11,10 @@ use crate::leader::disk_limit::{DiskLimit, DiskLimitTask};
 use crate::leader::log_clock::LogClock;
 use crate::leader::memory_limit::MemoryLimit;
 use crate::leader::{
-    FeatureLevelRaise, MeteredRaft, Reaper, ReconfigRequested, Reconfigurer, Sequencer, SessionExpiry,
-    SessionTracker,
+    FeatureLevelRaise, LeaderHandles, MeteredRaft, Reaper, ReconfigRequested, Reconfigurer, Sequencer,
+    SessionExpiry, SessionTracker,
 };
-use crate::node::RaftNode;
+use crate::lifecycle::start_raft::StartedRaft;
 use crate::replica::ApplyHook;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
@@ -30,8 +30,7 @@ pub(super) struct LeaderDuties {
     reconfig_requested: Arc<ReconfigRequested>,
     memory_limit: Arc<MemoryLimit>,
     clock: Arc<LogClock>,
-    /// Receives the reports of the members about their disks.
-    pub(super) disk_limit: Arc<DiskLimit>,
+    disk_limit: Arc<DiskLimit>,
 }
 
 impl LeaderDuties {
@@ -62,82 +61,60 @@ impl LeaderDuties {
         ]
     }
 
-    /// Starts the tasks. Returns the queue for proposals, the deadlines of the sessions, and what
-    /// raises the feature level.
+    /// Starts the tasks.
     pub(super) fn start(
         self,
         config: &Config,
         tasks: &Tasks,
-        node: &RaftNode,
+        started: &StartedRaft,
         listener: Arc<dyn ApplyListener>,
-    ) -> (Sequencer, Arc<SessionTracker>, FeatureLevelRaise) {
+    ) -> LeaderHandles {
         let Self { session_tracker, reconfig_requested, memory_limit, clock, disk_limit } = self;
-        let RaftNode { raft, replica, leadership, .. } = node;
+        let StartedRaft { node, peers, .. } = started;
 
-        let leader_lease = node.election.leader_lease.clone();
-        let metered =
-            MeteredRaft { replica: replica.clone(), raft: raft.clone(), leader_lease, clock, listener };
         let sequencer = Sequencer::start(
             tasks,
-            metered,
-            leadership.clone(),
+            MeteredRaft { node: node.clone(), clock, listener },
+            node.leadership.clone(),
             config.entry_flags,
             config.overlaps_syncs,
             memory_limit,
             disk_limit.clone(),
         );
 
-        let judge_disks = DiskLimitTask {
-            limit: disk_limit,
-            raft: raft.clone(),
-            leadership: leadership.clone(),
-            election: node.election.clone(),
-        };
+        let judge_disks = DiskLimitTask { node: node.clone(), limit: disk_limit.clone() };
         tasks.spawn("judge the disk space", judge_disks.run());
 
         let expiry = SessionExpiry {
+            node: node.clone(),
             tracker: session_tracker.clone(),
-            replica: replica.clone(),
             sequencer: sequencer.clone(),
-            raft: raft.clone(),
         };
-        tasks.spawn("expire sessions", expiry.run(leadership.clone()));
+        tasks.spawn("expire sessions", expiry.run(node.leadership.clone()));
 
-        let feature_level = FeatureLevelRaise {
-            own_id: config.member,
-            levels: node.peers.feature_levels().clone(),
-            raft: raft.clone(),
-            replica: replica.clone(),
+        let feature_level_raise = FeatureLevelRaise {
+            node: node.clone(),
+            levels: peers.feature_levels().clone(),
             silence_max: TICKS_OF_SILENCE_MAX * config.tick,
             raise_after: config.feature_levels.raise_after,
             requests: Arc::default(),
         };
 
-        let peers = node.peers.clone();
+        let peers = peers.clone();
         let reconfigurer = Reconfigurer {
-            own_id: config.member,
-            announcements: node.announcements.clone(),
-            raft: raft.clone(),
-            replica: replica.clone(),
+            node: node.clone(),
             sequencer: sequencer.clone(),
-            leadership: leadership.clone(),
             requested: reconfig_requested,
-            addresses: node.addresses.clone(),
             probe: Box::new(move |member, address| Box::pin(peers.clone().answers_at(member, address))),
-            election: node.election.clone(),
             new_cluster_id: ClusterId::new(config.boot),
-            feature_level: feature_level.clone(),
+            feature_level: feature_level_raise.clone(),
         };
         tasks.spawn("reconfigure", reconfigurer.run());
 
-        let reaper = Reaper {
-            config: config.container_cleanup,
-            leadership: leadership.clone(),
-            replica: replica.clone(),
-            sequencer: sequencer.clone(),
-        };
+        let reaper =
+            Reaper { node: node.clone(), config: config.container_cleanup, sequencer: sequencer.clone() };
         reaper.start(tasks);
 
-        (sequencer, session_tracker, feature_level)
+        LeaderHandles { sequencer, session_tracker, feature_level_raise, disk_limit }
     }
 }

@@ -1,14 +1,14 @@
 //! Logs why this member has no leader: its contact with each other member.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
 use tokio::time::sleep;
 use tracing::{field, info, warn};
 
 use crate::Status;
-use crate::membership::addresses::PeerAddresses;
+use crate::node::RaftNode;
 use crate::peer::Peers;
 use crate::runtime::watch_channel;
 
@@ -20,15 +20,14 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Reports the contact with these members.
 pub(super) struct MissingLeaderReport {
-    pub(super) own: MemberId,
-    pub(super) addresses: PeerAddresses,
+    pub(super) node: Arc<RaftNode>,
     pub(super) peers: Peers,
 }
 
 impl MissingLeaderReport {
     /// Runs until this member stops.
-    pub(super) async fn run(self, mut status: watch_channel::Receiver<Status>) {
-        let current = status.clone();
+    pub(super) async fn run(self) {
+        let mut status = self.node.status.clone();
         loop {
             if status.wait_for(|status| status.leader.is_none()).await.is_err() {
                 return;
@@ -36,7 +35,7 @@ impl MissingLeaderReport {
             tokio::select! {
                 biased;
                 found = status.wait_for(|status| status.leader.is_some()) => if found.is_err() { return },
-                () = self.report_repeatedly(&current) => {}
+                () = self.report_repeatedly(&self.node.status) => {}
             }
         }
     }
@@ -66,8 +65,8 @@ impl MissingLeaderReport {
     }
 
     fn report(&self) {
-        for member in self.addresses.other_members(self.own) {
-            let address = self.addresses.address(member).unwrap_or_else(|| "unknown".to_owned());
+        for member in self.node.addresses.other_members(self.node.id) {
+            let address = self.node.addresses.address(member).unwrap_or_else(|| "unknown".to_owned());
             let round_trip = self.peers.timeouts().round_trips().get(member);
             match (self.peers.failure(member), round_trip) {
                 (Some(failure), _) => warn!(

@@ -6,7 +6,7 @@
 //!    together ([`first_id`], [`resources`]). If the state is ahead of the log, the log and its
 //!    vote are brought in line ([`reconcile`]).
 //! 2. The hooks that follow each apply are created, because Raft may apply entries while it starts.
-//! 3. Raft starts, with the election timer and the compaction of the log ([`raft_node`]). Before
+//! 3. Raft starts, with the election timer and the compaction of the log ([`start_raft`]). Before
 //!    the first call, the member finds the [`edited_addresses`] in its file.
 //! 4. The [`leader_duties`] start and wait for this member to lead. The [`follower_duties`] start
 //!    and wait for any leader.
@@ -24,8 +24,9 @@
 //! * [`Resources`] is what step 1 has opened: log, state store, the loaded state machine, the
 //!   network, and the future that closes the files. The simulation supplies its own. Step 3
 //!   consumes it.
-//! * [`RaftNode`] holds the handles that the later steps need: Raft, replica, log, peers, election.
-//!   Each part clones the handles that it uses.
+//! * [`RaftNode`] holds the handles that most tasks share: Raft, replica, election and status. A
+//!   task that calls other members also gets [`Peers`], and one that reaches the leader's duties
+//!   gets [`LeaderHandles`].
 //! * [`Engine`] owns what ends at [`shutdown`]: the tasks, Raft, the open files and the runtime.
 //! * [`Member`] owns what [`Consensus`](crate::Consensus) uses for clients and operators, and the
 //!   engine until the stop. It outlives the engine, so a late caller can still read the replica.
@@ -38,10 +39,10 @@ mod follower_duties;
 mod leader_duties;
 mod missing_leader;
 mod peer_port;
-mod raft_node;
 mod reconcile;
 pub(crate) mod resources;
 mod shutdown;
+mod start_raft;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -55,33 +56,30 @@ use tracing::warn;
 use crate::apply::Raft;
 use crate::bootstrap::admission::Admission;
 use crate::bootstrap::{last_commit, other_histories};
-use crate::disk_space::DiskSpace;
 use crate::election::Election;
 use crate::forward::PendingProposals;
 use crate::forward::read_index::ReadIndex;
 use crate::forward::session_touches::{SessionTouches, TouchSender};
-use crate::leader::disk_limit::DiskLimit;
-use crate::leader::{self, FeatureLevelRaise, Handover, NamedSuccessor, Sequencer, SessionTracker};
+use crate::leader::LeaderHandles;
+use crate::leader::{self, Handover, NamedSuccessor};
 use crate::lifecycle::announce::Announcer;
 use crate::lifecycle::leader_duties::LeaderDuties;
 use crate::lifecycle::missing_leader::MissingLeaderReport;
 use crate::lifecycle::resources::Resources;
 use crate::lifecycle::shutdown::Engine;
-use crate::membership::addresses::PeerAddresses;
-use crate::membership::announcements::Announcements;
-use crate::membership::feature_levels::FeatureLevels;
+use crate::lifecycle::start_raft::StartedRaft;
 use crate::node::RaftNode;
 use crate::operator::compare_digests::DigestComparison;
 use crate::operator::query_feature_levels::FeatureLevelQuery;
 use crate::operator::sync_check::SyncCheck;
+use crate::peer::Peers;
 use crate::peer::inspect::Inspections;
 use crate::peer::{PeerServiceParts, TcpTransport};
-use crate::raft::types::LogId;
-use crate::replica::{ApplyHook, Replica};
+use crate::recovery::Standing;
+use crate::replica::ApplyHook;
 use crate::runtime::dedicated::DedicatedRuntime;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
-use crate::state::StateStore;
 use crate::status::StatusReporter;
 use crate::timeouts::AdaptiveTimeouts;
 use crate::{ApplyListener, Config, Fault, Measurement, Status, TransferRefusal, runtime};
@@ -89,23 +87,13 @@ use crate::{ApplyListener, Config, Fault, Measurement, Status, TransferRefusal, 
 /// A running member. Clients use its public parts until the last reference is dropped; `engine`
 /// ends at shutdown.
 pub(crate) struct Member {
-    pub(crate) replica: Arc<Replica>,
+    pub(crate) node: Arc<RaftNode>,
+    pub(crate) peers: Peers,
+    pub(crate) leader: LeaderHandles,
     pub(crate) pending: Arc<PendingProposals>,
     pub(crate) read_index: ReadIndex,
     pub(crate) session_touches: Arc<SessionTouches>,
-    pub(crate) expiry: Arc<SessionTracker>,
-    pub(crate) digest_comparison: DigestComparison,
-    pub(crate) feature_level_query: FeatureLevelQuery,
-    pub(crate) sync_check: SyncCheck,
-    pub(crate) announcements: Arc<Announcements>,
-    pub(crate) addresses: PeerAddresses,
     pub(crate) inspections: Inspections,
-    pub(crate) sequencer: Sequencer,
-    pub(crate) store: StateStore,
-    pub(crate) disk_space: Arc<DiskSpace>,
-    pub(crate) status: watch_channel::Receiver<Status>,
-    pub(crate) election: Election,
-    disk_limit: Arc<DiskLimit>,
     engine: Mutex<Option<Engine>>,
 }
 
@@ -152,13 +140,13 @@ impl Member {
 
     /// The Raft handle of a running member.
     pub(crate) fn raft(&self) -> Option<Raft> {
-        self.engine.lock().as_ref().map(|engine| engine.raft.clone())
+        self.engine.lock().as_ref().map(|engine| engine.node.raft.clone())
     }
 
     /// Transfers leadership to another member, if this one leads and another is ready.
     pub(crate) async fn transfer_leadership(&self) {
         if let Some(raft) = self.raft() {
-            leader::transfer_leadership(&raft, &self.election).await;
+            leader::transfer_leadership(&raft, &self.node.election).await;
         }
     }
 
@@ -168,17 +156,27 @@ impl Member {
         &self,
         successor: MemberId,
     ) -> Option<JoinHandle<Result<(), TransferRefusal>>> {
-        let (raft, handle) =
-            self.engine.lock().as_ref().map(|engine| (engine.raft.clone(), engine.runtime.handle()))?;
-        let election = self.election.clone();
-        let disk_limit = self.disk_limit.clone();
+        let handle = self.engine.lock().as_ref()?.runtime.handle();
+        let node = self.node.clone();
+        let disk_limit = self.leader.disk_limit.clone();
         let successor = successor.get();
 
         Some(runtime::spawn_on(&handle, async move {
-            NamedSuccessor { raft: &raft, election: &election, disk_limit: &disk_limit, successor }
-                .transfer()
-                .await
+            let RaftNode { raft, election, .. } = &*node;
+            NamedSuccessor { raft, election, disk_limit: &disk_limit, successor }.transfer().await
         }))
+    }
+
+    pub(crate) fn sync_check(&self) -> SyncCheck {
+        SyncCheck { node: self.node.clone(), peers: self.peers.clone() }
+    }
+
+    pub(crate) fn digest_comparison(&self) -> DigestComparison {
+        DigestComparison { node: self.node.clone(), peers: self.peers.clone() }
+    }
+
+    pub(crate) fn feature_level_query(&self) -> FeatureLevelQuery {
+        FeatureLevelQuery { peers: self.peers.clone(), raise: self.leader.feature_level_raise.clone() }
     }
 
     /// Stops the member and closes log and state. Further calls do nothing.
@@ -186,7 +184,7 @@ impl Member {
         let Some(engine) = self.engine.lock().take() else { return };
         let handle = engine.runtime.handle();
         // Raft cannot stop while it waits for a write.
-        self.disk_space.stop_waiting();
+        self.node.disk_space.stop_waiting();
         // On the member's own runtime, so that it completes even if the caller is cancelled.
         if let Err(error) = runtime::spawn_on(&handle, engine.shut_down()).await {
             warn!(%error, "member not stopped cleanly");
@@ -225,187 +223,127 @@ async fn build(
     let pending = Arc::new(PendingProposals::default());
     let timeouts = AdaptiveTimeouts::new(config.timeouts, config.sync_limit);
     let election = Election::new(config.member, timeouts, &resources.log);
-    let disk_space = resources.disk_space.clone();
     let (status_sender, status) = watch_channel::channel(Status::default());
-    let leader_duties =
-        LeaderDuties::new(&config, election.clone(), status.clone(), &resources.machine, disk_space.clone());
-    let disk_limit = leader_duties.disk_limit.clone();
-    let feature_levels = FeatureLevels::new(config.feature_levels, &resources.machine);
+    let leader_duties = LeaderDuties::new(
+        &config,
+        election.clone(),
+        status.clone(),
+        &resources.machine,
+        resources.disk_space.clone(),
+    );
     let session_touches = Arc::new(SessionTouches::new(config.member, config.boot));
-    let mut hooks: Vec<Arc<dyn ApplyHook>> = vec![
-        session_touches.clone(),
-        pending.clone(),
-        Arc::new(resources.log.known_cluster_id().clone()),
-        Arc::new(feature_levels.clone()),
-    ];
+    let cluster_id = Arc::new(resources.log.known_cluster_id().clone());
+    let mut hooks: Vec<Arc<dyn ApplyHook>> = vec![session_touches.clone(), pending.clone(), cluster_id];
     hooks.extend(leader_duties.hooks());
 
-    let node = RaftNode::start(&config, election, &tasks, resources, feature_levels, hooks, listener.clone())
-        .await?;
-    let (sequencer, expiry, feature_level_raise) =
-        leader_duties.start(&config, &tasks, &node, listener.clone());
-    start_status(&config, &tasks, &node, pending.clone(), last_at_open, &status_sender);
+    let started =
+        StartedRaft::start(&config, election, status, &tasks, resources, hooks, listener.clone()).await?;
+    let leader = leader_duties.start(&config, &tasks, &started, listener);
+    let standing = watch_channel::Sender::new(Standing::AT_START);
+    let reporter = status_reporter(&config, &started, pending.clone(), &status_sender, &standing);
+    tasks.spawn("publish the status", reporter.run(last_at_open));
+    follow_status(&tasks, &started);
 
     let touch_sender = TouchSender {
+        node: started.node.clone(),
+        peers: started.peers.clone(),
         touches: session_touches.clone(),
-        leadership: node.leadership.clone(),
-        status: status.clone(),
-        peers: node.peers.clone(),
-        tracker: expiry.clone(),
-        disk_space: disk_space.clone(),
+        tracker: leader.session_tracker.clone(),
     };
     let read_index = follower_duties::start(
         &tasks,
-        &node,
+        &started,
         pending.clone(),
-        sequencer.clone(),
+        leader.sequencer.clone(),
         touch_sender.clone(),
         runtime.surrounding(),
     );
 
-    let service = peer_service(
-        &node,
-        sequencer.clone(),
-        expiry.clone(),
-        feature_level_raise.clone(),
-        disk_limit.clone(),
-        status.clone(),
-    );
+    let StartedRaft { node, peers, log, .. } = started;
     let engine = Engine {
-        raft: node.raft.clone(),
-        log: node.log.clone(),
+        node: node.clone(),
+        log: log.clone(),
         tasks: tasks.clone(),
         status: status_sender,
         pending: pending.clone(),
         touch_sender,
-        election: node.election.clone(),
-        digests: node.digests.clone(),
         close,
         runtime,
     };
-
-    let digest_comparison = DigestComparison {
-        own: config.member,
-        raft: node.raft.clone(),
-        leadership: node.leadership.clone(),
-        status: status.clone(),
-        peers: node.peers.clone(),
-        digests: node.digests.clone(),
-    };
-    tasks.spawn("compare the members", digest_comparison.clone().run_repeatedly());
-    let outvoting = other_histories::outvote(node.peers.clone(), read_index.clone(), node.leadership.clone());
-    tasks.spawn("outvote other histories", outvoting);
-
     let member = Member {
-        replica: node.replica.clone(),
+        node: node.clone(),
+        peers: peers.clone(),
+        leader,
         pending,
         read_index,
         session_touches,
-        expiry,
-        digest_comparison,
-        feature_level_query: FeatureLevelQuery {
-            leadership: node.leadership.clone(),
-            peers: node.peers.clone(),
-            raise: feature_level_raise,
-        },
-        sync_check: SyncCheck { own: config.member, status: status.clone(), peers: node.peers.clone() },
-        announcements: node.announcements.clone(),
-        addresses: node.addresses.clone(),
-        inspections: service.inspections.clone(),
-        sequencer,
-        store: node.store.clone(),
-        disk_space,
-        status,
-        election: node.election.clone(),
-        disk_limit,
+        inspections: Inspections { peers: peers.clone(), inspector: Arc::default() },
         engine: Mutex::new(Some(engine)),
     };
 
+    tasks.spawn("compare the members", member.digest_comparison().run_repeatedly());
+    let outvoting =
+        other_histories::outvote(peers.clone(), member.read_index.clone(), node.leadership.clone());
+    tasks.spawn("outvote other histories", outvoting);
+
     // The peer port opens last, because the calls of the peers need all other parts.
-    if let Err(fault) = peer_port::listen(&config, &tasks, &node, network, service).await {
+    let service = PeerServiceParts {
+        node: node.clone(),
+        peers: peers.clone(),
+        log: log.clone(),
+        leader: member.leader.clone(),
+        inspections: member.inspections.clone(),
+    };
+    if let Err(fault) = peer_port::listen(&config, &tasks, network, service).await {
         // The log is closed after its last user.
-        drop(node);
+        drop(log);
         member.stop().await;
         return Err(fault);
     }
 
-    let admission = Admission { config, node, status: member.status.clone() };
+    let admission = Admission { config, node, peers, log, standing };
     tasks.spawn("join the ensemble", async { _ = admission.run().await });
     Ok(member)
 }
 
-/// Starts the tasks that publish the status, and those that follow it.
-fn start_status(
+fn status_reporter(
     config: &Config,
-    tasks: &Tasks,
-    node: &RaftNode,
+    started: &StartedRaft,
     pending: Arc<PendingProposals>,
-    last_at_open: Option<LogId>,
-    sender: &watch_channel::Sender<Status>,
-) {
-    let status = sender.subscribe();
-    let reporter = StatusReporter {
+    status: &watch_channel::Sender<Status>,
+    standing: &watch_channel::Sender<Standing>,
+) -> StatusReporter {
+    let StartedRaft { node, peers, log, role_changes, apply_failure } = started;
+    StatusReporter {
         raft: node.raft.clone(),
-        status: sender.clone(),
-        role_changes: node.role_changes.clone(),
+        status: status.clone(),
+        role_changes: role_changes.clone(),
         period: config.timeouts.election_max / 2,
         // A shorter limit would pass between two checks.
         sync_limit: config.sync_limit.max(config.timeouts.election_max),
         oldest_proposal_age: Box::new(move || pending.oldest_age()),
         election: node.election.clone(),
-        log: node.log.clone(),
+        log: log.clone(),
         addresses: node.addresses.clone(),
-        standing: node.standing.subscribe(),
-        differences: node.peers.history().differences.clone(),
-        apply_failure: node.apply_failure.clone(),
-    };
-    tasks.spawn("publish the status", reporter.run(last_at_open));
-    tasks.spawn("ask for newer data", last_commit::survey(node.peers.clone(), status.clone()));
+        standing: standing.subscribe(),
+        differences: peers.history().differences.clone(),
+        apply_failure: apply_failure.clone(),
+    }
+}
 
-    let announcer = Announcer {
-        own: node.member,
-        configured: node.announcements.watch_own(),
-        addresses: node.addresses.clone(),
-        peers: node.peers.clone(),
-    };
-    tasks.spawn("announce the server lines", announcer.run(status.clone()));
+/// Starts the tasks that act on changes of the status.
+fn follow_status(tasks: &Tasks, started: &StartedRaft) {
+    let StartedRaft { node, peers, .. } = started;
+    tasks.spawn("ask for newer data", last_commit::survey(peers.clone(), node.status.clone()));
 
-    let report = MissingLeaderReport {
-        own: node.member,
-        addresses: node.addresses.clone(),
-        peers: node.peers.clone(),
-    };
-    tasks.spawn("report a missing leader", report.run(status.clone()));
+    let announcer = Announcer { node: node.clone(), peers: peers.clone() };
+    tasks.spawn("announce the server lines", announcer.run());
 
+    let report = MissingLeaderReport { node: node.clone(), peers: peers.clone() };
+    tasks.spawn("report a missing leader", report.run());
+
+    let status = node.status.clone();
     let is_lagging = move || status.borrow().lagging;
     let handover = Handover { raft: node.raft.clone(), election: node.election.clone(), is_lagging };
     tasks.spawn("hand over", handover.run(node.leadership.clone()));
-}
-
-fn peer_service(
-    node: &RaftNode,
-    sequencer: Sequencer,
-    expiry: Arc<SessionTracker>,
-    feature_level_raise: FeatureLevelRaise,
-    disk_limit: Arc<DiskLimit>,
-    status: watch_channel::Receiver<Status>,
-) -> PeerServiceParts {
-    PeerServiceParts {
-        raft: node.raft.clone(),
-        addresses: node.addresses.clone(),
-        peers: node.peers.clone(),
-        identity: node.peers.identity().clone(),
-        log: node.log.clone(),
-        election: node.election.clone(),
-        announcements: node.announcements.clone(),
-        store: node.store.clone(),
-        sequencer,
-        expiry,
-        feature_level_raise,
-        leadership: node.leadership.clone(),
-        disk_limit,
-        digests: node.digests.clone(),
-        inspections: Inspections { peers: node.peers.clone(), inspector: Arc::default() },
-        status,
-    }
 }

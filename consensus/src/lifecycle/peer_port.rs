@@ -20,12 +20,13 @@ use crate::{Config, Fault, Status};
 pub(super) async fn listen(
     config: &Config,
     tasks: &Tasks,
-    node: &RaftNode,
     network: Arc<dyn Transport>,
     service: PeerServiceParts,
 ) -> Result<(), Fault> {
-    let Some(listen) = config.listen.clone() else { return check_is_alone(node).await };
-    let status = service.status.clone();
+    let node = service.node.clone();
+    let Some(listen) = config.listen.clone() else { return check_is_alone(&node).await };
+
+    let status = node.status.clone();
     let routes = peer::services(tasks, service);
     network.listen(tasks, &listen, routes.clone()).await?;
 
@@ -38,7 +39,7 @@ pub(super) async fn listen(
 async fn check_is_alone(node: &RaftNode) -> Result<(), Fault> {
     let voters = node.raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect());
     let voters: Vec<u64> = voters.await.map_err(|error| Fault::Other(error.to_string()))?;
-    if voters.iter().all(|voter| *voter == node.member.get()) {
+    if voters.iter().all(|voter| *voter == node.id.get()) {
         return Ok(());
     }
     Err(Fault::Other(format!(

@@ -7,28 +7,24 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use crate::Status;
-use crate::apply::Raft;
-use crate::election::Election;
 use crate::forward::PendingProposals;
 use crate::forward::session_touches::TouchSender;
 use crate::leader;
 use crate::lifecycle::resources::CloseFuture;
 use crate::log::LogStore;
+use crate::node::RaftNode;
 use crate::runtime::dedicated::DedicatedRuntime;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
-use crate::state::digest::MarkerDigests;
 
 /// The parts that end at shutdown: Raft, the log and the background tasks.
 pub(super) struct Engine {
-    pub(super) raft: Raft,
+    pub(super) node: Arc<RaftNode>,
     pub(super) log: LogStore,
     pub(super) tasks: Tasks,
     pub(super) status: watch_channel::Sender<Status>,
     pub(super) pending: Arc<PendingProposals>,
     pub(super) touch_sender: TouchSender,
-    pub(super) election: Election,
-    pub(super) digests: MarkerDigests,
     pub(super) close: CloseFuture,
     // Last, so that the fields above are dropped while the runtime still exists.
     pub(super) runtime: DedicatedRuntime,
@@ -40,8 +36,8 @@ impl Engine {
     pub(super) async fn shut_down(self) -> DedicatedRuntime {
         self.drain_and_transfer().await;
 
-        let Self { raft, log, tasks, status, digests, close, runtime, .. } = self;
-        digests.stop();
+        let Self { node, log, tasks, status, close, runtime, .. } = self;
+        node.digests.stop();
         tasks.shutdown().await;
 
         // The task that records the cluster id may have been cancelled just before its write.
@@ -52,7 +48,7 @@ impl Engine {
             drop(log);
         }
 
-        if let Err(error) = raft.shutdown().await {
+        if let Err(error) = node.raft.shutdown().await {
             warn!(%error, "Raft not stopped cleanly");
         }
         status.send_modify(Status::stop);
@@ -76,7 +72,7 @@ impl Engine {
             // The leader then counts the full session timeout from the client's last request here,
             // which leaves the client time to reconnect elsewhere.
             let _elapsed = timeout(PEER_REPLY_TIMEOUT, self.touch_sender.report()).await;
-            leader::transfer_leadership(&self.raft, &self.election).await;
+            leader::transfer_leadership(&self.node.raft, &self.node.election).await;
         };
 
         tokio::select! {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -12,13 +13,12 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Code;
 use tracing::error;
 
-use crate::apply::Raft;
 use crate::election::leadership::Leadership;
 use crate::leader;
+use crate::node::RaftNode;
 use crate::peer::Peers;
-use crate::runtime::watch_channel;
-use crate::state::digest::{DigestResult, Marker, MarkerDigests, StateDigest};
-use crate::{LeaderRequestError, Role, Status};
+use crate::state::digest::{DigestResult, Marker, StateDigest};
+use crate::{LeaderRequestError, Role};
 
 /// How often the leader compares the members. Each reads its whole state for that.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(60 * 60);
@@ -40,12 +40,8 @@ pub struct MemberDigest {
 /// Requests the digests.
 #[derive(Clone)]
 pub(crate) struct DigestComparison {
-    pub(crate) own: MemberId,
-    pub(crate) raft: Raft,
-    pub(crate) leadership: watch_channel::Receiver<Leadership>,
-    pub(crate) status: watch_channel::Receiver<Status>,
+    pub(crate) node: Arc<RaftNode>,
     pub(crate) peers: Peers,
-    pub(crate) digests: MarkerDigests,
 }
 
 impl DigestComparison {
@@ -53,7 +49,7 @@ impl DigestComparison {
     /// A difference means that a build applies entries in another way than the others, or that
     /// memory or a disk is broken.
     pub(crate) async fn run_repeatedly(self) {
-        let mut status = self.status.clone();
+        let mut status = self.node.status.clone();
         let mut repeat_after = REPEAT_PAUSE_MIN;
         let mut due_at = Instant::now() + COMPARISON_INTERVAL;
         loop {
@@ -68,7 +64,7 @@ impl DigestComparison {
             // The interval includes the comparison, which waits for members that do not answer.
             let started_at = Instant::now();
             due_at = started_at + COMPARISON_INTERVAL;
-            if self.leadership.borrow().is_self {
+            if self.node.leadership.borrow().is_self {
                 // The result goes into the log, and a failed attempt changes nothing.
                 let _ = self.run().await;
                 repeat_after = REPEAT_PAUSE_MIN.max(REPEAT_PAUSE_FACTOR * started_at.elapsed());
@@ -84,10 +80,10 @@ impl DigestComparison {
     pub(crate) async fn run(&self) -> Result<Vec<MemberDigest>, LeaderRequestError> {
         let marker = self.append_marker().await?;
 
-        let members: Vec<MemberId> = self.status.borrow().members.keys().copied().collect();
+        let members: Vec<MemberId> = self.node.status.borrow().members.keys().copied().collect();
         let requests = members.into_iter().map(|member| async move {
-            let digest = if member == self.own {
-                self.digests.wait_for(marker).await
+            let digest = if member == self.node.id {
+                self.node.digests.wait_for(marker).await
             } else {
                 self.request_digest(member, marker).await
             };
@@ -113,9 +109,9 @@ impl DigestComparison {
     /// Records the result in the log. If the leader runs an older build, only this member knows it.
     async fn report(&self, members: &BTreeSet<MemberId>) {
         let differing = members.iter().map(|member| member.get()).collect();
-        let Leadership { leader, is_self, .. } = *self.leadership.borrow();
+        let Leadership { leader, is_self, .. } = *self.node.leadership.borrow();
         if is_self {
-            let _ = leader::append_comparison(&self.raft, differing).await;
+            let _ = leader::append_comparison(&self.node.raft, differing).await;
         } else if let Some(mut peer) = leader.and_then(|leader| self.peers.ensemble_client(leader)) {
             let _ = timeout(DIGEST_TIMEOUT, peer.report_comparison(ComparisonReport { differing })).await;
         }
@@ -124,9 +120,9 @@ impl DigestComparison {
 
     async fn append_marker(&self) -> Result<Marker, LeaderRequestError> {
         let id = random_marker();
-        let Leadership { leader, is_self, .. } = *self.leadership.borrow();
+        let Leadership { leader, is_self, .. } = *self.node.leadership.borrow();
         if is_self {
-            let appended = leader::append_digest_marker(&self.raft, id).await;
+            let appended = leader::append_digest_marker(&self.node.raft, id).await;
             let index = appended.map_err(LeaderRequestError::NotAppended)?;
             return Ok(Marker { id, index: Some(index) });
         }

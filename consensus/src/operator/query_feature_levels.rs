@@ -8,12 +8,10 @@ use crate::LeaderRequestError;
 use crate::election::leadership::Leadership;
 use crate::leader::FeatureLevelRaise;
 use crate::peer::Peers;
-use crate::runtime::watch_channel;
 
 /// Asks the leader which feature level each member supports. The leader answers itself.
 #[derive(Clone)]
 pub(crate) struct FeatureLevelQuery {
-    pub(crate) leadership: watch_channel::Receiver<Leadership>,
     pub(crate) peers: Peers,
     pub(crate) raise: FeatureLevelRaise,
 }
@@ -21,7 +19,7 @@ pub(crate) struct FeatureLevelQuery {
 impl FeatureLevelQuery {
     /// The newest level that all members support; `None` if this member does not lead.
     pub(crate) fn supported_by_all(&self) -> Option<u32> {
-        if !self.leadership.borrow().is_self {
+        if !self.raise.node.leadership.borrow().is_self {
             return None;
         }
         self.raise.report().members.iter().map(|member| member.supported).min()
@@ -33,7 +31,7 @@ impl FeatureLevelQuery {
     /// # Errors
     /// [`LeaderRequestError`] if no leader answers.
     pub(crate) async fn run(&self, raise: bool) -> Result<FeatureLevelsReply, LeaderRequestError> {
-        let Leadership { leader, is_self, .. } = *self.leadership.borrow();
+        let Leadership { leader, is_self, .. } = *self.raise.node.leadership.borrow();
         if is_self {
             return Ok(if raise { self.raise.request().await } else { self.raise.report() });
         }

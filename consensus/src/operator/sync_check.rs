@@ -1,5 +1,6 @@
 //! Checks that a rolling restart may continue with the next member.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -9,8 +10,8 @@ use tokio::time::timeout;
 use tonic::Code;
 
 use crate::forward::read_index::ReadIndex;
+use crate::node::RaftNode;
 use crate::peer::{Peers, decode_overdue};
-use crate::runtime::watch_channel;
 use crate::{Hindrance, Status, Work};
 
 /// Longest wait for the leader's commit index, and then for the peers.
@@ -99,14 +100,13 @@ impl Fitness {
 
 /// Asks this member and its peers whether they are recovering.
 pub(crate) struct SyncCheck {
-    pub(crate) own: MemberId,
-    pub(crate) status: watch_channel::Receiver<Status>,
+    pub(crate) node: Arc<RaftNode>,
     pub(crate) peers: Peers,
 }
 
 impl SyncCheck {
     pub(crate) async fn run(&self, read_index: &ReadIndex, scope: SyncScope) -> Result<(), NotInSync> {
-        let status = self.status.borrow().clone();
+        let status = self.node.status.borrow().clone();
 
         // Differences come first, because they explain a missing leader.
         self.check_differences(&status, scope)?;
@@ -119,7 +119,7 @@ impl SyncCheck {
             return Ok(());
         }
 
-        let peers = status.members.into_iter().filter(|(id, _)| *id != self.own);
+        let peers = status.members.into_iter().filter(|(id, _)| *id != self.node.id);
         let checks =
             peers.map(|(id, (_, votes))| self.check_peer(id, votes && scope == SyncScope::AllVoters));
         join_all(checks).await.into_iter().collect()
@@ -132,11 +132,11 @@ impl SyncCheck {
         if let Some(peer) = status.other_history.first()
             && (counts_peers || status.leader.is_none())
         {
-            return Err(NotInSync::OtherHistory(self.own, *peer));
+            return Err(NotInSync::OtherHistory(self.node.id, *peer));
         }
 
         let is_outnumbered = 2 * status.other_data.len() < status.members.len();
-        let counts = |member: &&MemberId| counts_peers || (**member == self.own && is_outnumbered);
+        let counts = |member: &&MemberId| counts_peers || (**member == self.node.id && is_outnumbered);
         if let Some(member) = status.other_data.iter().find(counts) {
             return Err(NotInSync::OtherData(*member));
         }

@@ -128,7 +128,7 @@ pub(crate) fn state_check(
         // A digest takes long.
         let is_due = is_in_memory && applied.index().is_multiple_of(DIGEST_INTERVAL);
         if let Some(running) = own.get().filter(|_| is_due).and_then(Weak::upgrade) {
-            checker.check_digest(member, applied.index(), running.replica.read(Machine::digest));
+            checker.check_digest(member, applied.index(), running.node.replica.read(Machine::digest));
         }
     })
 }

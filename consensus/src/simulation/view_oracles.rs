@@ -71,5 +71,5 @@ pub(super) async fn check_serving_members_are_current(cluster: Arc<SimCluster>) 
 /// A follower learns within two periods of silence that its leader has no quorum, and within two
 /// sync limits that it lacks entries. Another period of silence covers the messages.
 fn staleness_max(cluster: &SimCluster, running: &RunningMember) -> Duration {
-    3 * running.consensus.member.election.timeouts.quorum_silence_max() + 2 * cluster.sync_limit
+    3 * running.consensus.member.node.election.timeouts.quorum_silence_max() + 2 * cluster.sync_limit
 }

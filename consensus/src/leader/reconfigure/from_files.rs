@@ -34,7 +34,7 @@ impl Reconfigurer {
             return Ok(());
         }
 
-        let mut own = self.announcements.own();
+        let mut own = self.node.announcements.own();
         let membership = self.membership();
         let is_new = |id: &u64| own.is_observer(*id) && membership.get_node(id).is_none();
         let observers = own.0.keys().copied().filter(is_new);
@@ -47,7 +47,7 @@ impl Reconfigurer {
 
     /// Waits until the files request a step that can be taken.
     pub(super) async fn wait_for_step(&self, term: u64, leads_since: Instant) -> Step {
-        if self.announcements.own().0.is_empty() {
+        if self.node.announcements.own().0.is_empty() {
             return std::future::pending().await;
         }
         if self.log_has_server_lines() {
@@ -57,7 +57,7 @@ impl Reconfigurer {
         let membership = self.membership();
         // An earlier leader has failed halfway, or this one has lost its vote and still leads.
         if let [earlier @ .., voters] = membership.get_joint_config().as_slice()
-            && (!earlier.is_empty() || !voters.contains(&self.own_id.get()))
+            && (!earlier.is_empty() || !voters.contains(&self.node.id.get()))
         {
             return Step::ReplaceVoters(voters.clone());
         }
@@ -82,7 +82,7 @@ impl Reconfigurer {
                 self.report(&view, obstacle.as_ref(), &log_limiter);
             }
             let pause = if obstacle.is_some() { CATCH_UP_INTERVAL } else { REPORT_AFTER };
-            let _ = timeout(pause, self.announcements.wait()).await;
+            let _ = timeout(pause, self.node.announcements.wait()).await;
         }
     }
 
@@ -94,7 +94,7 @@ impl Reconfigurer {
                 Some(step) => return step,
                 None => {}
             }
-            let _ = timeout(REPORT_AFTER, self.announcements.wait()).await;
+            let _ = timeout(REPORT_AFTER, self.node.announcements.wait()).await;
         }
     }
 
@@ -134,17 +134,17 @@ impl Reconfigurer {
         let lines = text_lines(list);
         let is_published = |machine: &Machine| machine.has_member_list(&lines);
 
-        let published = self.sequencer.propose_until(transaction, &self.replica, is_published).await;
+        let published = self.sequencer.propose_until(transaction, &self.node.replica, is_published).await;
         published.map_err(|_| ReconfigError::NotLeader)
     }
 
     fn is_published(&self, list: &ServerList) -> bool {
         let lines = text_lines(list);
-        self.replica.read(|machine| machine.has_member_list(&lines))
+        self.node.replica.read(|machine| machine.has_member_list(&lines))
     }
 
     pub(super) fn published(&self) -> ServerList {
-        ServerList::parse(&self.replica.read(Machine::member_list))
+        ServerList::parse(&self.node.replica.read(Machine::member_list))
     }
 
     fn view(&self, term: u64, leads_since: Instant) -> MemberView {
@@ -156,9 +156,10 @@ impl Reconfigurer {
                 && !is_responding(&metrics, *id, UNLISTED_OBSERVER_TIMEOUT)
         };
 
-        let mut files = self.announcements.of_followers(term);
-        let own = AnnouncedFile { lines: self.announcements.own(), edited: self.addresses.edited() };
-        files.insert(self.own_id.get(), own);
+        let mut files = self.node.announcements.of_followers(term);
+        let own =
+            AnnouncedFile { lines: self.node.announcements.own(), edited: self.node.addresses.edited() };
+        files.insert(self.node.id.get(), own);
 
         MemberView {
             voters: membership.voter_ids().collect(),
@@ -168,7 +169,7 @@ impl Reconfigurer {
             logged: nodes_of(&metrics.membership_config),
             edited: files.iter().map(|(id, file)| (*id, file.edited.clone())).collect(),
             files: files.into_iter().map(|(id, file)| (id, file.lines)).collect(),
-            requests: self.announcements.observer_requests(),
+            requests: self.node.announcements.observer_requests(),
             published: self.published(),
         }
     }
@@ -182,7 +183,7 @@ impl Reconfigurer {
         }
 
         let files = || view.files.iter().filter(|(id, _)| view.voters.contains(id));
-        if files().any(|(_, file)| !file.has_same_members(&self.announcements.own()))
+        if files().any(|(_, file)| !file.has_same_members(&self.node.announcements.own()))
             && log_limiter.allows(&"files")
         {
             let files: Vec<String> = files().map(|(id, file)| format!("{id} has {file}")).collect();
@@ -193,7 +194,7 @@ impl Reconfigurer {
         }
 
         for (observer, address) in &view.requests {
-            let owner = self.addresses.address(MemberId::new(*observer));
+            let owner = self.node.addresses.address(MemberId::new(*observer));
             if owner.as_ref() != Some(address) && log_limiter.allows(&"observer") {
                 warn!(observer, address, owner, "observer not added: its id belongs to another address");
             }

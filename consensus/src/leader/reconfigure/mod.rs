@@ -25,23 +25,18 @@ use proto::{ClusterId, MemberId, Text};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
-use crate::apply::Raft;
-use crate::election::Election;
-use crate::election::leadership::{Leadership, while_leading};
+use crate::election::leadership::while_leading;
 use crate::entry;
 use crate::leader::reconfig_requested::ReconfigRequested;
 use crate::leader::{FeatureLevelRaise, Sequencer, transfer};
-use crate::membership::addresses::PeerAddresses;
-use crate::membership::announcements::Announcements;
 use crate::membership::logged_nodes;
 use crate::membership::logged_nodes::has_server_lines;
 use crate::membership::server_list::ServerList;
+use crate::node::RaftNode;
 use crate::raft::progress::is_in_sync;
 use crate::raft::types::{LogId, Membership, TypeConfig};
-use crate::replica::Replica;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::watch_channel;
 
 /// How often it checks whether members are in sync, or an earlier membership change is complete.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -51,17 +46,10 @@ pub(crate) type AddressProbe = Box<dyn Fn(MemberId, String) -> BoxFuture<'static
 
 /// The task that changes the membership.
 pub(crate) struct Reconfigurer {
-    pub(crate) own_id: MemberId,
-    /// The server lines of the configuration files, which count until the log has its own.
-    pub(crate) announcements: Arc<Announcements>,
-    pub(crate) raft: Raft,
-    pub(crate) replica: Arc<Replica>,
+    pub(crate) node: Arc<RaftNode>,
     pub(crate) sequencer: Sequencer,
-    pub(crate) leadership: watch_channel::Receiver<Leadership>,
     pub(crate) requested: Arc<ReconfigRequested>,
-    pub(crate) addresses: PeerAddresses,
     pub(crate) probe: AddressProbe,
-    pub(crate) election: Election,
     /// The id to give to an ensemble that has none.
     pub(crate) new_cluster_id: Option<ClusterId>,
     pub(crate) feature_level: FeatureLevelRaise,
@@ -78,7 +66,7 @@ enum ReconfigError {
 impl Reconfigurer {
     /// Executes requested reconfigurations whenever this member leads.
     pub(crate) async fn run(self) {
-        while_leading(self.leadership.clone(), async move |term| {
+        while_leading(self.node.leadership.clone(), async move |term| {
             let has_failed = term.run(self.execute_requests(term.number)).await.is_some();
             if has_failed {
                 sleep(CHECK_INTERVAL).await;
@@ -103,7 +91,8 @@ impl Reconfigurer {
 
         let leads_since = Instant::now();
         loop {
-            while let Some(request) = self.replica.read(|machine| machine.pending_reconfiguration().cloned())
+            while let Some(request) =
+                self.node.replica.read(|machine| machine.pending_reconfiguration().cloned())
             {
                 if self.execute(term, &request).await.is_err() {
                     return;
@@ -131,7 +120,7 @@ impl Reconfigurer {
     /// Gives the ensemble its cluster id and its feature level, unless it has an id already.
     async fn found(&self, term: u64) -> Result<(), ReconfigError> {
         let Some(id) = self.new_cluster_id else { return Ok(()) };
-        if self.replica.read(Machine::cluster).is_some() {
+        if self.node.replica.read(Machine::cluster).is_some() {
             return Ok(());
         }
 
@@ -147,23 +136,24 @@ impl Reconfigurer {
             return Ok(());
         }
         let committed = self
+            .node
             .raft
-            .get_read_linearizer(self.election.leader_lease.read_index())
+            .get_read_linearizer(self.node.election.leader_lease.read_index())
             .await
             .map_err(|_| ReconfigError::NotLeader)?;
-        committed.await_ready(&self.raft).await.map(drop).map_err(|_| ReconfigError::NotLeader)
+        committed.await_ready(&self.node.raft).await.map(drop).map_err(|_| ReconfigError::NotLeader)
     }
 
     /// Brings Raft's membership in line with the published member list, if an earlier leader could
     /// not.
     async fn reconcile_membership(&self, term: u64) -> Result<(), ReconfigError> {
-        if self.replica.read(|machine| machine.pending_reconfiguration().is_some()) {
+        if self.node.replica.read(|machine| machine.pending_reconfiguration().is_some()) {
             return Ok(());
         }
         if !self.log_has_server_lines() {
             return self.publish_first_list(term).await;
         }
-        let members = parse_server_lines(&self.replica.read(Machine::member_list));
+        let members = parse_server_lines(&self.node.replica.read(Machine::member_list));
         if members.is_empty() { Ok(()) } else { self.remove_others(term, &members).await }
     }
 
@@ -194,7 +184,7 @@ impl Reconfigurer {
 
         let is_done = |machine: &Machine| machine.pending_reconfiguration() != Some(request);
         let result = entry::encode_reconfig_result(request, is_rejected);
-        let proposed = self.sequencer.propose_until(result, &self.replica, is_done).await;
+        let proposed = self.sequencer.propose_until(result, &self.node.replica, is_done).await;
         proposed.map_err(|_| ReconfigError::NotLeader)?;
         if is_rejected {
             return Ok(());
@@ -203,7 +193,7 @@ impl Reconfigurer {
         info!("reconfiguration committed");
         self.notify_removed_members(&wanted).await;
         self.remove_others(term, &wanted).await?;
-        if wanted.get(&self.own_id.get()).is_some_and(|line| line.observer) {
+        if wanted.get(&self.node.id.get()).is_some_and(|line| line.observer) {
             self.step_down().await;
         }
         Ok(())
@@ -216,7 +206,7 @@ impl Reconfigurer {
         wanted: &BTreeMap<u64, ServerLine>,
     ) -> Result<(), ReconfigError> {
         let membership = self.membership();
-        let is_listed = |id: &u64| self.replica.read(|machine| machine.supports_member(*id));
+        let is_listed = |id: &u64| self.node.replica.read(|machine| machine.supports_member(*id));
         if !membership.nodes().all(|(id, _)| is_listed(id)) {
             return Err(ReconfigError::Rejected(
                 "a member cannot be listed before the feature level is raised",
@@ -273,16 +263,17 @@ impl Reconfigurer {
     /// Transfers the leadership of a member that has lost its vote. Raft lets a learner lead, but
     /// no member could then take over from it by a leadership transfer.
     async fn step_down(&self) {
-        transfer::transfer_leadership(&self.raft, &self.election).await;
+        transfer::transfer_leadership(&self.node.raft, &self.node.election).await;
     }
 
     /// Makes these members the voters. The others remain as learners.
     async fn replace_voters(&self, term: u64, voters: BTreeSet<u64>) -> Result<(), ReconfigError> {
-        if !voters.contains(&self.own_id.get()) {
+        if !voters.contains(&self.node.id.get()) {
             // The next leader does the rest. If no member can take over now, this one leads until
             // it is done.
-            transfer::transfer_leadership_to(&self.raft, &self.election, |id| voters.contains(&id)).await;
-            let mut leadership = self.leadership.clone();
+            transfer::transfer_leadership_to(&self.node.raft, &self.node.election, |id| voters.contains(&id))
+                .await;
+            let mut leadership = self.node.leadership.clone();
             let term_ended = leadership.wait_for(|now| !now.leads_in(term));
             if timeout_at(Instant::now() + LEADER_TRANSFER_TIMEOUT, term_ended).await.is_ok() {
                 return Err(ReconfigError::NotLeader);
@@ -294,11 +285,11 @@ impl Reconfigurer {
     /// Whether a quorum can rely on this member.
     fn is_in_sync(&self, metrics: &RaftMetrics<TypeConfig>, member: u64) -> bool {
         is_in_sync(metrics, member, self.silence_max(member))
-            && !self.election.heartbeat_acks.abstains(member)
+            && !self.node.election.heartbeat_acks.abstains(member)
     }
 
     fn silence_max(&self, member: u64) -> Duration {
-        self.election.timeouts.silence_max(MemberId::new(member))
+        self.node.election.timeouts.silence_max(MemberId::new(member))
     }
 
     /// Lets removed members receive the result if they still respond, because they must answer and
@@ -332,8 +323,8 @@ impl Reconfigurer {
 
         if !removed.is_empty() {
             // The heartbeat carries the commit index to them.
-            let _ = self.raft.trigger().heartbeat().await;
-            sleep(self.election.timeouts.quorum_silence_max() / 4).await;
+            let _ = self.node.raft.trigger().heartbeat().await;
+            sleep(self.node.election.timeouts.quorum_silence_max() / 4).await;
         }
     }
 
@@ -357,7 +348,7 @@ impl Reconfigurer {
         }
 
         info!(members = ?removed, "removing members from the ensemble");
-        self.announcements.forget_requests(&removed);
+        self.node.announcements.forget_requests(&removed);
         self.change_membership(term, &ChangeMembers::RemoveNodes(removed)).await
     }
 
@@ -367,7 +358,7 @@ impl Reconfigurer {
         if !self.log_has_server_lines() {
             return Ok(()); // Nothing has changed yet, and the configuration files still apply.
         }
-        let members = parse_server_lines(&self.replica.read(Machine::member_list));
+        let members = parse_server_lines(&self.node.replica.read(Machine::member_list));
         let plain = before.nodes().filter(|(_, node)| is_plain(node)).map(|(id, node)| (*id, node.clone()));
         let mut nodes: BTreeMap<u64, BasicNode> = plain.collect();
         if has_server_lines(before) {
@@ -390,7 +381,7 @@ impl Reconfigurer {
             let leader = Precondition::CommittedLeaderId {
                 committed_leader_id: *LogId::new_term_index(term, 0).committed_leader_id(),
             };
-            match self.raft.change_membership_if(change.clone(), true, [leader]).await {
+            match self.node.raft.change_membership_if(change.clone(), true, [leader]).await {
                 Ok(_) => return Ok(()),
                 Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
                     ChangeMembershipError::InProgress(_),
@@ -415,7 +406,7 @@ impl Reconfigurer {
 
     /// Copies the metrics at once, because Raft blocks while a reference to them is held.
     fn metrics(&self) -> RaftMetrics<TypeConfig> {
-        self.raft.metrics().borrow_watched().clone()
+        self.node.raft.metrics().borrow_watched().clone()
     }
 }
 

@@ -26,7 +26,8 @@ impl Reconfigurer {
                 wanted.get(&id).map(ServerLine::address).filter(|address| !address.is_wildcard())?;
             let member = MemberId::new(id);
             let address = address.host_and_port();
-            (member != self.own_id && self.addresses.address(member)? != address).then_some((member, address))
+            (member != self.node.id && self.node.addresses.address(member)? != address)
+                .then_some((member, address))
         };
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         let moving: Vec<_> = voters.iter().filter_map(|id| new_address(*id)).collect();
@@ -40,7 +41,7 @@ impl Reconfigurer {
             let metrics = self.metrics();
             let responds = |id: &&u64| {
                 is_responding(&metrics, **id, self.silence_max(**id))
-                    && !self.election.heartbeat_acks.abstains(**id)
+                    && !self.node.election.heartbeat_acks.abstains(**id)
             };
             let mut answering = voters.iter().filter(stays).filter(responds).count();
 

@@ -23,7 +23,7 @@ impl PeerService {
     /// Rejects entries and heartbeats that this member may not accept. A leader of an older build
     /// would count its answers to heartbeats.
     pub(super) fn check_may_follow(&self, leader_knows_abstention: bool) -> Result<(), Status> {
-        let recovery = &self.parts.election.voter_recovery;
+        let recovery = &self.parts.node.election.voter_recovery;
         if !recovery.abstains() || (recovery.may_learn() && leader_knows_abstention) {
             return Ok(());
         }
@@ -35,8 +35,8 @@ impl PeerService {
     /// Returns the reply to the leader of `term` as soon as that is harmless.
     pub(super) async fn hold_back(self, reply: AppendReply, term: u64) -> Result<AppendReply, Status> {
         let Some(Reply::Matched(Matched { upto: Some(upto) })) = reply.result else { return Ok(reply) };
-        let election = &self.parts.election;
-        let mut metrics = self.parts.raft.metrics();
+        let election = &self.parts.node.election;
+        let mut metrics = self.parts.node.raft.metrics();
 
         loop {
             let committed = metrics.borrow_watched().cluster_committed.map(|log_id| log_id.index());

@@ -26,8 +26,8 @@ impl Ensemble for PeerService {
         // Followers call a new leader at the moment at which its first heartbeats are answered. A
         // refusal would make them pause. The wait is short, because proposals that their member
         // has withdrawn meanwhile must not enter the log much later.
-        let wait = self.parts.election.timeouts.near().heartbeat;
-        let Ok(Ok(sender)) = timeout(wait, self.parts.sequencer.sender()).await else {
+        let wait = self.parts.node.election.timeouts.near().heartbeat;
+        let Ok(Ok(sender)) = timeout(wait, self.parts.leader.sequencer.sender()).await else {
             return Err(Status::failed_precondition("not the leader"));
         };
 
@@ -53,12 +53,18 @@ impl Ensemble for PeerService {
         let from = self.record_call(&request)?;
         let report = request.into_inner();
         debug!(sessions = report.sessions.len(), "session heartbeats received from a peer");
-        self.parts.disk_limit.record(from, report.low_disk);
-        let answer = self.parts.expiry.report(from, &report);
+        self.parts.leader.disk_limit.record(from, report.low_disk);
+        let answer = self.parts.leader.session_tracker.report(from, &report);
         let answer = answer.ok_or_else(|| Status::failed_precondition("not the leader"))?;
 
-        let committed =
-            self.parts.raft.metrics().borrow_watched().cluster_committed.map_or(0, |log_id| log_id.index());
+        let committed = self
+            .parts
+            .node
+            .raft
+            .metrics()
+            .borrow_watched()
+            .cluster_committed
+            .map_or(0, |log_id| log_id.index());
         Ok(Response::new(peer::TouchesNoted { committed, ..answer }))
     }
 
@@ -66,7 +72,7 @@ impl Ensemble for PeerService {
         &self,
         _request: Request<peer::ReadIndexRequest>,
     ) -> Result<Response<peer::ReadIndexReply>, Status> {
-        match self.parts.election.confirm_leadership(&self.parts.raft).await {
+        match self.parts.node.election.confirm_leadership(&self.parts.node.raft).await {
             Ok(index) => Ok(Response::new(peer::ReadIndexReply { index })),
             Err(unconfirmed) => Err(Status::failed_precondition(unconfirmed.to_string())),
         }
@@ -77,23 +83,23 @@ impl Ensemble for PeerService {
         request: Request<peer::StandingRequest>,
     ) -> Result<Response<peer::StandingReply>, Status> {
         let from = self.record_call(&request)?;
-        if self.parts.disk_limit.is_own_disk_full() {
+        if self.parts.leader.disk_limit.is_own_disk_full() {
             return Err(Status::resource_exhausted("this member is waiting for disk space"));
         }
 
         // From the metrics: Raft may wait for the disk, and a silent member counts as stopped.
-        let metrics = self.parts.raft.metrics().borrow_watched().clone();
+        let metrics = self.parts.node.raft.metrics().borrow_watched().clone();
         metrics.running_state.map_err(raft_stopped)?;
         let decided = metrics.committed_membership_config;
         let latest = metrics.membership_config;
 
         let unfinished = UnfinishedWork {
-            log_sync: self.parts.election.stall_detector.log_sync_age(),
-            state_write: self.parts.store.unfinished_for(),
+            log_sync: self.parts.node.election.stall_detector.log_sync_age(),
+            state_write: self.parts.node.store.unfinished_for(),
             ..UnfinishedWork::default()
         };
         let voters: Vec<u64> = latest.voter_ids().collect();
-        let status = self.parts.status.borrow();
+        let status = self.parts.node.status.borrow();
         Ok(Response::new(peer::StandingReply {
             begun: had_leader(metrics.cluster_committed),
             led: status.leader.is_some(),
@@ -102,10 +108,10 @@ impl Ensemble for PeerService {
             member: decided.membership().get_node(&from).is_some(),
             overdue: unfinished.overdue().map(message::encode_overdue),
             membership: Some(convert::encode_stored_membership(&latest)),
-            process: self.parts.identity.processes.own().map_or(0, NonZeroU64::get),
+            process: self.parts.peers.identity().processes.own().map_or(0, NonZeroU64::get),
             other_history: status.other_history.iter().map(|member| member.get()).collect(),
             voters: if voters.is_empty() {
-                Vec::from_iter(self.parts.announcements.own().voters())
+                Vec::from_iter(self.parts.node.announcements.own().voters())
             } else {
                 voters
             },
@@ -114,7 +120,7 @@ impl Ensemble for PeerService {
 
     async fn mark(&self, request: Request<peer::MarkRequest>) -> Result<Response<peer::MarkReply>, Status> {
         let marker = parse_marker(request.into_inner().mark)?;
-        let appended = leader::append_digest_marker(&self.parts.raft, marker).await;
+        let appended = leader::append_digest_marker(&self.parts.node.raft, marker).await;
         let index = appended.map_err(Status::failed_precondition)?;
         Ok(Response::new(peer::MarkReply { index: Some(index) }))
     }
@@ -123,7 +129,7 @@ impl Ensemble for PeerService {
         &self,
         request: Request<peer::ComparisonReport>,
     ) -> Result<Response<peer::ComparisonNoted>, Status> {
-        let appended = leader::append_comparison(&self.parts.raft, request.into_inner().differing).await;
+        let appended = leader::append_comparison(&self.parts.node.raft, request.into_inner().differing).await;
         appended.map(|()| Response::new(peer::ComparisonNoted {})).map_err(Status::failed_precondition)
     }
 
@@ -131,10 +137,10 @@ impl Ensemble for PeerService {
         &self,
         request: Request<peer::FeatureLevelsRequest>,
     ) -> Result<Response<peer::FeatureLevelsReply>, Status> {
-        if !self.parts.leadership.borrow().is_self {
+        if !self.parts.node.leadership.borrow().is_self {
             return Err(Status::failed_precondition("not the leader"));
         }
-        let raise = &self.parts.feature_level_raise;
+        let raise = &self.parts.leader.feature_level_raise;
         Ok(Response::new(if request.into_inner().raise { raise.request().await } else { raise.report() }))
     }
 
@@ -155,7 +161,7 @@ impl Ensemble for PeerService {
         let digest = tokio::select! {
             biased;
             () = self.stopping.cancelled() => return Err(Status::unavailable("stopping")),
-            digest = self.parts.digests.wait_for(marker) => digest.map_err(Status::not_found)?,
+            digest = self.parts.node.digests.wait_for(marker) => digest.map_err(Status::not_found)?,
         };
         Ok(Response::new(peer::DigestReply {
             at: Some(proto::state::Position { term: digest.term, index: digest.index }),

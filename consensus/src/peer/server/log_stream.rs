@@ -42,7 +42,7 @@ impl PeerService {
     ) -> Result<BoxStream<'static, Result<AppendReply, Status>>, Status> {
         // Only the requests show whether the leader knows abstention, so they are checked again.
         self.check_may_follow(true)?;
-        let abstains = self.parts.election.voter_recovery.abstains();
+        let abstains = self.parts.node.election.voter_recovery.abstains();
         let leader = caller_id(&request)?;
         let fence = self.identity_check.fence(&request)?;
         let call = Arc::new(AppendCall { leader, abstains, term: OnceLock::new(), error: Mutex::new(None) });
@@ -52,9 +52,9 @@ impl PeerService {
         let requests = self.clone().admit_until_error(call.clone(), request.into_inner());
         let requests = requests.take_until(self.stopping.clone().cancelled_owned());
 
-        let Election { early_commit, log, .. } = &self.parts.election;
+        let Election { early_commit, log, .. } = &self.parts.node.election;
         let committer = EarlyCommitter::new(early_commit.clone(), fence.clone(), log.watch_durable());
-        let results = append_all(self.parts.raft.clone(), coalesce(committer.commit_in(requests)));
+        let results = append_all(self.parts.node.raft.clone(), coalesce(committer.commit_in(requests)));
 
         let service = self.clone();
         let replies = results.map_err(raft_stopped).map_ok(move |result| AppendReply {
@@ -76,9 +76,9 @@ impl PeerService {
 
     /// Whether this member's fsync and that of `leader` commit an entry.
     fn can_commit_early(&self, leader: u64) -> bool {
-        let Election { early_commit, log, voter_recovery, .. } = &self.parts.election;
+        let Election { early_commit, log, voter_recovery, .. } = &self.parts.node.election;
         // Without incarnations, nothing would stop the announcements of a disk that is lost.
-        let has_incarnations = self.parts.identity.feature_levels.excludes_first_preview();
+        let has_incarnations = self.parts.peers.identity().feature_levels.excludes_first_preview();
 
         has_incarnations
             && !voter_recovery.abstains()

@@ -10,6 +10,7 @@ use super::{PeerService, PeerServiceParts, raft_stopped};
 use crate::membership::announcements::AnnouncedFile;
 use crate::membership::incarnations::Incarnation;
 use crate::membership::server_list::ServerList;
+use crate::node::RaftNode;
 use crate::peer::identity::{caller_id, cluster_id_of};
 use crate::peer::recall;
 
@@ -19,7 +20,8 @@ impl Recollection for PeerService {
         &self,
         request: Request<peer::RecallRequest>,
     ) -> Result<Response<peer::RecallReply>, Status> {
-        let PeerServiceParts { raft, log, peers, announcements, .. } = &*self.parts;
+        let PeerServiceParts { node, log, peers, .. } = &*self.parts;
+        let RaftNode { raft, announcements, .. } = &**node;
         let from = caller_id(&request)?;
         let admitted = self.identity_check.admit_ensemble(&request);
         let claim = request.into_inner();
@@ -42,7 +44,7 @@ impl Recollection for PeerService {
         request: Request<peer::LastCommitRequest>,
     ) -> Result<Response<peer::LastCommitReply>, Status> {
         let cluster = cluster_id_of(request.metadata())?;
-        if cluster.is_none() || cluster != self.parts.identity.cluster_id.get() {
+        if cluster.is_none() || cluster != self.parts.peers.identity().cluster_id.get() {
             return Ok(Response::new(peer::LastCommitReply::default()));
         }
         Ok(Response::new(recall::last_commit(&self.parts.peers, request.into_inner())))
@@ -57,7 +59,7 @@ impl Recollection for PeerService {
         let peer::Announcement { lines, term, edited } = request.into_inner();
 
         let file = AnnouncedFile { lines: ServerList::parse(&lines), edited: edited.into_iter().collect() };
-        self.parts.announcements.record(from, term, file);
+        self.parts.node.announcements.record(from, term, file);
         Ok(Response::new(peer::AnnouncementNoted {}))
     }
 }
@@ -65,7 +67,9 @@ impl Recollection for PeerService {
 impl PeerService {
     /// Records what an admitted caller says about its own log.
     fn record_claim(&self, from: u64, claim: &peer::RecallRequest) {
-        let PeerServiceParts { peers, election, identity, .. } = &*self.parts;
+        let peers = &self.parts.peers;
+        let election = &self.parts.node.election;
+        let identity = peers.identity();
         let caller = MemberId::new(from);
         if claim.is_intact {
             peers.record_call_from(caller);

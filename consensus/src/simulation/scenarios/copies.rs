@@ -204,7 +204,7 @@ async fn clone_forms_a_quorum(bug: Option<Bug>) -> bool {
     let follower = others(original).0;
     cluster.partition(&BTreeSet::from([follower, SPARE]));
     // The follower would not win, and the clone stands again and again.
-    cluster.running(follower).unwrap().consensus.member.election.eligibility.set_excluded(true);
+    cluster.running(follower).unwrap().consensus.member.node.election.eligibility.set_excluded(true);
     start(&cluster, [SPARE]);
     sleep(Duration::from_millis(100)).await;
     commits_within(&cluster, &[SPARE], OBSERVATION_TIME).await

@@ -35,7 +35,7 @@ async fn follower_receives_the_last_entry() -> bool {
     let cluster = three_members(None, |retention| retention.snapshot_every >= 1_000);
     cluster.network.set_faults(NetworkFaults { delay: 0..8, late: 0, lost: 0, duplicated: 0 });
     let leader = start_voters(&cluster).await;
-    let peers = cluster.running(leader).unwrap().consensus.member.sync_check.peers.clone();
+    let peers = cluster.running(leader).unwrap().consensus.member.peers.clone();
     let zxid = |member| cluster.running(member).unwrap().consensus.read(Machine::last_zxid);
     let mut clients: Vec<_> = (0..4).map(|number| SessionClient::new(number, 3_600_000)).collect();
     let (follower, _) = others(leader);

@@ -46,7 +46,7 @@ async fn copies_reach_the_original(bug: Option<Bug>, has_reconfig: bool, copied:
     let cluster = copy_ensemble(bug, has_reconfig, copied).await;
     start(&cluster, copied.iter().map(|member| member + OFFSET).chain([3]));
     sleep(Duration::from_secs(5)).await;
-    cluster.running(3).unwrap().consensus.member.sync_check.peers.identity().processes.is_reachable()
+    cluster.running(3).unwrap().consensus.member.peers.identity().processes.is_reachable()
 }
 
 fn copies_leave_the_original_alone() {
@@ -66,7 +66,7 @@ fn moved_ensemble_has_its_new_addresses_in_the_log() {
             let has_moved = |machine| {
                 let consensus = cluster.running(machine).unwrap().consensus;
                 consensus.read(Machine::member_list).iter().map(ToString::to_string).eq(new_lines.clone())
-                    && consensus.member.addresses.edited().is_empty()
+                    && consensus.member.node.addresses.edited().is_empty()
             };
             wait_for(&cluster, "the log has the addresses", || (4..=6).all(has_moved).then_some(())).await;
 

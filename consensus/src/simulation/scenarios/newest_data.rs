@@ -102,7 +102,7 @@ async fn check_commit_stays(cluster: Arc<SimCluster>, witness: u64, newest: Land
 }
 
 fn lineage(running: &RunningMember) -> &Lineage {
-    &running.consensus.member.sync_check.peers.history().lineage
+    &running.consensus.member.peers.history().lineage
 }
 
 fn silent_voter_delays_a_restart_by_at_most_a_second() {

@@ -19,7 +19,7 @@ const FAILOVER_MAX: Duration = Duration::from_millis(2_500);
 
 fn forbid_to_stand(cluster: &SimCluster, member: u64) {
     let member = cluster.running(member).unwrap().consensus.member;
-    member.election.eligibility.set_excluded(true);
+    member.node.election.eligibility.set_excluded(true);
 }
 
 async fn fails_over_in_time(bug: Option<Bug>) -> bool {

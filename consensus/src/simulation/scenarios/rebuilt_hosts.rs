@@ -75,8 +75,7 @@ fn learner_with_data_still_counts_as_a_lost_log_after_its_restart() {
         write(&cluster, learner).await;
         cluster.shut_down(learner).await;
         cluster.clone().start(learner).await;
-        let peers =
-            cluster.running(cluster.leader().unwrap()).unwrap().consensus.member.sync_check.peers.clone();
+        let peers = cluster.running(cluster.leader().unwrap()).unwrap().consensus.member.peers.clone();
         sleep(Duration::from_secs(1)).await;
         let request = RecallRequest { is_intact: true, ..RecallRequest::default() };
         let reply = peers

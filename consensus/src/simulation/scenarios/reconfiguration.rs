@@ -110,7 +110,7 @@ fn reconfiguration_is_finished_once_its_joint_entry_is_in_the_log() {
         let committed = metrics(next).last_log_index;
         cluster.crash(old);
         for id in [third, 4, 5] {
-            member(id).election.eligibility.set_handed_over(true);
+            member(id).node.election.eligibility.set_handed_over(true);
         }
         let raft = member(next).raft().unwrap();
         raft.wait(Some(TIMEOUT)).applied_index_at_least(committed, "the joint entry").await.unwrap();

@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use machine::Machine;
 
-use crate::apply::{Applier, ApplyLock, Raft};
+use crate::apply::{Applier, ApplyFailure, ApplyLock, Raft};
 use crate::compaction::LogCompaction;
 use crate::disk_space::StateSize;
 use crate::election::Election;
+use crate::election::leadership::RoleChanges;
 use crate::lifecycle::cleanup_guard::CleanupGuard;
 use crate::lifecycle::edited_addresses;
 use crate::lifecycle::resources::Resources;
-use crate::log::CheckedLog;
+use crate::log::{CheckedLog, LogStore};
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::announcements::Announcements;
 use crate::membership::feature_levels::FeatureLevels;
@@ -29,21 +30,34 @@ use crate::runtime::watch_channel;
 use crate::state::digest::MarkerDigests;
 use crate::state::durable::DurablePosition;
 use crate::state::{collect_garbage, reclaim_space};
-use crate::{ApplyListener, Config, Fault};
+use crate::{ApplyListener, Config, Fault, Status};
 
-impl RaftNode {
+/// The result of starting Raft, from which the later steps of a start take their handles.
+pub(super) struct StartedRaft {
+    pub(super) node: Arc<RaftNode>,
+    pub(super) peers: Peers,
+    pub(super) log: LogStore,
+    pub(super) role_changes: RoleChanges,
+    pub(super) apply_failure: ApplyFailure,
+}
+
+impl StartedRaft {
     /// Starts Raft on the current runtime. `hooks` are called after each apply, before `listener`.
     pub(super) async fn start(
         config: &Config,
         election: Election,
+        status: watch_channel::Receiver<Status>,
         tasks: &Tasks,
         resources: Resources,
-        feature_levels: FeatureLevels,
-        hooks: Vec<Arc<dyn ApplyHook>>,
+        mut hooks: Vec<Arc<dyn ApplyHook>>,
         listener: Arc<dyn ApplyListener>,
     ) -> Result<Self, Fault> {
         let Resources { log, store, machine, progress, network, disk_space, close: _ } = resources;
         log.set_listener(listener.clone());
+
+        let feature_levels = FeatureLevels::new(config.feature_levels, &machine);
+        // First, because the tasks that other hooks wake may ask for the level.
+        hooks.insert(0, Arc::new(feature_levels.clone()));
 
         let configured = config.members.iter().chain(&config.observers);
         let addresses = PeerAddresses::new(configured.map(|(id, address)| (*id, address.clone())).collect());
@@ -84,75 +98,67 @@ impl RaftNode {
         election.eligibility.set_excluded(Standing::AT_START.excluded);
         let (leadership, role_changes) = election.start(tasks, &raft);
 
-        let node = Self {
-            member: config.member,
+        let announcements = Announcements::new(file);
+        let node = Arc::new(RaftNode {
+            id: config.member,
             raft,
-            log,
-            store,
             replica,
+            store,
             digests,
-            addresses,
-            announcements: Arc::new(Announcements::new(file)),
-            peers,
-            leadership,
-            role_changes,
-            election,
-            apply_failure,
             disk_space,
-            standing: watch_channel::Sender::new(Standing::AT_START),
-        };
-        node.start_tasks(config, tasks, durable, apply_lock);
-        Ok(node)
+            addresses,
+            announcements,
+            election,
+            leadership,
+            status,
+        });
+        let started = Self { node, peers, log, role_changes, apply_failure };
+        started.start_tasks(config, tasks, durable, apply_lock);
+        Ok(started)
     }
 
     fn start_tasks(&self, config: &Config, tasks: &Tasks, durable: DurablePosition, apply_lock: ApplyLock) {
-        let Self { raft, log, .. } = self;
-        let measuring = peer::measure_round_trips(self.member, self.addresses.clone(), self.peers.clone());
+        let Self { node, peers, log, .. } = self;
+
+        let measuring = peer::measure_round_trips(node.id, node.addresses.clone(), peers.clone());
         tasks.spawn("measure round trips", measuring);
-        let heartbeats = peer::send_heartbeats(raft.clone(), self.peers.clone(), self.leadership.clone());
+        let heartbeats = peer::send_heartbeats(node.raft.clone(), peers.clone(), node.leadership.clone());
         tasks.spawn("send heartbeats", heartbeats);
 
         let compaction = LogCompaction {
-            raft: raft.clone(),
+            node: node.clone(),
             durable,
             log: log.clone(),
-            peers: self.peers.clone(),
+            peers: peers.clone(),
             retention: config.retention,
-            disk_space: self.disk_space.clone(),
         };
         tasks.spawn("compact the log", compaction.run());
 
         tasks.spawn("store the cluster id", log.clone().save_cluster_id());
         tasks.spawn("store the incarnations", log.clone().save_incarnations());
-        tasks.spawn("store the edits", edited_addresses::store(self.addresses.clone(), log.clone()));
-        tasks.spawn("manage the disk space", self.manage_disk_space());
-        if self.disk_space.has_disks() {
-            let guard = CleanupGuard {
-                dirs: DataDirs::of(config),
-                log: log.clone(),
-                store: self.store.clone(),
-                replica: self.replica.clone(),
-                apply_lock,
-            };
-            tasks.spawn("guard the files", guard.run(self.election.metronome));
+        tasks.spawn("store the edits", edited_addresses::store(node.addresses.clone(), log.clone()));
+        tasks.spawn("manage the disk space", manage_disk_space(node));
+        if node.disk_space.has_disks() {
+            let guard =
+                CleanupGuard { dirs: DataDirs::of(config), log: log.clone(), node: node.clone(), apply_lock };
+            tasks.spawn("guard the files", guard.run(node.election.metronome));
         }
     }
+}
 
-    fn manage_disk_space(&self) -> impl Future<Output = ()> + use<> {
-        let disk_space = self.disk_space.clone();
-        let store = self.store.clone();
-        let replica = self.replica.clone();
+fn manage_disk_space(node: &RaftNode) -> impl Future<Output = ()> + use<> {
+    let disk_space = node.disk_space.clone();
+    let store = node.store.clone();
+    let replica = node.replica.clone();
 
-        let state_bytes = move || replica.read(Machine::state_bytes);
-        let reclaiming = reclaim_space(store.clone(), disk_space.clone(), state_bytes.clone());
-        let collecting = collect_garbage(store.clone(), disk_space.clone());
-        let state_size =
-            move || StateSize { bytes: state_bytes(), compaction_bytes: store.compaction_bytes() };
+    let state_bytes = move || replica.read(Machine::state_bytes);
+    let reclaiming = reclaim_space(store.clone(), disk_space.clone(), state_bytes.clone());
+    let collecting = collect_garbage(store.clone(), disk_space.clone());
+    let state_size = move || StateSize { bytes: state_bytes(), compaction_bytes: store.compaction_bytes() };
 
-        async move {
-            if disk_space.has_disks() {
-                tokio::join!(disk_space.run(state_size), reclaiming, collecting);
-            }
+    async move {
+        if disk_space.has_disks() {
+            tokio::join!(disk_space.run(state_size), reclaiming, collecting);
         }
     }
 }
