@@ -176,8 +176,8 @@ pub(crate) fn encode_digest_marker(time: Millis, marker: NonZeroU64) -> Bytes {
 }
 
 /// Encodes the result of a comparison of the digests: an entry that changes no state either.
-pub(crate) fn encode_comparison(time: Millis, differing: Vec<u64>) -> Bytes {
-    let comparison = Some(log::Comparison { differing });
+pub(crate) fn encode_comparison(time: Millis, differing: Vec<MemberId>) -> Bytes {
+    let comparison = Some(log::Comparison { differing: differing.into_iter().map(MemberId::get).collect() });
     log::Batch { time_ms: time, comparison, ..log::Batch::default() }.encode_to_vec().into()
 }
 

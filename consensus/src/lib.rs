@@ -235,7 +235,7 @@ impl Consensus {
         let published = ServerList::parse(&self.read(Machine::member_list));
         let lines =
             published.with_edits(&self.member.node.announcements.own(), &self.member.node.addresses.edited());
-        Some(lines.0.into_iter().map(|(id, line)| (MemberId::new(id), line)).collect())
+        Some(lines.0.into_iter().map(|(id, line)| (id, line)).collect())
     }
 
     /// Records a heartbeat of the session's client.

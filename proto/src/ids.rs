@@ -159,11 +159,6 @@ counter! {
     /// Number of a request, chosen by the client and returned in the reply.
     Xid(i32)
 }
-counter! {
-    /// Id of a member: the `N` of `server.N`, and of `myid`.
-    MemberId(u64)
-}
-
 impl Xid {
     /// The xid of watch events.
     pub const NOTIFICATION: Self = Self(-1);
@@ -171,6 +166,41 @@ impl Xid {
     pub const PING: Self = Self(-2);
     /// The xid of `auth` requests.
     pub const AUTH: Self = Self(-4);
+}
+
+/// Id of a member: the `N` of `server.N`, and of `myid`.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct MemberId(u64);
+
+impl MemberId {
+    /// Creates an id from its number.
+    pub const fn new(value: u64) -> Self {
+        Self(value)
+    }
+
+    /// Returns the number.
+    pub const fn get(self) -> u64 {
+        self.0
+    }
+}
+
+impl From<u64> for MemberId {
+    fn from(value: u64) -> Self {
+        Self(value)
+    }
+}
+
+impl fmt::Display for MemberId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.0)
+    }
+}
+
+/// The bare number, because messages print lists of members: `[1, 3]`.
+impl fmt::Debug for MemberId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 /// Id of an ensemble: random or derived from its first data, and equal on all its members. Members

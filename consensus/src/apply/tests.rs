@@ -85,18 +85,18 @@ async fn log_refuses_each_step_that_breaks_an_invariant() {
     let (_open, store, _) = StoreFactory.build().await.unwrap();
     let mut log = CheckedLog(store);
     let at = |index| LogId::new_term_index(5, index);
-    log.save_vote(&Vote::new(5, 1)).await.unwrap();
+    log.save_vote(&Vote::new(5, MemberId::new(1))).await.unwrap();
     log.blocking_append((0..4).map(|index| blank(5, index))).await.unwrap();
     log.save_committed(Some(at(2))).await.unwrap();
 
-    assert_refused(log.save_vote(&Vote::new(4, 1)).await, "from 5 to 4");
+    assert_refused(log.save_vote(&Vote::new(4, MemberId::new(1))).await, "from 5 to 4");
     assert_refused(log.save_committed(Some(at(1))).await, "committed entry 2");
     assert_refused(log.truncate_after(Some(at(1))).await, "committed entry 2");
     assert_refused(log.purge(at(3)).await, "not committed");
     assert_refused(log.blocking_append([blank(5, 4), blank(5, 6)]).await, "place of entry 5");
     assert_refused(log.blocking_append([blank(6, 4)]).await, "has not entered");
 
-    assert_eq!(log.0.view().vote(), Vote::new(5, 1));
+    assert_eq!(log.0.view().vote(), Vote::new(5, MemberId::new(1)));
     assert_eq!([log.0.committed(), log.0.last()], [Some(at(2)), Some(at(3))]);
 }
 

@@ -130,10 +130,10 @@ impl Admission {
     async fn own_situation(&self) -> Option<Situation> {
         let Self { node, peers, log, .. } = self;
         let RaftNode { raft, replica, election, announcements, .. } = &**node;
-        let id = self.config.member.get();
+        let id = self.config.member;
         let mut file = announcements.own().voters();
         if file.is_empty() {
-            file = self.config.members.keys().map(|id| id.get()).collect();
+            file = self.config.members.keys().copied().collect();
         }
 
         let (mut disk, membership) = recall::decode(describe(raft, log, peers, &file).await?);
@@ -185,7 +185,7 @@ impl Admission {
                 // The only voter of its log stands right after this round, and asks for no votes.
                 timeout(limit, last_commit::ask(peers, peer)).await.ok()??;
             }
-            Some((peer.get(), disk, membership))
+            Some((peer, disk, membership))
         });
 
         let mut answers = BTreeMap::new();
@@ -242,11 +242,8 @@ impl Admission {
         match step {
             Step::Found => {
                 // Every member writes the same first entry. Raft refuses if a peer has been faster.
-                let nodes = self
-                    .config
-                    .members
-                    .iter()
-                    .map(|(id, address)| (id.get(), openraft::BasicNode::new(address)));
+                let nodes =
+                    self.config.members.iter().map(|(id, address)| (*id, openraft::BasicNode::new(address)));
                 if raft.initialize(nodes.collect::<BTreeMap<_, _>>()).await.is_ok() {
                     info!(members = self.config.members.len(), "bootstrapped a new ensemble");
                 }

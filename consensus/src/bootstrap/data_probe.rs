@@ -23,7 +23,7 @@ use crate::peer::{PeerHandshake, TcpTransport, Transport};
 use crate::recovery::Disk;
 
 /// The disks of the other voters that answer.
-pub(crate) async fn ask_as_stranger(config: &Config, network: &TcpTransport) -> BTreeMap<u64, Disk> {
+pub(crate) async fn ask_as_stranger(config: &Config, network: &TcpTransport) -> BTreeMap<MemberId, Disk> {
     let others = config.members.keys().filter(|id| **id != config.member);
     let answers = others.map(|id| async {
         let mut disk = ask_disk(config, network, *id).await?;
@@ -31,7 +31,7 @@ pub(crate) async fn ask_as_stranger(config: &Config, network: &TcpTransport) -> 
         if disk.has_data() && disk.cluster.is_none() {
             disk.cluster = Some(ask_cluster_id(config, network, *id).await?);
         }
-        Some((id.get(), disk))
+        Some((*id, disk))
     });
     join_all(answers).await.into_iter().flatten().collect()
 }
@@ -60,7 +60,7 @@ impl ClusterProbe {
     /// Whether a member is the only voter of its ensemble, as after a forced new one.
     pub async fn is_only_voter(&self, peer: MemberId) -> bool {
         let disk = ask_disk(&self.config, &self.network, peer).await;
-        disk.is_some_and(|disk| disk.members_at.is_some() && disk.is_alone(peer.get()))
+        disk.is_some_and(|disk| disk.members_at.is_some() && disk.is_alone(peer))
     }
 }
 

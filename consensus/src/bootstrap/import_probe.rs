@@ -83,7 +83,7 @@ impl ClusterProbe {
 
         // As in ZooKeeper, an observer needs a server line only in its own file.
         let is_observer = self.config.observers.contains_key(&self.config.member);
-        let may_join = is_observer || disk.members.contains(&self.config.member.get());
+        let may_join = is_observer || disk.members.contains(&self.config.member);
 
         match (disk.has_data(), disk.cluster) {
             (false, None) => ImportPeer::Empty,

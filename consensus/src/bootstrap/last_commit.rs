@@ -51,6 +51,6 @@ pub(crate) async fn ask(peers: &Peers, peer: MemberId) -> Option<()> {
         Ok(Err(status)) if status.code() == Code::Unimplemented => None,
         _ => return None,
     };
-    peers.election().commit_survey.record(peer.get(), committed);
+    peers.election().commit_survey.record(peer, committed);
     Some(())
 }

@@ -45,7 +45,11 @@ pub(crate) async fn outvote(
 async fn ask(peers: &Peers, member: MemberId, term: u64, lacking: Option<Landmark>) {
     let Some(mut peer) = peers.urgent_client(member) else { return };
     let followers = peers.election().quorum(term).members();
-    let request = SetAsideRequest { term, followers, lacking: lacking.map(Landmark::encode) };
+    let request = SetAsideRequest {
+        term,
+        followers: followers.into_iter().map(MemberId::get).collect(),
+        lacking: lacking.map(Landmark::encode),
+    };
 
     // The next heartbeat shows whether it has worked.
     let _ = timeout(PEER_REPLY_TIMEOUT, peer.set_aside(request)).await;

@@ -49,7 +49,7 @@ pub(crate) fn decode(reply: RecallReply) -> (Disk, StoredMembership) {
     let voters = match stored.log_id() {
         Some(_) => stored.membership().get_joint_config().clone(),
         None if reply.file_voters.is_empty() => Vec::new(),
-        None => vec![reply.file_voters.into_iter().collect()],
+        None => vec![reply.file_voters.into_iter().map(MemberId::new).collect()],
     };
     let disk = Disk {
         cluster: ClusterId::new(reply.cluster),

@@ -10,6 +10,7 @@
 //! Votes that are given during a pre-vote can elect a leader of an earlier term, which its own
 //! higher vote then blocks.
 
+use proto::MemberId;
 use std::collections::BTreeMap;
 
 use proto::limits::VOTE_TIMEOUT_MAX;
@@ -19,7 +20,7 @@ use crate::raft::quorum::VoterSets;
 use crate::runtime::watch_channel;
 
 /// The newest granted vote of each voter.
-type Grants = BTreeMap<u64, GrantedVote>;
+type Grants = BTreeMap<MemberId, GrantedVote>;
 
 /// A vote for this member. A newer vote compares as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,18 +32,24 @@ struct GrantedVote {
 /// The votes that this member has received as a candidate. Clones share them.
 #[derive(Clone, Debug)]
 pub(super) struct Ballot {
-    candidate: u64,
+    candidate: MemberId,
     grants: watch_channel::Sender<Grants>,
 }
 
 impl Ballot {
-    pub(super) fn new(candidate: u64) -> Self {
+    pub(super) fn new(candidate: MemberId) -> Self {
         Self { candidate, grants: watch_channel::Sender::new(Grants::new()) }
     }
 
     /// Records a granted vote. Returns `true` as soon as it is part of a quorum of recent votes,
     /// and `false` when it has become too old for that.
-    pub(super) async fn count(&self, voters: &VoterSets, voter: u64, term: u64, asked_at: Instant) -> bool {
+    pub(super) async fn count(
+        &self,
+        voters: &VoterSets,
+        voter: MemberId,
+        term: u64,
+        asked_at: Instant,
+    ) -> bool {
         let grant = GrantedVote { term, asked_at };
         self.grants.send_modify(|grants| {
             let newest = grants.entry(voter).or_insert(grant);
@@ -68,14 +75,23 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn votes_count_only_together_and_while_they_are_recent() {
         let voters = VoterSets::from_ids(&[&[1, 2, 3, 4, 5]]);
-        let ballot = Ballot::new(1);
+        let ballot = Ballot::new(MemberId::new(1));
         let vote = async |voter, term, after| {
             sleep(after).await;
             ballot.count(&voters, voter, term, Instant::now()).await
         };
         let (early, late) = (VOTE_TIMEOUT_MAX / 10, 2 * VOTE_TIMEOUT_MAX);
-        assert_eq!(tokio::join!(vote(2, 7, early), vote(3, 7, late)), (false, false));
-        assert_eq!(tokio::join!(vote(2, 7, early), vote(3, 8, early)), (false, false));
-        assert_eq!(tokio::join!(vote(2, 9, early), vote(3, 9, 2 * early)), (true, true));
+        assert_eq!(
+            tokio::join!(vote(MemberId::new(2), 7, early), vote(MemberId::new(3), 7, late)),
+            (false, false)
+        );
+        assert_eq!(
+            tokio::join!(vote(MemberId::new(2), 7, early), vote(MemberId::new(3), 8, early)),
+            (false, false)
+        );
+        assert_eq!(
+            tokio::join!(vote(MemberId::new(2), 9, early), vote(MemberId::new(3), 9, 2 * early)),
+            (true, true)
+        );
     }
 }

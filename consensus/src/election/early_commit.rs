@@ -8,6 +8,7 @@
 //! The leader's commit index can then be behind a write that a client has seen. Whatever must cover
 //! all answered writes takes a read index, which includes [`EarlyCommit::announced`].
 
+use proto::MemberId;
 use std::collections::BTreeSet;
 use std::fmt::{self, Debug, Formatter};
 use std::sync::{Arc, OnceLock};
@@ -25,7 +26,7 @@ use crate::runtime::watch_channel;
 /// This member's part in early commits. Clones share it.
 #[derive(Clone)]
 pub(crate) struct EarlyCommit {
-    own: u64,
+    own: MemberId,
     log: LogView,
     /// Empty until Raft has started.
     metrics: Arc<OnceLock<watch_channel::Receiver<RaftMetrics<TypeConfig>>>>,
@@ -33,7 +34,7 @@ pub(crate) struct EarlyCommit {
 }
 
 impl EarlyCommit {
-    pub(super) fn new(own: u64, log: LogView) -> Self {
+    pub(super) fn new(own: MemberId, log: LogView) -> Self {
         Self { own, log, metrics: Arc::default(), announced: Arc::default() }
     }
 
@@ -43,7 +44,7 @@ impl EarlyCommit {
 
     /// Whether this member and `peer` are a majority of the newest membership, and that is
     /// committed in `term`.
-    pub(crate) fn has_majority_with(&self, peer: u64, term: u64) -> bool {
+    pub(crate) fn has_majority_with(&self, peer: MemberId, term: u64) -> bool {
         let Some(metrics) = self.metrics.get() else { return false };
         let metrics = metrics.borrow();
 
@@ -56,7 +57,7 @@ impl EarlyCommit {
 
     /// The entry that the leader of `term` may announce to `follower`, which was sent the log up to
     /// `sent`. From now on, each read index includes that entry.
-    pub(crate) fn announce(&self, term: u64, follower: u64, sent: Option<LogId>) -> Option<LogId> {
+    pub(crate) fn announce(&self, term: u64, follower: MemberId, sent: Option<LogId>) -> Option<LogId> {
         let durable = self.log.durable();
         #[cfg(any(test, feature = "simulation"))]
         let durable = if is_injected(Bug::CommitBeforeLeaderFsync) { sent } else { durable };
@@ -100,7 +101,7 @@ fn common_prefix(term: u64, one: Option<LogId>, other: Option<LogId>) -> Option<
 }
 
 /// Whether both members are voters and a majority, in a membership that is not joint.
-fn is_majority(voter_sets: &[BTreeSet<u64>], pair: [u64; 2]) -> bool {
+fn is_majority(voter_sets: &[BTreeSet<MemberId>], pair: [MemberId; 2]) -> bool {
     let [voters] = voter_sets else { return false };
     pair.iter().all(|member| voters.contains(member)) && 2 * pair.len() > voters.len()
 }
@@ -108,6 +109,7 @@ fn is_majority(voter_sets: &[BTreeSet<u64>], pair: [u64; 2]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::raft::types::member_ids;
 
     #[test]
     fn only_two_of_at_most_three_voters_commit_early() {
@@ -121,8 +123,8 @@ mod tests {
             (&[], false),
         ];
         for (sets, expected) in rows {
-            let voter_sets = Vec::from_iter(sets.iter().map(|voters| voters.iter().copied().collect()));
-            assert_eq!(is_majority(&voter_sets, [1, 2]), expected, "{sets:?}");
+            let voter_sets = Vec::from_iter(sets.iter().map(|voters| member_ids(voters.iter().copied())));
+            assert_eq!(is_majority(&voter_sets, [MemberId::new(1), MemberId::new(2)]), expected, "{sets:?}");
         }
     }
 

@@ -4,6 +4,7 @@
 //! old reply counted as the answer to a newer request, a deposed leader would believe in a fresh
 //! quorum. A heartbeat has a number, and its reply belongs to no other request.
 
+use proto::MemberId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -40,7 +41,7 @@ impl Ack {
 #[derive(Clone, Debug)]
 pub(crate) struct HeartbeatAcks {
     last_sent: Arc<AtomicU64>,
-    acks: watch_channel::Sender<BTreeMap<u64, Ack>>,
+    acks: watch_channel::Sender<BTreeMap<MemberId, Ack>>,
 }
 
 impl Default for HeartbeatAcks {
@@ -62,7 +63,7 @@ impl HeartbeatAcks {
 
     /// Records that `member` had not voted in a later term than `term` when it received this
     /// heartbeat.
-    pub(crate) fn record(&self, member: u64, term: u64, sent: SentHeartbeat, health: MemberHealth) {
+    pub(crate) fn record(&self, member: MemberId, term: u64, sent: SentHeartbeat, health: MemberHealth) {
         let answer = Answer::new(sent.at, health);
         let ack = Ack { term, number: sent.number, answer };
 
@@ -77,7 +78,7 @@ impl HeartbeatAcks {
 
     /// Records that the stream of entries to `member` has broken. That says nothing new if the
     /// member has not answered a heartbeat within `lease` either.
-    pub(crate) fn record_broken_stream(&self, member: u64, lease: Duration) {
+    pub(crate) fn record_broken_stream(&self, member: MemberId, lease: Duration) {
         self.acks.send_modify(|acks| {
             if let Some(ack) = acks.get_mut(&member).filter(|ack| ack.answer.received_at.elapsed() < lease) {
                 ack.answer.stream_broke_at = Some(Instant::now());
@@ -86,12 +87,12 @@ impl HeartbeatAcks {
     }
 
     /// Whether a member follows, but counts for no quorum.
-    pub(crate) fn abstains(&self, member: u64) -> bool {
+    pub(crate) fn abstains(&self, member: MemberId) -> bool {
         self.acks.borrow().get(&member).is_some_and(|ack| ack.answer.health.abstains)
     }
 
     /// The newest answer of each member that counts in `term`.
-    pub(super) fn answers(&self, term: u64) -> BTreeMap<u64, Answer> {
+    pub(super) fn answers(&self, term: u64) -> BTreeMap<MemberId, Answer> {
         let acks = self.acks.borrow();
         acks.iter()
             .filter(|(_, ack)| ack.counts_in(term))
@@ -100,7 +101,7 @@ impl HeartbeatAcks {
     }
 
     /// Returns when `member` has answered a heartbeat within the last `period`.
-    pub(crate) async fn wait_for_answer(&self, member: u64, period: Duration) {
+    pub(crate) async fn wait_for_answer(&self, member: MemberId, period: Duration) {
         let is_recent = |ack: &Ack| ack.answer.received_at.elapsed() < period;
         // This cannot fail, because `self` holds the sender.
         drop(self.acks.subscribe().wait_for(|acks| acks.get(&member).is_some_and(is_recent)).await);
@@ -108,8 +109,8 @@ impl HeartbeatAcks {
 
     /// Returns when a quorum has accepted a heartbeat of `term` with a higher number than `after`.
     /// The leader counts as one of them if it is a voter.
-    pub(super) async fn wait_for_quorum(&self, leader: u64, voters: &VoterSets, term: u64, after: u64) {
-        let has_quorum = |acks: &BTreeMap<u64, Ack>| {
+    pub(super) async fn wait_for_quorum(&self, leader: MemberId, voters: &VoterSets, term: u64, after: u64) {
+        let has_quorum = |acks: &BTreeMap<MemberId, Ack>| {
             let is_proof = |ack: &Ack| ack.counts_in(term) && ack.number > after;
             voters.is_quorum(|voter| voter == leader || acks.get(&voter).is_some_and(is_proof))
         };
@@ -133,9 +134,16 @@ mod tests {
         let question = acks.last_sent();
         let new = acks.next_heartbeat();
         for (member, term, is_new) in answers {
-            acks.record(*member, *term, if *is_new { new } else { old }, MemberHealth::default());
+            acks.record(
+                MemberId::new(*member),
+                *term,
+                if *is_new { new } else { old },
+                MemberHealth::default(),
+            );
         }
-        acks.wait_for_quorum(1, &VoterSets::from_ids(voter_sets), TERM, question).now_or_never().is_some()
+        acks.wait_for_quorum(MemberId::new(1), &VoterSets::from_ids(voter_sets), TERM, question)
+            .now_or_never()
+            .is_some()
     }
 
     #[test]

@@ -93,7 +93,7 @@ pub(crate) fn publish(
             set_voters(VoterSets::of(known.membership_config.membership()));
 
             let now = Leadership {
-                leader: known.current_leader.map(MemberId::new),
+                leader: known.current_leader,
                 term: known.vote.leader_id.term,
                 is_self: known.state == ServerState::Leader,
             };

@@ -115,7 +115,7 @@ pub(crate) struct Election {
     pub(crate) stall_detector: StallDetector,
     pub(crate) log: LogView,
     pub(crate) metronome: Metronome,
-    own: u64,
+    own: MemberId,
     voters: Arc<Mutex<VoterSets>>,
     ballot: Ballot,
     /// Runs while a candidate waits for this member's answer.
@@ -147,8 +147,8 @@ impl Election {
         Self {
             eligibility: Eligibility::new(voter_recovery.clone()),
             voter_recovery,
-            commit_survey: CommitSurvey::new(own.get(), timeouts.clone()),
-            early_commit: EarlyCommit::new(own.get(), log.view()),
+            commit_survey: CommitSurvey::new(own, timeouts.clone()),
+            early_commit: EarlyCommit::new(own, log.view()),
             leader_lease: LeaderLease::new(timeouts.clone()),
             stall_detector: StallDetector::new(log.view(), timeouts.patience()),
             timeouts,
@@ -158,9 +158,9 @@ impl Election {
             heartbeat_acks: HeartbeatAcks::default(),
             log: log.view(),
             metronome: Metronome::start(),
-            own: own.get(),
+            own: own,
             voters: Arc::default(),
-            ballot: Ballot::new(own.get()),
+            ballot: Ballot::new(own),
             vote_requests: WorkClock::default(),
             lease_shortened: Arc::default(),
             stream_broke: Arc::default(),
@@ -177,7 +177,7 @@ impl Election {
 
         let election = self.clone();
         let (leadership, role_changes) = leadership::publish(tasks, raft, move |voters| {
-            election.timeouts.round_trips().set_voters(voters.ids().map(MemberId::new).collect());
+            election.timeouts.round_trips().set_voters(voters.ids().collect());
             *election.voters.lock() = voters;
         });
 
@@ -204,7 +204,7 @@ impl Election {
 
     /// Whether a quorum with `peer` for a log with this end would keep what other voters have
     /// committed.
-    pub(crate) fn keeps_commits(&self, peer: u64, log_end: Option<LogId>) -> bool {
+    pub(crate) fn keeps_commits(&self, peer: MemberId, log_end: Option<LogId>) -> bool {
         self.commit_survey.allows(&self.voters(), peer, log_end)
     }
 
@@ -303,7 +303,7 @@ impl Election {
     /// Records a vote that this member has requested at `asked_at` and received. Returns whether
     /// it may be counted; otherwise it must be requested again.
     pub(crate) async fn count_vote(&self, voter: MemberId, term: u64, asked_at: Instant) -> bool {
-        self.ballot.count(&self.voters(), voter.get(), term, asked_at).await
+        self.ballot.count(&self.voters(), voter, term, asked_at).await
     }
 
     /// Answers a pre-vote request.
@@ -346,19 +346,15 @@ impl Election {
 
     /// Collects the facts by which [`vote_rules`] judges a request.
     fn voter(&self, request: &VoteRequest<TypeConfig>) -> Voter {
-        let candidate = MemberId::new(request.vote.leader_id.voted_for);
+        let candidate = request.vote.leader_id.voted_for;
         let has_active_leader = self.lease_holds_back(candidate, request.vote.leader_id.term);
 
         Voter {
             may_vote: self.voter_recovery.may_vote_for(request.last_log_id),
-            keeps_commits: self.keeps_commits(candidate.get(), request.last_log_id),
+            keeps_commits: self.keeps_commits(candidate, request.last_log_id),
             has_active_leader,
             is_voting: self.is_voting(),
-            takes_precedence: self.tiebreak.takes_precedence(
-                MemberId::new(self.own),
-                candidate,
-                request.last_log_id,
-            ),
+            takes_precedence: self.tiebreak.takes_precedence(self.own, candidate, request.last_log_id),
         }
     }
 

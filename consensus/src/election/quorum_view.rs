@@ -1,5 +1,6 @@
 //! Judges a leader's contact with its voters, from their newest answers to its heartbeats.
 
+use proto::MemberId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -40,9 +41,9 @@ impl Answer {
 /// left the term or its log hangs.
 #[derive(Debug)]
 pub(crate) struct QuorumView {
-    pub(super) leader: u64,
+    pub(super) leader: MemberId,
     pub(super) voters: VoterSets,
-    pub(super) answers: BTreeMap<u64, Answer>,
+    pub(super) answers: BTreeMap<MemberId, Answer>,
     /// How long a voter may be silent.
     pub(super) silence_max: Duration,
 }
@@ -61,7 +62,7 @@ impl QuorumView {
     }
 
     /// The members that have answered in this term.
-    pub(crate) fn members(&self) -> Vec<u64> {
+    pub(crate) fn members(&self) -> Vec<MemberId> {
         self.answers.keys().copied().collect()
     }
 
@@ -76,7 +77,7 @@ impl QuorumView {
     }
 
     /// Whether a quorum does better without this member, because it has much faster disks.
-    pub(crate) fn is_spare(&self, member: u64) -> bool {
+    pub(crate) fn is_spare(&self, member: MemberId) -> bool {
         let Some(Answer { health: own, .. }) = self.answers.get(&member) else { return false };
         let is_faster = |other: MemberHealth| FASTER_DISK_FACTOR * other.disk_wait < own.disk_wait;
         self.is_quorum(|voter, health| voter != member && is_faster(health))
@@ -94,7 +95,7 @@ impl QuorumView {
     }
 
     /// Whether the voters that have answered recently and fulfil `condition` are a quorum.
-    fn is_quorum(&self, condition: impl Fn(u64, MemberHealth) -> bool) -> bool {
+    fn is_quorum(&self, condition: impl Fn(MemberId, MemberHealth) -> bool) -> bool {
         self.voters.is_quorum(|voter| {
             self.answers.get(&voter).is_some_and(|answer| {
                 answer.received_at.elapsed() <= self.silence_max && condition(voter, answer.health)
@@ -112,17 +113,22 @@ mod tests {
         let answer = |&(member, millis, cannot_call)| {
             let health =
                 MemberHealth { disk_wait: Duration::from_millis(millis), cannot_call, abstains: false };
-            (member, Answer::new(Instant::now(), health))
+            (MemberId::new(member), Answer::new(Instant::now(), health))
         };
         let answers = answers.iter().map(answer).collect();
-        QuorumView { leader: 1, voters: VoterSets::from_ids(&[voters]), answers, silence_max: Duration::MAX }
+        QuorumView {
+            leader: MemberId::new(1),
+            voters: VoterSets::from_ids(&[voters]),
+            answers,
+            silence_max: Duration::MAX,
+        }
     }
 
     #[test]
     fn member_is_spare_only_beside_a_majority_with_faster_disks() {
         let is_spare = |waits: &[u64]| {
             let answers: Vec<_> = (1..).zip(waits).map(|(member, wait)| (member, *wait, false)).collect();
-            view(&[1, 2, 3], &answers).is_spare(1)
+            view(&[1, 2, 3], &answers).is_spare(MemberId::new(1))
         };
         assert!(is_spare(&[1_000, 2, 200]));
         assert!(!is_spare(&[1_000, 2, 400]), "the other two would be little faster");

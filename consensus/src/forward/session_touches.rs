@@ -275,7 +275,7 @@ impl TouchSender {
         };
 
         let answer = if leadership.is_self {
-            self.tracker.report(leader.get(), &report)
+            self.tracker.report(leader, &report)
         } else {
             self.send(leadership, leader, report).await
         };

@@ -5,6 +5,7 @@
 //! believes what a quorum says. Two quorums overlap, so no later leader assumes an earlier time
 //! than all members of one quorum claim. The sessions of a process are confirmed up to that time.
 
+use proto::MemberId;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::RangeInclusive;
@@ -16,7 +17,7 @@ use crate::raft::convert::{decode_age, encode_millis};
 use crate::raft::quorum::VoterSets;
 
 /// One run of a member: its id and its `boot`.
-pub(super) type Process = (u64, u64);
+pub(super) type Process = (MemberId, u64);
 
 /// The last sign of a process.
 #[derive(Clone, Copy, Debug)]
@@ -30,19 +31,19 @@ pub(super) struct Seen {
 /// What the leader of one term knows about the processes that have sessions.
 #[derive(Debug)]
 pub(super) struct Absences {
-    own: u64,
+    own: MemberId,
     /// The present voters.
     pub(super) voters: VoterSets,
     pub(super) elected_at: Instant,
     pub(super) last_seen: BTreeMap<Process, Seen>,
     /// The absences that each member has learnt from earlier leaders.
-    inherited: BTreeMap<u64, BTreeMap<Process, Seen>>,
+    inherited: BTreeMap<MemberId, BTreeMap<Process, Seen>>,
     /// The earliest times of the absences that each member may repeat to the next leader.
-    claims: BTreeMap<u64, BTreeMap<Process, Instant>>,
+    claims: BTreeMap<MemberId, BTreeMap<Process, Instant>>,
 }
 
 impl Absences {
-    pub(super) fn new(own: u64, voters: VoterSets, elected_at: Instant) -> Self {
+    pub(super) fn new(own: MemberId, voters: VoterSets, elected_at: Instant) -> Self {
         Self { own, voters, elected_at, last_seen: [].into(), inherited: [].into(), claims: [].into() }
     }
 
@@ -50,14 +51,14 @@ impl Absences {
     /// measured their ages between `taken_after` and `now`.
     pub(super) fn record_claims(
         &mut self,
-        member: u64,
+        member: MemberId,
         claims: &[Absence],
         taken_after: Instant,
         now: Instant,
     ) {
         let mut earliest = BTreeMap::new();
         for claim in claims {
-            earliest.insert((claim.member, claim.boot), decode_age(taken_after, claim.ago_ms));
+            earliest.insert((MemberId::new(claim.member), claim.boot), decode_age(taken_after, claim.ago_ms));
         }
         self.claims.insert(member, earliest);
 
@@ -66,7 +67,7 @@ impl Absences {
             let inherited = vacant.insert(BTreeMap::new());
             for claim in claims {
                 let latest = Seen { at: decode_age(now, claim.ago_ms), connection: claim.connection };
-                inherited.insert((claim.member, claim.boot), latest);
+                inherited.insert((MemberId::new(claim.member), claim.boot), latest);
             }
         }
 
@@ -116,7 +117,7 @@ impl Absences {
     }
 
     /// Names the processes that were last seen before `overdue`, for the answer to `member`.
-    pub(super) fn announce(&mut self, member: u64, overdue: Instant, now: Instant) -> Vec<Absence> {
+    pub(super) fn announce(&mut self, member: MemberId, overdue: Instant, now: Instant) -> Vec<Absence> {
         let claims = self.claims.entry(member).or_default();
         let mut absences = Vec::new();
         for (&process, seen) in self.last_seen.iter().filter(|(_, seen)| seen.at < overdue) {
@@ -126,7 +127,7 @@ impl Absences {
 
             let (absent_member, boot) = process;
             let ago_ms = encode_millis(now - seen.at);
-            absences.push(Absence { member: absent_member, boot, connection: seen.connection, ago_ms });
+            absences.push(Absence { member: absent_member.get(), boot, connection: seen.connection, ago_ms });
         }
         absences
     }
@@ -143,16 +144,17 @@ mod tests {
 
     use super::*;
 
-    const ABSENT: Process = (5, 77);
+    const ABSENT: Process = (MemberId::new(5), 77);
 
     /// Member 1 leads five voters. The first members claim an absence of these milliseconds.
     fn elected(claims: &[Option<u32>], connection: u64) -> (Absences, Instant) {
         let (voters, now) = (VoterSets::from_ids(&[&[1, 2, 3, 4, 5]]), Instant::now());
-        let mut absences = Absences::new(1, voters, now);
+        let mut absences = Absences::new(MemberId::new(1), voters, now);
         absences.last_seen.insert(ABSENT, Seen { at: now, connection: 7 });
         for (member, claim) in (1..).zip(claims) {
-            let claim = claim.map(|ago_ms| Absence { member: ABSENT.0, boot: ABSENT.1, ago_ms, connection });
-            absences.record_claims(member, claim.as_slice(), now, now);
+            let claim =
+                claim.map(|ago_ms| Absence { member: ABSENT.0.get(), boot: ABSENT.1, ago_ms, connection });
+            absences.record_claims(MemberId::new(member), claim.as_slice(), now, now);
         }
         (absences, now)
     }
@@ -170,8 +172,13 @@ mod tests {
     #[test]
     fn restarted_member_in_the_first_quorum_does_not_erase_an_absence() {
         let (mut absences, now) = elected(&[Some(900), Some(900), None], 7);
-        absences.record_claims(2, &[], now, now);
-        absences.record_claims(4, &[Absence { member: 5, boot: 77, ago_ms: 900, connection: 7 }], now, now);
+        absences.record_claims(MemberId::new(2), &[], now, now);
+        absences.record_claims(
+            MemberId::new(4),
+            &[Absence { member: 5, boot: 77, ago_ms: 900, connection: 7 }],
+            now,
+            now,
+        );
         assert_eq!((now - absences.seen_at(ABSENT)).as_millis(), 900);
     }
 
@@ -185,14 +192,18 @@ mod tests {
     fn absence_limits_a_confirmation_until_a_quorum_has_withdrawn_it() {
         let (mut absences, elected_at) = elected(&[None; 5], 7);
         let now = elected_at + Duration::from_secs(5);
-        assert!((1..=4).all(|member| absences.announce(member, now, now).len() == 1));
-        assert_eq!(absences.present_until(&((5, 78)..=(5, 78)), now), Some(now), "a new process");
+        assert!((1..=4).all(|member| absences.announce(MemberId::new(member), now, now).len() == 1));
+        assert_eq!(
+            absences.present_until(&((MemberId::new(5), 78)..=(MemberId::new(5), 78)), now),
+            Some(now),
+            "a new process"
+        );
 
         absences.record_report(ABSENT..=ABSENT, now);
-        assert_eq!(absences.announce(2, now, now), []);
+        assert_eq!(absences.announce(MemberId::new(2), now, now), []);
         assert_eq!(absences.present_until(&(ABSENT..=ABSENT), now), Some(elected_at), "a lost answer");
 
-        absences.record_claims(2, &[], now, now);
+        absences.record_claims(MemberId::new(2), &[], now, now);
         assert_eq!(absences.present_until(&(ABSENT..=ABSENT), now), Some(now));
     }
 
@@ -204,7 +215,7 @@ mod tests {
         assert_eq!(absences.present_until(&(ABSENT..=ABSENT), now), None, "no quorum has reported");
 
         let claim = Absence { member: 5, boot: 77, ago_ms: 1_000, connection: 7 };
-        (2..=3).for_each(|member| absences.record_claims(member, &[claim], taken_at, now));
+        (2..=3).for_each(|member| absences.record_claims(MemberId::new(member), &[claim], taken_at, now));
         assert_eq!(absences.present_until(&(ABSENT..=ABSENT), now), Some(elected_at));
     }
 }

@@ -1,6 +1,7 @@
 //! Appends the entries of a comparison: a marker at which all members compute a digest of their
 //! state, and the result.
 
+use proto::MemberId;
 use std::num::NonZeroU64;
 
 use crate::apply::Raft;
@@ -20,7 +21,7 @@ pub(crate) async fn append_digest_marker(raft: &Raft, marker: NonZeroU64) -> Res
 ///
 /// # Errors
 /// The same as those of [`append_digest_marker`].
-pub(crate) async fn append_comparison(raft: &Raft, differing: Vec<u64>) -> Result<(), String> {
+pub(crate) async fn append_comparison(raft: &Raft, differing: Vec<MemberId>) -> Result<(), String> {
     append(raft, Batch(entry::encode_comparison(clock::wall(), differing))).await.map(drop)
 }
 

@@ -7,6 +7,7 @@
 //!
 //! One low disk alone rejects nothing, because a single member could then stop all writes.
 
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +42,7 @@ struct DiskReports {
     /// When this member began to lead. Members without a report have space at first, unless the
     /// leader has none.
     since: Instant,
-    by_member: BTreeMap<u64, DiskReport>,
+    by_member: BTreeMap<MemberId, DiskReport>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +58,7 @@ enum Verdict {
     /// A majority has space, but the leader has none.
     LeaderLow,
     /// These voters lack space or are silent, and the others are not a majority.
-    Full(BTreeSet<u64>),
+    Full(BTreeSet<MemberId>),
 }
 
 impl DiskLimit {
@@ -74,7 +75,7 @@ impl DiskLimit {
     }
 
     /// Records whether the disk of another member is low.
-    pub(crate) fn record(&self, member: u64, is_low: bool) {
+    pub(crate) fn record(&self, member: MemberId, is_low: bool) {
         let previous =
             self.reports.lock().by_member.insert(member, DiskReport { is_low, at: Instant::now() });
 
@@ -105,28 +106,29 @@ impl DiskLimit {
     }
 
     /// Whether a member has reported that its disk is not low.
-    fn has_reported_space(&self, member: u64) -> bool {
+    fn has_reported_space(&self, member: MemberId) -> bool {
         self.reports.lock().by_member.get(&member).is_some_and(|report| !report.is_low)
     }
 
     /// Whether the last report of a member says that its disk is low.
-    pub(super) fn has_reported_low(&self, member: u64) -> bool {
+    pub(super) fn has_reported_low(&self, member: MemberId) -> bool {
         self.reports.lock().by_member.get(&member).is_some_and(|report| report.is_low)
     }
 
     /// Judges the voters of a membership, which has two sets of them during a change. `own` is the
     /// id of this member.
-    fn judge(&self, own: u64, configs: &[BTreeSet<u64>]) -> Verdict {
+    fn judge(&self, own: MemberId, configs: &[BTreeSet<MemberId>]) -> Verdict {
         let is_low = self.own.is_low();
         let reports = self.reports.lock();
-        let has_space = |id: u64| match reports.by_member.get(&id) {
+        let has_space = |id: MemberId| match reports.by_member.get(&id) {
             _ if id == own => !is_low,
             Some(report) => !report.is_low && report.at.elapsed() < self.report_age_max,
             None => !is_low && reports.since.elapsed() < self.report_age_max,
         };
         let is_any_low = is_low || reports.by_member.values().any(|report| report.is_low);
-        let has_majority =
-            |voters: &BTreeSet<u64>| 2 * voters.iter().filter(|id| has_space(**id)).count() > voters.len();
+        let has_majority = |voters: &BTreeSet<MemberId>| {
+            2 * voters.iter().filter(|id| has_space(**id)).count() > voters.len()
+        };
 
         // Without a low disk, silent voters are no reason to reject anything.
         if is_any_low && !configs.iter().all(has_majority) {
@@ -210,7 +212,9 @@ fn log(verdict: &Verdict) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::raft::types::member_ids;
 
+    const LEADER: MemberId = MemberId::new(1);
     const TICK: Duration = Duration::from_secs(2);
 
     fn limit() -> DiskLimit {
@@ -219,26 +223,32 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn writes_need_a_majority_of_voters_with_disk_space() {
-        let (limit, voters) = (limit(), [BTreeSet::from([1, 2, 3])]);
-        assert_eq!(limit.judge(1, &voters), Verdict::Sufficient);
-        limit.record(2, true);
-        limit.record(4, true);
-        assert_eq!(limit.judge(1, &voters), Verdict::Sufficient, "one voter and an observer may be low");
-        limit.record(3, true);
-        assert_eq!(limit.judge(1, &voters), Verdict::Full([2, 3].into()));
-        limit.record(3, false);
-        assert_eq!(limit.judge(1, &voters), Verdict::Sufficient);
-        let joint = [BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2])];
-        assert_eq!(limit.judge(1, &joint), Verdict::Full([2].into()), "each configuration needs a majority");
+        let limit = limit();
+        let voters = [member_ids([1, 2, 3])];
+        assert_eq!(limit.judge(LEADER, &voters), Verdict::Sufficient);
+        limit.record(MemberId::new(2), true);
+        limit.record(MemberId::new(4), true);
+        assert_eq!(limit.judge(LEADER, &voters), Verdict::Sufficient, "one voter and an observer may be low");
+        limit.record(MemberId::new(3), true);
+        assert_eq!(limit.judge(LEADER, &voters), Verdict::Full(member_ids([2, 3])));
+        limit.record(MemberId::new(3), false);
+        assert_eq!(limit.judge(LEADER, &voters), Verdict::Sufficient);
+        let joint = [member_ids([1, 2, 3]), member_ids([1, 2])];
+        assert_eq!(
+            limit.judge(LEADER, &joint),
+            Verdict::Full(member_ids([2])),
+            "each configuration needs a majority"
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn silent_voter_counts_as_low_only_beside_a_low_one() {
-        let (limit, voters) = (limit(), [BTreeSet::from([1, 2, 3])]);
-        limit.record(2, false);
+        let limit = limit();
+        let voters = [member_ids([1, 2, 3])];
+        limit.record(MemberId::new(2), false);
         tokio::time::advance(TICK * DISK_REPORT_TICKS_MAX).await;
-        assert_eq!(limit.judge(1, &voters), Verdict::Sufficient);
-        limit.record(2, true);
-        assert_eq!(limit.judge(1, &voters), Verdict::Full([2, 3].into()));
+        assert_eq!(limit.judge(LEADER, &voters), Verdict::Sufficient);
+        limit.record(MemberId::new(2), true);
+        assert_eq!(limit.judge(LEADER, &voters), Verdict::Full(member_ids([2, 3])));
     }
 }

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use machine::{EntryFlags, FeatureLevel, Machine};
 use openraft::async_runtime::WatchReceiver;
+use proto::ClusterId;
 use proto::limits::FEATURE_LEVEL_RAISE_TIMEOUT;
 use proto::peer::{FeatureLevelsReply, MemberFeatureLevel};
-use proto::{ClusterId, MemberId};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
@@ -127,7 +127,7 @@ impl FeatureLevelRaise {
     /// The current level and what each member supports.
     pub(crate) fn report(&self) -> FeatureLevelsReply {
         let own = self.levels.own();
-        let members = self.membership().nodes().map(|(id, _)| MemberId::new(*id)).collect::<BTreeSet<_>>();
+        let members = self.membership().nodes().map(|(id, _)| *id).collect::<BTreeSet<_>>();
         let members = members.into_iter().map(|member| {
             let (levels, silent_ms) = if member == self.node.id {
                 (own.clone(), Some(0))
@@ -171,11 +171,10 @@ impl FeatureLevelRaise {
             obstacles.push(format!("member {} does not allow it", self.node.id));
         }
 
-        let others = membership.nodes().map(|(id, _)| MemberId::new(*id)).filter(|id| *id != self.node.id);
+        let others = membership.nodes().map(|(id, _)| *id).filter(|id| *id != self.node.id);
         for member in others {
             #[cfg(any(test, feature = "simulation"))]
-            if is_injected(Bug::RaiseIgnoresObservers)
-                && !membership.voter_ids().any(|voter| voter == member.get())
+            if is_injected(Bug::RaiseIgnoresObservers) && !membership.voter_ids().any(|voter| voter == member)
             {
                 continue;
             }

@@ -66,7 +66,7 @@ pub(crate) struct NamedSuccessor<'a> {
     pub(crate) election: &'a Election,
     pub(crate) disk_limit: &'a DiskLimit,
     /// Another member than this one.
-    pub(crate) successor: u64,
+    pub(crate) successor: MemberId,
 }
 
 impl NamedSuccessor<'_> {
@@ -100,7 +100,7 @@ impl NamedSuccessor<'_> {
         let metrics = raft.metrics().borrow_watched().clone();
         let term = metrics.current_term;
         let membership = metrics.membership_config.membership();
-        let silence_max = election.timeouts.silence_max(MemberId::new(successor));
+        let silence_max = election.timeouts.silence_max(successor);
 
         if metrics.state != ServerState::Leader || election.leader_contact.is_transferred(term) {
             return Err(TransferRefusal::NotLeader);

@@ -1,5 +1,6 @@
 //! Transfers leadership, so that the others need not wait for an election timeout.
 
+use proto::MemberId;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -25,7 +26,11 @@ pub(crate) async fn transfer_leadership(raft: &Raft, election: &Election) {
 }
 
 /// Like [`transfer_leadership`], but only to voters accepted by `may_lead`.
-pub(super) async fn transfer_leadership_to(raft: &Raft, election: &Election, may_lead: impl Fn(u64) -> bool) {
+pub(super) async fn transfer_leadership_to(
+    raft: &Raft,
+    election: &Election,
+    may_lead: impl Fn(MemberId) -> bool,
+) {
     let silence_max = election.timeouts.quorum_silence_max();
     // Without a quorum no member can take over. When all members stop, the last ones must not wait.
     // Slow round trips can make `silence_max` longer than a whole shutdown may take.
@@ -50,7 +55,7 @@ pub(super) async fn transfer_leadership_to(raft: &Raft, election: &Election, may
 
 /// Ends this member's `term` in favour of `successor`. Returns when another member leads, or when
 /// the transfer has timed out and any voter may stand for election.
-pub(super) async fn transfer_to(raft: &Raft, election: &Election, term: u64, successor: u64) {
+pub(super) async fn transfer_to(raft: &Raft, election: &Election, term: u64, successor: MemberId) {
     election.leader_contact.record_transfer(term);
     // An error means that Raft has stopped and no longer leads.
     if raft.trigger().transfer_leader(successor).await.is_err() {
@@ -63,17 +68,21 @@ pub(super) async fn transfer_to(raft: &Raft, election: &Election, term: u64, suc
     let wait = raft.wait(Some(LEADER_TRANSFER_TIMEOUT + election.eligibility.head_start()));
     if let Ok(now) = wait.metrics(other_leads, "leadership transferred").await {
         // The status may not report the new leader any more if this member stops.
-        info!(leader = now.current_leader, term = now.current_term, "transferred leadership");
+        info!(
+            leader = now.current_leader.map(MemberId::get),
+            term = now.current_term,
+            "transferred leadership"
+        );
         return;
     }
 
     // Raft may wait for the disk, and then its metrics do not show the successor.
     if election.leader_contact.last_heartbeat(term + 1).is_some() {
-        info!(leader = successor, term = term + 1, "transferred leadership");
+        info!(leader = successor.get(), term = term + 1, "transferred leadership");
         return;
     }
 
-    warn!(successor, "leadership transfer timed out; an election follows");
+    warn!(successor = successor.get(), "leadership transfer timed out; an election follows");
     #[cfg(any(test, feature = "simulation"))]
     if is_injected(Bug::TransferNeverEnds) {
         return;
@@ -94,12 +103,13 @@ fn is_leader(raft: &Raft) -> bool {
 fn successor(
     metrics: &RaftMetrics<TypeConfig>,
     silence_max: Duration,
-    may_lead: impl Fn(u64) -> bool,
-) -> Option<u64> {
+    may_lead: impl Fn(MemberId) -> bool,
+) -> Option<MemberId> {
     let replication = metrics.replication.as_ref()?;
     let heartbeat = metrics.heartbeat.as_ref()?;
-    let answers =
-        |id: &u64| heartbeat.get(id).copied().flatten().is_some_and(|acked| acked.elapsed() <= silence_max);
+    let answers = |id: &MemberId| {
+        heartbeat.get(id).copied().flatten().is_some_and(|acked| acked.elapsed() <= silence_max)
+    };
 
     let membership = metrics.membership_config.membership();
     membership
@@ -116,6 +126,7 @@ mod tests {
     use openraft::type_config::TypeConfigExt;
 
     use super::*;
+    use crate::raft::types::member_ids;
     use crate::raft::types::{Membership, StoredMembership};
 
     const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -123,24 +134,28 @@ mod tests {
     /// Metrics of member 1 as leader. For each other voter: its id, its last known log index, and
     /// whether it answered.
     fn metrics(others: [(u64, Option<u64>, bool); 3]) -> RaftMetrics<TypeConfig> {
-        let voters: BTreeSet<u64> = [1, 2, 3, 4].into();
-        let nodes: BTreeMap<u64, openraft::BasicNode> =
+        let voters: BTreeSet<MemberId> = member_ids([1, 2, 3, 4]);
+        let nodes: BTreeMap<MemberId, openraft::BasicNode> =
             voters.iter().map(|id| (*id, openraft::BasicNode::default())).collect();
         let membership = Membership::new(vec![voters], nodes).unwrap();
         let log_id = |index| LogId::new_term_index(3, index);
-        let mut metrics = RaftMetrics::new_initial(1);
+        let mut metrics = RaftMetrics::new_initial(MemberId::new(1));
         metrics.membership_config = Arc::new(StoredMembership::new(None, membership));
         metrics.replication =
-            Some(others.iter().map(|(id, matched, _)| (*id, matched.map(log_id))).collect());
+            Some(others.iter().map(|(id, matched, _)| (MemberId::new(*id), matched.map(log_id))).collect());
         let now = openraft::metrics::SerdeInstant::new(TypeConfig::now());
-        metrics.heartbeat =
-            Some(others.iter().map(|(id, _, has_answered)| (*id, has_answered.then_some(now))).collect());
+        metrics.heartbeat = Some(
+            others
+                .iter()
+                .map(|(id, _, has_answered)| (MemberId::new(*id), has_answered.then_some(now)))
+                .collect(),
+        );
         metrics
     }
 
     #[test]
     fn voter_with_most_complete_log_is_successor() {
-        let next = |others| successor(&metrics(others), SILENCE_MAX, |_| true);
+        let next = |others| successor(&metrics(others), SILENCE_MAX, |_| true).map(MemberId::get);
         assert_eq!(next([(2, Some(7), true), (3, Some(9), true), (4, Some(8), true)]), Some(3));
         assert_eq!(next([(2, None, true), (3, Some(1), true), (4, None, true)]), Some(3));
     }
@@ -148,19 +163,19 @@ mod tests {
     #[test]
     fn excluded_voter_is_not_successor() {
         let metrics = metrics([(2, Some(7), true), (3, Some(9), true), (4, Some(8), true)]);
-        assert_eq!(successor(&metrics, SILENCE_MAX, |id| id != 3), Some(4));
+        assert_eq!(successor(&metrics, SILENCE_MAX, |id| id != MemberId::new(3)), Some(MemberId::new(4)));
         assert_eq!(successor(&metrics, SILENCE_MAX, |_| false), None);
     }
 
     #[test]
     fn unresponsive_voter_is_not_successor() {
-        let next = |others| successor(&metrics(others), SILENCE_MAX, |_| true);
+        let next = |others| successor(&metrics(others), SILENCE_MAX, |_| true).map(MemberId::get);
         assert_eq!(next([(2, Some(7), true), (3, Some(9), false), (4, Some(6), true)]), Some(2));
         assert_eq!(next([(2, Some(7), false), (3, Some(9), false), (4, Some(6), false)]), None);
     }
 
     #[test]
     fn single_member_has_no_successor() {
-        assert_eq!(successor(&RaftMetrics::new_initial(1), SILENCE_MAX, |_| true), None);
+        assert_eq!(successor(&RaftMetrics::new_initial(MemberId::new(1)), SILENCE_MAX, |_| true), None);
     }
 }

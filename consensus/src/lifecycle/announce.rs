@@ -51,8 +51,8 @@ impl Announcer {
             let is_received = match known {
                 Some((leader, term)) => leader == self.node.id || self.send(&list, leader, Some(term)).await,
                 // No other file may name this observer, and any voter may lead.
-                None if list.is_observer(self.node.id.get()) && !is_managed => {
-                    let voters = list.voters().into_iter().map(MemberId::new);
+                None if list.is_observer(self.node.id) && !is_managed => {
+                    let voters = list.voters().into_iter();
                     join_all(voters.map(|voter| self.send(&list, voter, None))).await;
                     false
                 }
@@ -78,7 +78,7 @@ impl Announcer {
     /// Returns whether the peer has received the lines, or runs a build that ignores them.
     async fn send(&self, list: &ServerList, to: MemberId, term: Option<u64>) -> bool {
         let Some(mut peer) = self.peers.recovery_client(to) else { return false };
-        let edited = self.node.addresses.edited().into_iter().collect();
+        let edited = self.node.addresses.edited().into_iter().map(MemberId::get).collect();
         let call = peer.announce(Announcement { lines: list.lines(), term, edited });
 
         match timeout(PEER_REPLY_TIMEOUT, call).await {
@@ -90,9 +90,9 @@ impl Announcer {
 }
 
 /// Logs that a reconfiguration has made the file obsolete, and returns whether one has.
-fn warn_if_overruled(configured: &ServerList, edited: &BTreeSet<u64>, status: &Status) -> bool {
-    let logged = ServerList(status.server_lines.iter().map(|(id, line)| (id.get(), line.clone())).collect());
-    let has_old_address = |id: &u64| {
+fn warn_if_overruled(configured: &ServerList, edited: &BTreeSet<MemberId>, status: &Status) -> bool {
+    let logged = ServerList(status.server_lines.clone());
+    let has_old_address = |id: &MemberId| {
         let addresses = configured.address(*id).zip(logged.address(*id));
         !edited.contains(id) && addresses.is_some_and(|(configured, logged)| configured != logged)
     };

@@ -7,9 +7,9 @@ use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
 
 /// Logs the edits that a start has found.
-pub(super) fn report(addresses: &PeerAddresses, members: impl Iterator<Item = u64>) {
+pub(super) fn report(addresses: &PeerAddresses, members: impl Iterator<Item = MemberId>) {
     let edited = addresses.edited();
-    for member in members.filter(|id| edited.contains(id)).map(MemberId::new) {
+    for member in members.filter(|id| edited.contains(id)) {
         match addresses.address(member) {
             Some(address) => {
                 info!(%member, address, "the edited server line overrides the address in the log");

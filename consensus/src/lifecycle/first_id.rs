@@ -59,13 +59,13 @@ pub(super) async fn open_or_renumber(
 /// The situation of a single server, before any peer has answered.
 fn situation_of(config: &Config, server: &UnnumberedServer) -> Situation {
     Situation {
-        id: config.member.get(),
-        file: config.members.keys().map(|id| id.get()).collect(),
+        id: config.member,
+        file: config.members.keys().copied().collect(),
         disk: Disk {
             // No peer shares this id. One with the real id would be a copy, which leads by itself.
             cluster: ClusterId::new(u64::MAX),
             log: PeerLogState { last_log_id: Some(server.last()), ..PeerLogState::default() },
-            voters: vec![[config.member.get()].into()],
+            voters: vec![[config.member].into()],
             ..Disk::default()
         },
         is_single: true,

@@ -1,5 +1,6 @@
 //! Logs why this member has no leader: its contact with each other member.
 
+use proto::MemberId;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,8 +50,8 @@ impl MissingLeaderReport {
             }
 
             let members = status.borrow().members.clone();
-            let voters: Vec<u64> =
-                members.iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| id.get()).collect();
+            let voters: Vec<MemberId> =
+                members.iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| *id).collect();
             if !voters.is_empty() {
                 warn!(
                     ?voters,

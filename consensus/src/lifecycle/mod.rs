@@ -159,7 +159,6 @@ impl Member {
         let handle = self.engine.lock().as_ref()?.runtime.handle();
         let node = self.node.clone();
         let disk_limit = self.leader.disk_limit.clone();
-        let successor = successor.get();
 
         Some(runtime::spawn_on(&handle, async move {
             let RaftNode { raft, election, .. } = &*node;

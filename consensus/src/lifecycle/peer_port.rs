@@ -38,8 +38,8 @@ pub(super) async fn listen(
 
 async fn check_is_alone(node: &RaftNode) -> Result<(), Fault> {
     let voters = node.raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect());
-    let voters: Vec<u64> = voters.await.map_err(|error| Fault::Other(error.to_string()))?;
-    if voters.iter().all(|voter| *voter == node.id.get()) {
+    let voters: Vec<MemberId> = voters.await.map_err(|error| Fault::Other(error.to_string()))?;
+    if voters.iter().all(|voter| *voter == node.id) {
         return Ok(());
     }
     Err(Fault::Other(format!(

@@ -80,10 +80,9 @@ impl StartedRaft {
         let apply_lock = applier.lock();
 
         let raft_config = Arc::new(raft_config(config)?);
-        let raft =
-            Raft::new(config.member.get(), raft_config, peers.clone(), CheckedLog(log.clone()), applier)
-                .await
-                .map_err(mismatch_fault)?;
+        let raft = Raft::new(config.member, raft_config, peers.clone(), CheckedLog(log.clone()), applier)
+            .await
+            .map_err(mismatch_fault)?;
 
         // The addresses in the log count, except those that an operator has edited in the file.
         let file = config.published_members.as_ref().map(|members| ServerList::parse(&members.lines));

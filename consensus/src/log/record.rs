@@ -119,13 +119,15 @@ pub(super) const RECOVERY_HINT: &str = "This member must not vote with a damaged
 #[cfg(test)]
 mod tests {
     use openraft::BasicNode;
+    use proto::MemberId;
 
     use super::*;
     use crate::raft::types::Membership;
+    use crate::raft::types::member_ids;
 
     fn entries() -> Vec<Entry> {
-        let members = Membership::new_with_defaults(vec![[1, 2, 3].into()], [4]);
-        assert_eq!(members.get_node(&4), Some(&BasicNode::default()));
+        let members = Membership::new_with_defaults(vec![member_ids([1, 2, 3])], [MemberId::new(4)]);
+        assert_eq!(members.get_node(&MemberId::new(4)), Some(&BasicNode::default()));
         [
             EntryPayload::Blank,
             EntryPayload::Normal(Batch(Bytes::from_static(b"some transactions"))),

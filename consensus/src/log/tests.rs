@@ -87,13 +87,13 @@ fn log_survives_a_restart() {
     let log = open(dir.path()).unwrap();
     let mut store = log.store();
     block_on(async {
-        store.save_vote(&Vote::new(1, 2)).await.unwrap();
+        store.save_vote(&Vote::new(1, MemberId::new(2))).await.unwrap();
         append(&mut store, (0..10).map(|index| entry(1, index))).await;
         store.save_committed(Some(id(1, 7))).await.unwrap();
         store.truncate_after(Some(id(1, 8))).await.unwrap();
         append(&mut store, [entry(2, 9), entry(2, 10)]).await;
         store.purge(id(1, 4)).await.unwrap();
-        store.save_vote(&Vote::new_committed(2, 3)).await.unwrap();
+        store.save_vote(&Vote::new_committed(2, MemberId::new(3))).await.unwrap();
     });
     drop(store);
     log.close();
@@ -101,7 +101,7 @@ fn log_survives_a_restart() {
     let log = open(dir.path()).unwrap();
     let mut store = log.store();
     block_on(async {
-        assert_eq!(store.read_vote().await.unwrap(), Some(Vote::new_committed(2, 3)));
+        assert_eq!(store.read_vote().await.unwrap(), Some(Vote::new_committed(2, MemberId::new(3))));
         assert_eq!(store.read_committed().await.unwrap(), Some(id(1, 7)));
         assert_eq!(
             read_log_ids(&mut store).await,
@@ -456,7 +456,7 @@ impl ControlledThread {
 
     fn vote(&self) -> oneshot::Receiver<Result<(), std::io::Error>> {
         let (saved, done) = oneshot::channel();
-        self.jobs.blocking_send(LogJob::Vote { vote: Vote::new(1, 1), saved }).unwrap();
+        self.jobs.blocking_send(LogJob::Vote { vote: Vote::new(1, MemberId::new(1)), saved }).unwrap();
         done
     }
 }

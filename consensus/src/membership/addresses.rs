@@ -58,7 +58,7 @@ impl KnownAddresses {
         if self.reported.log_id() <= self.newest().log_id() {
             return None;
         }
-        logged_address(&nodes_of(&self.reported), member.get())
+        logged_address(&nodes_of(&self.reported), member)
     }
 }
 
@@ -75,7 +75,7 @@ impl PeerAddresses {
         if is_injected(Bug::FileEditsIgnored) {
             return;
         }
-        self.update(|known| known.edits = FileEdits::at_start(own.get(), file, last, &known.logged));
+        self.update(|known| known.edits = FileEdits::at_start(own, file, last, &known.logged));
     }
 
     /// Adopts the membership in this member's own log, even if it is older: the end of the log may
@@ -127,12 +127,12 @@ impl PeerAddresses {
         let configured =
             || self.shared.configured.get(&member).filter(|address| !address.is_empty()).cloned();
         let known = self.shared.known.lock();
-        if known.edits.overrules(member.get()) {
+        if known.edits.overrules(member) {
             return configured();
         }
 
-        let logged = logged_address(&known.logged, member.get());
-        let has_line = known.logged.get(&member.get()).is_some_and(|text| parse_node(text).is_some());
+        let logged = logged_address(&known.logged, member);
+        let has_line = known.logged.get(&member).is_some_and(|text| parse_node(text).is_some());
         if has_line { logged.or_else(configured) } else { configured().or(logged) }
     }
 
@@ -141,12 +141,11 @@ impl PeerAddresses {
     pub(crate) fn is_managed_by_reconfig(&self, member: MemberId) -> bool {
         let known = self.shared.known.lock();
         let own = known.own.membership();
-        has_server_lines(own)
-            && own.get_node(&member.get()).is_none_or(|node| parse_node(&node.addr).is_some())
+        has_server_lines(own) && own.get_node(&member).is_none_or(|node| parse_node(&node.addr).is_some())
     }
 
     /// The members for which the file counts instead of the log.
-    pub(crate) fn edited(&self) -> BTreeSet<u64> {
+    pub(crate) fn edited(&self) -> BTreeSet<MemberId> {
         self.shared.known.lock().edits.members()
     }
 
@@ -177,9 +176,9 @@ impl PeerAddresses {
 
         // Any other address in a peer's log may be that of the host from which this one was copied.
         let is_moved_by_reconfig = |address: &String| {
-            nodes_of(&known.reported).get(&member.get()).is_some_and(|text| parse_node(text).is_some())
-                && Some(address) != logged_address(&known.logged, member.get()).as_ref()
-                && !known.edits.overrules(member.get())
+            nodes_of(&known.reported).get(&member).is_some_and(|text| parse_node(text).is_some())
+                && Some(address) != logged_address(&known.logged, member).as_ref()
+                && !known.edits.overrules(member)
         };
         let moved_to = known.reported_address(member).filter(is_moved_by_reconfig);
         drop(known);
@@ -190,8 +189,7 @@ impl PeerAddresses {
     pub(crate) fn is_missed_by(&self, member: MemberId, membership: &StoredMembership) -> bool {
         let known = self.shared.known.lock();
         membership.log_id() < known.own.log_id()
-            && logged_address(&nodes_of(membership), member.get())
-                != logged_address(&known.logged, member.get())
+            && logged_address(&nodes_of(membership), member) != logged_address(&known.logged, member)
     }
 
     /// The hosts that may call as this member. A newer membership of a peer counts too, because the
@@ -205,7 +203,7 @@ impl PeerAddresses {
     /// All known members except `own`.
     pub(crate) fn other_members(&self, own: MemberId) -> Vec<MemberId> {
         let mut all: BTreeSet<MemberId> = self.shared.configured.keys().copied().collect();
-        all.extend(self.shared.known.lock().logged.keys().copied().map(MemberId::new));
+        all.extend(self.shared.known.lock().logged.keys().copied());
         all.into_iter().filter(|member| *member != own).collect()
     }
 
@@ -243,9 +241,9 @@ mod tests {
 
     /// The membership in the log entry at this index.
     fn membership_at(index: u64, log: &[(u64, &str)]) -> StoredMembership {
-        let nodes: BTreeMap<u64, BasicNode> =
-            log.iter().map(|(id, address)| (*id, BasicNode::new(address))).collect();
-        let voters: BTreeSet<u64> = nodes.keys().copied().collect();
+        let nodes: BTreeMap<MemberId, BasicNode> =
+            log.iter().map(|(id, address)| (MemberId::new(*id), BasicNode::new(address))).collect();
+        let voters: BTreeSet<MemberId> = nodes.keys().copied().collect();
         let sets = if voters.is_empty() { Vec::new() } else { vec![voters] };
         let log_id = Some(LogId::new_term_index(1, index));
         StoredMembership::new(log_id, Membership::new(sets, nodes).unwrap())
@@ -325,7 +323,7 @@ mod tests {
     #[test]
     fn server_line_survives_a_round_trip() {
         let (id, line) = parse_member_line("server.7=a:1:2:observer;0.0.0.0:3").unwrap();
-        assert_eq!((id, line.to_string().as_str()), (7, "a:1:2:observer;0.0.0.0:3"));
+        assert_eq!((id.get(), line.to_string().as_str()), (7, "a:1:2:observer;0.0.0.0:3"));
         assert_eq!(to_node(&line).addr, line.to_string());
         assert_eq!(parse_member_line("version=0"), None);
     }

@@ -1,5 +1,6 @@
 //! Collects the server lines in the members' configuration files.
 
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ const REQUEST_LIFETIME: Duration = Duration::from_secs(3);
 pub(crate) struct AnnouncedFile {
     pub(crate) lines: ServerList,
     /// The members for which it overrules the log, see [`file_edits`](super::file_edits).
-    pub(crate) edited: BTreeSet<u64>,
+    pub(crate) edited: BTreeSet<MemberId>,
 }
 
 /// The server lines of this member, and those that its peers have announced.
@@ -26,9 +27,9 @@ pub(crate) struct AnnouncedFile {
 pub(crate) struct Announcements {
     own: watch_channel::Sender<ServerList>,
     /// The lines of each follower, with the term in which it announced them.
-    followers: Mutex<BTreeMap<u64, (u64, AnnouncedFile)>>,
+    followers: Mutex<BTreeMap<MemberId, (u64, AnnouncedFile)>>,
     /// The address of each observer that has no leader and asks to be added.
-    requests: Mutex<BTreeMap<u64, (Instant, String)>>,
+    requests: Mutex<BTreeMap<MemberId, (Instant, String)>>,
     received: Notify,
 }
 
@@ -55,7 +56,7 @@ impl Announcements {
     }
 
     /// Records the lines of a peer. `term` is the one in which it follows this member, if it does.
-    pub(crate) fn record(&self, peer: u64, term: Option<u64>, file: AnnouncedFile) {
+    pub(crate) fn record(&self, peer: MemberId, term: Option<u64>, file: AnnouncedFile) {
         if let Some(term) = term {
             self.followers.lock().insert(peer, (term, file));
         } else if let Some(address) = file.lines.address(peer)
@@ -69,21 +70,21 @@ impl Announcements {
     }
 
     /// The lines that followers have announced in this term. Older ones may have been edited since.
-    pub(crate) fn of_followers(&self, term: u64) -> BTreeMap<u64, AnnouncedFile> {
+    pub(crate) fn of_followers(&self, term: u64) -> BTreeMap<MemberId, AnnouncedFile> {
         let followers = self.followers.lock();
         let current = followers.iter().filter(|(_, (announced_in, _))| *announced_in == term);
         current.map(|(id, (_, file))| (*id, file.clone())).collect()
     }
 
     /// The observers that ask to be added, with their addresses.
-    pub(crate) fn observer_requests(&self) -> BTreeMap<u64, String> {
+    pub(crate) fn observer_requests(&self) -> BTreeMap<MemberId, String> {
         let requests = self.requests.lock();
         let recent = requests.iter().filter(|(_, (at, _))| at.elapsed() < REQUEST_LIFETIME);
         recent.map(|(id, (_, address))| (*id, address.clone())).collect()
     }
 
     /// Drops the requests that these members have made before they were added and removed.
-    pub(crate) fn forget_requests(&self, members: &BTreeSet<u64>) {
+    pub(crate) fn forget_requests(&self, members: &BTreeSet<MemberId>) {
         self.requests.lock().retain(|id, _| !members.contains(id));
     }
 

@@ -10,6 +10,7 @@
 //! * If all peers have new addresses, the member has *moved*. It then calls no member that its file
 //!   does not name, because that one belongs to the original.
 
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::log;
@@ -25,7 +26,7 @@ pub(crate) struct FileEdits {
     /// The edited members, and those that were left behind. Each has the address that it overrules,
     /// from the time at which this member is first in sync. Until then its log may be old, and an
     /// address that arrives need not be later than the edit.
-    edits: BTreeMap<u64, Option<String>>,
+    edits: BTreeMap<MemberId, Option<String>>,
     /// Whether this member has moved, and has not been in sync since.
     has_moved: bool,
 }
@@ -33,25 +34,25 @@ pub(crate) struct FileEdits {
 impl FileEdits {
     /// Compares the file of this start with the record of the last one.
     pub(crate) fn at_start(
-        own: u64,
+        own: MemberId,
         file: ServerList,
         last: Option<log::FileEdits>,
         log: &LoggedNodes,
     ) -> Self {
         let last = last.map(Self::decode);
-        let is_known_at = |id: u64, address: &String| {
+        let is_known_at = |id: MemberId, address: &String| {
             logged_address(log, id).as_ref() == Some(address)
                 || last.as_ref().is_some_and(|last| last.lines.address(id).as_ref() == Some(address))
         };
         let addresses = || file.0.keys().filter_map(|id| Some((*id, file.address(*id)?)));
         let has_old_peer = addresses().any(|(id, address)| id != own && is_known_at(id, &address));
 
-        let is_edited = |id: &u64| match &last {
+        let is_edited = |id: &MemberId| match &last {
             Some(last) => !last.lines.0.get(id).is_some_and(|line| has_same_addresses(line, &file.0[id])),
             // An older build has left no record. A file that is only out of date has an old peer.
             None => !has_old_peer && log.contains_key(id),
         };
-        let edited: Vec<u64> = addresses().map(|(id, _)| id).filter(is_edited).collect();
+        let edited: Vec<MemberId> = addresses().map(|(id, _)| id).filter(is_edited).collect();
 
         let has_new_address =
             addresses().any(|(id, address)| edited.contains(&id) && !is_known_at(id, &address));
@@ -99,19 +100,19 @@ impl FileEdits {
     }
 
     /// The members for which the file counts.
-    pub(crate) fn members(&self) -> BTreeSet<u64> {
+    pub(crate) fn members(&self) -> BTreeSet<MemberId> {
         self.edits.keys().copied().collect()
     }
 
     /// Whether the file counts for this member.
-    pub(crate) fn overrules(&self, id: u64) -> bool {
+    pub(crate) fn overrules(&self, id: MemberId) -> bool {
         self.edits.contains_key(&id)
     }
 
     /// The record for the next start.
     pub(crate) fn encode(&self) -> log::FileEdits {
-        let edit = |(id, overruled): (&u64, &Option<String>)| log::FileEdit {
-            member: *id,
+        let edit = |(id, overruled): (&MemberId, &Option<String>)| log::FileEdit {
+            member: id.get(),
             overruled: overruled.clone(),
         };
         let edits = self.edits.iter().map(edit).collect();
@@ -119,7 +120,7 @@ impl FileEdits {
     }
 
     fn decode(log::FileEdits { lines, edits, has_moved }: log::FileEdits) -> Self {
-        let edits = edits.into_iter().map(|edit| (edit.member, edit.overruled)).collect();
+        let edits = edits.into_iter().map(|edit| (MemberId::new(edit.member), edit.overruled)).collect();
         Self { lines: ServerList::parse(&lines), edits, has_moved }
     }
 }
@@ -145,12 +146,14 @@ mod tests {
 
     /// Member 1 has run with the file `last`, or with an older build.
     fn start(last: Option<&str>, now: &str, logged: &str) -> FileEdits {
-        let last = last.map(|last| FileEdits::at_start(1, file(last), None, &LoggedNodes::new()).encode());
-        FileEdits::at_start(1, file(now), last, &log(logged))
+        let last = last.map(|last| {
+            FileEdits::at_start(MemberId::new(1), file(last), None, &LoggedNodes::new()).encode()
+        });
+        FileEdits::at_start(MemberId::new(1), file(now), last, &log(logged))
     }
 
     fn overruled(edits: &FileEdits) -> Vec<u64> {
-        edits.members().into_iter().collect()
+        edits.members().into_iter().map(MemberId::get).collect()
     }
 
     #[test]
@@ -179,7 +182,8 @@ mod tests {
     #[test]
     fn edit_outlasts_restarts_and_an_old_log() {
         let edits = start(Some("a b c"), "x y z", "a b c");
-        let mut edits = FileEdits::at_start(1, file("x y z"), Some(edits.encode()), &log("a b c"));
+        let mut edits =
+            FileEdits::at_start(MemberId::new(1), file("x y z"), Some(edits.encode()), &log("a b c"));
         edits.follow(&log("a b q d"));
         assert_eq!(overruled(&edits), [1, 2, 3, 4], "these changes were made before the move");
         edits.follow(&log("x y z *"));

@@ -1,5 +1,6 @@
 //! Reads the addresses and server lines that a membership entry of the log contains.
 
+use proto::MemberId;
 use std::collections::BTreeMap;
 
 use openraft::BasicNode;
@@ -8,7 +9,7 @@ use proto::server_line::{ServerLine, is_wildcard};
 use crate::raft::types::{Membership, StoredMembership};
 
 /// What the log has for each member: a server line, or only `host:port`.
-pub(crate) type LoggedNodes = BTreeMap<u64, String>;
+pub(crate) type LoggedNodes = BTreeMap<MemberId, String>;
 
 /// The members of a membership, each with its server line or address.
 pub(crate) fn nodes_of(membership: &StoredMembership) -> LoggedNodes {
@@ -21,7 +22,7 @@ pub(crate) fn has_server_lines(membership: &Membership) -> bool {
 }
 
 /// The `host:port` of a member in the log. `None` if it has none, or a wildcard.
-pub(crate) fn logged_address(log: &LoggedNodes, id: u64) -> Option<String> {
+pub(crate) fn logged_address(log: &LoggedNodes, id: MemberId) -> Option<String> {
     let text = log.get(&id)?;
     let address = parse_node(text).map_or_else(|| text.clone(), |line| line.address().host_and_port());
     host_of(&address).is_some_and(|host| !is_wildcard(host)).then_some(address)

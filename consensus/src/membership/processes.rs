@@ -42,7 +42,7 @@ struct Shared {
     peers: Mutex<BTreeMap<MemberId, PeerProcesses>>,
     new_caller: Notify,
     /// The last call of each member, with its ensemble.
-    callers: Mutex<BTreeMap<u64, (Instant, Option<ClusterId>)>>,
+    callers: Mutex<BTreeMap<MemberId, (Instant, Option<ClusterId>)>>,
     /// The last call from a member of another ensemble.
     stranger: Mutex<Option<(MemberId, Instant)>>,
 }
@@ -81,12 +81,12 @@ impl Processes {
     }
 
     /// Records that the address which a member has for this one leads to this process.
-    pub(crate) fn record_caller(&self, member: u64, cluster: Option<ClusterId>) {
+    pub(crate) fn record_caller(&self, member: MemberId, cluster: Option<ClusterId>) {
         self.0.callers.lock().insert(member, (Instant::now(), cluster));
     }
 
     /// The members that still call this process, with their ensembles.
-    pub(crate) fn recent_callers(&self) -> BTreeMap<u64, Option<ClusterId>> {
+    pub(crate) fn recent_callers(&self) -> BTreeMap<MemberId, Option<ClusterId>> {
         let mut callers = self.0.callers.lock();
         callers.retain(|_, (at, _)| at.elapsed() < CALL_INTERVAL_MAX);
         callers.iter().map(|(member, (_, cluster))| (*member, *cluster)).collect()

@@ -1,5 +1,6 @@
 //! Holds the `server.N` lines of one configuration file, or of the published member list.
 
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -7,7 +8,7 @@ use proto::server_line::ServerLine;
 
 /// Server lines by member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ServerList(pub(crate) BTreeMap<u64, ServerLine>);
+pub(crate) struct ServerList(pub(crate) BTreeMap<MemberId, ServerLine>);
 
 impl ServerList {
     /// Parses lines of the form `server.1=…`, and skips all others.
@@ -21,29 +22,29 @@ impl ServerList {
     }
 
     /// Whether a member has a line.
-    pub(crate) fn contains(&self, id: u64) -> bool {
+    pub(crate) fn contains(&self, id: MemberId) -> bool {
         self.0.contains_key(&id)
     }
 
     /// The members with a vote.
-    pub(crate) fn voters(&self) -> BTreeSet<u64> {
+    pub(crate) fn voters(&self) -> BTreeSet<MemberId> {
         self.0.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect()
     }
 
     /// Whether a member is listed without a vote.
-    pub(crate) fn is_observer(&self, id: u64) -> bool {
+    pub(crate) fn is_observer(&self, id: MemberId) -> bool {
         self.0.get(&id).is_some_and(|line| line.observer)
     }
 
     /// The `host:port` at which others reach a member. `None` for a wildcard.
-    pub(crate) fn address(&self, id: u64) -> Option<String> {
+    pub(crate) fn address(&self, id: MemberId) -> Option<String> {
         let address = self.0.get(&id)?.address();
         (!address.is_wildcard()).then(|| address.host_and_port())
     }
 
     /// This list with the addresses of `file` for the `edited` members. The roles stay.
-    pub(crate) fn with_edits(self, file: &Self, edited: &BTreeSet<u64>) -> Self {
-        let merge = |(id, line): (u64, ServerLine)| {
+    pub(crate) fn with_edits(self, file: &Self, edited: &BTreeSet<MemberId>) -> Self {
+        let merge = |(id, line): (MemberId, ServerLine)| {
             let mut merged = if edited.contains(&id) { file.0.get(&id)? } else { &line }.clone();
             merged.observer = line.observer;
             Some((id, merged))
@@ -68,7 +69,7 @@ impl fmt::Display for ServerList {
 }
 
 /// Parses a `server.1=…` line. `None` for any other text.
-pub(crate) fn parse_member_line(text: &str) -> Option<(u64, ServerLine)> {
+pub(crate) fn parse_member_line(text: &str) -> Option<(MemberId, ServerLine)> {
     let (id, description) = text.strip_prefix("server.")?.split_once('=')?;
-    Some((id.parse().ok()?, ServerLine::parse(description).ok()?))
+    Some((MemberId::new(id.parse().ok()?), ServerLine::parse(description).ok()?))
 }

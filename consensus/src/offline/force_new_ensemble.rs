@@ -108,7 +108,7 @@ pub fn force_new_ensemble(
 
 /// A membership with this member only.
 pub(super) fn single_member(config: &Config) -> Result<Membership, Fault> {
-    let member = config.member.get();
+    let member = config.member;
     let address = config.members.get(&config.member).cloned().unwrap_or_default();
     let nodes = BTreeMap::from([(member, BasicNode::new(address))]);
     Membership::new(vec![[member].into()], nodes)
@@ -138,7 +138,7 @@ pub(super) fn replace_data(
     }
 
     let new_log = DataDirs::new_sibling(&dirs.log)?;
-    let vote = Some(Vote::new(term, dirs.member.get()));
+    let vote = Some(Vote::new(term, dirs.member));
     let initial_log = InitialLog { member: dirs.member, cluster: Some(cluster), after: Some((last, vote)) };
     log::create(&new_log, &initial_log)?;
     dirs.install(&new_state, &new_log)
@@ -160,7 +160,7 @@ pub(super) fn load(dirs: &DataDirs) -> Result<LoadedSurvivor, Fault> {
     let survivor = Survivor {
         member: dirs.member,
         cluster: cluster.or(machine.cluster()),
-        voters: progress.membership.membership().voter_ids().map(MemberId::new).collect(),
+        voters: progress.membership.membership().voter_ids().collect(),
         last: LogPosition::of(last),
         committed: summary.committed.max(progress.applied).map(LogPosition::of),
         zxid: machine.last_zxid(),

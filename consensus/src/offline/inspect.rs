@@ -99,9 +99,7 @@ pub fn inspect_log(dir: &Path, mut each: impl FnMut(EntryDescription)) -> Result
         purged: summary.purged.map(LogPosition::of),
         last: summary.last.map(LogPosition::of),
         committed: summary.committed.map(LogPosition::of),
-        vote: summary
-            .vote
-            .map(|vote| (MemberId::new(vote.leader_id.voted_for), vote.leader_id.term, vote.committed)),
+        vote: summary.vote.map(|vote| (vote.leader_id.voted_for, vote.leader_id.term, vote.committed)),
         is_recovering: summary.is_recovering,
     })
 }
@@ -187,7 +185,7 @@ fn members(stored: &StoredMembership) -> String {
 }
 
 fn describe_membership(membership: &Membership) -> String {
-    let is_voter = |id: u64| membership.voter_ids().any(|voter| voter == id);
+    let is_voter = |id: MemberId| membership.voter_ids().any(|voter| voter == id);
     let each = membership.nodes().map(|(id, node)| {
         let role = if is_voter(*id) { "voter" } else { "observer" };
         if node.addr.is_empty() { format!("{id} {role}") } else { format!("{id} {role} at {}", node.addr) }

@@ -177,10 +177,10 @@ fn check_zxids_increase(member: MemberId, old: &Machine, base: Zxid, new: &Machi
 /// Every member writes the same membership. The addresses may differ, because each member uses its
 /// own configuration.
 pub(super) fn membership(config: &Config) -> Result<Membership, Fault> {
-    let address = |(id, address): (&MemberId, &String)| (id.get(), BasicNode::new(address));
-    let nodes: BTreeMap<u64, BasicNode> =
+    let address = |(id, address): (&MemberId, &String)| (*id, BasicNode::new(address));
+    let nodes: BTreeMap<MemberId, BasicNode> =
         config.members.iter().chain(&config.observers).map(address).collect();
-    let voters = config.members.keys().map(|id| id.get()).collect();
+    let voters = config.members.keys().copied().collect();
     Membership::new(vec![voters], nodes).map_err(|error| Fault::Other(format!("invalid membership: {error}")))
 }
 

@@ -108,12 +108,18 @@ impl DigestComparison {
 
     /// Records the result in the log. If the leader runs an older build, only this member knows it.
     async fn report(&self, members: &BTreeSet<MemberId>) {
-        let differing = members.iter().map(|member| member.get()).collect();
+        let differing = Vec::from_iter(members.iter().copied());
         let Leadership { leader, is_self, .. } = *self.node.leadership.borrow();
         if is_self {
             let _ = leader::append_comparison(&self.node.raft, differing).await;
         } else if let Some(mut peer) = leader.and_then(|leader| self.peers.ensemble_client(leader)) {
-            let _ = timeout(DIGEST_TIMEOUT, peer.report_comparison(ComparisonReport { differing })).await;
+            let _ = timeout(
+                DIGEST_TIMEOUT,
+                peer.report_comparison(ComparisonReport {
+                    differing: differing.into_iter().map(MemberId::get).collect(),
+                }),
+            )
+            .await;
         }
         self.peers.history().differences.set_digests(members);
     }

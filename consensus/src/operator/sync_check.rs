@@ -190,7 +190,7 @@ impl SyncCheck {
                 Fitness { is_disk_full: true, ..fit }
             }
             // A peer with a new log may reject the call, but it sends recovery requests.
-            _ if self.peers.election().recovering_peers.contains(peer.get()) => {
+            _ if self.peers.election().recovering_peers.contains(peer) => {
                 Fitness { is_recovering: true, ..fit }
             }
             _ if self.peers.one_way_links().contains_key(&peer) => return Err(NotInSync::OneWayLink(peer)),

@@ -91,7 +91,7 @@ async fn send_in_term(raft: &Raft, peers: &Peers, term: u64) {
         // A member gets a bare heartbeat if openraft's is half a period late, or a stream broke.
         let members = raft.metrics().borrow_watched().membership_config.clone();
         let others = members.membership().nodes().map(|(id, _)| *id).filter(|id| id != raft.node_id());
-        for member in others.map(MemberId::new) {
+        for member in others {
             let last = peers.heartbeat_times().last(member).unwrap_or(leads_since).max(leads_since);
             let is_due = is_urgent || last.elapsed() > period * 3 / 2;
             let count = in_flight.entry(member).or_default();

@@ -157,7 +157,7 @@ impl HistoryCheck {
         previous: Option<Landmark>,
         entries: &[Entry],
     ) -> Result<(), Status> {
-        let leader = MemberId::new(vote.leader_id.voted_for);
+        let leader = vote.leader_id.voted_for;
         let term = vote.leader_id.term;
         let contradicts_log = self.lineage.excludes_any(previous, entries);
 

@@ -1,5 +1,6 @@
 //! Describes this member's log to a peer that is starting or has no leader.
 
+use proto::MemberId;
 use std::collections::BTreeSet;
 
 use proto::ClusterId;
@@ -18,7 +19,7 @@ pub(crate) async fn describe(
     raft: &Raft,
     log: &LogStore,
     peers: &Peers,
-    file: &BTreeSet<u64>,
+    file: &BTreeSet<MemberId>,
 ) -> Option<RecallReply> {
     let MemberIdentity { member, cluster_id, feature_levels, incarnations, .. } = &**peers.identity();
     let recovery = &peers.election().voter_recovery;
@@ -35,7 +36,7 @@ pub(crate) async fn describe(
     let is_origin = log.last().is_some_and(|last| *membership.log_id() == Some(last))
         && log.has_no_entries()
         && !vote.committed
-        && vote.leader_id.voted_for == member.get();
+        && vote.leader_id.voted_for == *member;
 
     Some(RecallReply {
         term: vote.leader_id.term,
@@ -51,7 +52,7 @@ pub(crate) async fn describe(
         // The first preview build neither sends nor checks incarnations.
         requires_incarnation: feature_levels.excludes_first_preview() || !durable.is_empty(),
         cluster: cluster_id.get().map_or(0, ClusterId::get),
-        file_voters: file.iter().copied().collect(),
+        file_voters: file.iter().map(|id| id.get()).collect(),
     })
 }
 
@@ -62,7 +63,7 @@ pub(super) fn last_commit(peers: &Peers, request: LastCommitRequest) -> LastComm
     let callers_commit = request.committed.and_then(Landmark::decode);
     let continues_history = callers_commit.is_none_or(|commit| !lineage.lacks(commit));
     // The caller would wait for ever for a member that cannot be elected.
-    let is_voter = peers.election().voters().ids().any(|voter| voter == peers.identity().member.get());
+    let is_voter = peers.election().voters().ids().any(|voter| voter == peers.identity().member);
 
     match lineage.committed() {
         Some(commit) if continues_history && is_voter => {

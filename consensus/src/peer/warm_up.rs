@@ -5,7 +5,6 @@
 //! between all members would multiply the keep-alive traffic of an idle ensemble.
 
 use futures_util::future::join_all;
-use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
 use proto::peer::StandingRequest;
 use proto::peer::ensemble_client::EnsembleClient;
@@ -21,7 +20,7 @@ pub(crate) async fn run(peers: Peers) {
     loop {
         let old_leader = election.wait_for_suspect_leader().await;
         let voters = election.voters();
-        let survivors = || voters.ids().map(MemberId::new).filter(|voter| *voter != old_leader);
+        let survivors = || voters.ids().filter(|voter| *voter != old_leader);
 
         // The highest id stands first. A wrong guess costs only an idle connection.
         let Some(successor) = survivors().max() else { continue };

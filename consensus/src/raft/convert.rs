@@ -1,5 +1,6 @@
 //! Converts openraft types to protobuf and back, for the disk and for messages between members.
 
+use proto::MemberId;
 use std::time::Duration;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,15 +24,19 @@ pub(crate) fn decode_log_id(position: state::Position) -> LogId {
 
 /// Encodes a vote.
 pub(crate) fn encode_vote(vote: &Vote) -> state::Vote {
-    state::Vote { term: vote.leader_id.term, member: vote.leader_id.voted_for, committed: vote.committed }
+    state::Vote {
+        term: vote.leader_id.term,
+        member: vote.leader_id.voted_for.get(),
+        committed: vote.committed,
+    }
 }
 
 /// Decodes a vote.
 pub(crate) fn decode_vote(vote: state::Vote) -> Vote {
     if vote.committed {
-        Vote::new_committed(vote.term, vote.member)
+        Vote::new_committed(vote.term, MemberId::new(vote.member))
     } else {
-        Vote::new(vote.term, vote.member)
+        Vote::new(vote.term, MemberId::new(vote.member))
     }
 }
 
@@ -41,18 +46,24 @@ pub(crate) fn encode_membership(membership: &Membership) -> state::Membership {
         voters: membership
             .get_joint_config()
             .iter()
-            .map(|voters| state::Voters { members: voters.iter().copied().collect() })
+            .map(|voters| state::Voters { members: voters.iter().map(|id| id.get()).collect() })
             .collect(),
-        addresses: membership.nodes().map(|(id, node)| (*id, node.addr.clone())).collect(),
+        addresses: membership.nodes().map(|(id, node)| (id.get(), node.addr.clone())).collect(),
     }
 }
 
 /// Decodes a membership.
 pub(crate) fn decode_membership(membership: state::Membership) -> Result<Membership, Fault> {
-    let voters: Vec<BTreeSet<u64>> =
-        membership.voters.into_iter().map(|voters| voters.members.into_iter().collect()).collect();
-    let nodes: BTreeMap<u64, BasicNode> =
-        membership.addresses.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
+    let voters: Vec<BTreeSet<MemberId>> = membership
+        .voters
+        .into_iter()
+        .map(|voters| voters.members.into_iter().map(MemberId::new).collect())
+        .collect();
+    let nodes: BTreeMap<MemberId, BasicNode> = membership
+        .addresses
+        .into_iter()
+        .map(|(id, address)| (MemberId::new(id), BasicNode::new(address)))
+        .collect();
     if voters.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
     }

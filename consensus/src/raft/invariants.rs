@@ -86,6 +86,8 @@ pub(crate) fn check_purge(committed: Option<LogId>, upto: LogId) -> Result<(), V
 
 #[cfg(test)]
 mod tests {
+    use proto::MemberId;
+
     use super::Violation::{CommitLost, Gap, LowerTerm, SecondVote, TermsOutOfOrder};
     use super::*;
 
@@ -96,13 +98,13 @@ mod tests {
     #[test]
     fn vote_changes_only_for_a_later_term_or_for_the_winner() {
         for (vote, expected) in [
-            (Vote::new(5, 1), Ok(())),
-            (Vote::new(6, 2), Ok(())),
-            (Vote::new_committed(5, 2), Ok(())),
-            (Vote::new(5, 2), Err(SecondVote(5))),
-            (Vote::new_committed(4, 1), Err(LowerTerm(5, 4))),
+            (Vote::new(5, MemberId::new(1)), Ok(())),
+            (Vote::new(6, MemberId::new(2)), Ok(())),
+            (Vote::new_committed(5, MemberId::new(2)), Ok(())),
+            (Vote::new(5, MemberId::new(2)), Err(SecondVote(5))),
+            (Vote::new_committed(4, MemberId::new(1)), Err(LowerTerm(5, 4))),
         ] {
-            assert_eq!(check_vote(Vote::new(5, 1), vote), expected, "{vote}");
+            assert_eq!(check_vote(Vote::new(5, MemberId::new(1)), vote), expected, "{vote}");
         }
     }
 

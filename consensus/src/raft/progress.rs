@@ -1,5 +1,6 @@
 //! Tells which followers respond to the leader, and which are in sync with it.
 
+use proto::MemberId;
 use std::time::Duration;
 
 use openraft::{Instant as _, RaftMetrics};
@@ -9,14 +10,18 @@ use crate::raft::types::{LogId, TypeConfig};
 
 /// Whether a member has responded to the leader within `silence_max`. `metrics` are those of the
 /// leader, which counts as responding itself. False if this member does not lead.
-pub(crate) fn is_responding(metrics: &RaftMetrics<TypeConfig>, member: u64, silence_max: Duration) -> bool {
+pub(crate) fn is_responding(
+    metrics: &RaftMetrics<TypeConfig>,
+    member: MemberId,
+    silence_max: Duration,
+) -> bool {
     let Some(last_responses) = &metrics.heartbeat else { return false };
     member == metrics.id
         || last_responses.get(&member).copied().flatten().is_some_and(|at| at.elapsed() <= silence_max)
 }
 
 /// Whether the member also has nearly all of the leader's log.
-pub(crate) fn is_in_sync(metrics: &RaftMetrics<TypeConfig>, member: u64, silence_max: Duration) -> bool {
+pub(crate) fn is_in_sync(metrics: &RaftMetrics<TypeConfig>, member: MemberId, silence_max: Duration) -> bool {
     let Some(matched) = &metrics.replication else { return false };
     let last_index = matched.get(&member).and_then(Option::as_ref).map(LogId::index);
     let is_near = |last_index| {

@@ -9,6 +9,7 @@
 //! With intact disks, such a member could not have won anyway. The only cost is a short wait for a
 //! voter that does not answer.
 
+use proto::MemberId;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ use crate::timeouts::AdaptiveTimeouts;
 /// What the peers have answered since this member's start. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct CommitSurvey {
-    own: u64,
+    own: MemberId,
     timeouts: AdaptiveTimeouts,
     /// `None` once this member has caught up.
     recent: Arc<Mutex<Option<RecentPeers>>>,
@@ -36,13 +37,13 @@ pub(crate) struct CommitSurvey {
 #[derive(Debug, Default)]
 struct RecentPeers {
     /// The first and the last time of the present contact with each peer.
-    contacts: BTreeMap<u64, Range<Instant>>,
+    contacts: BTreeMap<MemberId, Range<Instant>>,
     /// When each peer has last answered, and its last commit in this member's history.
-    answers: BTreeMap<u64, (Instant, Option<LogId>)>,
+    answers: BTreeMap<MemberId, (Instant, Option<LogId>)>,
 }
 
 impl CommitSurvey {
-    pub(crate) fn new(own: u64, timeouts: AdaptiveTimeouts) -> Self {
+    pub(crate) fn new(own: MemberId, timeouts: AdaptiveTimeouts) -> Self {
         let recent = Some(RecentPeers::default());
         // Other bugs lose commits too. The oracles must find them without this rule.
         #[cfg(any(test, feature = "simulation"))]
@@ -52,7 +53,7 @@ impl CommitSurvey {
     }
 
     /// Records the answer of a peer.
-    pub(crate) fn record(&self, peer: u64, committed: Option<LogId>) {
+    pub(crate) fn record(&self, peer: MemberId, committed: Option<LogId>) {
         self.with_recent(|recent, now| {
             recent.record_contact(peer, now);
             recent.answers.insert(peer, (now, committed));
@@ -70,12 +71,12 @@ impl CommitSurvey {
     }
 
     /// A voter that has committed more than a log with this end contains.
-    pub(crate) fn voter_ahead_of(&self, log_end: Option<LogId>) -> Option<u64> {
+    pub(crate) fn voter_ahead_of(&self, log_end: Option<LogId>) -> Option<MemberId> {
         self.with_recent(|recent, _| voter_ahead_of(log_end, recent.commits())).flatten()
     }
 
     /// Whether this member may form a quorum with `peer`, for a log with this end.
-    pub(crate) fn allows(&self, voters: &VoterSets, peer: u64, log_end: Option<LogId>) -> bool {
+    pub(crate) fn allows(&self, voters: &VoterSets, peer: MemberId, log_end: Option<LogId>) -> bool {
         let allows = |recent: &mut RecentPeers, now| {
             // The others may be starting too, or a partition may have ended for all of them.
             let wait = COMMIT_SURVEY_TIMEOUT + self.timeouts.round_trips().to_farthest_voter();
@@ -104,13 +105,13 @@ impl CommitSurvey {
 
 impl RecentPeers {
     /// Returns for how long the contact has lasted.
-    fn record_contact(&mut self, peer: u64, now: Instant) -> Duration {
+    fn record_contact(&mut self, peer: MemberId, now: Instant) -> Duration {
         let contact = self.contacts.entry(peer).or_insert(now..now);
         contact.end = now;
         now - contact.start
     }
 
-    fn commits(&self) -> impl Iterator<Item = (u64, Option<LogId>)> {
+    fn commits(&self) -> impl Iterator<Item = (MemberId, Option<LogId>)> {
         self.answers.iter().map(|(peer, (_, committed))| (*peer, *committed))
     }
 }
@@ -118,8 +119,8 @@ impl RecentPeers {
 /// The voter with the newest of these commits, if a log with this end lacks that commit.
 pub(crate) fn voter_ahead_of(
     log_end: Option<LogId>,
-    commits: impl Iterator<Item = (u64, Option<LogId>)>,
-) -> Option<u64> {
+    commits: impl Iterator<Item = (MemberId, Option<LogId>)>,
+) -> Option<MemberId> {
     let (voter, newest) = commits.max_by_key(|(_, committed)| *committed)?;
     (newest > log_end).then_some(voter)
 }
@@ -135,11 +136,15 @@ mod tests {
 
     /// The survey of member 1 of three.
     fn survey() -> CommitSurvey {
-        CommitSurvey::new(1, AdaptiveTimeouts::new(ElectionTimeouts::default(), SYNC_LIMIT))
+        CommitSurvey::new(MemberId::new(1), AdaptiveTimeouts::new(ElectionTimeouts::default(), SYNC_LIMIT))
     }
 
     fn supports_member_2(survey: &CommitSurvey, last_index: u64) -> bool {
-        survey.allows(&VoterSets::from_ids(&[&[1, 2, 3]]), 2, Some(LogId::new_term_index(4, last_index)))
+        survey.allows(
+            &VoterSets::from_ids(&[&[1, 2, 3]]),
+            MemberId::new(2),
+            Some(LogId::new_term_index(4, last_index)),
+        )
     }
 
     #[tokio::test(start_paused = true)]
@@ -155,8 +160,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn commit_of_a_voter_counts_until_that_voter_has_been_silent_for_long() {
         let survey = survey();
-        survey.record(2, None);
-        survey.record(3, Some(LogId::new_term_index(4, 8)));
+        survey.record(MemberId::new(2), None);
+        survey.record(MemberId::new(3), Some(LogId::new_term_index(4, 8)));
         assert_eq!([7, 8].map(|index| supports_member_2(&survey, index)), [false, true]);
 
         for is_supported in [false, true] {

@@ -3,6 +3,7 @@
 //! [`decide`] derives the [`Findings`] from a [`Situation`], and then tries the [`RULES`] in order.
 //! `docs/internals/membership.md` explains them.
 
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ClusterId;
@@ -14,20 +15,20 @@ use crate::recovery::{Disk, RecoveryAssessment, assess};
 /// All that the decision depends on.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Situation {
-    pub(crate) id: u64,
+    pub(crate) id: MemberId,
     /// The voters in this member's file, or in its log once the files no longer count.
-    pub(crate) file: BTreeSet<u64>,
+    pub(crate) file: BTreeSet<MemberId>,
     pub(crate) disk: Disk,
     /// Whether it has the data of a server that has run without server lines.
     pub(crate) is_single: bool,
     /// A voter that has committed more than this member's log contains.
-    pub(crate) voter_ahead: Option<u64>,
+    pub(crate) voter_ahead: Option<MemberId>,
     /// Whether a client may have changed the tree.
     pub(crate) is_written: bool,
     /// The answers of this round.
-    pub(crate) answers: BTreeMap<u64, Disk>,
+    pub(crate) answers: BTreeMap<MemberId, Disk>,
     /// The members that have called this process lately, with their ensembles.
-    pub(crate) callers: BTreeMap<u64, Option<ClusterId>>,
+    pub(crate) callers: BTreeMap<MemberId, Option<ClusterId>>,
     pub(crate) has_leader: bool,
     /// Whether it has refused in the last round, or has just started.
     pub(crate) is_excluded: bool,
@@ -93,7 +94,7 @@ struct Findings<'a> {
     /// It could do so because it has run without server lines.
     is_former_single: bool,
     /// The members that belong to another ensemble.
-    strangers: Vec<u64>,
+    strangers: Vec<MemberId>,
     /// A voter of its file belongs to an ensemble to which this member must yield.
     has_rival: bool,
     /// The disk of its ensemble with the newest membership.
@@ -346,7 +347,7 @@ impl Situation {
     }
 
     /// Says why not all voters count, if they do not. `silence` words that voters do not answer.
-    fn missing(&self, newest: &Disk, silence: fn(Vec<u64>) -> Hindrance) -> Option<Hindrance> {
+    fn missing(&self, newest: &Disk, silence: fn(Vec<MemberId>) -> Hindrance) -> Option<Hindrance> {
         let ignored_voter = self.answers.keys().find(|id| !self.is_peer(**id) && newest.has_voter(**id));
         if let Some(ignored_voter) = ignored_voter {
             let strangers = Vec::from_iter(self.strangers().into_iter().filter(|id| newest.has_voter(*id)));
@@ -367,19 +368,19 @@ impl Situation {
     }
 
     /// The answers that count: those of its own ensemble, from logs that no other has replaced.
-    pub(crate) fn peers(&self) -> impl Iterator<Item = (u64, &Disk)> {
+    pub(crate) fn peers(&self) -> impl Iterator<Item = (MemberId, &Disk)> {
         let is_outdated = |id, disk: &Disk| disk.log.new_log.is_none() && self.is_replaced(id, disk);
         self.disks()
             .filter(move |(id, disk)| *id != self.id && !self.is_stranger(disk) && !is_outdated(*id, disk))
     }
 
-    fn is_peer(&self, id: u64) -> bool {
+    fn is_peer(&self, id: MemberId) -> bool {
         self.peers().any(|(peer, _)| peer == id)
     }
 
     /// Whether the ensemble knows a newer incarnation of member `id` than its `disk` has. A witness
     /// without data does not overrule a disk with data.
-    fn is_replaced(&self, id: u64, disk: &Disk) -> bool {
+    fn is_replaced(&self, id: MemberId, disk: &Disk) -> bool {
         self.disks().any(|(_, witness)| {
             witness.incarnation(id) > disk.incarnation(id)
                 && !self.is_stranger(witness)
@@ -400,7 +401,7 @@ impl Situation {
         disk.cluster.is_some() && disk.cluster != self.ensemble()
     }
 
-    fn strangers(&self) -> Vec<u64> {
+    fn strangers(&self) -> Vec<MemberId> {
         self.disks().filter(|(_, disk)| self.is_stranger(disk)).map(|(id, _)| id).collect()
     }
 
@@ -414,11 +415,11 @@ impl Situation {
         2 * self.disks().filter(|(id, disk)| self.file.contains(id) && counts(disk)).count() > self.file.len()
     }
 
-    fn silent(&self, members: impl Iterator<Item = u64>) -> Vec<u64> {
+    fn silent(&self, members: impl Iterator<Item = MemberId>) -> Vec<MemberId> {
         members.filter(|id| *id != self.id && !self.answers.contains_key(id)).collect()
     }
 
-    fn disks(&self) -> impl Iterator<Item = (u64, &Disk)> {
+    fn disks(&self) -> impl Iterator<Item = (MemberId, &Disk)> {
         self.answers.iter().map(|(id, disk)| (*id, disk)).chain([(self.id, &self.disk)])
     }
 }

@@ -17,10 +17,10 @@ pub(crate) struct Disk {
     pub(crate) log: PeerLogState,
     /// The entry with its newest membership.
     pub(crate) members_at: Option<LogId>,
-    pub(crate) members: BTreeSet<u64>,
+    pub(crate) members: BTreeSet<MemberId>,
     /// The sets of voters in its log, or in its file while the log is empty. There is none if an
     /// older build does not tell.
-    pub(crate) voters: Vec<BTreeSet<u64>>,
+    pub(crate) voters: Vec<BTreeSet<MemberId>>,
     pub(crate) incarnations: IncarnationTable,
     /// Whether a new log of its ensemble must claim an incarnation.
     pub(crate) requires_incarnation: bool,
@@ -37,25 +37,25 @@ impl Disk {
         self.has_data() && self.log.new_log.is_none()
     }
 
-    pub(crate) fn incarnation(&self, member: u64) -> Incarnation {
-        self.incarnations.get(&MemberId::new(member)).copied().unwrap_or_default()
+    pub(crate) fn incarnation(&self, member: MemberId) -> Incarnation {
+        self.incarnations.get(&member).copied().unwrap_or_default()
     }
 
-    pub(crate) fn voter_ids(&self) -> impl Iterator<Item = u64> {
-        self.voters.iter().flatten().copied().collect::<BTreeSet<u64>>().into_iter()
+    pub(crate) fn voter_ids(&self) -> impl Iterator<Item = MemberId> {
+        self.voters.iter().flatten().copied().collect::<BTreeSet<MemberId>>().into_iter()
     }
 
-    pub(crate) fn has_voter(&self, member: u64) -> bool {
+    pub(crate) fn has_voter(&self, member: MemberId) -> bool {
         self.voters.iter().any(|voters| voters.contains(&member))
     }
 
     /// Whether this member is the only voter.
-    pub(crate) fn is_alone(&self, member: u64) -> bool {
+    pub(crate) fn is_alone(&self, member: MemberId) -> bool {
         self.is_quorum(|voter| voter == member)
     }
 
     /// Whether the voters that fulfil `condition` are a majority of each set.
-    pub(crate) fn is_quorum(&self, condition: impl Fn(u64) -> bool) -> bool {
+    pub(crate) fn is_quorum(&self, condition: impl Fn(MemberId) -> bool) -> bool {
         self.voters.iter().all(|voters| 2 * voters.iter().filter(|id| condition(**id)).count() > voters.len())
     }
 }

@@ -1,6 +1,7 @@
 //! Words why a member does not serve or vote, for its log, `corral status` and `corral health`.
 
 use crate::Restart;
+use proto::MemberId;
 
 /// The part of the status that follows from the disks of the peers.
 #[derive(Clone, Debug)]
@@ -24,27 +25,27 @@ pub enum Hindrance {
     Asking,
     /// No member that answers has data, and these voters are silent.
     #[error("all voters must be up for the first start, and {} not responded", have(.0))]
-    Founders(Vec<u64>),
+    Founders(Vec<MemberId>),
     /// This voter would found an ensemble of these other voters.
     #[error(
         "the server lines differ: server.{0} lists the voters {1:?}, and all must agree for the first start"
     )]
-    OtherVoters(u64, Vec<u64>),
+    OtherVoters(MemberId, Vec<MemberId>),
     /// It has the data of a single server, and these voters of its file are silent.
     #[error("it has the data of a standalone server, and is waiting for its new voters: {} not responded", have(.0))]
-    NewVoters(Vec<u64>),
+    NewVoters(Vec<MemberId>),
     /// These members belong to other ensembles.
     #[error("{} the data of another ensemble", have(.0))]
-    OtherEnsemble(Vec<u64>),
+    OtherEnsemble(Vec<MemberId>),
     /// Acknowledged writes may be lost, and the operator must decide.
     #[error("a majority of the voters has lost its logs, so acknowledged writes may be missing")]
     MajorityLost,
     /// This member runs with an older log than its newest.
     #[error("member {0} has an outdated log, which a newer one has replaced")]
-    Replaced(u64),
+    Replaced(MemberId),
     /// This voter knows of commits that its log lacks.
     #[error("server.{0} has committed writes that it lacks, so it is waiting for a leader that has them")]
-    NewerData(u64),
+    NewerData(MemberId),
     /// The ensemble no longer lists it.
     #[error("this member was removed from the ensemble")]
     Removed,
@@ -56,10 +57,10 @@ pub enum Hindrance {
     NotCalled,
     /// It has a new log, and these voters are silent.
     #[error("it has a new log, and cannot vote until it has reached all voters: {} not responded", have(.0))]
-    NoVote(Vec<u64>),
+    NoVote(Vec<MemberId>),
     /// These voters are silent, and the others are not a quorum.
     #[error("an election needs a majority of the voters, and {} not responded", have(.0))]
-    NoMajority(Vec<u64>),
+    NoMajority(Vec<MemberId>),
 }
 
 impl Hindrance {
@@ -119,7 +120,7 @@ impl Hindrance {
 }
 
 /// For example "server.2 has", or "server.2 and server.3 have".
-fn have(members: &[u64]) -> String {
+fn have(members: &[MemberId]) -> String {
     let names = Vec::from_iter(members.iter().map(|id| format!("server.{id}")));
     match names.split_last() {
         Some((last, others @ [_, ..])) => format!("{} and {last} have", others.join(", ")),

@@ -249,17 +249,19 @@ fn has_caught_up(metrics: &RaftMetrics<TypeConfig>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use proto::MemberId;
+
     use super::*;
 
     #[test]
     fn recovery_waits_for_the_leaders_commit_index() {
         let id = |index| Some(LogId::new_term_index(3, index));
-        let mut metrics = RaftMetrics::new_initial(1);
+        let mut metrics = RaftMetrics::new_initial(MemberId::new(1));
         metrics.current_term = 3;
         assert!(!has_caught_up(&metrics));
         metrics.cluster_committed = id(10);
         metrics.last_applied = id(9);
-        metrics.current_leader = Some(2);
+        metrics.current_leader = Some(MemberId::new(2));
         assert!(!has_caught_up(&metrics));
         metrics.last_applied = id(10);
         assert!(has_caught_up(&metrics));

@@ -318,7 +318,7 @@ impl SimCluster {
         let published = newest.into_iter().flat_map(|it| it.consensus.read(Machine::member_list));
         let published: BTreeMap<u64, bool> = published
             .filter_map(|line| server_list::parse_member_line(&line))
-            .map(|(id, line)| (id, !line.observer))
+            .map(|(id, line)| (id.get(), !line.observer))
             .collect();
         if published.is_empty() { self.first_members() } else { published }
     }

@@ -1,5 +1,6 @@
 //! Changes the membership of a simulated ensemble by edited files and restarts.
 
+use proto::MemberId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +48,7 @@ pub(super) async fn run(cluster: Arc<SimCluster>) {
 /// Whether the published list and the leader's voters are the wanted ones.
 fn is_complete(cluster: &SimCluster, wanted: &BTreeMap<u64, bool>) -> bool {
     let raft = cluster.leader().and_then(|leader| cluster.running(leader)?.consensus.member.raft());
-    let voters = wanted.iter().filter(|(_, votes)| **votes).map(|(member, _)| *member);
+    let voters = wanted.iter().filter(|(_, votes)| **votes).map(|(member, _)| MemberId::new(*member));
     cluster.members() == *wanted
         && raft.is_some_and(|raft| raft.metrics().borrow_watched().membership_config.voter_ids().eq(voters))
 }

@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 use super::database::Database;
 use super::{AppliedPosition, StateStore, decode_record, keys};
 use crate::Fault;
+use crate::raft::types::member_ids;
 use crate::raft::types::{LogId, Membership, StoredMembership};
 
 /// A state machine that applies entries as `Applier` does.
@@ -73,7 +74,7 @@ impl TestState {
 }
 
 fn membership() -> StoredMembership {
-    let members = Membership::new_with_defaults(vec![[1, 2, 3].into()], []);
+    let members = Membership::new_with_defaults(vec![member_ids([1, 2, 3])], []);
     StoredMembership::new(Some(LogId::new_term_index(0, 0)), members)
 }
 

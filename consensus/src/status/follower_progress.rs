@@ -1,5 +1,6 @@
 //! Follows one follower from the leader's side, and logs when it drops out or returns.
 
+use proto::MemberId;
 use std::time::Duration;
 
 use tracing::{info, warn};
@@ -30,7 +31,7 @@ impl FollowerProgress {
     /// Records whether the follower responds, and up to which index it has acknowledged the log.
     pub(super) fn update(
         &mut self,
-        follower: u64,
+        follower: MemberId,
         responds: bool,
         matched: Option<u64>,
         committed: u64,
@@ -50,6 +51,7 @@ impl FollowerProgress {
             return;
         }
 
+        let follower = follower.get();
         match health {
             Health::InSync => info!(follower, "follower is in sync again"),
             Health::Silent => warn!(follower, "follower is not responding; it is no longer in sync"),

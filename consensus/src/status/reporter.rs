@@ -65,7 +65,7 @@ struct Observations {
     /// Since when this member has been in sync with its present leader.
     in_sync_since: Instant,
     /// Empty unless this member leads.
-    followers: BTreeMap<u64, FollowerProgress>,
+    followers: BTreeMap<MemberId, FollowerProgress>,
     reported_at: Instant,
     leader_log: LeaderLog,
     /// The last published membership.
@@ -141,7 +141,7 @@ impl StatusReporter {
     /// How long the leader may be silent, or the quorum if this member leads.
     fn silence_max(&self, metrics: &Metrics) -> Duration {
         match metrics.current_leader {
-            Some(leader) if leader != metrics.id => self.election.timeouts.silence_max(MemberId::new(leader)),
+            Some(leader) if leader != metrics.id => self.election.timeouts.silence_max(leader),
             _ => self.election.timeouts.quorum_silence_max(),
         }
     }
@@ -196,7 +196,7 @@ impl StatusReporter {
             Some(_) => None,
             None => Some(published_since.unwrap_or_else(|| Instant::now().into_std())),
         };
-        let is_member = |id: &MemberId| metrics.membership_config.membership().get_node(&id.get()).is_some();
+        let is_member = |id: &MemberId| metrics.membership_config.membership().get_node(&id).is_some();
 
         Status {
             role: leader.map_or(Role::Looking, |known| known.role),
@@ -254,7 +254,7 @@ impl StatusReporter {
     /// The leader, if this member is in contact with one that has a quorum. Raft keeps reporting a
     /// leader that has lost its quorum, on that leader and on its followers.
     fn find_leader(&self, metrics: &Metrics, quorum: Option<&QuorumView>) -> Result<KnownLeader, NoLeader> {
-        let leader = MemberId::new(metrics.current_leader.ok_or(NoLeader::Election)?);
+        let leader = metrics.current_leader.ok_or(NoLeader::Election)?;
         let term = metrics.vote.leader_id.term;
         // At its start, Raft names the leader that it has followed before. Only heartbeats count.
         let heartbeat = self.election.leader_contact.last_heartbeat(term);
@@ -311,7 +311,7 @@ impl StatusReporter {
     fn count_followers(
         &self,
         status: &mut Status,
-        followers: &mut BTreeMap<u64, FollowerProgress>,
+        followers: &mut BTreeMap<MemberId, FollowerProgress>,
         metrics: &Metrics,
     ) {
         // Followers do not answer a leader that has handed over.
@@ -328,14 +328,14 @@ impl StatusReporter {
 
         let committed = metrics.cluster_committed.as_ref().map_or(0, LogId::index);
         for (&member, matched) in matched.iter().filter(|(member, _)| **member != metrics.id) {
-            let silence_max = self.election.timeouts.silence_max(MemberId::new(member));
+            let silence_max = self.election.timeouts.silence_max(member);
             let responds = is_responding(metrics, member, silence_max);
             let follower = followers.entry(member).or_default();
             follower.update(member, responds, matched.as_ref().map(LogId::index), committed, self.sync_limit);
 
             status.responding += usize::from(responds);
             if !responds {
-                status.silent.insert(MemberId::new(member));
+                status.silent.insert(member);
             }
 
             let counts = !follower.is_lagging() && !self.election.heartbeat_acks.abstains(member);
@@ -355,7 +355,7 @@ impl StatusReporter {
         self.addresses.adopt(stored);
         let membership = stored.membership();
         for (id, node) in membership.nodes() {
-            let member = MemberId::new(*id);
+            let member = *id;
             let votes = membership.voter_ids().any(|voter| voter == *id);
             status.members.insert(member, (self.addresses.address(member).unwrap_or_default(), votes));
             status.server_lines.extend(logged_nodes::parse_node(&node.addr).map(|line| (member, line)));

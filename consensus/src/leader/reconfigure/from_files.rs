@@ -36,7 +36,7 @@ impl Reconfigurer {
 
         let mut own = self.node.announcements.own();
         let membership = self.membership();
-        let is_new = |id: &u64| own.is_observer(*id) && membership.get_node(id).is_none();
+        let is_new = |id: &MemberId| own.is_observer(*id) && membership.get_node(id).is_none();
         let observers = own.0.keys().copied().filter(is_new);
         self.add_learners(term, observers.filter_map(|id| Some((id, own.address(id)?))).collect()).await?;
 
@@ -57,7 +57,7 @@ impl Reconfigurer {
         let membership = self.membership();
         // An earlier leader has failed halfway, or this one has lost its vote and still leads.
         if let [earlier @ .., voters] = membership.get_joint_config().as_slice()
-            && (!earlier.is_empty() || !voters.contains(&self.node.id.get()))
+            && (!earlier.is_empty() || !voters.contains(&self.node.id))
         {
             return Step::ReplaceVoters(voters.clone());
         }
@@ -120,7 +120,11 @@ impl Reconfigurer {
     }
 
     /// The log gets plain addresses. With complete server lines the files would no longer count.
-    async fn add_learners(&self, term: u64, addresses: BTreeMap<u64, String>) -> Result<(), ReconfigError> {
+    async fn add_learners(
+        &self,
+        term: u64,
+        addresses: BTreeMap<MemberId, String>,
+    ) -> Result<(), ReconfigError> {
         if addresses.is_empty() {
             return Ok(());
         }
@@ -151,7 +155,7 @@ impl Reconfigurer {
         let metrics = self.metrics();
         let membership = metrics.membership_config.membership();
         let members = || membership.nodes().map(|(id, _)| *id);
-        let is_gone = |id: &u64| {
+        let is_gone = |id: &MemberId| {
             leads_since.elapsed() > UNLISTED_OBSERVER_TIMEOUT
                 && !is_responding(&metrics, *id, UNLISTED_OBSERVER_TIMEOUT)
         };
@@ -159,7 +163,7 @@ impl Reconfigurer {
         let mut files = self.node.announcements.of_followers(term);
         let own =
             AnnouncedFile { lines: self.node.announcements.own(), edited: self.node.addresses.edited() };
-        files.insert(self.node.id.get(), own);
+        files.insert(self.node.id, own);
 
         MemberView {
             voters: membership.voter_ids().collect(),
@@ -194,9 +198,12 @@ impl Reconfigurer {
         }
 
         for (observer, address) in &view.requests {
-            let owner = self.node.addresses.address(MemberId::new(*observer));
+            let owner = self.node.addresses.address(*observer);
             if owner.as_ref() != Some(address) && log_limiter.allows(&"observer") {
-                warn!(observer, address, owner, "observer not added: its id belongs to another address");
+                warn!(
+                    observer = observer.get(),
+                    address, owner, "observer not added: its id belongs to another address"
+                );
             }
         }
     }

@@ -193,7 +193,7 @@ impl Reconfigurer {
         info!("reconfiguration committed");
         self.notify_removed_members(&wanted).await;
         self.remove_others(term, &wanted).await?;
-        if wanted.get(&self.node.id.get()).is_some_and(|line| line.observer) {
+        if wanted.get(&self.node.id).is_some_and(|line| line.observer) {
             self.step_down().await;
         }
         Ok(())
@@ -203,22 +203,22 @@ impl Reconfigurer {
     async fn change_members(
         &self,
         term: u64,
-        wanted: &BTreeMap<u64, ServerLine>,
+        wanted: &BTreeMap<MemberId, ServerLine>,
     ) -> Result<(), ReconfigError> {
         let membership = self.membership();
-        let is_listed = |id: &u64| self.node.replica.read(|machine| machine.supports_member(*id));
+        let is_listed = |id: &MemberId| self.node.replica.read(|machine| machine.supports_member(id.get()));
         if !membership.nodes().all(|(id, _)| is_listed(id)) {
             return Err(ReconfigError::Rejected(
                 "a member cannot be listed before the feature level is raised",
             ));
         }
 
-        let new: BTreeMap<u64, BasicNode> = wanted
+        let new: BTreeMap<MemberId, BasicNode> = wanted
             .iter()
             .map(|(id, line)| (*id, logged_nodes::to_node(line)))
             .filter(|(id, node)| membership.get_node(id) != Some(node))
             .collect();
-        let voters: BTreeSet<u64> =
+        let voters: BTreeSet<MemberId> =
             wanted.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect();
 
         // An earlier leader has put the new voters into the log. No entry can be committed without
@@ -249,7 +249,11 @@ impl Reconfigurer {
 
     /// Gives the members that the first `reconfig` removes their server lines too. From then on, a
     /// learner with a plain address is an observer that only its own file names.
-    async fn mark_removed(&self, term: u64, wanted: &BTreeMap<u64, ServerLine>) -> Result<(), ReconfigError> {
+    async fn mark_removed(
+        &self,
+        term: u64,
+        wanted: &BTreeMap<MemberId, ServerLine>,
+    ) -> Result<(), ReconfigError> {
         let membership = self.membership();
         let mut removed = self.published().0;
         removed.retain(|id, _| !wanted.contains_key(id) && membership.get_node(id).is_some_and(is_plain));
@@ -267,8 +271,8 @@ impl Reconfigurer {
     }
 
     /// Makes these members the voters. The others remain as learners.
-    async fn replace_voters(&self, term: u64, voters: BTreeSet<u64>) -> Result<(), ReconfigError> {
-        if !voters.contains(&self.node.id.get()) {
+    async fn replace_voters(&self, term: u64, voters: BTreeSet<MemberId>) -> Result<(), ReconfigError> {
+        if !voters.contains(&self.node.id) {
             // The next leader does the rest. If no member can take over now, this one leads until
             // it is done.
             transfer::transfer_leadership_to(&self.node.raft, &self.node.election, |id| voters.contains(&id))
@@ -283,21 +287,21 @@ impl Reconfigurer {
     }
 
     /// Whether a quorum can rely on this member.
-    fn is_in_sync(&self, metrics: &RaftMetrics<TypeConfig>, member: u64) -> bool {
+    fn is_in_sync(&self, metrics: &RaftMetrics<TypeConfig>, member: MemberId) -> bool {
         is_in_sync(metrics, member, self.silence_max(member))
             && !self.node.election.heartbeat_acks.abstains(member)
     }
 
-    fn silence_max(&self, member: u64) -> Duration {
-        self.node.election.timeouts.silence_max(MemberId::new(member))
+    fn silence_max(&self, member: MemberId) -> Duration {
+        self.node.election.timeouts.silence_max(member)
     }
 
     /// Lets removed members receive the result if they still respond, because they must answer and
     /// notify their clients.
-    async fn notify_removed_members(&self, wanted: &BTreeMap<u64, ServerLine>) {
+    async fn notify_removed_members(&self, wanted: &BTreeMap<MemberId, ServerLine>) {
         let metrics = self.metrics();
         let log_end = metrics.last_log_index;
-        let removed: Vec<u64> = metrics
+        let removed: Vec<MemberId> = metrics
             .membership_config
             .membership()
             .nodes()
@@ -309,7 +313,7 @@ impl Reconfigurer {
         let deadline = Instant::now() + MEMBER_REMOVAL_TIMEOUT;
         while Instant::now() < deadline {
             let metrics = self.metrics();
-            let has_whole_log = |id: &u64| {
+            let has_whole_log = |id: &MemberId| {
                 let replication = metrics.replication.as_ref();
                 let matched =
                     replication.and_then(|all| all.get(id)).and_then(Option::as_ref).map(LogId::index);
@@ -333,11 +337,11 @@ impl Reconfigurer {
     async fn remove_others(
         &self,
         term: u64,
-        members: &BTreeMap<u64, ServerLine>,
+        members: &BTreeMap<MemberId, ServerLine>,
     ) -> Result<(), ReconfigError> {
         let membership = self.membership();
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let removed: BTreeSet<u64> = membership
+        let voters: BTreeSet<MemberId> = membership.voter_ids().collect();
+        let removed: BTreeSet<MemberId> = membership
             .nodes()
             .filter(|(_, node)| !is_plain(node))
             .map(|(id, _)| *id)
@@ -360,7 +364,7 @@ impl Reconfigurer {
         }
         let members = parse_server_lines(&self.node.replica.read(Machine::member_list));
         let plain = before.nodes().filter(|(_, node)| is_plain(node)).map(|(id, node)| (*id, node.clone()));
-        let mut nodes: BTreeMap<u64, BasicNode> = plain.collect();
+        let mut nodes: BTreeMap<MemberId, BasicNode> = plain.collect();
         if has_server_lines(before) {
             nodes.extend(members.iter().map(|(id, line)| (*id, logged_nodes::to_node(line))));
         }
@@ -373,7 +377,7 @@ impl Reconfigurer {
     async fn change_membership(
         &self,
         term: u64,
-        change: &ChangeMembers<u64, BasicNode>,
+        change: &ChangeMembers<MemberId, BasicNode>,
     ) -> Result<(), ReconfigError> {
         loop {
             // Restricts the change to this term, so that a deposed leader cannot resume it when it
@@ -415,6 +419,6 @@ fn is_plain(node: &BasicNode) -> bool {
     logged_nodes::parse_node(&node.addr).is_none()
 }
 
-fn parse_server_lines(lines: &[Text]) -> BTreeMap<u64, ServerLine> {
+fn parse_server_lines(lines: &[Text]) -> BTreeMap<MemberId, ServerLine> {
     ServerList::parse(lines).0
 }

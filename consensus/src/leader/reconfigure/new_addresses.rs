@@ -3,6 +3,7 @@
 //! An edit counts when a majority of the voters has it. A member that a majority has left behind
 //! loses its address, so that neither members nor clients of a copy reach the original.
 
+use proto::MemberId;
 use proto::server_line::ServerLine;
 
 use super::plan::{MemberView, Step};
@@ -68,7 +69,7 @@ impl MemberView {
     }
 
     /// The server line that the log should have for a member; `None` keeps the logged line.
-    fn wanted_line(&self, id: u64, logged: &ServerLine) -> Option<ServerLine> {
+    fn wanted_line(&self, id: MemberId, logged: &ServerLine) -> Option<ServerLine> {
         let address = logged.address();
         let mut line = match self.edit_of_a_majority(id)? {
             Edit::Moved(line) => line.clone(),
@@ -84,7 +85,7 @@ impl MemberView {
     }
 
     /// The `host:port` that the log should have for a member; `None` keeps the logged address.
-    fn wanted_address(&self, id: u64) -> Option<String> {
+    fn wanted_address(&self, id: MemberId) -> Option<String> {
         let requested_by_observer = self.requests.get(&id).cloned();
         let Some(edit) = self.edit_of_a_majority(id) else {
             // Without an edit, an observer's request can only fill in a missing address.
@@ -102,7 +103,7 @@ impl MemberView {
     }
 
     /// The edit of a member's line on which a majority of the voters agrees.
-    fn edit_of_a_majority(&self, id: u64) -> Option<Edit<'_>> {
+    fn edit_of_a_majority(&self, id: MemberId) -> Option<Edit<'_>> {
         let edits: Vec<Edit<'_>> =
             self.voters.iter().filter_map(|&voter| self.edit_of_voter(voter, id)).collect();
 
@@ -121,7 +122,7 @@ impl MemberView {
     }
 
     /// What the file of `voter` says about member `id`, if it overrules the log.
-    fn edit_of_voter(&self, voter: u64, id: u64) -> Option<Edit<'_>> {
+    fn edit_of_voter(&self, voter: MemberId, id: MemberId) -> Option<Edit<'_>> {
         if !self.edited.get(&voter)?.contains(&id) {
             return None;
         }
@@ -133,6 +134,7 @@ impl MemberView {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::raft::types::member_ids;
 
     /// Parses `a b c` as the hosts of the members 1, 2 and 3. `*` is the wildcard.
     fn list(hosts: &str) -> ServerList {
@@ -150,8 +152,11 @@ mod tests {
             voters: list(hosts).voters(),
             logged: nodes(hosts),
             published: list(hosts),
-            files: (1..).zip(files.iter().map(|(hosts, _)| list(hosts))).collect(),
-            edited: (1..).zip(files.iter().map(|(_, edited)| edited.iter().copied().collect())).collect(),
+            files: (1..).map(MemberId::new).zip(files.iter().map(|(hosts, _)| list(hosts))).collect(),
+            edited: (1..)
+                .map(MemberId::new)
+                .zip(files.iter().map(|(_, edited)| member_ids(edited.iter().copied())))
+                .collect(),
             ..MemberView::default()
         }
     }

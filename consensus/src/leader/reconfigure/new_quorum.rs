@@ -19,27 +19,27 @@ impl Reconfigurer {
     pub(super) async fn majority_answers_at(
         &self,
         membership: &Membership,
-        wanted: &BTreeMap<u64, ServerLine>,
+        wanted: &BTreeMap<MemberId, ServerLine>,
     ) -> bool {
-        let new_address = |id: u64| {
+        let new_address = |id: MemberId| {
             let address =
                 wanted.get(&id).map(ServerLine::address).filter(|address| !address.is_wildcard())?;
-            let member = MemberId::new(id);
+            let member = id;
             let address = address.host_and_port();
             (member != self.node.id && self.node.addresses.address(member)? != address)
                 .then_some((member, address))
         };
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
+        let voters: BTreeSet<MemberId> = membership.voter_ids().collect();
         let moving: Vec<_> = voters.iter().filter_map(|id| new_address(*id)).collect();
         if moving.is_empty() {
             return true;
         }
 
-        let stays = |id: &&u64| !moving.iter().any(|(member, _)| member.get() == **id);
+        let stays = |id: &&MemberId| !moving.iter().any(|(member, _)| member == *id);
         let deadline = Instant::now() + RECONFIG_SYNC_TIMEOUT;
         loop {
             let metrics = self.metrics();
-            let responds = |id: &&u64| {
+            let responds = |id: &&MemberId| {
                 is_responding(&metrics, **id, self.silence_max(**id))
                     && !self.node.election.heartbeat_acks.abstains(**id)
             };
@@ -66,13 +66,13 @@ impl Reconfigurer {
     /// voters suffices.
     pub(super) async fn wait_until_in_sync(
         &self,
-        voters: &BTreeSet<u64>,
-        is_voter: impl Fn(u64) -> bool,
+        voters: &BTreeSet<MemberId>,
+        is_voter: impl Fn(MemberId) -> bool,
     ) -> Result<(), ReconfigError> {
         let deadline = Instant::now() + RECONFIG_SYNC_TIMEOUT;
         loop {
             let metrics = self.metrics();
-            let in_sync = |id: &&u64| self.is_in_sync(&metrics, **id);
+            let in_sync = |id: &&MemberId| self.is_in_sync(&metrics, **id);
             let has_majority = 2 * voters.iter().filter(in_sync).count() > voters.len();
             let has_all_new_voters = voters.iter().all(|id| is_voter(*id) || in_sync(&id));
             let is_overdue = Instant::now() >= deadline;

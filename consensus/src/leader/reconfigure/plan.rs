@@ -4,6 +4,7 @@
 //! majority of the current voters and a majority of the new voters have them. So one wrong file
 //! changes nothing, and files that were forgotten cannot revert a change.
 
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::server_line::ServerLine;
@@ -14,18 +15,18 @@ use crate::membership::server_list::ServerList;
 /// The leader's view of the members.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemberView {
-    pub(super) voters: BTreeSet<u64>,
-    pub(super) learners: BTreeSet<u64>,
-    pub(super) in_sync: BTreeSet<u64>,
+    pub(super) voters: BTreeSet<MemberId>,
+    pub(super) learners: BTreeSet<MemberId>,
+    pub(super) in_sync: BTreeSet<MemberId>,
     /// Learners that have not answered for so long that they are taken to be gone.
-    pub(super) gone: BTreeSet<u64>,
+    pub(super) gone: BTreeSet<MemberId>,
     /// The server lines of each member that has announced them, and those of the leader.
-    pub(super) files: BTreeMap<u64, ServerList>,
+    pub(super) files: BTreeMap<MemberId, ServerList>,
     /// The members for which each of these files overrules the log.
-    pub(super) edited: BTreeMap<u64, BTreeSet<u64>>,
+    pub(super) edited: BTreeMap<MemberId, BTreeSet<MemberId>>,
     pub(super) logged: LoggedNodes,
     /// Observers that ask to be added, with their addresses.
-    pub(super) requests: BTreeMap<u64, String>,
+    pub(super) requests: BTreeMap<MemberId, String>,
     /// The list in `/zookeeper/config`.
     pub(super) published: ServerList,
 }
@@ -33,9 +34,9 @@ pub(super) struct MemberView {
 /// One change, after which the leader plans again. A new leader needs no other state to continue.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    AddLearners(BTreeMap<u64, String>),
-    ReplaceVoters(BTreeSet<u64>),
-    RemoveLearners(BTreeSet<u64>),
+    AddLearners(BTreeMap<MemberId, String>),
+    ReplaceVoters(BTreeSet<MemberId>),
+    RemoveLearners(BTreeSet<MemberId>),
     SetAddresses(LoggedNodes),
     Publish(ServerList),
 }
@@ -46,7 +47,7 @@ pub(super) enum Obstacle {
     #[error("an ensemble keeps at least two voters")]
     TooFewVoters,
     #[error("the new voters {0:?} are not in sync")]
-    NotInSync(Vec<u64>),
+    NotInSync(Vec<MemberId>),
     #[error("a majority of the new voters does not have the same server lines yet")]
     NewVotersDisagree,
 }
@@ -59,7 +60,7 @@ impl MemberView {
         // New members join as learners, so that they catch up before a quorum depends on them.
         let listed = wanted.iter().flat_map(|list| list.0.keys());
         let listed = listed.filter_map(|id| Some((*id, self.address(*id, wanted?)?)));
-        let mut added: BTreeMap<u64, String> = self.requests.clone().into_iter().chain(listed).collect();
+        let mut added: BTreeMap<MemberId, String> = self.requests.clone().into_iter().chain(listed).collect();
         added.retain(|id, _| !self.voters.contains(id) && !self.learners.contains(id));
         if !added.is_empty() {
             return Ok(Some(Step::AddLearners(added)));
@@ -72,7 +73,7 @@ impl MemberView {
         }
 
         let unlisted = self.learners.iter().copied().filter(|id| !wanted.contains(*id));
-        let removed: BTreeSet<u64> = unlisted.filter(|id| !self.may_be_observer(*id)).collect();
+        let removed: BTreeSet<MemberId> = unlisted.filter(|id| !self.may_be_observer(*id)).collect();
         if !removed.is_empty() {
             return Ok(Some(Step::RemoveLearners(removed)));
         }
@@ -90,7 +91,7 @@ impl MemberView {
         }
 
         let unlisted = self.learners.iter().copied().filter(|id| !self.published.contains(*id));
-        let removed: BTreeSet<u64> = unlisted.filter(|id| !self.may_be_observer(*id)).collect();
+        let removed: BTreeSet<MemberId> = unlisted.filter(|id| !self.may_be_observer(*id)).collect();
         (!removed.is_empty()).then_some(Step::RemoveLearners(removed))
     }
 
@@ -100,7 +101,7 @@ impl MemberView {
             return Err(Obstacle::TooFewVoters);
         }
 
-        let lagging: Vec<u64> = voters.difference(&self.in_sync).copied().collect();
+        let lagging: Vec<MemberId> = voters.difference(&self.in_sync).copied().collect();
         if 2 * lagging.len() >= voters.len() || lagging.iter().any(|id| !self.voters.contains(id)) {
             return Err(Obstacle::NotInSync(lagging));
         }
@@ -108,14 +109,14 @@ impl MemberView {
         if self.has_majority(&voters, wanted) { Ok(()) } else { Err(Obstacle::NewVotersDisagree) }
     }
 
-    fn has_majority(&self, voters: &BTreeSet<u64>, list: &ServerList) -> bool {
+    fn has_majority(&self, voters: &BTreeSet<MemberId>, list: &ServerList) -> bool {
         let files = voters.iter().filter_map(|id| self.files.get(id));
         2 * files.filter(|file| file.has_same_members(list)).count() > voters.len()
     }
 
     /// Whether a learner stays as an observer that only its own file names. Such an observer is not
     /// published, and may not have reached a new leader yet.
-    fn may_be_observer(&self, id: u64) -> bool {
+    fn may_be_observer(&self, id: MemberId) -> bool {
         if self.requests.contains_key(&id) {
             return true;
         }
@@ -135,13 +136,13 @@ impl MemberView {
     }
 
     /// A real address of a member. In containers each member often knows itself as `0.0.0.0`.
-    fn address(&self, id: u64, wanted: &ServerList) -> Option<String> {
+    fn address(&self, id: MemberId, wanted: &ServerList) -> Option<String> {
         self.files_like(wanted).find_map(|file| file.address(id))
     }
 
     /// The real line that most files have. The published one wins a tie, so that the list does not
     /// change with each leader if the members know each other by different names.
-    fn line_to_publish(&self, id: u64, wanted: &ServerList) -> ServerLine {
+    fn line_to_publish(&self, id: MemberId, wanted: &ServerList) -> ServerLine {
         let published = self.published.0.get(&id).filter(|line| line.observer == wanted.is_observer(id));
         let lines = || self.files_like(wanted).map(|file| &file.0[&id]);
         let support = |line: &&ServerLine| {
@@ -155,6 +156,7 @@ impl MemberView {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::raft::types::member_ids;
 
     /// Parses `1 2 3o`, where `o` marks an observer.
     fn list(members: &str) -> ServerList {
@@ -168,8 +170,9 @@ mod tests {
     /// These members, all in sync. `files` are those of the members 1, 2 and so on.
     fn view(members: &str, files: &[&str]) -> MemberView {
         let published = list(members);
-        let (all, voters): (BTreeSet<u64>, _) = (published.0.keys().copied().collect(), published.voters());
-        let files = (1..).zip(files.iter().map(|file| list(file))).collect();
+        let (all, voters): (BTreeSet<MemberId>, _) =
+            (published.0.keys().copied().collect(), published.voters());
+        let files = (1..).map(MemberId::new).zip(files.iter().map(|file| list(file))).collect();
         MemberView {
             learners: &all - &voters,
             voters,
@@ -190,13 +193,16 @@ mod tests {
     #[test]
     fn new_voters_are_learners_until_they_are_in_sync_and_agree() {
         let five = "1 2 3 4 5";
-        let added = BTreeMap::from([(4, "zoo4:1".to_owned()), (5, "zoo5:1".to_owned())]);
+        let added = BTreeMap::from([
+            (MemberId::new(4), "zoo4:1".to_owned()),
+            (MemberId::new(5), "zoo5:1".to_owned()),
+        ]);
         assert_eq!(view("1 2 3", &[five, five]).next_step(), Ok(Some(Step::AddLearners(added))));
         assert_eq!(view("1 2 3 4o 5o", &[five, five]).next_step(), Err(Obstacle::NewVotersDisagree));
         let mut ready = view("1 2 3 4o 5o", &[five, five, "1 2 3", five]);
-        assert_eq!(ready.next_step(), Ok(Some(Step::ReplaceVoters((1..=5).collect()))));
-        ready.in_sync.remove(&5);
-        assert_eq!(ready.next_step(), Err(Obstacle::NotInSync(vec![5])));
+        assert_eq!(ready.next_step(), Ok(Some(Step::ReplaceVoters(member_ids(1..=5)))));
+        ready.in_sync.remove(&MemberId::new(5));
+        assert_eq!(ready.next_step(), Err(Obstacle::NotInSync(vec![MemberId::new(5)])));
     }
 
     #[test]
@@ -206,16 +212,16 @@ mod tests {
 
     #[test]
     fn observer_that_only_its_own_file_names_stays_until_it_is_gone() {
-        let removed = Ok(Some(Step::RemoveLearners([3].into())));
+        let removed = Ok(Some(Step::RemoveLearners(member_ids([3]))));
         let mut view = view("1 2 3o", &["1 2", "1 2"]);
         assert_eq!(view.next_step(), removed, "it was taken from the files");
         view.published = list("1 2");
         assert_eq!(view.next_step(), Ok(None), "it has not reached this leader yet");
-        view.files.insert(3, list("1 2 3"));
+        view.files.insert(MemberId::new(3), list("1 2 3"));
         assert_eq!(view.next_step(), removed, "it is a former voter");
-        view.files.insert(3, list("1 2 3o"));
+        view.files.insert(MemberId::new(3), list("1 2 3o"));
         assert_eq!((view.next_step(), view.next_observer_step()), (Ok(None), None));
-        view.gone.insert(3);
+        view.gone.insert(MemberId::new(3));
         assert_eq!(Ok(view.next_observer_step()), removed);
         assert_eq!(view.next_step(), removed);
     }
@@ -223,7 +229,8 @@ mod tests {
     #[test]
     fn published_list_has_no_wildcard() {
         let mut view = MemberView { published: list("1 2 3"), ..view("1 2", &["1 2", "1 2"]) };
-        view.files.insert(1, ServerList::parse(&["server.1=0.0.0.0:1:2", "server.2=zoo2:1:2"]));
+        view.files
+            .insert(MemberId::new(1), ServerList::parse(&["server.1=0.0.0.0:1:2", "server.2=zoo2:1:2"]));
         assert_eq!(view.next_step(), Ok(Some(Step::Publish(list("1 2")))));
     }
 
@@ -234,12 +241,12 @@ mod tests {
             ServerList::parse(&[1, 2, 3].map(|id| format!("server.{id}={}:1:2", host(id))))
         };
         let mut view = view("1 2 3", &["1 2 3"; 3]);
-        view.files.insert(1, renamed(1));
+        view.files.insert(MemberId::new(1), renamed(1));
         assert_eq!(view.next_step(), Ok(None));
-        view.files.extend([(2, renamed(2)), (3, renamed(3))]);
+        view.files.extend([(MemberId::new(2), renamed(2)), (MemberId::new(3), renamed(3))]);
         assert_eq!(view.next_step(), Ok(Some(Step::Publish(renamed(0)))));
         view.published = renamed(0);
-        view.files.remove(&3);
+        view.files.remove(&MemberId::new(3));
         assert_eq!(view.next_step(), Ok(None));
     }
 }

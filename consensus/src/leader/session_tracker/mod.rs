@@ -29,7 +29,7 @@ const TOUCH_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// Tracks when each session expires.
 #[derive(Debug)]
 pub(crate) struct SessionTracker {
-    own: u64,
+    own: MemberId,
     pub(super) tick: Duration,
     /// The shortest timeout of a session on this member.
     timeout_min: Duration,
@@ -57,7 +57,7 @@ pub(super) struct SessionClocks {
     /// The time up to which each process has reported all that it has heard.
     reported_until: BTreeMap<Process, Instant>,
     /// When the next report of each member is due.
-    pub(super) reports_due: BTreeMap<u64, Instant>,
+    pub(super) reports_due: BTreeMap<MemberId, Instant>,
     /// The time of each [`renewal`] that a later leader can learn only from the gaps.
     renewals: BTreeMap<SessionId, Instant>,
     /// The greatest age of a request that a near member has not reported when it crashes.
@@ -90,7 +90,7 @@ enum ReportedConnection {
 impl SessionTracker {
     pub(crate) fn new(config: &Config, election: Election, status: watch_channel::Receiver<Status>) -> Self {
         Self {
-            own: config.member.get(),
+            own: config.member,
             tick: config.tick,
             timeout_min: config.session_timeout_min,
             election,
@@ -112,7 +112,7 @@ impl SessionTracker {
     }
 
     /// Records a member's report, and answers it if this member leads and serves.
-    pub(crate) fn report(&self, member: u64, report: &Touches) -> Option<TouchesNoted> {
+    pub(crate) fn report(&self, member: MemberId, report: &Touches) -> Option<TouchesNoted> {
         let mut clocks = self.clocks.lock();
         let clocks = clocks.as_mut()?;
         if report.term.is_some_and(|term| term != clocks.term) {
@@ -121,7 +121,7 @@ impl SessionTracker {
 
         let now = Instant::now();
         clocks.absences.voters = self.election.voters();
-        let round_trip = self.election.timeouts.round_trips().get(MemberId::new(member));
+        let round_trip = self.election.timeouts.round_trips().get(member);
         clocks.record(member, report, round_trip.unwrap_or_default(), now);
 
         let interval = if report.interval_ms == 0 { self.tick } else { millis(report.interval_ms) };
@@ -221,7 +221,7 @@ impl SessionTracker {
 impl SessionClocks {
     /// A report can be delayed by any time. So each conclusion takes the end of that delay which
     /// cannot end a session early.
-    fn record(&mut self, member: u64, report: &Touches, round_trip: Duration, now: Instant) {
+    fn record(&mut self, member: MemberId, report: &Touches, round_trip: Duration, now: Instant) {
         let elected_at = self.absences.elected_at;
         let dated_at = report
             .clock_ms
@@ -326,7 +326,7 @@ impl SessionClocks {
 
     /// Starts the clock of a session. `heard_at` is `None` for one from an earlier term.
     fn insert(&mut self, session: &Session, heard_at: Option<Instant>) {
-        let process = (session.connection.member.get(), session.connection.boot);
+        let process = (session.connection.member, session.connection.boot);
         let at = heard_at.unwrap_or(self.absences.elected_at);
         let seen = self.absences.last_seen.entry(process).or_insert(Seen { at, connection: 0 });
         seen.at = seen.at.max(at);
@@ -378,7 +378,7 @@ pub(crate) fn changed_session(applied: &Applied) -> Option<SessionId> {
 }
 
 /// The processes that may have sent a report. Older builds name no `boot`.
-fn senders(member: u64, report: &Touches) -> RangeInclusive<Process> {
+fn senders(member: MemberId, report: &Touches) -> RangeInclusive<Process> {
     (member, report.boot.unwrap_or(0))..=(member, report.boot.unwrap_or(u64::MAX))
 }
 

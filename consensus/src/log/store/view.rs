@@ -1,5 +1,6 @@
 //! Shows the vote, the end of the log and the running syncs, without waiting for Raft or the disk.
 
+use proto::MemberId;
 use std::fmt::{self, Debug, Formatter};
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ impl LogView {
     /// member, because Raft saves each vote first.
     pub(crate) fn vote(&self) -> Vote {
         let metadata = self.metadata.lock();
-        metadata.saving_vote.or(metadata.vote).unwrap_or_else(|| Vote::new(0, 0))
+        metadata.saving_vote.or(metadata.vote).unwrap_or_else(|| Vote::new(0, MemberId::new(0)))
     }
 
     /// When the newest vote became durable, which is now while it is being saved. `None` if this

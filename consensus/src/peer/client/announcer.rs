@@ -138,7 +138,7 @@ impl Announcer {
             return false;
         }
 
-        let upto = self.early_commit.announce(vote.leader_id.term, self.fence.peer.get(), self.sent);
+        let upto = self.early_commit.announce(vote.leader_id.term, self.fence.peer, self.sent);
         let is_news = upto > self.announced.max(self.notified);
         self.announced = self.announced.max(upto);
         is_news

@@ -26,7 +26,7 @@ impl PeerClient {
         let request = AppendRequest {
             number: sent.number,
             alone: election.leader_contact.reports_no_quorum(),
-            spare: election.quorum(term).is_spare(self.target.get()),
+            spare: election.quorum(term).is_spare(self.target),
             ..history.sign(message::encode_append(rpc, self.peers.cluster_id().claimed()))
         };
 
@@ -43,7 +43,7 @@ impl PeerClient {
         // A conflict counts too: the follower lacks entries, but it has accepted the term.
         if !matches!(response, Err(AppendError::HigherVote(_))) && fence.check().is_ok() {
             history.differences.clear(self.target);
-            election.heartbeat_acks.record(self.target.get(), term, sent, health);
+            election.heartbeat_acks.record(self.target, term, sent, health);
         }
         Ok(self.result_for_raft(response))
     }

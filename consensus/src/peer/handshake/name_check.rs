@@ -44,7 +44,7 @@ impl NameCheck {
         let Some(Caller { names: Some(names), .. }) = request.extensions().get() else {
             return Ok(());
         };
-        let peer = MemberId::new(caller_id(request)?);
+        let peer = caller_id(request)?;
         let hosts = self.addresses.hosts(peer);
         let reason = match &hosts[..] {
             hosts if hosts.iter().any(|host| names.contains(host)) => return Ok(()),

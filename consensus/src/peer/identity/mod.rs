@@ -127,7 +127,7 @@ impl IdentityCheck {
     /// The fence for a call that has passed the check.
     pub(super) fn fence<T>(&self, request: &Request<T>) -> Result<IncarnationFence, Status> {
         Ok(IncarnationFence {
-            peer: MemberId::new(caller_id(request)?),
+            peer: caller_id(request)?,
             incarnation: read_incarnation(request.metadata(), FROM_INCARNATION_KEY)?,
             incarnations: self.own.incarnations.clone(),
         })
@@ -135,7 +135,7 @@ impl IdentityCheck {
 
     /// Rejects callers from other ensembles, if this member knows its cluster id. Callers that know
     /// no cluster id are rejected too: they may have bootstrapped an ensemble of their own.
-    pub(super) fn check_cluster_id(&self, from: u64, caller: Option<ClusterId>) -> Result<(), Status> {
+    pub(super) fn check_cluster_id(&self, from: MemberId, caller: Option<ClusterId>) -> Result<(), Status> {
         let Some(own) = self.own.cluster_id.get() else { return Ok(()) };
         if caller == Some(own) {
             return Ok(());
@@ -146,10 +146,10 @@ impl IdentityCheck {
             None => "no ensemble yet".to_owned(),
         };
         if caller.is_some() {
-            self.own.processes.record_stranger(MemberId::new(from));
-            if self.log_limiter.allows(&MemberId::new(from)) {
+            self.own.processes.record_stranger(from);
+            if self.log_limiter.allows(&from) {
                 warn!(
-                    peer = from, ensemble = %own, caller_ensemble,
+                    peer = from.get(), ensemble = %own, caller_ensemble,
                     "rejected a request from a member of another ensemble; check the peer addresses of both"
                 );
             }
@@ -177,13 +177,13 @@ impl IdentityCheck {
 
         // A new process is called back at once, by which it learns that its address leads to it.
         if let Some(process) = read_number(request.metadata(), PROCESS_KEY).ok().and_then(ProcessId::new) {
-            self.own.processes.admits(MemberId::new(from), process);
+            self.own.processes.admits(from, process);
         }
         Ok(())
     }
 
     /// Checks protocol version and member ids. Returns the caller's id and cluster id.
-    fn check_caller(&self, request: &Request<()>) -> Result<(u64, Option<ClusterId>), Status> {
+    fn check_caller(&self, request: &Request<()>) -> Result<(MemberId, Option<ClusterId>), Status> {
         let metadata = request.metadata();
         let version = read_number(metadata, VERSION_KEY)?;
         let newest = if self.own.feature_levels.newest() > FeatureLevel::FIRST {
@@ -213,26 +213,26 @@ impl IdentityCheck {
                 "member {from} has connected to a peer with its own id: check for a copied `myid`, and the peer addresses"
             )));
         }
-        Ok((from, cluster_id_of(metadata)?))
+        Ok((MemberId::new(from), cluster_id_of(metadata)?))
     }
 
     /// Rejects callers whose build does not support this ensemble's feature level. The status
     /// matters: a member with an empty disk takes it for a sign that the ensemble exists, and does
     /// not found another one.
-    fn check_feature_levels(&self, from: u64, metadata: &MetadataMap) -> Result<(), Status> {
-        let member = MemberId::new(from);
+    fn check_feature_levels(&self, from: MemberId, metadata: &MetadataMap) -> Result<(), Status> {
+        let member = from;
         self.own.feature_levels.record(member, levels_of(metadata)?).map_err(|reason| {
             if self.log_limiter.allows(&member) {
-                warn!(peer = from, reason, "rejected a call");
+                warn!(peer = from.get(), reason, "rejected a call");
             }
             Status::permission_denied(reason)
         })
     }
 
     /// Rejects the call if either side knows a higher incarnation of the other.
-    fn check_incarnations(&self, from: u64, metadata: &MetadataMap) -> Result<(), Status> {
+    fn check_incarnations(&self, from: MemberId, metadata: &MetadataMap) -> Result<(), Status> {
         let MemberIdentity { member, incarnations, .. } = &*self.own;
-        let caller = MemberId::new(from);
+        let caller = from;
         let incarnation = read_incarnation(metadata, FROM_INCARNATION_KEY)?;
 
         // This member may have missed the claim, as an observer that was down.
@@ -252,8 +252,8 @@ impl IdentityCheck {
     }
 
     /// Rejects a caller that is not the process at its member's address.
-    fn check_process(&self, from: u64, metadata: &MetadataMap) -> Result<(), Status> {
-        let caller = MemberId::new(from);
+    fn check_process(&self, from: MemberId, metadata: &MetadataMap) -> Result<(), Status> {
+        let caller = from;
         let process = read_number(metadata, PROCESS_KEY).ok().and_then(ProcessId::new);
         if process.is_none_or(|process| self.own.processes.admits(caller, process)) {
             return Ok(());
@@ -261,7 +261,7 @@ impl IdentityCheck {
 
         if self.log_limiter.allows(&caller) {
             warn!(
-                peer = from,
+                peer = from.get(),
                 "two processes claim to be this peer; rejecting the one that is not at its address"
             );
         }
@@ -290,8 +290,8 @@ impl Interceptor for RecoveryIdentityCheck {
 }
 
 /// The id of a caller that has passed the check.
-pub(super) fn caller_id<T>(request: &Request<T>) -> Result<u64, Status> {
-    read_number(request.metadata(), FROM_KEY)
+pub(super) fn caller_id<T>(request: &Request<T>) -> Result<MemberId, Status> {
+    read_number(request.metadata(), FROM_KEY).map(MemberId::new)
 }
 
 /// The cluster id of a caller, or that of a member that has refused a call.

@@ -1,5 +1,6 @@
 //! Serves the calls around Raft: forwarded writes, sessions, membership and digests.
 
+use proto::MemberId;
 use std::num::NonZeroU64;
 
 use openraft::async_runtime::WatchReceiver;
@@ -98,7 +99,11 @@ impl Ensemble for PeerService {
             state_write: self.parts.node.store.unfinished_for(),
             ..UnfinishedWork::default()
         };
-        let voters: Vec<u64> = latest.voter_ids().collect();
+        let mut voters: Vec<MemberId> = latest.voter_ids().collect();
+        if voters.is_empty() {
+            voters.extend(self.parts.node.announcements.own().voters());
+        }
+
         let status = self.parts.node.status.borrow();
         Ok(Response::new(peer::StandingReply {
             begun: had_leader(metrics.cluster_committed),
@@ -110,11 +115,7 @@ impl Ensemble for PeerService {
             membership: Some(convert::encode_stored_membership(&latest)),
             process: self.parts.peers.identity().processes.own().map_or(0, NonZeroU64::get),
             other_history: status.other_history.iter().map(|member| member.get()).collect(),
-            voters: if voters.is_empty() {
-                Vec::from_iter(self.parts.node.announcements.own().voters())
-            } else {
-                voters
-            },
+            voters: voters.into_iter().map(MemberId::get).collect(),
         }))
     }
 
@@ -129,7 +130,8 @@ impl Ensemble for PeerService {
         &self,
         request: Request<peer::ComparisonReport>,
     ) -> Result<Response<peer::ComparisonNoted>, Status> {
-        let appended = leader::append_comparison(&self.parts.node.raft, request.into_inner().differing).await;
+        let differing = request.into_inner().differing.into_iter().map(MemberId::new).collect();
+        let appended = leader::append_comparison(&self.parts.node.raft, differing).await;
         appended.map(|()| Response::new(peer::ComparisonNoted {})).map_err(Status::failed_precondition)
     }
 

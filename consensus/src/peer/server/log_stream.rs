@@ -1,5 +1,6 @@
 //! Receives a leader's stream of log entries, and acknowledges them.
 
+use proto::MemberId;
 use std::future::ready;
 use std::sync::{Arc, OnceLock};
 
@@ -25,7 +26,7 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 
 /// What the requests and the replies of one stream share.
 struct AppendCall {
-    leader: u64,
+    leader: MemberId,
     /// Whether this member abstained when the stream began.
     abstains: bool,
     /// The term of the first request. It is recorded only if this member abstains.
@@ -75,7 +76,7 @@ impl PeerService {
     }
 
     /// Whether this member's fsync and that of `leader` commit an entry.
-    fn can_commit_early(&self, leader: u64) -> bool {
+    fn can_commit_early(&self, leader: MemberId) -> bool {
         let Election { early_commit, log, voter_recovery, .. } = &self.parts.node.election;
         // Without incarnations, nothing would stop the announcements of a disk that is lost.
         let has_incarnations = self.parts.peers.identity().feature_levels.excludes_first_preview();

@@ -58,7 +58,10 @@ impl Recollection for PeerService {
         let from = caller_id(&request)?;
         let peer::Announcement { lines, term, edited } = request.into_inner();
 
-        let file = AnnouncedFile { lines: ServerList::parse(&lines), edited: edited.into_iter().collect() };
+        let file = AnnouncedFile {
+            lines: ServerList::parse(&lines),
+            edited: edited.into_iter().map(MemberId::new).collect(),
+        };
         self.parts.node.announcements.record(from, term, file);
         Ok(Response::new(peer::AnnouncementNoted {}))
     }
@@ -66,11 +69,11 @@ impl Recollection for PeerService {
 
 impl PeerService {
     /// Records what an admitted caller says about its own log.
-    fn record_claim(&self, from: u64, claim: &peer::RecallRequest) {
+    fn record_claim(&self, from: MemberId, claim: &peer::RecallRequest) {
         let peers = &self.parts.peers;
         let election = &self.parts.node.election;
         let identity = peers.identity();
-        let caller = MemberId::new(from);
+        let caller = from;
         if claim.is_intact {
             peers.record_call_from(caller);
             return;
@@ -79,7 +82,7 @@ impl PeerService {
         election.recovering_peers.record_request(from);
         let is_for_this_ensemble = identity.cluster_id.get().is_none_or(|own| own.get() == claim.cluster);
         if is_for_this_ensemble && identity.incarnations.raise(caller, Incarnation(claim.incarnation)) {
-            info!(peer = from, "a member has started with a new log: its earlier logs are rejected");
+            info!(peer = from.get(), "a member has started with a new log: its earlier logs are rejected");
         }
     }
 }

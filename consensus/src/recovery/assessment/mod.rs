@@ -1,5 +1,6 @@
 //! Concludes from the answers of the peers what a member with a new log may do.
 
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::peer::NewLog;
@@ -44,12 +45,13 @@ pub(crate) struct RecoveryAssessment {
 /// Assesses the answers for member `own`, which has this log. `configs` are the sets of voters:
 /// one, or two during a joint membership.
 pub(crate) fn assess(
-    (own, own_log): (u64, PeerLogState),
-    configs: &[BTreeSet<u64>],
-    answers: &BTreeMap<u64, PeerLogState>,
+    (own, own_log): (MemberId, PeerLogState),
+    configs: &[BTreeSet<MemberId>],
+    answers: &BTreeMap<MemberId, PeerLogState>,
 ) -> RecoveryAssessment {
     let logs = KnownLogs { own, own_log, answers };
-    let other_voters: BTreeSet<u64> = configs.iter().flatten().copied().filter(|id| *id != own).collect();
+    let other_voters: BTreeSet<MemberId> =
+        configs.iter().flatten().copied().filter(|id| *id != own).collect();
     let from_voters: Vec<&PeerLogState> = other_voters.iter().filter_map(|id| answers.get(id)).collect();
     let voters_known = !configs.is_empty();
     let all_answered = voters_known && from_voters.len() == other_voters.len();
@@ -82,9 +84,9 @@ pub(crate) fn assess(
 
 /// The logs of this member and of the peers that have answered.
 struct KnownLogs<'a> {
-    own: u64,
+    own: MemberId,
     own_log: PeerLogState,
-    answers: &'a BTreeMap<u64, PeerLogState>,
+    answers: &'a BTreeMap<MemberId, PeerLogState>,
 }
 
 impl KnownLogs<'_> {
@@ -100,27 +102,27 @@ impl KnownLogs<'_> {
     }
 
     /// Only intact logs count, because a peer whose own log is new may have lost the same terms.
-    fn has_intact_log_in_each_quorum(&self, config: &BTreeSet<u64>) -> bool {
+    fn has_intact_log_in_each_quorum(&self, config: &BTreeSet<MemberId>) -> bool {
         let intact = self.count(config, None);
         intact > config.len() - quorum_size(config)
     }
 
     /// A new log beside a complete state adds to the lost logs, because that state has the writes
     /// that its member has answered, but not all that it has stored.
-    fn has_lost_quorum(&self, config: &BTreeSet<u64>) -> bool {
+    fn has_lost_quorum(&self, config: &BTreeSet<MemberId>) -> bool {
         let lost = self.count(config, Some(NewLog::Lost));
         let beside_state = self.count(config, Some(NewLog::BesideState));
         lost > 0 && lost + beside_state >= quorum_size(config)
     }
 
     /// The number of voters with this kind of log, including this member.
-    fn count(&self, config: &BTreeSet<u64>, kind: Option<NewLog>) -> usize {
-        let log_of = |id: &u64| if *id == self.own { Some(&self.own_log) } else { self.answers.get(id) };
+    fn count(&self, config: &BTreeSet<MemberId>, kind: Option<NewLog>) -> usize {
+        let log_of = |id: &MemberId| if *id == self.own { Some(&self.own_log) } else { self.answers.get(id) };
         config.iter().filter_map(log_of).filter(|log| log.new_log == kind).count()
     }
 }
 
-fn quorum_size(config: &BTreeSet<u64>) -> usize {
+fn quorum_size(config: &BTreeSet<MemberId>) -> usize {
     config.len() / 2 + 1
 }
 

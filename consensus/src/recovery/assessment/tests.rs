@@ -1,12 +1,13 @@
 //! Tests what a member with a new log concludes from its peers' answers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::*;
+use crate::raft::types::member_ids;
 
 /// Member 1 with an empty disk.
-const EMPTY: (u64, PeerLogState) = (
-    1,
+const EMPTY: (MemberId, PeerLogState) = (
+    MemberId::new(1),
     PeerLogState {
         term: 0,
         last_log_id: None,
@@ -35,9 +36,13 @@ fn bootstrapping_peer(term: u64) -> PeerLogState {
     }
 }
 
+fn by_member(answers: impl IntoIterator<Item = (u64, PeerLogState)>) -> BTreeMap<MemberId, PeerLogState> {
+    answers.into_iter().map(|(member, state)| (MemberId::new(member), state)).collect()
+}
+
 /// The conclusions of member 1, in an ensemble of `size` members, from these answers.
 fn assess_answers(size: u64, answers: impl IntoIterator<Item = (u64, PeerLogState)>) -> RecoveryAssessment {
-    assess(EMPTY, &[(1..=size).collect()], &answers.into_iter().collect())
+    assess(EMPTY, &[member_ids(1..=size)], &by_member(answers))
 }
 
 #[test]
@@ -98,8 +103,9 @@ fn majority_of_new_logs_continues_only_if_no_write_can_be_lost() {
             let last = log_id(3, 9).filter(|_| *new_log != Some(Lost));
             PeerLogState { new_log: *new_log, ..peer_with_log(3, last) }
         };
-        let answers = (2..).zip(logs[1..].iter().map(state)).collect();
-        let assessment = assess((1, state(&logs[0])), &[(1..=logs.len() as u64).collect()], &answers);
+        let answers = (2..).map(MemberId::new).zip(logs[1..].iter().map(state)).collect();
+        let assessment =
+            assess((MemberId::new(1), state(&logs[0])), &[member_ids(1..=logs.len() as u64)], &answers);
         let may_continue = assessment.covers_terms || assessment.required_log.is_some();
         assert_eq!((assessment.is_majority_lost, may_continue), (is_lost, !is_lost), "{logs:?}");
     }
@@ -115,12 +121,12 @@ fn empty_majority_has_lost_nothing_beside_an_import() {
 
 #[test]
 fn member_that_voted_before_does_not_bootstrap() {
-    let own = (1, PeerLogState { lost_entries: true, ..EMPTY.1 });
-    let answers = BTreeMap::from([(2, bootstrapping_peer(1)), (3, bootstrapping_peer(1))]);
-    let assessment = assess(own, &[(1..=3).collect()], &answers);
+    let own = (MemberId::new(1), PeerLogState { lost_entries: true, ..EMPTY.1 });
+    let answers = by_member([(2, bootstrapping_peer(1)), (3, bootstrapping_peer(1))]);
+    let assessment = assess(own, &[member_ids(1..=3)], &answers);
     assert_eq!((assessment.covers_terms, assessment.required_log), (false, None));
-    let answers = BTreeMap::from([(2, peer_with_log(1, log_id(0, 0))), (3, peer_with_log(1, log_id(1, 4)))]);
-    let assessment = assess(own, &[(1..=3).collect()], &answers);
+    let answers = by_member([(2, peer_with_log(1, log_id(0, 0))), (3, peer_with_log(1, log_id(1, 4)))]);
+    let assessment = assess(own, &[member_ids(1..=3)], &answers);
     assert_eq!((assessment.covers_terms, assessment.required_log), (true, Some(log_id(1, 4))));
 }
 
@@ -135,17 +141,14 @@ fn single_member_recovers_without_peers() {
 
 #[test]
 fn joint_membership_needs_both_voter_sets() {
-    let configs = [BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 4, 5])];
-    let mut answers = BTreeMap::from([
-        (2, peer_with_log(1, None)),
-        (3, peer_with_log(1, None)),
-        (4, peer_with_log(5, None)),
-    ]);
+    let configs = [member_ids([1, 2, 3]), member_ids([1, 4, 5])];
+    let mut answers =
+        by_member([(2, peer_with_log(1, None)), (3, peer_with_log(1, None)), (4, peer_with_log(5, None))]);
     assert!(!assess(EMPTY, &configs, &answers).covers_terms);
-    answers.insert(5, peer_with_log(2, None));
+    answers.insert(MemberId::new(5), peer_with_log(2, None));
     assert_eq!(assess(EMPTY, &configs, &answers).term, 5);
     assert!(assess(EMPTY, &configs, &answers).covers_terms);
     // Answers of members that do not vote are ignored.
-    answers.insert(6, peer_with_log(9, log_id(9, 9)));
+    answers.insert(MemberId::new(6), peer_with_log(9, log_id(9, 9)));
     assert_eq!(assess(EMPTY, &configs, &answers).term, 5);
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt::Write;
 
 use super::steps::Rules;
+use super::world::index_of;
 use super::world::{File, Log, Member, Trust, Volume, World};
 use crate::Hindrance;
 use crate::recovery::decision::Step;
@@ -92,7 +93,7 @@ fn check_safety(world: World, rules: Rules) -> Result<Vec<World>, String> {
             Step::Found => is_named && world.members.iter().any(|other| other.is_written),
             Step::BeginEmpty => it.is_written,
             Step::Refill => is_last_copy(id),
-            _ => matches!(hindrance, Some(Hindrance::Replaced(id)) if is_last_copy(id as usize)),
+            _ => matches!(hindrance, Some(Hindrance::Replaced(id)) if is_last_copy(index_of(id))),
         };
         let is_other = |other: Member| other.has_data() && other.cluster != it.cluster;
         let has_rival = is_named && world.ids().any(|other| is_other(world.members[other]));
@@ -155,7 +156,7 @@ fn remedies(world: World, hindrance: &Hindrance) -> Vec<World> {
             let forced = |id| world.mount(id, Volume::Forced, world.new_cluster()).with(Some(File::AllLines));
             vec![survivor.map_or(emptied, |id| emptied.set(id, forced(id)))]
         }
-        Hindrance::Replaced(id) => vec![world.set(id as usize, world.members[id as usize].recovered())],
+        Hindrance::Replaced(id) => vec![world.set(index_of(id), world.members[index_of(id)].recovered())],
         _ => Vec::new(),
     }
 }

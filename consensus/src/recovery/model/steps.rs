@@ -3,8 +3,10 @@
 //! All running members reach each other. The simulation has the faults of the network.
 
 use proto::ClusterId;
+use proto::MemberId;
 
 use super::world::{File, Log, Member, Trust, World};
+use super::world::{index_of, member_id};
 use crate::recovery::commit_survey::voter_ahead_of;
 use crate::recovery::decision::{Decision, Situation, Step};
 
@@ -22,11 +24,11 @@ impl World {
     }
 
     /// The result of a member's survey of the last commits.
-    fn voter_ahead(&self, id: usize) -> Option<u64> {
+    fn voter_ahead(&self, id: usize) -> Option<MemberId> {
         let it = self.members[id];
         let answers = |peer: &usize| self.calls(id, *peer) && self.members[*peer].cluster == it.cluster;
         let commits =
-            self.running().filter(answers).map(|peer| (peer as u64, self.members[peer].last_write()));
+            self.running().filter(answers).map(|peer| (member_id(peer), self.members[peer].last_write()));
         voter_ahead_of(it.last_write(), commits).filter(|_| !self.trusts_disks)
     }
 
@@ -37,7 +39,7 @@ impl World {
         let callers = self.running().filter(|from| self.calls(*from, id) && is_admitted(*from));
         let file = self.file_voters(id);
         Situation {
-            id: id as u64,
+            id: member_id(id),
             is_single: it.log <= Log::Single,
             voter_ahead: self.voter_ahead(id),
             file,
@@ -46,9 +48,9 @@ impl World {
             answers: self
                 .running()
                 .filter(|to| self.calls(id, *to))
-                .map(|to| (to as u64, self.disk(to)))
+                .map(|to| (member_id(to), self.disk(to)))
                 .collect(),
-            callers: callers.map(|from| (from as u64, ClusterId::new(cluster(from).into()))).collect(),
+            callers: callers.map(|from| (member_id(from), ClusterId::new(cluster(from).into()))).collect(),
             has_leader: self.has_leader(id),
             is_excluded: it.refuses,
             may_promise: it.trust > Trust::New,
@@ -70,7 +72,7 @@ impl World {
             for peer in situation
                 .peers()
                 .filter(|(_, it)| it.has_data())
-                .map(|(peer, _)| self.members[peer as usize].incarnations)
+                .map(|(peer, _)| self.members[index_of(peer)].incarnations)
             {
                 if peer[id] == it.incarnations[id] {
                     it.incarnations = std::array::from_fn(|at| peer[at].max(it.incarnations[at]));
@@ -105,7 +107,7 @@ impl World {
         // The next questions carry its claim, and the calls within an ensemble its incarnation.
         let is_called = situation.callers.values().any(|cluster| *cluster == situation.ensemble());
         for peer in situation.answers.keys() {
-            let peer = &mut self.members[*peer as usize];
+            let peer = &mut self.members[index_of(*peer)];
             if peer.cluster == 0 || peer.cluster == it.cluster || (peer.cluster == ensemble && is_called) {
                 peer.incarnations[id] = peer.incarnations[id].max(it.incarnations[id]);
             }

@@ -178,16 +178,16 @@ impl World {
         (8..=u8::MAX).find(|cluster| self.members.iter().all(|it| it.cluster != *cluster)).unwrap()
     }
 
-    pub(super) fn file_voters(&self, id: usize) -> BTreeSet<u64> {
+    pub(super) fn file_voters(&self, id: usize) -> BTreeSet<MemberId> {
         let has_all = self.members[id].file == Some(File::AllLines);
-        self.ids().filter(|other| has_all || *other == id).map(|id| id as u64).collect()
+        self.ids().filter(|other| has_all || *other == id).map(member_id).collect()
     }
 
     /// What a member answers.
     pub(super) fn disk(&self, id: usize) -> Disk {
         let it = self.members[id];
         let ids = |counts: fn(Member, usize) -> bool| {
-            self.ids().filter(|id| counts(it, *id)).map(|id| id as u64).collect()
+            self.ids().filter(|id| counts(it, *id)).map(member_id).collect()
         };
         let new_log = match it.trust {
             Trust::Intact => None,
@@ -208,7 +208,7 @@ impl World {
             members: ids(Member::lists),
             voters: vec![if it.log == Log::Empty { self.file_voters(id) } else { ids(Member::has_voter) }],
             incarnations: claimed
-                .map(|id| (MemberId::new(id as u64), Incarnation(it.incarnations[id].into())))
+                .map(|id| (member_id(id), Incarnation(it.incarnations[id].into())))
                 .collect(),
             requires_incarnation: it.has_data() || it.incarnations != [0; MEMBERS_MAX],
         }
@@ -254,4 +254,14 @@ impl Log {
     pub(super) fn end(self) -> Option<LogId> {
         (self > Self::Empty).then(|| LogId::new_term_index((self > Self::Founded).into(), self as u64 - 1))
     }
+}
+
+/// The id of the member at this index of the model's arrays.
+pub(super) fn member_id(index: usize) -> MemberId {
+    MemberId::new(index as u64)
+}
+
+/// The reverse of [`member_id`].
+pub(super) fn index_of(member: MemberId) -> usize {
+    member.get() as usize
 }

@@ -1,5 +1,6 @@
 //! Machines start from old copies of their disks, and clones run beside their originals.
 
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -335,8 +336,9 @@ pub(super) async fn wait_for_service_or_advice(cluster: &Arc<SimCluster>, member
 
 /// Whether any member advises `corral recover` for this one.
 fn is_replaced(cluster: &SimCluster, member: u64) -> bool {
-    let advises =
-        |it: &RunningMember| it.consensus.status().borrow().hindrance == Some(Hindrance::Replaced(member));
+    let advises = |it: &RunningMember| {
+        it.consensus.status().borrow().hindrance == Some(Hindrance::Replaced(MemberId::new(member)))
+    };
     cluster.all_running().iter().any(|(machine, it)| *machine != cluster.size && advises(it))
 }
 
