@@ -1,7 +1,8 @@
 //! Defines a type for each kind of number, so that two kinds cannot be confused.
 
 use std::fmt;
-use std::num::NonZeroU64;
+use std::num::{NonZeroU64, ParseIntError};
+use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
@@ -187,6 +188,14 @@ impl MemberId {
 impl From<u64> for MemberId {
     fn from(value: u64) -> Self {
         Self(value)
+    }
+}
+
+impl FromStr for MemberId {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.parse().map(Self)
     }
 }
 

@@ -71,5 +71,5 @@ impl fmt::Display for ServerList {
 /// Parses a `server.1=…` line. `None` for any other text.
 pub(crate) fn parse_member_line(text: &str) -> Option<(MemberId, ServerLine)> {
     let (id, description) = text.strip_prefix("server.")?.split_once('=')?;
-    Some((MemberId::new(id.parse().ok()?), ServerLine::parse(description).ok()?))
+    Some((id.parse().ok()?, ServerLine::parse(description).ok()?))
 }

@@ -1,6 +1,7 @@
 //! Reads from the `zoo.cfg` of a ZooKeeper server what a migration needs.
 //!
 //! Other keys are not validated: the file may use features that Corral rejects.
+use proto::MemberId;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,7 +23,7 @@ pub struct ZooKeeperConfig {
     /// The folder with logs.
     pub log_dir: PathBuf,
     /// The server lines by id; empty for a single server.
-    pub servers: BTreeMap<u64, ServerLine>,
+    pub servers: BTreeMap<MemberId, ServerLine>,
     /// In any spelling, because an operator may add to a copy of the file what Corral needs.
     properties: BTreeMap<String, Property>,
     lines: Vec<Property>,

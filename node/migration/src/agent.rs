@@ -2,6 +2,7 @@
 //!
 //! The order is one line of JSON on standard input, so no text of it passes through a shell. A
 //! snapshot follows that line. The answer on standard output is one line of JSON, or a snapshot.
+use proto::MemberId;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
 use std::path::Path;
@@ -46,7 +47,7 @@ pub(super) enum Order {
 #[serde(untagged)]
 pub(super) enum InstallReply {
     /// The id of the old server, and the export that it had before.
-    Done(u64, Option<Export>),
+    Done(MemberId, Option<Export>),
     /// The server with this configuration would delete the TTL znodes.
     DeletesTtlZnodes { zoo_cfg: String },
 }
@@ -165,7 +166,7 @@ fn await_drain(control: &Control) -> Result<Report> {
 
 fn install(
     zoo_cfg: &Path,
-    known: &BTreeMap<u64, OldServer>,
+    known: &BTreeMap<MemberId, OldServer>,
     installation: &Installation,
     mut input: impl BufRead,
 ) -> Result<InstallReply> {
@@ -221,7 +222,7 @@ mod tests {
     #[test]
     fn success_has_the_form_of_older_builds_and_a_refusal_its_own() {
         for (reply, text) in [
-            (InstallReply::Done(2, None), "[2,null]"),
+            (InstallReply::Done(MemberId::new(2), None), "[2,null]"),
             (InstallReply::DeletesTtlZnodes { zoo_cfg: "a".to_owned() }, r#"{"zoo_cfg":"a"}"#),
         ] {
             assert_eq!(serde_json::to_string(&reply).unwrap(), text);

@@ -1,6 +1,7 @@
 //! Asks ZooKeeper's servers on their client ports what they do.
 //!
 //! The word `srvr` is the only one that all versions allow by default.
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::ErrorKind;
@@ -73,7 +74,7 @@ pub(super) struct ServingServer {
 }
 
 /// The server with the highest epoch among those that accept writes.
-pub(super) async fn find_serving(servers: &BTreeMap<u64, OldServer>) -> Option<ServingServer> {
+pub(super) async fn find_serving(servers: &BTreeMap<MemberId, OldServer>) -> Option<ServingServer> {
     let questions = servers.values().flat_map(|server| &server.addresses).map(|address| async move {
         let ServerState::Serving { epoch, .. } = ServerState::at(address).await else { return None };
         Some(ServingServer { address: address.clone(), epoch })
@@ -82,7 +83,7 @@ pub(super) async fn find_serving(servers: &BTreeMap<u64, OldServer>) -> Option<S
 }
 
 /// The voters that do not serve. One that gives no answer is not among them.
-pub(super) async fn voters_down(servers: &BTreeMap<u64, OldServer>) -> BTreeSet<u64> {
+pub(super) async fn voters_down(servers: &BTreeMap<MemberId, OldServer>) -> BTreeSet<MemberId> {
     let questions = servers.iter().filter(|(_, server)| server.is_voter).map(|(id, server)| async move {
         let state = ServerState::at_any(&server.addresses).await;
         matches!(state, ServerState::Closed | ServerState::NotServing).then_some(*id)
@@ -91,7 +92,7 @@ pub(super) async fn voters_down(servers: &BTreeMap<u64, OldServer>) -> BTreeSet<
 }
 
 /// The id in the `myid` of the server with this configuration.
-pub(super) fn id_of(server: &ZooKeeperConfig) -> Option<u64> {
+pub(super) fn id_of(server: &ZooKeeperConfig) -> Option<MemberId> {
     fs::read_to_string(server.data_dir.join("myid")).ok()?.trim().parse().ok()
 }
 

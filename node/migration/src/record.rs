@@ -16,7 +16,7 @@ pub(super) struct MigrationRecord {
     /// ZooKeeper's `zoo.cfg`.
     pub(super) from: PathBuf,
     /// ZooKeeper's servers by id.
-    pub(super) old_servers: BTreeMap<u64, OldServer>,
+    pub(super) old_servers: BTreeMap<MemberId, OldServer>,
     /// The newest epoch in which this member has followed ZooKeeper. A takeover ends its epoch, so
     /// one of an earlier epoch lacks what ZooKeeper has accepted after a restart.
     pub(super) epoch: u64,

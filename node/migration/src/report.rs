@@ -1,4 +1,5 @@
 //! Defines what the operator can ask of a migrating member, and what the member answers.
+use proto::MemberId;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -66,9 +67,9 @@ pub(super) enum Phase {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
-    pub(super) member: u64,
+    pub(super) member: MemberId,
     /// The voters in the member's configuration.
-    pub(super) voters: BTreeSet<u64>,
+    pub(super) voters: BTreeSet<MemberId>,
     /// Its version and the feature level with which it would begin.
     pub(super) build: String,
     pub(super) phase: Phase,
@@ -77,13 +78,13 @@ pub struct Report {
     /// The last zxid of the member's copy.
     pub(super) zxid: Option<u64>,
     /// ZooKeeper's leader, while the member follows it or is armed.
-    pub(super) leader: Option<u64>,
+    pub(super) leader: Option<MemberId>,
     /// The address of an old server that accepts writes. It is asked while the member follows none.
     pub(super) zookeeper_serves_at: Option<String>,
     /// The epoch of that server. Only a retired member reports it.
     pub(super) zookeeper_epoch: Option<u64>,
     /// The old voters that do not serve. Only the agent asks for them, while the member follows.
-    pub(super) old_voters_down: BTreeSet<u64>,
+    pub(super) old_voters_down: BTreeSet<MemberId>,
     /// The upper 32 bits of the member's zxids, while it serves.
     pub(super) epoch: Option<u64>,
     /// Whether its state has TTL znodes, while its server runs.
@@ -105,8 +106,8 @@ pub struct Report {
 impl Report {
     pub(super) fn new(config: &Config, phase: Phase) -> Self {
         Self {
-            member: config.member.get(),
-            voters: config.consensus.members.keys().map(|id| id.get()).collect(),
+            member: config.member,
+            voters: config.consensus.members.keys().copied().collect(),
             build: format!("Corral {}, feature level {}", version::corral(), feature_level(config).number()),
             phase,
             ..Self::default()

@@ -1,4 +1,5 @@
 //! Lists and changes the members of a running ensemble, as a ZooKeeper client.
+use proto::MemberId;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -68,24 +69,24 @@ enum MemberCommand {
     Remove {
         /// Ids of the members
         #[arg(required = true)]
-        ids: Vec<u64>,
+        ids: Vec<MemberId>,
     },
     /// Replace a member, which may be dead, by another one
     Replace {
         /// Id of the member to remove
-        id: u64,
+        id: MemberId,
         /// Server line of the new member; it may have the same id
         line: String,
     },
     /// Turn an observer into a voter
     Promote {
         /// Id of the member
-        id: u64,
+        id: MemberId,
     },
     /// Turn a voter into an observer
     Demote {
         /// Id of the member
-        id: u64,
+        id: MemberId,
     },
 }
 
@@ -193,7 +194,7 @@ fn members_json(text: &str) -> Value {
 /// The reconfiguration request for a command; `None` for `list`. `members_text` is the current
 /// member list.
 fn reconfig_request(command: &MemberCommand, members_text: &str) -> Result<Option<ReconfigRequest>> {
-    let ids = |ids: &[u64]| ids.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
+    let ids = |ids: &[MemberId]| ids.iter().map(MemberId::to_string).collect::<Vec<_>>().join(",");
     Ok(Some(match command {
         MemberCommand::List => return Ok(None),
         MemberCommand::Add { lines } => {
@@ -231,14 +232,14 @@ fn list_version(text: &str) -> Result<i64> {
 }
 
 /// The server line of a current member.
-fn server_line(text: &str, id: u64) -> Result<ServerLine> {
+fn server_line(text: &str, id: MemberId) -> Result<ServerLine> {
     let lines = text.lines().filter(|line| !line.starts_with("version="));
     let found = lines.filter_map(|line| parse_line(line).ok()).find(|(other, _)| *other == id);
     found.map(|(_, line)| line).ok_or_else(|| anyhow!("there is no member {id}"))
 }
 
 /// The server line of a current member with another role.
-fn with_role(text: &str, id: u64, observer: bool) -> Result<String> {
+fn with_role(text: &str, id: MemberId, observer: bool) -> Result<String> {
     let mut line = server_line(text, id)?;
     ensure!(
         line.client.is_some() || line.secure.is_some(),
@@ -248,7 +249,7 @@ fn with_role(text: &str, id: u64, observer: bool) -> Result<String> {
     Ok(format_line((id, line)))
 }
 
-fn parse_line(line: &str) -> Result<(u64, ServerLine)> {
+fn parse_line(line: &str) -> Result<(MemberId, ServerLine)> {
     let (name, description) =
         line.split_once('=').ok_or_else(|| anyhow!("`{line}` is not of the form server.N=…"))?;
     let id = name.strip_prefix("server.").and_then(|id| id.parse().ok());
@@ -257,7 +258,7 @@ fn parse_line(line: &str) -> Result<(u64, ServerLine)> {
     Ok((id, line))
 }
 
-fn format_line((id, line): (u64, ServerLine)) -> String {
+fn format_line((id, line): (MemberId, ServerLine)) -> String {
     format!("server.{id}={line}")
 }
 
@@ -282,14 +283,23 @@ mod tests {
         let four = "server.4=d:1:2;3".to_owned();
         check(&MemberCommand::List, "nothing");
         check(&MemberCommand::Add { lines: vec![four.clone()] }, "+server.4=d:1:2:participant;0.0.0.0:3 -");
-        check(&MemberCommand::Remove { ids: vec![1, 2] }, "+ -1,2");
-        check(&MemberCommand::Replace { id: 1, line: four }, "+server.4=d:1:2:participant;0.0.0.0:3 -1");
-        check(&MemberCommand::Demote { id: 1 }, "+server.1=a:1:2:observer;0.0.0.0:3 -");
-        check(&MemberCommand::Promote { id: 3 }, "there is no member 3");
-        check(&MemberCommand::Remove { ids: vec![2, 3] }, "there is no member 3");
-        check(&MemberCommand::Replace { id: 3, line: "server.4=d:1:2;3".to_owned() }, "there is no member 3");
+        check(&MemberCommand::Remove { ids: vec![MemberId::new(1), MemberId::new(2)] }, "+ -1,2");
         check(
-            &MemberCommand::Promote { id: 2 },
+            &MemberCommand::Replace { id: MemberId::new(1), line: four },
+            "+server.4=d:1:2:participant;0.0.0.0:3 -1",
+        );
+        check(&MemberCommand::Demote { id: MemberId::new(1) }, "+server.1=a:1:2:observer;0.0.0.0:3 -");
+        check(&MemberCommand::Promote { id: MemberId::new(3) }, "there is no member 3");
+        check(
+            &MemberCommand::Remove { ids: vec![MemberId::new(2), MemberId::new(3)] },
+            "there is no member 3",
+        );
+        check(
+            &MemberCommand::Replace { id: MemberId::new(3), line: "server.4=d:1:2;3".to_owned() },
+            "there is no member 3",
+        );
+        check(
+            &MemberCommand::Promote { id: MemberId::new(2) },
             "the server line of member 2 has no client address: use `add` with a line that ends in `;host:port`",
         );
         check(&MemberCommand::Add { lines: vec!["zoo4".to_owned()] }, "`zoo4` is not of the form server.N=…");

@@ -1,4 +1,5 @@
 //! Repairs a member with damaged data, or continues an ensemble with its last member.
+use proto::MemberId;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -59,7 +60,7 @@ pub(super) fn run(options: &RecoverOptions) -> ExitCode {
     let zxids_above = options.zxids_above.unwrap_or_default();
     let result = match (options.force_new_ensemble, options.accept_data_loss) {
         (false, _) => offline::recover(&config, options.even_if_well).map(|recovered| {
-            print_recovered(config.member.get(), &recovered);
+            print_recovered(config.member, &recovered);
             ExitCode::SUCCESS
         }),
         (true, false) => offline::inspect_survivor(&config).map(|survivor| {
@@ -91,7 +92,7 @@ pub(super) fn random_cluster_id() -> ClusterId {
     }
 }
 
-fn print_recovered(member: u64, recovered: &Recovered) {
+fn print_recovered(member: MemberId, recovered: &Recovered) {
     let Recovered { damage, old_dirs, cluster } = recovered;
     for finding in damage {
         print(format_args!("found: {finding}"));

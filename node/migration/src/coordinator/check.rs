@@ -1,4 +1,5 @@
 //! Joins the findings of all members into one list.
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::server_line::is_wildcard;
@@ -9,7 +10,7 @@ use crate::review::{Finding, FindingKind};
 
 /// The findings for the whole ensemble, with the changes last.
 pub(super) fn findings(survey: &Survey, are_clients_prepared: bool) -> Vec<Finding> {
-    let mut members_by_finding: BTreeMap<&Finding, Vec<u64>> = BTreeMap::new();
+    let mut members_by_finding: BTreeMap<&Finding, Vec<MemberId>> = BTreeMap::new();
     for report in survey.reports.values() {
         for finding in &report.findings {
             members_by_finding.entry(finding).or_default().push(report.member);
@@ -69,12 +70,12 @@ mod tests {
     fn changes(alter: impl Fn(&mut Report)) -> Vec<String> {
         let report = |member| Report {
             member,
-            voters: [1, 2, 3].into(),
+            voters: [1, 2, 3].map(MemberId::new).into(),
             phase: Phase::Following,
             ..Report::default()
         };
-        let mut survey = Survey { reports: [1, 2, 3].map(|id| (id, report(id))).into() };
-        alter(survey.reports.get_mut(&3).unwrap());
+        let mut survey = Survey { reports: [1, 2, 3].map(MemberId::new).map(|id| (id, report(id))).into() };
+        alter(survey.reports.get_mut(&MemberId::new(3)).unwrap());
         let changes = findings(&survey, false).into_iter().filter(|it| it.kind == FindingKind::Change);
         changes.map(|finding| finding.text).collect()
     }
@@ -85,23 +86,23 @@ mod tests {
         assert_eq!(changes(|it| it.findings = vec![FindingKind::NewAddress.with("")]), [""; 0]);
         assert_eq!(changes(|it| it.findings = vec![FindingKind::Change.with("a")]), ["members [3]: a"]);
         assert!(changes(|it| it.build = "other".to_owned())[0].starts_with("the members differ"));
-        assert!(changes(|it| it.voters = [3].into())[0].contains("different voters"));
+        assert!(changes(|it| it.voters = [3].map(MemberId::new).into())[0].contains("different voters"));
         assert!(changes(|it| it.phase = Phase::Stopped)[0].contains("[3] do not answer"));
     }
 
     #[test]
     fn host_of_an_old_server_comes_from_a_member_that_knows_its_name() {
         let survey = |hosts: &[&str]| {
-            let report = |(member, host): (u64, &&str)| {
+            let report = |(member, host): (MemberId, &&str)| {
                 let mut report = Report { member, phase: Phase::Following, ..Report::default() };
                 let server = OldServer { host: (*host).to_owned(), addresses: Vec::new(), is_voter: true };
-                report.record.old_servers.insert(1, server);
+                report.record.old_servers.insert(MemberId::new(1), server);
                 (member, report)
             };
-            Survey { reports: (1..).zip(hosts).map(report).collect() }
+            Survey { reports: (1..).map(MemberId::new).zip(hosts).map(report).collect() }
         };
-        assert_eq!(survey(&["0.0.0.0", "zoo1", "::"]).old_servers()[&1].host, "zoo1");
-        assert_eq!(survey(&["zoo1", "localhost"]).old_servers()[&1].host, "zoo1");
+        assert_eq!(survey(&["0.0.0.0", "zoo1", "::"]).old_servers()[&MemberId::new(1)].host, "zoo1");
+        assert_eq!(survey(&["zoo1", "localhost"]).old_servers()[&MemberId::new(1)].host, "zoo1");
         assert!(findings(&survey(&["0.0.0.0"; 2]), false)[0].text.contains("known only as 0.0.0.0"));
     }
 }

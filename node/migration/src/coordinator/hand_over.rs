@@ -2,6 +2,7 @@
 //!
 //! A majority of them is enough. Each election then includes a server with the export, whose epoch
 //! is the highest, and the other servers receive its data.
+use proto::MemberId;
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -18,7 +19,7 @@ use crate::report::Request;
 #[derive(Default)]
 struct Replies {
     /// For each server that has answered, the export that it had before.
-    exports: BTreeMap<u64, Option<Export>>,
+    exports: BTreeMap<MemberId, Option<Export>>,
     /// A line for each other host.
     failures: Vec<String>,
     /// Whether one of those would delete the TTL znodes.
@@ -57,14 +58,14 @@ impl Coordinator {
     pub(super) async fn hand_over(
         &self,
         answers: &Answers,
-        member: u64,
+        member: MemberId,
         newest: &Export,
         old_via: Option<&CommandTemplate>,
     ) -> Result<()> {
         let before = self.ask_old_servers(answers, old_via, Installation::Look, &[]).await?.exports;
         let installed = before.values().flatten().filter(|export| export.cluster == newest.cluster);
         let is_complete = |export: &&Export| {
-            let has_it = |id: &u64| {
+            let has_it = |id: &MemberId| {
                 before.get(id).and_then(Option::as_ref).is_some_and(|it| it.has_same_state(export))
             };
             lacking_majority(answers, has_it).is_none()
@@ -149,8 +150,8 @@ impl Coordinator {
 }
 
 /// The old voters that do not fulfil a condition, unless a majority does.
-fn lacking_majority(answers: &Answers, condition: impl Fn(&u64) -> bool) -> Option<Vec<u64>> {
+fn lacking_majority(answers: &Answers, condition: impl Fn(&MemberId) -> bool) -> Option<Vec<MemberId>> {
     let voters = answers.survey.old_servers().into_iter().filter(|(_, server)| server.is_voter);
-    let (fulfilling, others): (Vec<u64>, Vec<u64>) = voters.map(|(id, _)| id).partition(condition);
+    let (fulfilling, others): (Vec<MemberId>, Vec<MemberId>) = voters.map(|(id, _)| id).partition(condition);
     (fulfilling.len() <= others.len()).then_some(others)
 }

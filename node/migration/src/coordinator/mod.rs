@@ -12,6 +12,7 @@ mod stop;
 pub(super) mod survey;
 mod verdict;
 
+use proto::MemberId;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -71,7 +72,7 @@ pub struct SwitchOptions {
 struct Answers {
     survey: Survey,
     /// The host of each report.
-    hosts: BTreeMap<u64, Host>,
+    hosts: BTreeMap<MemberId, Host>,
     /// A line for each host without a report.
     failures: Vec<String>,
 }
@@ -357,7 +358,7 @@ impl Coordinator {
     }
 
     /// Sends a request to these members. Returns a line for each failure.
-    async fn ask(&self, answers: &Answers, members: &[u64], request: Request) -> Vec<String> {
+    async fn ask(&self, answers: &Answers, members: &[MemberId], request: Request) -> Vec<String> {
         let order = &Order::Request(request);
         let ask = |host| async move {
             let error = self.via.ask::<Report>(host, order, &[]).await.err()?;
@@ -371,7 +372,7 @@ impl Coordinator {
     }
 
     /// The same, and prints request and failures. Returns whether there was no failure.
-    async fn ask_and_report(&self, answers: &Answers, members: &[u64], request: Request) -> bool {
+    async fn ask_and_report(&self, answers: &Answers, members: &[MemberId], request: Request) -> bool {
         let (word, text) = match request {
             Request::Check { .. } | Request::Switch { .. } => ("arming", "take over when ZooKeeper stops"),
             Request::Cancel => ("cancelling", "give up what was begun"),

@@ -3,6 +3,7 @@
 //! The coordinator remembers nothing. So a command that was interrupted can be repeated, also on
 //! another host.
 use proto::ClusterId;
+use proto::MemberId;
 
 use super::survey::Survey;
 use crate::record::{Consent, Export};
@@ -12,14 +13,14 @@ use crate::report::{Phase, Report, Request};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Send a request to these members.
-    Ask(Request, Vec<u64>),
+    Ask(Request, Vec<MemberId>),
     /// Check, and arm all members.
     Arm,
     /// Stop all old servers but this leader.
-    StopFollowers(u64),
-    StopLeader(u64),
+    StopFollowers(MemberId),
+    StopLeader(MemberId),
     /// Install the export of this member on the old servers, and then let all discard their data.
-    HandOver(u64, Export),
+    HandOver(MemberId, Export),
     StartZooKeeper,
     /// Ask again, because the members are busy.
     Wait,

@@ -1,4 +1,5 @@
 //! Runs the operator's commands for one host at a time.
+use proto::MemberId;
 use std::fmt;
 use std::process::Stdio;
 use std::str::FromStr;
@@ -22,7 +23,7 @@ const AGENT_WAIT: Duration = Duration::from_secs(20);
 /// A member or an old server, as the operator's commands name it.
 #[derive(Clone, Debug)]
 pub struct Host {
-    id: u64,
+    id: MemberId,
     name: String,
 }
 
@@ -31,7 +32,7 @@ impl Host {
     ///
     /// # Errors
     /// A program could take the name for an option, or a shell behind ssh for a command.
-    pub fn new(id: u64, name: &str) -> Result<Self> {
+    pub fn new(id: MemberId, name: &str) -> Result<Self> {
         let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "._-:".contains(c));
         ensure!(is_plain && !name.is_empty() && !name.starts_with('-'), "{name:?} is not a host name");
         Ok(Self { id, name: name.to_owned() })
@@ -45,7 +46,7 @@ impl Host {
         let ensemble = config.ensemble.as_ref();
         let ensemble =
             ensemble.context("the members are unknown: name their zoo.cfg, or list them with --members")?;
-        ensemble.servers.iter().map(|(id, line)| Self::new(id.get(), &line.address().host)).collect()
+        ensemble.servers.iter().map(|(id, line)| Self::new(*id, &line.address().host)).collect()
     }
 }
 
@@ -140,10 +141,10 @@ mod tests {
     #[test]
     fn host_is_one_argument_and_never_an_option_or_shell_text() {
         let template: CommandTemplate = "ssh root@{host} 'stop zk@{id}' {name}".parse().unwrap();
-        let words = template.words(&Host::new(2, "zk-1.zk.svc").unwrap());
+        let words = template.words(&Host::new(MemberId::new(2), "zk-1.zk.svc").unwrap());
         assert_eq!(words, ["ssh", "root@zk-1.zk.svc", "stop zk@2", "zk-1"]);
         for name in ["", "-oProxyCommand", "a b", "a;b", "$(a)", "`a`", "{id}", "a\nb"] {
-            assert!(Host::new(1, name).is_err(), "{name}");
+            assert!(Host::new(MemberId::new(1), name).is_err(), "{name}");
         }
         for text in ["systemctl stop zookeeper", "stop {host} && mask {host}", "ssh {host} 'stop"] {
             assert!(text.parse::<CommandTemplate>().is_err(), "{text}");

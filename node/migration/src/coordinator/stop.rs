@@ -1,4 +1,5 @@
 //! Stops and starts the servers of ZooKeeper, by the operator's commands.
+use proto::MemberId;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -49,7 +50,7 @@ impl Coordinator {
     pub(super) async fn stop_zookeeper(
         &self,
         answers: &Answers,
-        leader: u64,
+        leader: MemberId,
         stop: &CommandTemplate,
     ) -> Result<CommandOutcome> {
         let followers = old_hosts(answers, |id| id != leader)?;
@@ -98,7 +99,7 @@ impl Coordinator {
     pub(super) async fn stop_leader(
         &self,
         answers: &Answers,
-        leader: u64,
+        leader: MemberId,
         stop: &CommandTemplate,
     ) -> Result<CommandOutcome> {
         // A failure shows in the verdict, unless the server has ended anyway.
@@ -131,7 +132,7 @@ impl Coordinator {
     pub(super) async fn start_old_servers(
         &self,
         answers: &Answers,
-        selects: impl Fn(u64) -> bool,
+        selects: impl Fn(MemberId) -> bool,
     ) -> Result<CommandOutcome> {
         let Some(start) = &self.start else { return Ok(CommandOutcome::NotRun) };
         Ok(self.run_all("starting", start, &old_hosts(answers, selects)?).await)
@@ -151,7 +152,7 @@ impl Coordinator {
 }
 
 /// The selected servers of ZooKeeper. All names are checked, so that no switch ends halfway.
-pub(super) fn old_hosts(answers: &Answers, selects: impl Fn(u64) -> bool) -> Result<Vec<Host>> {
+pub(super) fn old_hosts(answers: &Answers, selects: impl Fn(MemberId) -> bool) -> Result<Vec<Host>> {
     let mut hosts = Vec::new();
     for (id, server) in answers.survey.old_servers() {
         let host = Host::new(id, &server.host).with_context(|| format!("ZooKeeper's server {id}"))?;

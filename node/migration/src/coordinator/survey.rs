@@ -1,4 +1,5 @@
 //! Draws conclusions about the whole ensemble from the reports of its members.
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ClusterId;
@@ -12,23 +13,23 @@ use crate::report::{Phase, Report};
 /// The reports of the members that have answered.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Survey {
-    pub(crate) reports: BTreeMap<u64, Report>,
+    pub(crate) reports: BTreeMap<MemberId, Report>,
 }
 
 impl Survey {
     /// The voters that any member names.
-    pub(super) fn voters(&self) -> BTreeSet<u64> {
+    pub(super) fn voters(&self) -> BTreeSet<MemberId> {
         self.reports.values().flat_map(|report| &report.voters).copied().collect()
     }
 
     /// The members whose report fulfils a condition.
-    pub(super) fn members(&self, condition: impl Fn(&Report) -> bool) -> Vec<u64> {
+    pub(super) fn members(&self, condition: impl Fn(&Report) -> bool) -> Vec<MemberId> {
         self.reports.values().filter(|report| condition(report)).map(|report| report.member).collect()
     }
 
     /// The other members, including voters that have not answered.
-    pub(super) fn members_except(&self, condition: impl Fn(&Report) -> bool) -> Vec<u64> {
-        let all: BTreeSet<u64> = self.voters().into_iter().chain(self.reports.keys().copied()).collect();
+    pub(super) fn members_except(&self, condition: impl Fn(&Report) -> bool) -> Vec<MemberId> {
+        let all: BTreeSet<MemberId> = self.voters().into_iter().chain(self.reports.keys().copied()).collect();
         all.into_iter().filter(|id| !self.reports.get(id).is_some_and(&condition)).collect()
     }
 
@@ -43,7 +44,7 @@ impl Survey {
     }
 
     /// The old voters that serve for none of the members that follow.
-    pub(super) fn old_voters_down(&self) -> BTreeSet<u64> {
+    pub(super) fn old_voters_down(&self) -> BTreeSet<MemberId> {
         let seen =
             self.reports.values().filter(|report| report.follows()).map(|it| it.old_voters_down.clone());
         seen.reduce(|one, other| &one & &other).unwrap_or_default()
@@ -80,7 +81,7 @@ impl Survey {
 
     /// ZooKeeper's servers, as the member with the newest knowledge has them. A server often knows
     /// itself as `0.0.0.0` or `localhost`, so its host may come from another member.
-    pub(super) fn old_servers(&self) -> BTreeMap<u64, OldServer> {
+    pub(super) fn old_servers(&self) -> BTreeMap<MemberId, OldServer> {
         let newest = self.reports.values().max_by_key(|report| (report.zxid, report.record.epoch));
         let mut servers = newest.map(|report| report.record.old_servers.clone()).unwrap_or_default();
         for (id, server) in &mut servers {

@@ -118,21 +118,27 @@ fn without_service(survey: &Survey) -> String {
 
 #[cfg(test)]
 mod tests {
+    use proto::MemberId;
+
     use super::*;
     use crate::record::{Export, MigrationRecord, OldServer};
 
     /// The verdict about three members that have followed three servers, and are altered alike.
     fn verdict_of(alter: impl Fn(&mut Report)) -> String {
         let server = OldServer { host: String::new(), addresses: Vec::new(), is_voter: true };
-        let old_servers = [1, 2, 3].map(|id| (id, server.clone())).into();
+        let old_servers = [1, 2, 3].map(MemberId::new).map(|id| (id, server.clone())).into();
         let record = MigrationRecord { old_servers, ..MigrationRecord::default() };
         let report = |member| {
-            let mut report =
-                Report { member, voters: [1, 2, 3].into(), record: record.clone(), ..Report::default() };
+            let mut report = Report {
+                member,
+                voters: [1, 2, 3].map(MemberId::new).into(),
+                record: record.clone(),
+                ..Report::default()
+            };
             alter(&mut report);
             (member, report)
         };
-        verdict(&Survey { reports: [1, 2, 3].map(report).into() }).1
+        verdict(&Survey { reports: [1, 2, 3].map(MemberId::new).map(report).into() }).1
     }
 
     #[test]
@@ -141,7 +147,7 @@ mod tests {
         assert!(
             verdict_of(|it| it.zookeeper_serves_at = Some(String::new())).starts_with("ZooKeeper serves")
         );
-        assert!(verdict_of(|it| it.is_ordinary = it.member == 1).starts_with("UNKNOWN"));
+        assert!(verdict_of(|it| it.is_ordinary = it.member == MemberId::new(1)).starts_with("UNKNOWN"));
         assert!(verdict_of(|it| it.record = MigrationRecord::default()).starts_with("UNKNOWN"));
         assert!(verdict(&Survey::default()).1.starts_with("UNKNOWN"));
     }
@@ -168,8 +174,9 @@ mod tests {
 
     #[test]
     fn old_server_is_named_if_it_serves_for_no_member() {
-        let text =
-            verdict_of(|it| (it.phase, it.old_voters_down) = (Phase::Following, [it.member, 3].into()));
+        let text = verdict_of(|it| {
+            (it.phase, it.old_voters_down) = (Phase::Following, [it.member, MemberId::new(3)].into())
+        });
         assert!(text.contains("Its servers [3] do not serve"), "{text}");
     }
 }

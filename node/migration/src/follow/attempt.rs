@@ -1,4 +1,5 @@
 //! Collects the proof for one switch.
+use proto::MemberId;
 use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
@@ -12,7 +13,7 @@ use crate::review::check_digest;
 
 /// Exists while the member is armed.
 pub(super) struct Attempt {
-    pub(super) leader: u64,
+    pub(super) leader: MemberId,
     pub(super) watch: QuorumWatch,
     proof: Proof,
     ignores_digest: bool,

@@ -1,4 +1,5 @@
 //! Keeps the mirror up to date, with whichever server leads ZooKeeper.
+use proto::MemberId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -39,7 +40,7 @@ pub(super) struct Progress {
     pub(super) is_receiving_snapshot: bool,
     lines: ServerLines,
     /// The servers of `lines`.
-    pub(super) servers: BTreeMap<u64, OldServer>,
+    pub(super) servers: BTreeMap<MemberId, OldServer>,
     /// Whether the leader's own server lines have client ports.
     pub(super) publishes_client_ports: bool,
     /// The last connection that has completed its handshake.
@@ -60,7 +61,7 @@ impl Progress {
 
 /// One connection to a leader.
 pub(super) struct LeaderConnection {
-    pub(super) leader: u64,
+    pub(super) leader: MemberId,
     pub(super) epoch: u64,
     /// The round trip of the last barrier.
     pub(super) lag: Duration,
@@ -162,7 +163,7 @@ impl Follower {
     }
 
     /// Follows a voter until the connection fails. Returns `Ok` if it does not lead.
-    fn follow(&self, leader: u64, voter: &ServerLine, needs_snapshot: bool) -> Result<()> {
+    fn follow(&self, leader: MemberId, voter: &ServerLine, needs_snapshot: bool) -> Result<()> {
         let opened_at = Instant::now();
         let Some(stream) = self.runtime.block_on(self.old.connect(voter))? else { return Ok(()) };
         let (link, sender) =
@@ -175,7 +176,7 @@ impl Follower {
             .filter(|_| !needs_snapshot)
             .map_or(Zxid::ZERO, Mirror::last_zxid);
         let mut learner =
-            Learner::start(link, |packet| drop(sender.send(packet)), self.old.observer_id, last_zxid);
+            Learner::start(link, |packet| drop(sender.send(packet)), self.old.observer_id.get(), last_zxid);
         // It is discarded if the connection ends before the state is consistent.
         let mut fuzzy = None;
         loop {

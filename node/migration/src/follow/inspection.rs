@@ -1,4 +1,5 @@
 //! Asks the running servers of ZooKeeper for what their `zoo.cfg` cannot tell.
+use proto::MemberId;
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
 
@@ -18,7 +19,7 @@ const KNOWN_VERSIONS: [&str; 6] = ["3.4.", "3.5.", "3.6.", "3.7.", "3.8.", "3.9.
 /// Reviews versions, settings and addresses. `publishes_client_ports` tells whether the server
 /// lines in `/zookeeper/config` have client ports.
 pub(super) async fn inspect(
-    servers: &BTreeMap<u64, OldServer>,
+    servers: &BTreeMap<MemberId, OldServer>,
     publishes_client_ports: bool,
     file: &ZooKeeperConfig,
     new: &Config,
@@ -55,7 +56,7 @@ pub(super) async fn inspect(
 }
 
 async fn inspect_server(
-    id: u64,
+    id: MemberId,
     server: &OldServer,
     known: &BTreeMap<&str, &str>,
     new: &Config,
@@ -87,7 +88,7 @@ async fn inspect_server(
 }
 
 /// Whether an old server is on this host, and has a client port of this member.
-async fn takes_over_an_address(servers: &BTreeMap<u64, OldServer>, new: &Config) -> bool {
+async fn takes_over_an_address(servers: &BTreeMap<MemberId, OldServer>, new: &Config) -> bool {
     let own = [new.client_listen.as_ref(), new.tls.as_ref().and_then(|tls| tls.listen.as_ref())];
     let lookups = servers.values().flat_map(|server| &server.addresses).map(lookup_host);
     join_all(lookups).await.into_iter().flatten().flatten().any(|old| {

@@ -26,12 +26,12 @@ const ELECTION_WAIT: Duration = Duration::from_secs(5);
 const ELECTION_PAUSE: Duration = Duration::from_millis(50);
 
 /// Server lines by id.
-pub(super) type ServerLines = BTreeMap<u64, ServerLine>;
+pub(super) type ServerLines = BTreeMap<MemberId, ServerLine>;
 
 /// The configuration of the ensemble, with the credentials for its leader.
 pub(crate) struct OldEnsemble {
     pub(super) config: ZooKeeperConfig,
-    pub(super) observer_id: u64,
+    pub(super) observer_id: MemberId,
     tls: Option<Connector>,
     login: Option<(String, Secret)>,
 }
@@ -43,8 +43,12 @@ impl OldEnsemble {
         let stores = config.quorum_tls(&LocalHost)?.and_then(|tls| Some((tls.trust_store?, tls.key_store)));
         let tls = stores.map(|(trusted, own)| Connector::load(&trusted, Some(&own))).transpose()?;
         let login = config.quorum_login(&LocalHost)?;
-        let ensemble =
-            Self { config, observer_id: (OBSERVER_ID_BASE + member.get()) % (1 << 63), tls, login };
+        let ensemble = Self {
+            config,
+            observer_id: MemberId::new((OBSERVER_ID_BASE + member.get()) % (1 << 63)),
+            tls,
+            login,
+        };
         ensemble.server_lines("")?;
         Ok(ensemble)
     }
@@ -77,7 +81,7 @@ impl OldEnsemble {
             !servers.contains_key(&id),
             ConfigError::general(format!("ZooKeeper has a server {id}: choose another `myid`"))
         );
-        let voters: BTreeSet<u64> =
+        let voters: BTreeSet<MemberId> =
             servers.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect();
         ensure!(
             voters.len() > 1,

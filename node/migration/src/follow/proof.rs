@@ -8,6 +8,7 @@
 //! 4. Its process has ended. Until then, one restarted follower would make a majority.
 //!
 //! Silence proves nothing, because it may be a partition.
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -26,11 +27,11 @@ const NOTICE_TIME_MAX: Duration = Duration::from_millis(800);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
     /// A voter has closed a client connection at `since`, and has accepted no new one `at`.
-    ServerDown { id: u64, since: Instant, at: Instant },
+    ServerDown { id: MemberId, since: Instant, at: Instant },
     /// A voter runs again, or a follower has dropped its clients and may follow another leader.
-    ServerReturned { id: u64 },
+    ServerReturned { id: MemberId },
     /// A voter accepts no connections, and has not closed the old one.
-    ServerSilent { id: u64 },
+    ServerSilent { id: MemberId },
     /// A transaction has arrived.
     Committed { at: Instant },
     /// The copy has all that the leader had committed at `sent_at`.
@@ -64,9 +65,9 @@ pub(crate) enum Refusal {
     #[error("the leader or the voters have changed")]
     EnsembleChanged,
     #[error("server {0} has restarted or left its leader")]
-    ServerReturned(u64),
+    ServerReturned(MemberId),
     #[error("server {0} does not answer")]
-    ServerSilent(u64),
+    ServerSilent(MemberId),
     #[error("the connection to the leader has failed")]
     LinkFailed,
     #[error("the leader has not outlasted its followers, so its last writes may be missing here")]
@@ -78,13 +79,13 @@ pub(crate) enum Refusal {
 /// The evidence of one attempt. It holds for one connection and one set of voters.
 #[derive(Clone, Debug)]
 pub(crate) struct Proof {
-    leader: u64,
+    leader: MemberId,
     /// The followers whose end would be noticed.
-    watched: BTreeSet<u64>,
+    watched: BTreeSet<MemberId>,
     /// The number of ended followers that leaves no majority.
     needed: usize,
     /// For each ended follower: since when it is down, and when that was last seen.
-    down: BTreeMap<u64, (Instant, Instant)>,
+    down: BTreeMap<MemberId, (Instant, Instant)>,
     last_commit: Instant,
     complete_until: Instant,
     closed_at: Option<Instant>,
@@ -94,7 +95,7 @@ pub(crate) struct Proof {
 
 impl Proof {
     /// Begins at `now` for an ensemble with this number of voters.
-    pub(crate) fn new(leader: u64, watched: BTreeSet<u64>, voters: usize, now: Instant) -> Self {
+    pub(crate) fn new(leader: MemberId, watched: BTreeSet<MemberId>, voters: usize, now: Instant) -> Self {
         Self {
             leader,
             watched,
@@ -170,10 +171,11 @@ mod tests {
     /// The decision after events of the form `what@milliseconds`. Server 3 leads.
     fn decision(events: &str) -> Decision {
         let start = Instant::now();
-        let (mut proof, mut now) = (Proof::new(3, [1, 2].into(), 3, start), start);
+        let (mut proof, mut now) =
+            (Proof::new(MemberId::new(3), [1, 2].map(MemberId::new).into(), 3, start), start);
         for (what, millis) in events.split(' ').filter_map(|event| event.split_once('@')) {
             now = start + Duration::from_millis(millis.parse().unwrap());
-            let id = what.trim_start_matches(char::is_alphabetic).parse().unwrap_or(0);
+            let id = what.trim_start_matches(char::is_alphabetic).parse().unwrap_or_default();
             proof.observe(match what.trim_end_matches(char::is_numeric) {
                 "down" => Event::ServerDown { id, since: now, at: now },
                 "back" => Event::ServerReturned { id },
@@ -197,8 +199,8 @@ mod tests {
             ("down1@0 barrier@50 close@60", Deciding),
             ("down1@0 barrier@50 close@60 down1@900", Refuse(Refusal::NotDrained)),
             ("close@0 down3@0 down1@10 down2@10", Refuse(Refusal::NotDrained)),
-            ("silent1@0", Refuse(Refusal::ServerSilent(1))),
-            ("silent3@0", Refuse(Refusal::ServerSilent(3))),
+            ("silent1@0", Refuse(Refusal::ServerSilent(MemberId::new(1)))),
+            ("silent3@0", Refuse(Refusal::ServerSilent(MemberId::new(3)))),
         ] {
             assert_eq!(decision(events), expected, "{events}");
         }
@@ -207,7 +209,7 @@ mod tests {
             ("close@60 down1@70 down2@70", Drained),
             ("close@60 down3@60 down1@70", Deciding),
             ("close@60 down3@60 down1@70 down2@70", TakeOver),
-            ("close@60 down3@60 down1@70 back2@70", Refuse(Refusal::ServerReturned(2))),
+            ("close@60 down3@60 down1@70 back2@70", Refuse(Refusal::ServerReturned(MemberId::new(2)))),
             ("close@60 leader@65 down3@70 down1@70 down2@70", Refuse(Refusal::EnsembleChanged)),
             ("commit@55 close@60 down3@60 down1@70 down2@70", Refuse(Refusal::NotDrained)),
             ("fail@60 down3@60 down1@70 down2@70", Refuse(Refusal::LinkFailed)),

@@ -2,6 +2,7 @@
 //!
 //! It keeps a connection to the client port of each. A voter counts as down while that connection
 //! is closed and no new one opens.
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
@@ -37,7 +38,7 @@ const RUNNING_AFTER: Duration = Duration::from_millis(250);
 /// Watches the voters until it is dropped.
 pub(super) struct QuorumWatch {
     /// The followers that were reached.
-    pub(super) followers: BTreeSet<u64>,
+    pub(super) followers: BTreeSet<MemberId>,
     pub(super) events: Receiver<Event>,
     _tasks: JoinSet<()>,
 }
@@ -48,7 +49,11 @@ impl QuorumWatch {
     /// # Errors
     /// Too few can be reached to see the end of the majority, two have one address, or one does not
     /// follow this leader.
-    pub(super) async fn start(servers: &BTreeMap<u64, OldServer>, leader: u64, epoch: u64) -> Result<Self> {
+    pub(super) async fn start(
+        servers: &BTreeMap<MemberId, OldServer>,
+        leader: MemberId,
+        epoch: u64,
+    ) -> Result<Self> {
         let voters: Vec<_> = servers.iter().filter(|(_, server)| server.is_voter).collect();
         let connections = join_all(voters.iter().map(|(_, server)| connect_and_ask(&server.addresses))).await;
         let (mut owners, mut tasks, mut unreachable) = (BTreeMap::new(), JoinSet::new(), Vec::new());
@@ -81,7 +86,7 @@ impl QuorumWatch {
         if let Some(id) = stray {
             bail!("server {id} is not in the quorum of the leader {leader}: try again when it is");
         }
-        let mut followers: BTreeSet<u64> = owners.into_values().collect();
+        let mut followers: BTreeSet<MemberId> = owners.into_values().collect();
         ensure!(
             followers.remove(&leader) && followers.len() >= voters.len().div_ceil(2),
             "the end of {} cannot be seen, because there is no answer: start it, or open its client port",
@@ -93,7 +98,7 @@ impl QuorumWatch {
 
 /// The task for one voter.
 struct ServerWatch {
-    id: u64,
+    id: MemberId,
     is_leader: bool,
     address: String,
     events: Sender<Event>,
@@ -173,8 +178,14 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addresses = vec![listener.local_addr().unwrap().to_string()];
         let server = OldServer { host: String::new(), addresses, is_voter: true };
-        let error =
-            QuorumWatch::start(&[1, 2, 3].map(|id| (id, server.clone())).into(), 3, 1).await.err().unwrap();
+        let error = QuorumWatch::start(
+            &[1, 2, 3].map(MemberId::new).map(|id| (id, server.clone())).into(),
+            MemberId::new(3),
+            1,
+        )
+        .await
+        .err()
+        .unwrap();
         assert!(error.to_string().starts_with("the servers 1 and 2 both lead to"), "{error}");
     }
 
@@ -186,7 +197,7 @@ mod tests {
         let _open = listener.accept().await.unwrap();
         drop(listener);
         let (events, received) = mpsc::channel();
-        ServerWatch { id: 1, is_leader: false, address, events }.run(stream).await;
-        assert_eq!(received.iter().collect::<Vec<_>>(), [Event::ServerSilent { id: 1 }]);
+        ServerWatch { id: MemberId::new(1), is_leader: false, address, events }.run(stream).await;
+        assert_eq!(received.iter().collect::<Vec<_>>(), [Event::ServerSilent { id: MemberId::new(1) }]);
     }
 }

@@ -149,18 +149,18 @@ enum Role {
 /// Why a member has no role yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Obstacle {
-    Silent(Vec<u64>),
+    Silent(Vec<MemberId>),
     /// This voter has answered, but is of no use for this reason.
-    Unusable(u64, String),
+    Unusable(MemberId, String),
     NewerFiles,
     /// Only these voters have files.
-    Minority(Vec<u64>),
+    Minority(Vec<MemberId>),
 }
 
 /// Compares this member's files with those of the voters.
 struct Comparison {
     own: ImportPosition,
-    voters: Vec<u64>,
+    voters: Vec<MemberId>,
     accepts_data_loss: bool,
 }
 
@@ -172,7 +172,7 @@ impl Comparison {
             last_zxid: data.mirror.last_zxid().get(),
             accepted_epoch: data.accepted_epoch,
         };
-        Self { own, voters: config.consensus.members.keys().map(|id| id.get()).collect(), accepts_data_loss }
+        Self { own, voters: config.consensus.members.keys().copied().collect(), accepts_data_loss }
     }
 
     async fn wait_for_role(&self, probe: &ClusterProbe) -> Result<Role> {
@@ -195,7 +195,11 @@ impl Comparison {
                      and start it. A voter without files of ZooKeeper must start empty"
                 ),
                 Obstacle::Unusable(voter, reason) if log_limiter.allows(&obstacle) => {
-                    tracing::info!(voter, reason, "the import waits for this voter, although it answers");
+                    tracing::info!(
+                        voter = voter.get(),
+                        reason,
+                        "the import waits for this voter, although it answers"
+                    );
                 }
                 _ => {}
             }
@@ -205,18 +209,18 @@ impl Comparison {
 
     fn decide(&self, peers: &BTreeMap<MemberId, ImportPeer>) -> Result<Role, Obstacle> {
         let own = self.own;
-        let mut positions = Vec::from_iter(self.voters.contains(&own.member).then_some(own));
+        let mut positions = Vec::from_iter(self.voters.contains(&MemberId::new(own.member)).then_some(own));
         let mut unusable = None;
         for (id, peer) in peers {
             match peer {
                 ImportPeer::Member(cluster) => return Ok(Role::Joiner(*cluster)),
                 ImportPeer::Waiting(position) => positions.push(*position),
                 ImportPeer::Empty => {}
-                ImportPeer::Unusable(reason) => unusable = Some(Obstacle::Unusable(id.get(), reason.clone())),
+                ImportPeer::Unusable(reason) => unusable = Some(Obstacle::Unusable(*id, reason.clone())),
             }
         }
 
-        let is_silent = |id: &u64| *id != own.member && !peers.contains_key(&MemberId::new(*id));
+        let is_silent = |id: &MemberId| *id != MemberId::new(own.member) && !peers.contains_key(id);
         let silent = Vec::from_iter(self.voters.iter().copied().filter(is_silent));
         let newest = positions.iter().max_by_key(|it| (it.current_epoch, it.last_zxid, it.member));
         let is_majority = 2 * positions.len() > self.voters.len();
@@ -228,7 +232,7 @@ impl Comparison {
         } else if newest != Some(&own) {
             Err(Obstacle::NewerFiles)
         } else if !is_majority && !self.accepts_data_loss {
-            Err(Obstacle::Minority(positions.iter().map(|it| it.member).collect()))
+            Err(Obstacle::Minority(positions.iter().map(|position| MemberId::new(position.member)).collect()))
         } else {
             Ok(Role::Origin {
                 accepted_epoch: positions.iter().map(|it| it.accepted_epoch).fold(0, u64::max),
@@ -249,8 +253,11 @@ mod tests {
 
     #[test]
     fn only_the_voter_that_zookeeper_would_elect_converts_its_files() {
-        let comparison =
-            Comparison { own: position(2, 4, 70), voters: vec![1, 2, 3], accepts_data_loss: false };
+        let comparison = Comparison {
+            own: position(2, 4, 70),
+            voters: vec![MemberId::new(1), MemberId::new(2), MemberId::new(3)],
+            accepts_data_loss: false,
+        };
         let cluster = ClusterId::new(7).unwrap();
         let waiting = |member, epoch, zxid| Some(Waiting(position(member, epoch, zxid)));
 
@@ -259,9 +266,13 @@ mod tests {
             (waiting(1, 4, 69), Some(Empty), Ok(Role::Origin { accepted_epoch: 12 })),
             (waiting(1, 4, 71), waiting(3, 4, 69), Err(Obstacle::NewerFiles)),
             (waiting(1, 4, 70), waiting(3, 4, 70), Err(Obstacle::NewerFiles)),
-            (waiting(1, 4, 69), None, Err(Obstacle::Silent(vec![3]))),
-            (Some(Empty), Some(Empty), Err(Obstacle::Minority(vec![2]))),
-            (waiting(1, 4, 69), Some(Unusable("why".into())), Err(Obstacle::Unusable(3, "why".into()))),
+            (waiting(1, 4, 69), None, Err(Obstacle::Silent(vec![MemberId::new(3)]))),
+            (Some(Empty), Some(Empty), Err(Obstacle::Minority(vec![MemberId::new(2)]))),
+            (
+                waiting(1, 4, 69),
+                Some(Unusable("why".into())),
+                Err(Obstacle::Unusable(MemberId::new(3), "why".into())),
+            ),
             (None, Some(Member(cluster)), Ok(Role::Joiner(cluster))),
         ] {
             let answers = [(1, first), (3, third)].into_iter();

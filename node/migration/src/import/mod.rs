@@ -4,6 +4,7 @@
 //! majority to one host, or else the members compare their own files when they start (`deferred`).
 pub(super) mod deferred;
 
+use proto::MemberId;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -150,7 +151,9 @@ impl Import<'_> {
             let (data_dir, log_dir) =
                 server.as_ref().map_or((source, source), |server| (&server.data_dir, &server.log_dir));
             let data = self.read_stopped_server(server.as_ref(), data_dir, log_dir)?;
-            ids.extend(fs::read_to_string(data_dir.join("myid")).unwrap_or_default().trim().parse::<u64>());
+            ids.extend(
+                fs::read_to_string(data_dir.join("myid")).unwrap_or_default().trim().parse::<MemberId>(),
+            );
             accepted_epoch = accepted_epoch.max(data.accepted_epoch);
             let contradicts = |other: &ServerData| other.mirror.contradicts(&data.mirror);
             ensure!(
@@ -215,8 +218,8 @@ impl Import<'_> {
     }
 
     /// Checks that one of the servers `ids` has each acknowledged write.
-    fn check_quorum(&self, old: &ZooKeeperConfig, ids: &BTreeSet<u64>) -> Result<()> {
-        let voters: BTreeSet<u64> =
+    fn check_quorum(&self, old: &ZooKeeperConfig, ids: &BTreeSet<MemberId>) -> Result<()> {
+        let voters: BTreeSet<MemberId> =
             old.servers.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect();
         if let Some(key) = special_quorum_key(old.entries(), &voters).filter(|_| !voters.is_subset(ids)) {
             self.accept_risk(&format!(

@@ -41,15 +41,16 @@ struct Link {
 }
 
 struct Attempt {
-    leader: u64,
+    leader: MemberId,
     proof: Proof,
     /// For each watched server: when the connection to it was opened, and when it was seen closed.
-    watches: BTreeMap<u64, (Instant, Option<Instant>)>,
+    watches: BTreeMap<MemberId, (Instant, Option<Instant>)>,
 }
 
 impl Member {
-    pub(super) fn new(member: u64, voters: u64) -> Self {
-        let report = Report { member, voters: (1..=voters).collect(), ..Report::default() };
+    pub(super) fn new(member: MemberId, voters: u64) -> Self {
+        let report =
+            Report { member, voters: (1..=voters).map(MemberId::new).collect(), ..Report::default() };
         let process = Some(Process { follows: true, ..Process::default() });
         Self { data: None, report, stalls_until: Instant::now(), process }
     }

@@ -29,7 +29,7 @@ struct World {
     rng: Rng,
     now: Instant,
     zookeeper: ZooKeeper,
-    members: BTreeMap<u64, Member>,
+    members: BTreeMap<MemberId, Member>,
     /// The number of writes that either ensemble has acknowledged.
     acknowledged: u64,
     goes_back: bool,
@@ -45,7 +45,7 @@ impl World {
         let [servers, members] = [(); 2].map(|()| if rng.bool() { 3 } else { 5 });
         Self {
             zookeeper: ZooKeeper::new(servers, now),
-            members: (1..=members).map(|id| (id, Member::new(id, members))).collect(),
+            members: (1..=members).map(MemberId::new).map(|id| (id, Member::new(id, members))).collect(),
             rng,
             now,
             acknowledged: 0,
@@ -64,11 +64,8 @@ impl World {
     fn advance(&mut self) -> Result<(), String> {
         self.now += STEP;
         self.zookeeper.advance(self.now, &mut self.rng);
-        let holders: BTreeMap<_, _> = self
-            .members
-            .iter()
-            .filter_map(|(id, member)| Some((MemberId::new(*id), member.answer(self.now)?)))
-            .collect();
+        let holders: BTreeMap<_, _> =
+            self.members.iter().filter_map(|(id, member)| Some((*id, member.answer(self.now)?))).collect();
         for member in self.members.values_mut() {
             self.seen.extend(member.advance(self.now, &self.zookeeper, &holders));
         }
@@ -105,7 +102,8 @@ impl World {
 
     fn cause_accident(&mut self) {
         let (now, server) = (self.now, self.rng.u64(1..=self.zookeeper.voters()));
-        let (id, until) = (self.rng.u64(1..=self.members.len() as u64), now + STEP * self.rng.u32(1..300));
+        let (id, until) =
+            (MemberId::new(self.rng.u64(1..=self.members.len() as u64)), now + STEP * self.rng.u32(1..300));
         let member = self.members.get_mut(&id).unwrap();
         match self.rng.u8(..13) {
             0 => member.crash(),
@@ -114,13 +112,13 @@ impl World {
             3 => member.cut_link(now),
             4 => member.handle(&Request::Switch { ignores_digest: false }, now, &self.zookeeper),
             5 => member.handle(&Request::Cancel, now, &self.zookeeper),
-            6 => self.zookeeper.stop(server, now),
-            7..=9 if self.zookeeper.last_leader_runs() => self.zookeeper.start(server, now),
+            6 => self.zookeeper.stop(MemberId::new(server), now),
+            7..=9 if self.zookeeper.last_leader_runs() => self.zookeeper.start(MemberId::new(server), now),
             10 => self.goes_back = self.corral.is_some(),
             11 if self.goes_back => self.cancel_the_way_back(),
             12 if self.zookeeper.awaits_start => {
                 self.seen.insert("ZooKeeper is started by hand");
-                (1..=self.zookeeper.voters()).for_each(|id| self.zookeeper.start(id, now));
+                (1..=self.zookeeper.voters()).for_each(|id| self.zookeeper.start(MemberId::new(id), now));
             }
             _ => {}
         }
@@ -141,11 +139,12 @@ impl World {
     /// interrupted between two hosts.
     fn operate(&mut self, is_flaky: bool) {
         let now = self.now;
-        let mut reaches = |_: &u64| !is_flaky || self.rng.u8(..8) != 0;
+        let mut reaches = |_: &MemberId| !is_flaky || self.rng.u8(..8) != 0;
         let reachable = self.members.iter().filter(|(id, _)| reaches(id));
         let survey = Survey { reports: reachable.map(|(id, member)| (*id, member.report.clone())).collect() };
         let step = if self.goes_back { plan::back(&survey) } else { plan::switch(&survey) };
-        let servers: Vec<u64> = (1..=self.zookeeper.voters()).filter(&mut reaches).collect();
+        let servers: Vec<MemberId> =
+            (1..=self.zookeeper.voters()).map(MemberId::new).filter(&mut reaches).collect();
         let (request, members) = match step {
             Step::Ask(request, members) => (request, members),
             Step::Arm => (Request::Switch { ignores_digest: false }, self.members.keys().copied().collect()),
@@ -154,7 +153,7 @@ impl World {
                     self.zookeeper.install(&export);
                     self.seen.insert("handed over");
                 }
-                if self.zookeeper.installed != export.cluster || !reaches(&0) {
+                if self.zookeeper.installed != export.cluster || !reaches(&MemberId::new(0)) {
                     return;
                 }
                 let holders = survey.reports.values().filter(|report| report.has_data);
@@ -193,7 +192,8 @@ impl World {
             }
             if self.once_in(100) {
                 // As after a reboot, which may start `corral serve` without the key.
-                let (id, follows) = (self.rng.u64(1..=self.members.len() as u64), !self.once_in(4));
+                let (id, follows) =
+                    (MemberId::new(self.rng.u64(1..=self.members.len() as u64)), !self.once_in(4));
                 self.members.get_mut(&id).unwrap().start(follows);
             }
         }

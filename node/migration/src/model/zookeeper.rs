@@ -1,4 +1,5 @@
 //! Models a ZooKeeper ensemble by its running servers, its leader and its state.
+use proto::MemberId;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -16,8 +17,8 @@ const START_TIME: Duration = BLIND_TIME_MAX.saturating_add(Duration::from_millis
 
 pub(super) struct ZooKeeper {
     /// For each server: whether it runs, and since when that is so.
-    pub(super) servers: BTreeMap<u64, (bool, Instant)>,
-    pub(super) leader: Option<u64>,
+    pub(super) servers: BTreeMap<MemberId, (bool, Instant)>,
+    pub(super) leader: Option<MemberId>,
     pub(super) epoch: u64,
     pub(super) writes: u64,
     /// The ensemble whose export it has last received.
@@ -25,13 +26,13 @@ pub(super) struct ZooKeeper {
     /// Whether it has not had a leader since then.
     pub(super) awaits_start: bool,
     /// The last leader, until its process ends.
-    last_leader: Option<u64>,
+    last_leader: Option<MemberId>,
     now: Instant,
 }
 
 impl ZooKeeper {
     pub(super) fn new(voters: u64, now: Instant) -> Self {
-        let servers = (1..=voters).map(|id| (id, (true, now))).collect();
+        let servers = (1..=voters).map(|id| (MemberId::new(id), (true, now))).collect();
         Self {
             servers,
             leader: None,
@@ -48,7 +49,7 @@ impl ZooKeeper {
         self.servers.len() as u64
     }
 
-    fn voting(&self) -> Vec<u64> {
+    fn voting(&self) -> Vec<MemberId> {
         let votes = |(runs, since): &(bool, Instant)| *runs && self.now >= *since + START_TIME;
         self.servers.iter().filter(|(_, server)| votes(server)).map(|(id, _)| *id).collect()
     }
@@ -75,13 +76,13 @@ impl ZooKeeper {
         }
     }
 
-    pub(super) fn start(&mut self, id: u64, now: Instant) {
+    pub(super) fn start(&mut self, id: MemberId, now: Instant) {
         if !self.servers[&id].0 {
             self.servers.insert(id, (true, now));
         }
     }
 
-    pub(super) fn stop(&mut self, id: u64, now: Instant) {
+    pub(super) fn stop(&mut self, id: MemberId, now: Instant) {
         if self.servers[&id].0 {
             self.servers.insert(id, (false, now));
         }

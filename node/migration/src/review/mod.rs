@@ -4,6 +4,7 @@ mod sasl;
 mod start;
 mod tls;
 
+use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
@@ -230,7 +231,7 @@ fn requirements(old: &ZooKeeperConfig, new: &Config) -> Requirements {
 /// The key that lets other servers than a majority of the voters commit, if there is one.
 pub(super) fn special_quorum_key<'a>(
     entries: impl Iterator<Item = (&'a str, &'a str)>,
-    voters: &BTreeSet<u64>,
+    voters: &BTreeSet<MemberId>,
 ) -> Option<String> {
     let entries: BTreeMap<_, _> = entries.collect();
     let second_group = entries.keys().filter(|key| key.starts_with("group.")).nth(1);
@@ -326,7 +327,11 @@ mod tests {
             ("oraclePath=/oracle", Some("oraclePath")),
         ] {
             let entries = lines.split(' ').filter_map(|line| line.split_once('='));
-            assert_eq!(special_quorum_key(entries, &[1, 2, 3].into()).as_deref(), expected, "{lines}");
+            assert_eq!(
+                special_quorum_key(entries, &[1, 2, 3].map(MemberId::new).into()).as_deref(),
+                expected,
+                "{lines}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
 //! Restores a member from a backup.
+use proto::MemberId;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -97,7 +98,7 @@ pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
     };
     match offline::restore(&file, &config, restore_options) {
         Ok(restored) => {
-            print_restored(config.member.get(), &restored);
+            print_restored(config.member, &restored);
             if restored.is_old_zxid_unknown && options.zxids_above.is_none() {
                 print(UNKNOWN_ZXID);
             }
@@ -118,7 +119,7 @@ fn is_gzip(file: &Path) -> bool {
         && start == [0x1f, 0x8b]
 }
 
-fn print_restored(member: u64, restored: &Restored) {
+fn print_restored(member: MemberId, restored: &Restored) {
     let Restored { backup, cluster, zxid, digest, znodes, sessions, old_dirs, .. } = restored;
     print_backup(backup);
     for folder in old_dirs {

@@ -1,4 +1,5 @@
 //! Drains a member and shows the progress, or undoes the drain.
+use proto::MemberId;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ Exit codes:
   3  do not stop it: clients have found no other member, or the quorum needs it")]
 pub(in crate::cli) struct DrainOptions {
     /// Number of the member
-    member: u64,
+    member: MemberId,
 
     /// Connections to close in each second
     #[arg(long, default_value_t = DRAIN_RATE_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=i64::from(DRAIN_RATE_MAX)))]
@@ -81,7 +82,7 @@ pub(in crate::cli) fn run(options: &DrainOptions) -> ExitCode {
 }
 
 /// Prints the progress to standard error meanwhile.
-async fn wait_until_drained(admin: &Admin<'_>, member: u64) -> Result<DrainProgress> {
+async fn wait_until_drained(admin: &Admin<'_>, member: MemberId) -> Result<DrainProgress> {
     let (mut advanced_at, mut reported) = (Instant::now(), None::<(DrainProgress, Instant)>);
     let mut replacement = None;
     loop {

@@ -1,4 +1,5 @@
 //! Prints the leader, or moves the leadership to a member.
+use proto::MemberId;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail};
@@ -18,7 +19,7 @@ Clients stay connected, and their writes pause for a moment. A member that could
 at once is refused, without a pause. A move needs an administrator.")]
 pub(in crate::cli) struct LeaderOptions {
     /// Number of the member that is to lead
-    member: Option<u64>,
+    member: Option<MemberId>,
 
     #[command(flatten)]
     admin: AdminOptions,
@@ -35,7 +36,7 @@ pub(in crate::cli) fn run(options: &LeaderOptions) -> ExitCode {
             Some(member) => {
                 let answer = admin.order(&format!("move_leader?member={member}")).await?;
                 let previous = &answer["previous_leader_id"];
-                let text = match *previous == member {
+                let text = match *previous == member.get() {
                     true => format!("Member {member} leads already."),
                     false => format!("Member {member} leads, after member {previous}."),
                 };
@@ -47,12 +48,15 @@ pub(in crate::cli) fn run(options: &LeaderOptions) -> ExitCode {
     })
 }
 
-async fn find_leader(admin: &Admin<'_>) -> Result<u64> {
+async fn find_leader(admin: &Admin<'_>) -> Result<MemberId> {
     match admin.ask("leader").await {
         // ZooKeeper's words for a standalone server.
         Err(error) if error.to_string() == "server is not initialized" => {
             bail!("this is a single server, so there is no leader")
         }
-        answer => answer?["leader_id"].as_u64().context("there is no leader: see `corral status`"),
+        answer => answer?["leader_id"]
+            .as_u64()
+            .map(MemberId::new)
+            .context("there is no leader: see `corral status`"),
     }
 }

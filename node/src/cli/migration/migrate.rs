@@ -1,4 +1,5 @@
 //! Defines the options of `corral migrate`, which act on one member or, with `--via`, on all.
+use proto::MemberId;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -146,7 +147,10 @@ fn control_all(options: &MigrateOptions, via: &CommandTemplate) -> Result<bool> 
     let members = if options.members.is_empty() {
         Host::members_of(&load(options.zoo_cfg.as_deref())?)?
     } else {
-        (1..).zip(&options.members).map(|(id, host)| Host::new(id, host)).collect::<Result<_>>()?
+        (1..)
+            .zip(&options.members)
+            .map(|(id, host)| Host::new(MemberId::new(id), host))
+            .collect::<Result<_>>()?
     };
     let coordinator = Coordinator::new(members, via.clone(), options.start.clone(), print_line);
     let switch = SwitchOptions {
