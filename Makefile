@@ -177,9 +177,9 @@ soak: build ## take three members of 1 GiB through 30 days: an hour, as root (AR
 	@$(NEED) python kerberos
 	@$(TOOL) soak -- $(ARGS)
 
-check-switches: build clients ## migrate real clients from ZooKeeper and back, with accidents: an hour (SWITCHES=50)
+check-switches: build clients ## migrate real clients from ZooKeeper and back, with faults: an hour (SWITCHES=50)
 	@CORRAL_BIN=$(BUILT) CORRAL_SWITCHES=$(or $(SWITCHES),50) cargo test --locked --test third_party -- \
-		--nocapture --test-threads 1 migration::real_clients accidents_at_random_moments
+		--nocapture --test-threads 1 migration::real_clients faults_at_random_moments
 
 check-kubernetes: build ## test the chart on a cluster of its own; needs root and cgroup v1 (ONLY="scaling restore")
 	@tests/external/kubernetes/run.sh $(BUILT) $(ONLY)

@@ -19,8 +19,8 @@ fn main() {
 
 #[divan::bench(args = [1, 10, 100, 1_000], sample_size = 1, sample_count = 500)]
 fn append(bencher: Bencher, entries: usize) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let mut log = BenchLog::new(folder.path(), LOG_BYTES_MAX).expect("a new log");
+    let directory = tempfile::tempdir().expect("a temporary folder");
+    let mut log = BenchLog::new(directory.path(), LOG_BYTES_MAX).expect("a new log");
     let entries = vec![Bytes::from(vec![b'x'; ENTRY_BYTES]); entries];
     bencher
         .counter(ItemsCount::new(entries.len()))

@@ -66,7 +66,7 @@ pub use operator::sync_check::{NotInSync, SyncScope};
 pub use peer::connection_failure::ConnectionFailure;
 pub use peer::inspect::{InspectError, Inspector};
 pub use peer::{AcceptedPeer, HostNames, PeerHandshake, PeerStream};
-pub use recovery::Hindrance;
+pub use recovery::NotReadyReason;
 pub use replica::{ApplyListener, Measurement};
 pub use runtime::clock::wall;
 pub use runtime::durable;
@@ -201,7 +201,7 @@ impl Consensus {
 
     /// A member of another ensemble that takes this one for its peer, and still calls it.
     pub fn foreign_caller(&self) -> Option<MemberId> {
-        self.member.peers.identity().processes.recent_stranger()
+        self.member.peers.identity().processes.recent_foreign_member()
     }
 
     /// Whether a quorum can rely on this member.
@@ -244,8 +244,8 @@ impl Consensus {
     }
 
     /// How long the members wait for a disk or a peer: `syncLimit`.
-    pub fn patience(&self) -> Duration {
-        self.member.node.election.timeouts.patience()
+    pub fn sync_limit(&self) -> Duration {
+        self.member.node.election.timeouts.sync_limit()
     }
 
     /// For how long a client may stay connected without a confirmation from a leader, however long

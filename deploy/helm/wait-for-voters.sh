@@ -24,6 +24,6 @@ while true; do
     [ "$state" = "${reported:-}" ] || echo "waiting: $state"
     reported=$state
     # The job ends by itself before its deadline, at which Kubernetes would delete this log.
-    [ $SECONDS -lt "$PATIENCE" ] || { echo "gave up; rollout.waitForVoters=false upgrades anyway" && exit 1; }
+    [ $SECONDS -lt "$TIMEOUT_SECONDS" ] || { echo "gave up; rollout.waitForVoters=false upgrades anyway" && exit 1; }
     sleep 1
 done

@@ -6,8 +6,8 @@ use std::process::Command;
 
 #[track_caller]
 fn check(text: Option<&str>, expected: &str) {
-    let folder = tempfile::tempdir().expect("create a folder");
-    let file = folder.path().join("zoo.cfg");
+    let directory = tempfile::tempdir().expect("create a folder");
+    let file = directory.path().join("zoo.cfg");
     if let Some(text) = text {
         std::fs::write(&file, text).expect("write the configuration");
     }

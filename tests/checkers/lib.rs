@@ -7,13 +7,13 @@
 //! | [`history_checker`] | each reply with the log |
 //! | [`watch_checker`] | the events of each session with those that its watches require |
 //! | [`client_audit`] | the caches of real client libraries with the tree |
-//! | [`crowd`] | the fate of each client of an overloaded member with its own behaviour |
+//! | [`mixed_workload`] | the fate of each client of an overloaded member with its own behaviour |
 //! | [`differential`] | each reply with that of ZooKeeper |
 //!
 //! The suites run them briefly, and the programs in `tests/tools` for any length of time.
 
 pub mod client_audit;
-pub mod crowd;
 pub mod differential;
 pub mod history_checker;
+pub mod mixed_workload;
 pub mod watch_checker;

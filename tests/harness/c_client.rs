@@ -16,9 +16,9 @@ pub fn c_client_flags() -> Result<Vec<String>> {
     let output =
         Command::new(script).stderr(Stdio::inherit()).output().context("run downloads/c-client.sh")?;
     ensure!(output.status.success(), "the C client needs `make test-packages`");
-    let folder = String::from_utf8(output.stdout).context("read the directory of the C client")?;
+    let directory = String::from_utf8(output.stdout).context("read the directory of the C client")?;
 
-    let paths = ["-I", "-L"].map(|flag| format!("{flag}{}", folder.trim_end()));
+    let paths = ["-I", "-L"].map(|flag| format!("{flag}{}", directory.trim_end()));
     let features = ["-DTHREADED", "-DHAVE_CYRUS_SASL_H", "-DHAVE_OPENSSL_H"];
     let libraries = ["-lzookeeper", "-lsasl2", "-lssl", "-lcrypto", "-lpthread", "-lm"];
     Ok(paths.into_iter().chain(features.into_iter().chain(libraries).map(str::to_owned)).collect())

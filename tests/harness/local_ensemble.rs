@@ -21,7 +21,7 @@ const PORTS: u16 = 10;
 #[derive(Debug)]
 pub struct LocalEnsemble {
     /// The working directory, which has `corral-data`.
-    pub folder: TempDir,
+    pub directory: TempDir,
     first_port: u16,
     process: Child,
 }
@@ -29,16 +29,16 @@ pub struct LocalEnsemble {
 impl LocalEnsemble {
     /// Starts three members with the ports of [`reserve_ports`], and waits for a leader.
     pub fn start(first_port: u16) -> Self {
-        let folder = tempfile::tempdir().expect("create a folder");
-        let output = File::create(folder.path().join("output")).expect("create a file");
+        let directory = tempfile::tempdir().expect("create a folder");
+        let output = File::create(directory.path().join("output")).expect("create a file");
 
         let mut command = corral_command(&["ensemble"]);
         for (kind, offset) in [("client", 0), ("peer", 3), ("admin", 6)] {
             command.arg(format!("--{kind}-port={}", first_port + offset));
         }
-        let process = command.current_dir(&folder).stdout(output).spawn().expect("run corral");
+        let process = command.current_dir(&directory).stdout(output).spawn().expect("run corral");
 
-        let ensemble = Self { folder, first_port, process };
+        let ensemble = Self { directory, first_port, process };
         ensemble.wait_for_line("Ctrl-C");
         ensemble
     }
@@ -51,7 +51,7 @@ impl LocalEnsemble {
     /// Waits until the command has printed a line with this text, and returns that line.
     pub fn wait_for_line(&self, text: &str) -> String {
         wait::until(text, || {
-            let output = fs::read_to_string(self.folder.path().join("output")).ok()?;
+            let output = fs::read_to_string(self.directory.path().join("output")).ok()?;
             output.lines().find(|line| line.contains(text)).map(str::to_owned)
         })
     }
@@ -92,11 +92,12 @@ pub fn reserve_ports() -> (u16, PortRange) {
     (first, range)
 }
 
-/// Links the program under test into this folder, and returns a `PATH` that finds it.
-pub fn path_with_corral(folder: &Path) -> OsString {
+/// Links the program under test into this directory, and returns a `PATH` that finds it.
+pub fn path_with_corral(directory: &Path) -> OsString {
     let program = corral_binary().expect("the server under test exists");
-    std::os::unix::fs::symlink(program, folder.join("corral")).expect("link the program");
+    std::os::unix::fs::symlink(program, directory.join("corral")).expect("link the program");
 
     let inherited = env::var_os("PATH").unwrap_or_default();
-    env::join_paths(iter::once(folder.to_owned()).chain(env::split_paths(&inherited))).expect("a valid PATH")
+    env::join_paths(iter::once(directory.to_owned()).chain(env::split_paths(&inherited)))
+        .expect("a valid PATH")
 }

@@ -22,8 +22,8 @@ pub fn python_with_aiozk() -> PathBuf {
 }
 
 fn python_with(name: &str, requirements: &[&str]) -> PathBuf {
-    let folder = crate::tests_directory().join("external/clients");
-    let requirements: Vec<PathBuf> = requirements.iter().map(|file| folder.join(file)).collect();
+    let directory = crate::tests_directory().join("external/clients");
+    let requirements: Vec<PathBuf> = requirements.iter().map(|file| directory.join(file)).collect();
     let venv = scratch_directory().join(name);
     let python = venv.join("bin/python3");
     let mut create = Command::new("python3");

@@ -27,8 +27,8 @@ pub const SERVER_KEYTAB: &str = "server.keytab";
 
 /// A running KDC with its files. Dropping it ends the KDC.
 ///
-/// Methods take files by name, and keep them in one [folder](Self::file). They panic if a program
-/// of MIT Kerberos fails.
+/// Methods take files by name, and keep them in one [directory](Self::file). They panic if a
+/// program of MIT Kerberos fails.
 #[derive(Debug)]
 pub struct Realm {
     name: &'static str,
@@ -76,12 +76,12 @@ impl Realm {
         realm
     }
 
-    /// Path of a file in the realm's folder. `krb5.conf` and `kdc.log` always exist.
+    /// Path of a file in the realm's directory. `krb5.conf` and `kdc.log` always exist.
     pub fn file(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
-    /// Writes a file into the realm's folder, and returns its path.
+    /// Writes a file into the realm's directory, and returns its path.
     pub fn write(&self, name: &str, text: &str) -> PathBuf {
         fs::write(self.file(name), text).expect("the realm's folder is writable");
         self.file(name)
@@ -107,7 +107,7 @@ impl Realm {
         self.admin(self.realm_of(principal), &["ktadd", "-k", keytab, principal]);
     }
 
-    /// Runs a command of `kadmin.local` in the realm's folder.
+    /// Runs a command of `kadmin.local` in the realm's directory.
     pub fn admin(&self, realm: &str, arguments: &[&str]) {
         let mut kadmin = self.command("/usr/sbin/kadmin.local");
         run(kadmin.args(["-r", realm]).args(arguments).current_dir(self.directory.path()));

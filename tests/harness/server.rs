@@ -152,12 +152,12 @@ pub fn jars_of(version: &str) -> Result<String> {
         .output()
         .context("run downloads/jars.sh")?;
     ensure!(output.status.success(), "external/downloads/jars.sh: {}", output.status);
-    let folder =
+    let directory =
         String::from_utf8(output.stdout).context("read the directory that downloads/jars.sh prints")?;
-    Ok(format!("{}/*", folder.trim_end()))
+    Ok(format!("{}/*", directory.trim_end()))
 }
 
-/// The folder `tests` of this checkout.
+/// The directory `tests` of this checkout.
 pub fn tests_directory() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the harness is below `tests`")
 }
@@ -193,8 +193,8 @@ fn find_or_build_corral() -> Result<PathBuf> {
         ensure!(named.is_file(), "CORRAL_BIN is {}, which does not exist", named.display());
         return Ok(named);
     }
-    let (folder, profile) = build_directory()?;
-    let binary = folder.join("corral");
+    let (directory, profile) = build_directory()?;
+    let binary = directory.join("corral");
     if let Some(cargo) = std::env::var_os("CARGO") {
         let mut build = Command::new(cargo);
         // Build scripts run again if they see the variables that Cargo has set for this test.
@@ -212,7 +212,7 @@ fn find_or_build_corral() -> Result<PathBuf> {
         }
         let status = build
             .args(["build", "--quiet", "--bins", "--profile", &profile, "--target-dir"])
-            .arg(folder.parent().unwrap_or(&folder))
+            .arg(directory.parent().unwrap_or(&directory))
             .current_dir(tests_directory().parent().unwrap_or(Path::new("/")))
             .status()
             .context("run cargo to build the server under test")?;
@@ -233,12 +233,14 @@ fn find_or_build_corral() -> Result<PathBuf> {
 /// If this program is not in a target directory of cargo.
 pub fn build_directory() -> Result<(PathBuf, String)> {
     let test = std::env::current_exe().context("find this test's own executable")?;
-    // The test is at target/<folder>/deps/<test>, or target/<folder>/<program>.
+    // The test is at target/<directory>/deps/<test>, or target/<directory>/<program>.
     let parent = test.parent().context("the test executable has no parent directory")?;
-    let folder = if parent.ends_with("deps") { parent.parent().unwrap_or(parent) } else { parent };
-    let name =
-        folder.file_name().and_then(|name| name.to_str()).context("the profile's directory has no name")?;
+    let directory = if parent.ends_with("deps") { parent.parent().unwrap_or(parent) } else { parent };
+    let name = directory
+        .file_name()
+        .and_then(|name| name.to_str())
+        .context("the profile's directory has no name")?;
     // The directory of the profiles `dev` and `test` is called `debug`.
     let profile = if name == "debug" { "dev" } else { name };
-    Ok((folder.to_path_buf(), profile.to_owned()))
+    Ok((directory.to_path_buf(), profile.to_owned()))
 }

@@ -6,10 +6,10 @@
 //! program prints a table at the end. It stops with 1 at the first violation, and saves the history
 //! so that it can be checked again.
 //!
-//! Before these rounds, random [`crowds`] overload the members, with and without faults.
+//! Before these rounds, random [`overload`] overload the members, with and without faults.
 #![allow(clippy::print_stdout, reason = "a program that prints what it found")]
 
-mod crowds;
+mod overload;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -89,7 +89,7 @@ fn main() -> ExitCode {
     }
     let seed = arguments.seed.unwrap_or_else(|| fastrand::u64(..));
     let failed_crowds =
-        (0..arguments.crowds).filter(|number| !crowds::run(seed.wrapping_add(*number))).count();
+        (0..arguments.crowds).filter(|number| !overload::run(seed.wrapping_add(*number))).count();
     if failed_crowds > 0 || arguments.minutes == 0 {
         return u8::from(failed_crowds > 0).into();
     }
@@ -240,8 +240,8 @@ fn run_round(
     (outcome.is_clean(), outcome.missing_log_reason.is_none())
 }
 
-fn save_history(outcome: &RoundResult, folder: &Path, seed: u64) {
-    let path = folder.join(format!("history-{seed}.json"));
+fn save_history(outcome: &RoundResult, directory: &Path, seed: u64) {
+    let path = directory.join(format!("history-{seed}.json"));
     match history_file::write(&outcome.history, &path) {
         Ok(()) => println!("history saved in {}", path.display()),
         Err(error) => println!("{error:#}"),

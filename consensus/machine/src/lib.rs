@@ -35,13 +35,13 @@
 mod acl;
 mod apply;
 mod armed_watch;
+mod builder;
 mod bulk;
 mod catch_up;
 mod changed_keys;
 pub mod command;
 mod config_znode;
 mod digest;
-mod draft;
 mod entry_flags;
 mod history;
 mod history_swap;
@@ -68,6 +68,7 @@ use proto::{Attachment, ClusterId, Code, Permissions, Reply, SessionId, Text, Zn
 
 pub use acl::{ANY_SASL_USER, AclCheckCache, is_readable, memory_bytes as acl_bytes, permits};
 pub use apply::Machine;
+pub use builder::MachineBuilder;
 pub use catch_up::{
     DeliveredEvents, EventId, EventSearch, ImportedDeletions, MissedEvent, Recipient, RecordedEvent, Replay,
 };
@@ -77,7 +78,6 @@ pub use command::{
 };
 pub use config_znode::Reconfiguration;
 pub use digest::Digest;
-pub use draft::MachineDraft;
 pub use entry_flags::EntryFlags;
 pub use history::{ChangeAcls, HistoryChange, HistoryLimits, HistoryRecord};
 pub use incremental_map::IncrementalMap;

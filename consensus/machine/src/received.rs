@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::limits::IDLE_LISTENER_HISTORY_DIVISOR;
+use proto::limits::IDLE_WATCHER_HISTORY_DIVISOR;
 use proto::path::ancestors;
 use proto::{SessionId, ZnodePath, Zxid};
 
@@ -12,7 +12,7 @@ use crate::{Machine, Outcome};
 impl Machine {
     /// The zxid up to which an idle listener should be known to have received all events.
     pub fn confirmation_due_at(&self) -> Zxid {
-        self.history.zxid_before_last(IDLE_LISTENER_HISTORY_DIVISOR)
+        self.history.zxid_before_last(IDLE_WATCHER_HISTORY_DIVISOR)
     }
 
     /// Applies [`Action::ConfirmEvents`](crate::Action::ConfirmEvents).

@@ -86,12 +86,12 @@ fn preprocess(header: &Path, out_dir: &Path) -> Result<String, Box<dyn Error>> {
     Ok(String::from_utf8(cc::Build::new().file(copy).flag("-P").try_expand()?)?)
 }
 
-/// Makes the rest of the build script link the library in this folder.
+/// Makes the rest of the build script link the library in this directory.
 #[expect(unsafe_code, reason = "the build script of librocksdb-sys has no other input")]
-fn select_library(folder: &Path) {
+fn select_library(directory: &Path) {
     // SAFETY: no other thread of the build script reads the environment.
     unsafe {
-        env::set_var("ROCKSDB_LIB_DIR", folder);
+        env::set_var("ROCKSDB_LIB_DIR", directory);
         env::set_var("ROCKSDB_STATIC", "1");
     }
 }

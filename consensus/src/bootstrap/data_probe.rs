@@ -12,7 +12,7 @@ use proto::peer::{RecallRequest, StandingRequest};
 use proto::{ClusterId, MemberId};
 use tokio::time::timeout;
 
-use super::recall;
+use super::log_state_query;
 use crate::Config;
 use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::FeatureLevels;
@@ -23,7 +23,10 @@ use crate::peer::{PeerHandshake, TcpTransport, Transport};
 use crate::recovery::Disk;
 
 /// The disks of the other voters that answer.
-pub(crate) async fn ask_as_stranger(config: &Config, network: &TcpTransport) -> BTreeMap<MemberId, Disk> {
+pub(crate) async fn ask_as_foreign_member(
+    config: &Config,
+    network: &TcpTransport,
+) -> BTreeMap<MemberId, Disk> {
     let others = config.members.keys().filter(|id| **id != config.member);
     let answers = others.map(|id| async {
         let mut disk = ask_disk(config, network, *id).await?;
@@ -67,7 +70,12 @@ impl ClusterProbe {
 pub(super) async fn ask_disk(config: &Config, network: &TcpTransport, peer: MemberId) -> Option<Disk> {
     let channel = network.connect(peer, config.members.get(&peer)?)?;
     let client = RecollectionClient::with_interceptor(channel, stranger(config, peer));
-    Some(recall::decode(recall::ask(client, RecallRequest::default(), PEER_REPLY_TIMEOUT).await?).0)
+    Some(
+        log_state_query::decode(
+            log_state_query::ask(client, RecallRequest::default(), PEER_REPLY_TIMEOUT).await?,
+        )
+        .0,
+    )
 }
 
 /// Calls as a member without a cluster id, to which every build names its own in a rejection.

@@ -1,4 +1,4 @@
-//! Asks the peers for their last commits, for the [survey](crate::recovery::commit_survey).
+//! Asks the peers for their last commits, for the [survey](crate::recovery::commit_probe).
 
 use std::time::Duration;
 
@@ -17,23 +17,23 @@ use crate::runtime::watch_channel;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Asks each peer again and again, until this member has caught up with a leader.
-pub(crate) async fn survey(peers: Peers, mut status: watch_channel::Receiver<Status>) {
+pub(crate) async fn probe(peers: Peers, mut status: watch_channel::Receiver<Status>) {
     let keep_asking = async |peer| {
         loop {
             // An answer counts for `syncLimit`, so it is renewed after half of that time.
             let has_answered = ask(&peers, peer).await.is_some();
-            let pause = if has_answered { peers.timeouts().patience() / 2 } else { PAUSE };
+            let pause = if has_answered { peers.timeouts().sync_limit() / 2 } else { PAUSE };
             sleep(pause).await;
         }
     };
 
     let mut address_changes = peers.addresses().changes();
-    let survey = &peers.election().commit_survey;
-    while survey.is_open() {
+    let probe = &peers.election().commit_probe;
+    while probe.is_open() {
         let others = peers.addresses().other_members(peers.identity().member);
         tokio::select! {
             biased;
-            _ = status.wait_for(|now| now.recovered) => survey.end(),
+            _ = status.wait_for(|now| now.recovered) => probe.end(),
             Ok(()) = address_changes.changed() => {}
             _ = join_all(others.iter().copied().map(keep_asking)), if !others.is_empty() => {}
         }
@@ -43,14 +43,14 @@ pub(crate) async fn survey(peers: Peers, mut status: watch_channel::Receiver<Sta
 /// Asks one peer, and records its answer. `None` if it gives none.
 pub(crate) async fn ask(peers: &Peers, peer: MemberId) -> Option<()> {
     let mut client = peers.recovery_client(peer)?;
-    let request = LastCommitRequest { committed: peers.history().committed() };
+    let request = LastCommitRequest { committed: peers.divergence_check().committed() };
 
-    let committed = match timeout(peers.timeouts().patience(), client.last_commit(request)).await {
+    let committed = match timeout(peers.timeouts().sync_limit(), client.last_commit(request)).await {
         Ok(Ok(reply)) => reply.into_inner().committed.map(convert::decode_log_id),
         // A wait for an older build would gain nothing.
         Ok(Err(status)) if status.code() == Code::Unimplemented => None,
         _ => return None,
     };
-    peers.election().commit_survey.record(peer, committed);
+    peers.election().commit_probe.record(peer, committed);
     Some(())
 }

@@ -7,9 +7,9 @@
 //! |---|---|---|
 //! | before a member opens its data | [`data_probe`] | Do you have data, and of which ensemble? |
 //! | while it waits to import | [`import_probe`] | How far do your files of ZooKeeper reach? |
-//! | with a new log, or without a leader | [`admission`], [`recall`] | What is on your disk? |
+//! | with a new log, or without a leader | [`join`], [`log_state_query`] | What is on your disk? |
 //! | from a start until it has caught up | [`last_commit`] | What have you committed? |
-//! | as the leader, beside a diverged log | [`other_histories`] | Will you move your data aside? |
+//! | as the leader, beside a diverged log | [`diverged_logs`] | Will you move your data aside? |
 //!
 //! # The first start of an ensemble
 //!
@@ -19,9 +19,9 @@
 //! 3. Raft elects a leader, whose first entry names the cluster id. The rounds end, and begin again
 //!    only if the member loses its leader.
 
-pub(crate) mod admission;
 pub(crate) mod data_probe;
+pub(crate) mod diverged_logs;
 pub(crate) mod import_probe;
+pub(crate) mod join;
 pub(crate) mod last_commit;
-pub(crate) mod other_histories;
-mod recall;
+mod log_state_query;

@@ -88,7 +88,7 @@ use crate::apply::Raft;
 use crate::log::{LogStore, LogView};
 use crate::raft::quorum::VoterSets;
 use crate::raft::types::{LogId, TypeConfig, Vote, term_of};
-use crate::recovery::commit_survey::CommitSurvey;
+use crate::recovery::commit_probe::CommitProbe;
 use crate::recovery::recovering_peers::RecoveringPeers;
 use crate::recovery::voter_recovery::VoterRecovery;
 #[cfg(any(test, feature = "simulation"))]
@@ -105,7 +105,7 @@ pub(crate) struct Election {
     pub(crate) timeouts: AdaptiveTimeouts,
     pub(crate) eligibility: Eligibility,
     pub(crate) voter_recovery: VoterRecovery,
-    pub(crate) commit_survey: CommitSurvey,
+    pub(crate) commit_probe: CommitProbe,
     pub(crate) early_commit: EarlyCommit,
     pub(crate) recovering_peers: RecoveringPeers,
     pub(crate) tiebreak: PreVoteTiebreak,
@@ -147,10 +147,10 @@ impl Election {
         Self {
             eligibility: Eligibility::new(voter_recovery.clone()),
             voter_recovery,
-            commit_survey: CommitSurvey::new(own, timeouts.clone()),
+            commit_probe: CommitProbe::new(own, timeouts.clone()),
             early_commit: EarlyCommit::new(own, log.view()),
             leader_lease: LeaderLease::new(timeouts.clone()),
-            stall_detector: StallDetector::new(log.view(), timeouts.patience()),
+            stall_detector: StallDetector::new(log.view(), timeouts.sync_limit()),
             timeouts,
             recovering_peers: RecoveringPeers::default(),
             tiebreak: PreVoteTiebreak::default(),
@@ -205,7 +205,7 @@ impl Election {
     /// Whether a quorum with `peer` for a log with this end would keep what other voters have
     /// committed.
     pub(crate) fn keeps_commits(&self, peer: MemberId, log_end: Option<LogId>) -> bool {
-        self.commit_survey.allows(&self.voters(), peer, log_end)
+        self.commit_probe.allows(&self.voters(), peer, log_end)
     }
 
     /// What this member knows about its quorum, as the leader of `term`.

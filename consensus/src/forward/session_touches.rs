@@ -304,7 +304,7 @@ impl TouchSender {
         let call = async {
             let peer = self.peers.ensemble_client(leader);
             let mut peer = peer.ok_or_else(|| Status::unavailable("the leader has no usable address"))?;
-            let answer = timeout(self.peers.timeouts().patience(), peer.touch(report)).await;
+            let answer = timeout(self.peers.timeouts().sync_limit(), peer.touch(report)).await;
             answer.map_err(|_| Status::deadline_exceeded("no answer within syncLimit"))?
         };
         let count_wait = async {

@@ -10,7 +10,7 @@
 //! |---|---|
 //! | pack proposals into entries, with time and flags | [`sequencer`], [`window`], [`log_clock`] |
 //! | reject writes that add data | [`memory_limit`], [`reserve`], [`disk_limit`] |
-//! | end sessions | [`session_tracker`], [`absences`], [`session_clock`], [`session_expiry`] |
+//! | end sessions | [`session_tracker`], [`last_seen`], [`session_clock`], [`session_expiry`] |
 //! | delete empty containers and expired TTL znodes | [`reaper`] |
 //! | assign the cluster id, change the membership | [`reconfigure`], [`reconfig_requested`] |
 //! | raise the feature level | [`feature_level`] |
@@ -34,13 +34,13 @@
 //! A queued transaction is not yet safe. If Raft rejects an entry or the term ends, the sequencer's
 //! *generation* ends, and it drops its queue. Each sender is responsible for proposing again.
 
-mod absences;
 mod backlog;
 mod digest_marker;
 pub(crate) mod disk_limit;
 mod feature_level;
 mod handles;
 mod handover;
+mod last_seen;
 pub(crate) mod log_clock;
 pub(crate) mod memory_limit;
 mod named_successor;

@@ -8,8 +8,8 @@ use tokio::time::sleep;
 use tracing::info;
 
 use super::resources::{self, Resources};
-use crate::bootstrap::admission::report;
 use crate::bootstrap::data_probe;
+use crate::bootstrap::join::report;
 use crate::offline::UnnumberedServer;
 use crate::peer::TcpTransport;
 use crate::recovery::decision::{Situation, Step, decide};
@@ -43,9 +43,9 @@ pub(super) async fn open_or_renumber(
     let mut situation = situation_of(config, &server);
     let log_limiter = LogLimiter::default();
     let old_dirs = loop {
-        situation.answers = data_probe::ask_as_stranger(config, network).await;
+        situation.answers = data_probe::ask_as_foreign_member(config, network).await;
         match decide(&situation) {
-            (Step::Refuse, Some(hindrance)) => report(&hindrance, &log_limiter),
+            (Step::Refuse, Some(not_ready_reason)) => report(&not_ready_reason, &log_limiter),
             (Step::BeginEmpty, _) => break on_disk(config, |config| server.discard(config)).await?,
             _ => break on_disk(config, |config| server.renumber(config)).await?,
         }

@@ -11,10 +11,10 @@
 //! 4. The [`leader_duties`] start and wait for this member to lead. The [`follower_duties`] start
 //!    and wait for any leader.
 //! 5. The status is published. Four tasks follow it: [`last_commit`], [`announce`],
-//!    [`missing_leader`] and the [`Handover`]. A leader also outvotes [`other_histories`].
+//!    [`missing_leader`] and the [`Handover`]. A leader also outvotes [`diverged_logs`].
 //! 6. The member listens for its peers ([`peer_port`]). It does so only now, because their calls
 //!    need all of the above.
-//! 7. In the background, [`admission`] decides whether the member founds an ensemble, joins one,
+//! 7. In the background, [`join`] decides whether the member founds an ensemble, joins one,
 //!    waits or refuses.
 //!
 //! The start returns without waiting for a leader. If a step fails, log and state are closed again.
@@ -54,8 +54,8 @@ use tokio::task::JoinHandle;
 use tracing::warn;
 
 use crate::apply::Raft;
-use crate::bootstrap::admission::Admission;
-use crate::bootstrap::{last_commit, other_histories};
+use crate::bootstrap::join::JoinTask;
+use crate::bootstrap::{diverged_logs, last_commit};
 use crate::election::Election;
 use crate::forward::PendingProposals;
 use crate::forward::read_index::ReadIndex;
@@ -75,7 +75,7 @@ use crate::operator::sync_check::SyncCheck;
 use crate::peer::Peers;
 use crate::peer::inspect::Inspections;
 use crate::peer::{PeerServiceParts, TcpTransport};
-use crate::recovery::Standing;
+use crate::recovery::Readiness;
 use crate::replica::ApplyHook;
 use crate::runtime::dedicated::DedicatedRuntime;
 use crate::runtime::tasks::Tasks;
@@ -238,8 +238,8 @@ async fn build(
     let started =
         StartedRaft::start(&config, election, status, &tasks, resources, hooks, listener.clone()).await?;
     let leader = leader_duties.start(&config, &tasks, &started, listener);
-    let standing = watch_channel::Sender::new(Standing::AT_START);
-    let reporter = status_reporter(&config, &started, pending.clone(), &status_sender, &standing);
+    let readiness = watch_channel::Sender::new(Readiness::AT_START);
+    let reporter = status_reporter(&config, &started, pending.clone(), &status_sender, &readiness);
     tasks.spawn("publish the status", reporter.run(last_at_open));
     follow_status(&tasks, &started);
 
@@ -281,8 +281,7 @@ async fn build(
     };
 
     tasks.spawn("compare the members", member.digest_comparison().run_repeatedly());
-    let outvoting =
-        other_histories::outvote(peers.clone(), member.read_index.clone(), node.leadership.clone());
+    let outvoting = diverged_logs::outvote(peers.clone(), member.read_index.clone(), node.leadership.clone());
     tasks.spawn("outvote other histories", outvoting);
 
     // The peer port opens last, because the calls of the peers need all other parts.
@@ -300,8 +299,8 @@ async fn build(
         return Err(fault);
     }
 
-    let admission = Admission { config, node, peers, log, standing };
-    tasks.spawn("join the ensemble", async { _ = admission.run().await });
+    let join_task = JoinTask { config, node, peers, log, readiness };
+    tasks.spawn("join the ensemble", async { _ = join_task.run().await });
     Ok(member)
 }
 
@@ -310,7 +309,7 @@ fn status_reporter(
     started: &StartedRaft,
     pending: Arc<PendingProposals>,
     status: &watch_channel::Sender<Status>,
-    standing: &watch_channel::Sender<Standing>,
+    readiness: &watch_channel::Sender<Readiness>,
 ) -> StatusReporter {
     let StartedRaft { node, peers, log, role_changes, apply_failure } = started;
     StatusReporter {
@@ -324,8 +323,8 @@ fn status_reporter(
         election: node.election.clone(),
         log: log.clone(),
         addresses: node.addresses.clone(),
-        standing: standing.subscribe(),
-        differences: peers.history().differences.clone(),
+        readiness: readiness.subscribe(),
+        differences: peers.divergence_check().differences.clone(),
         apply_failure: apply_failure.clone(),
     }
 }
@@ -333,7 +332,7 @@ fn status_reporter(
 /// Starts the tasks that act on changes of the status.
 fn follow_status(tasks: &Tasks, started: &StartedRaft) {
     let StartedRaft { node, peers, .. } = started;
-    tasks.spawn("ask for newer data", last_commit::survey(peers.clone(), node.status.clone()));
+    tasks.spawn("ask for newer data", last_commit::probe(peers.clone(), node.status.clone()));
 
     let announcer = Announcer { node: node.clone(), peers: peers.clone() };
     tasks.spawn("announce the server lines", announcer.run());

@@ -49,9 +49,9 @@ fn create_dir(path: &Path) -> Result<(), Fault> {
 /// Refuses to begin with an empty tree where ZooKeeper has left data. Applications would take their
 /// znodes for deleted.
 fn check_no_zookeeper_data(dir: &Path) -> Result<(), Fault> {
-    let folder = dir.join("version-2");
+    let directory = dir.join("version-2");
     let is_data = |name: &str| name.starts_with("snapshot.") || name.starts_with("log.");
-    let has_data = match fs::read_dir(&folder) {
+    let has_data = match fs::read_dir(&directory) {
         Ok(files) => files.flatten().any(|file| is_data(&file.file_name().to_string_lossy())),
         Err(error) => error.kind() == ErrorKind::PermissionDenied,
     };
@@ -61,7 +61,7 @@ fn check_no_zookeeper_data(dir: &Path) -> Result<(), Fault> {
     Err(Fault::Other(format!(
         "{} contains ZooKeeper data. Convert it with `corral import`. To begin with an empty tree, or to \
          receive the tree from other members, move that directory away",
-        folder.display()
+        directory.display()
     )))
 }
 

@@ -21,7 +21,7 @@ use crate::membership::server_list::ServerList;
 use crate::node::RaftNode;
 use crate::offline::DataDirs;
 use crate::peer::{self, Peers};
-use crate::recovery::Standing;
+use crate::recovery::Readiness;
 use crate::replica::{ApplyHook, Replica};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
@@ -74,7 +74,7 @@ impl StartedRaft {
             config.feature_levels.newest,
         )
         .with_store_waits(election.stall_detector.store_waits.clone())
-        .reporting_to(log.lineage().clone(), peers.history().differences.clone());
+        .reporting_to(log.lineage().clone(), peers.divergence_check().differences.clone());
         let durable = applier.durable().clone();
         let apply_failure = applier.failure();
         let apply_lock = applier.lock();
@@ -94,7 +94,7 @@ impl StartedRaft {
         edited_addresses::report(&addresses, membership.nodes().map(|(id, _)| *id));
 
         // The member must not stand for election before its admission.
-        election.eligibility.set_excluded(Standing::AT_START.excluded);
+        election.eligibility.set_excluded(Readiness::AT_START.excluded);
         let (leadership, role_changes) = election.start(tasks, &raft);
 
         let announcements = Announcements::new(file);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proto::limits::TERMS_REMEMBERED_MAX;
 use proto::state;
 
-use super::fingerprint::{Fingerprint, Landmark};
+use super::fingerprint::{Fingerprint, HashedLogId};
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId, term_of};
 
@@ -44,11 +44,14 @@ impl AppliedLineage {
     }
 
     /// What is known about the applied entry at `index`, without its own fingerprint.
-    pub(super) fn recall(&self, index: u64) -> Option<Landmark> {
+    pub(super) fn look_up(&self, index: u64) -> Option<HashedLogId> {
         let start = self.terms.iter().rfind(|start| start.at.index() <= index)?;
         // Two histories may share the blank entry, and part only after it.
         let leadership = if index > start.at.index() { start.leadership } else { Fingerprint::UNKNOWN };
-        Some(Landmark { leadership, ..Landmark::bare(LogId::new_term_index(term_of(Some(start.at)), index)) })
+        Some(HashedLogId {
+            leadership,
+            ..HashedLogId::bare(LogId::new_term_index(term_of(Some(start.at)), index))
+        })
     }
 
     /// Sets the fields of the state's record.

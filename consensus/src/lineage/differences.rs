@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto::MemberId;
 use tracing::error;
 
-use super::fingerprint::Landmark;
+use super::fingerprint::HashedLogId;
 use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::watch_channel;
 
@@ -21,7 +21,7 @@ pub(crate) struct Differences {
 struct Found {
     /// The peers with another history, each with its committed entry that this member lacks, if
     /// that is how it was found.
-    peers: BTreeMap<MemberId, Option<Landmark>>,
+    peers: BTreeMap<MemberId, Option<HashedLogId>>,
     /// The last leader that this member has rejected, and its term.
     rejected_leader: Option<(MemberId, u64)>,
     /// Whether a leader with a majority has asked this member to set its data aside.
@@ -39,7 +39,7 @@ impl Default for Differences {
 
 impl Differences {
     /// Records that a peer has another history.
-    pub(crate) fn record(&self, peer: MemberId, lacking: Option<Landmark>) {
+    pub(crate) fn record(&self, peer: MemberId, lacking: Option<HashedLogId>) {
         let is_new = self.found.send_if_modified(|found| found.peers.insert(peer, lacking).is_none());
         if is_new && self.log_limiter.allows(&peer) {
             error!(
@@ -78,7 +78,7 @@ impl Differences {
     }
 
     /// The peers with another history, each with the entry that this member lacks, if one is known.
-    pub(crate) fn peers(&self) -> BTreeMap<MemberId, Option<Landmark>> {
+    pub(crate) fn peers(&self) -> BTreeMap<MemberId, Option<HashedLogId>> {
         self.found.borrow().peers.clone()
     }
 

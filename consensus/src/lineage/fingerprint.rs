@@ -52,14 +52,14 @@ impl Fingerprint {
 
 /// A log entry, with evidence of the history to which it belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Landmark {
+pub(crate) struct HashedLogId {
     pub(crate) at: LogId,
     pub(super) fingerprint: Fingerprint,
     /// The fingerprint of the second entry of its term, which tells two uses of that term apart.
     pub(super) leadership: Fingerprint,
 }
 
-impl Landmark {
+impl HashedLogId {
     /// The landmark of an entry of which only term and index are known.
     pub(crate) fn bare(at: LogId) -> Self {
         Self { at, fingerprint: Fingerprint::UNKNOWN, leadership: Fingerprint::UNKNOWN }

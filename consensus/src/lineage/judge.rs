@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::applied::AppliedLineage;
 use super::entries::EntryFingerprints;
-use super::fingerprint::{Fingerprint, Landmark};
+use super::fingerprint::{Fingerprint, HashedLogId};
 use crate::raft::types::{Entry, LogId, term_of};
 
 /// The history of this member, which log and state keep up to date. Clones share it.
@@ -78,32 +78,32 @@ impl Lineage {
     }
 
     /// The landmark of an entry of this member.
-    pub(crate) fn landmark(&self, at: LogId) -> Landmark {
-        self.0.lock().landmark(at)
+    pub(crate) fn hashed_log_id(&self, at: LogId) -> HashedLogId {
+        self.0.lock().hashed_log_id(at)
     }
 
     /// The landmark of the last entry that this member knows as committed.
-    pub(crate) fn committed(&self) -> Option<Landmark> {
+    pub(crate) fn committed(&self) -> Option<HashedLogId> {
         let history = self.0.lock();
-        history.committed.map(|committed| history.landmark(committed))
+        history.committed.map(|committed| history.hashed_log_id(committed))
     }
 
     /// Whether this entry is not in this member's history, or not yet.
-    pub(crate) fn lacks(&self, landmark: Landmark) -> bool {
+    pub(crate) fn lacks(&self, hashed_log_id: HashedLogId) -> bool {
         let history = self.0.lock();
-        if history.excludes(landmark) {
+        if history.excludes(hashed_log_id) {
             return true;
         }
 
-        match history.find(landmark.at.index()) {
-            Some(own) => own.at != landmark.at,
-            None => landmark.at.index() >= history.log.end(),
+        match history.find(hashed_log_id.at.index()) {
+            Some(own) => own.at != hashed_log_id.at,
+            None => hashed_log_id.at.index() >= history.log.end(),
         }
     }
 
     /// Whether no log that has this member's committed entries can have this entry.
-    pub(crate) fn excludes(&self, landmark: Landmark) -> bool {
-        self.0.lock().excludes(landmark)
+    pub(crate) fn excludes(&self, hashed_log_id: HashedLogId) -> bool {
+        self.0.lock().excludes(hashed_log_id)
     }
 
     /// The first known entry of a received snapshot in whose place this log has another one.
@@ -117,7 +117,7 @@ impl Lineage {
     }
 
     /// Whether [`Self::excludes`] holds for `previous` or for any of these entries.
-    pub(crate) fn excludes_any(&self, previous: Option<Landmark>, entries: &[Entry]) -> bool {
+    pub(crate) fn excludes_any(&self, previous: Option<HashedLogId>, entries: &[Entry]) -> bool {
         let history = self.0.lock();
         if previous.is_some_and(|previous| history.excludes(previous)) {
             return true;
@@ -128,7 +128,7 @@ impl Lineage {
         let mut fingerprint = previous.map_or(Fingerprint::UNKNOWN, |previous| previous.fingerprint);
         for entry in known {
             fingerprint = fingerprint.next(entry);
-            if history.excludes(Landmark { fingerprint, ..Landmark::bare(entry.log_id) }) {
+            if history.excludes(HashedLogId { fingerprint, ..HashedLogId::bare(entry.log_id) }) {
                 return true;
             }
         }
@@ -138,42 +138,42 @@ impl Lineage {
 
 impl History {
     /// All that is known about the entry at `index`.
-    fn find(&self, index: u64) -> Option<Landmark> {
+    fn find(&self, index: u64) -> Option<HashedLogId> {
         // The state recalls the term and the leadership of applied entries, even of purged ones.
         let is_applied = self.applied.is_some_and(|applied| index <= applied.index());
-        let recalled = if is_applied { self.state.recall(index) } else { None };
-        let leadership = recalled.map_or(Fingerprint::UNKNOWN, |recalled| recalled.leadership);
+        let applied = if is_applied { self.state.look_up(index) } else { None };
+        let leadership = applied.map_or(Fingerprint::UNKNOWN, |applied| applied.leadership);
 
         // The log is the first source of the fingerprint.
         if let Some((at, logged)) = self.log.get(index) {
             let is_only_in_state = logged == Fingerprint::UNKNOWN && Some(at) == self.applied;
             let fingerprint = if is_only_in_state { self.state.fingerprint } else { logged };
-            return Some(Landmark { at, fingerprint, leadership });
+            return Some(HashedLogId { at, fingerprint, leadership });
         }
 
         // The state has the fingerprint of its last entry only.
         if let Some(at) = self.applied
             && at.index() == index
         {
-            return Some(Landmark { at, fingerprint: self.state.fingerprint, leadership });
+            return Some(HashedLogId { at, fingerprint: self.state.fingerprint, leadership });
         }
-        recalled
+        applied
     }
 
-    fn landmark(&self, at: LogId) -> Landmark {
-        self.find(at.index()).filter(|own| own.at == at).unwrap_or(Landmark::bare(at))
+    fn hashed_log_id(&self, at: LogId) -> HashedLogId {
+        self.find(at.index()).filter(|own| own.at == at).unwrap_or(HashedLogId::bare(at))
     }
 
-    fn excludes(&self, landmark: Landmark) -> bool {
-        let term = term_of(Some(landmark.at));
-        let index = landmark.at.index();
+    fn excludes(&self, hashed_log_id: HashedLogId) -> bool {
+        let term = term_of(Some(hashed_log_id.at));
+        let index = hashed_log_id.at.index();
         let is_index_committed = self.committed.is_some_and(|committed| index <= committed.index());
 
         if let Some(own) = self.find(index) {
             // Entries with the same term and index must have the same history.
-            if own.at == landmark.at {
-                return own.fingerprint.differs_from(landmark.fingerprint)
-                    || own.leadership.differs_from(landmark.leadership);
+            if own.at == hashed_log_id.at {
+                return own.fingerprint.differs_from(hashed_log_id.fingerprint)
+                    || own.leadership.differs_from(hashed_log_id.leadership);
             }
             // No entry of another term can replace a committed entry.
             if is_index_committed {

@@ -13,7 +13,7 @@
 //! * [`entries`] keeps the fingerprints of the whole log in memory.
 //! * [`applied`] travels with the state, on disk and in snapshots. It remembers where the latest
 //!   terms began, which is the evidence for entries that are purged.
-//! * A [`Landmark`] is one entry with this evidence. [`Lineage`] creates and judges landmarks.
+//! * A [`HashedLogId`] is one entry with this evidence. [`Lineage`] creates and judges landmarks.
 //!
 //! # A member returns with another history
 //!
@@ -28,7 +28,7 @@
 //!    member starts again with a new log, and the leader fills it.
 //!
 //! So the history of a majority wins, whichever is longer. Without such a majority no member
-//! serves, and the operator chooses. `peer/history_check.rs` takes steps 1 to 3.
+//! serves, and the operator chooses. `peer/divergence_check.rs` takes steps 1 to 3.
 
 mod announced;
 mod applied;
@@ -41,7 +41,7 @@ pub(crate) use announced::AnnouncedCommit;
 pub(crate) use applied::AppliedLineage;
 pub(crate) use differences::Differences;
 pub(crate) use entries::EntryFingerprints;
-pub(crate) use fingerprint::Landmark;
+pub(crate) use fingerprint::HashedLogId;
 pub(crate) use judge::Lineage;
 
 #[cfg(test)]

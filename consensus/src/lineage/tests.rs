@@ -64,8 +64,8 @@ fn committed_entry_of_a_peer_is_judged_against_the_own_history() {
         ("1 1a 1b 1c", "1 1a 1b 1d", true, true),
     ];
     for (own, peer, is_excluded, is_lacking) in rows {
-        let (lineage, landmark) = (member(own), member(peer).committed().unwrap());
-        let verdict = (lineage.excludes(landmark), lineage.lacks(landmark));
+        let (lineage, hashed_log_id) = (member(own), member(peer).committed().unwrap());
+        let verdict = (lineage.excludes(hashed_log_id), lineage.lacks(hashed_log_id));
         assert_eq!(verdict, (is_excluded, is_lacking), "{own} judges {peer}");
     }
 }
@@ -91,7 +91,7 @@ fn purged_entries_are_judged_by_their_terms() {
 fn request_is_excluded_by_any_entry_that_the_log_has_otherwise() {
     let judge = |own: &str, leader: &str| {
         let sent = entries(leader);
-        member(own).excludes_any(Some(member(leader).landmark(sent[1].log_id)), &sent[2..])
+        member(own).excludes_any(Some(member(leader).hashed_log_id(sent[1].log_id)), &sent[2..])
     };
     assert!(!judge("1 1a | 1b", "1 1a 1b 1c"));
     assert!(!judge("1 1a | 1b", "1 1a 2 2c"), "an entry that is not committed may be replaced");
@@ -135,7 +135,10 @@ fn members_with_one_history_never_differ_whatever_they_have_kept() {
         };
         let (one, other) = (draw(), draw());
         for (at, entry) in all.iter().enumerate() {
-            assert!(!one.excludes_any(Some(other.landmark(entry.log_id)), &all[at + 1..]), "seed {seed}");
+            assert!(
+                !one.excludes_any(Some(other.hashed_log_id(entry.log_id)), &all[at + 1..]),
+                "seed {seed}"
+            );
         }
     }
 }

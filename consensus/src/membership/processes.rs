@@ -93,12 +93,12 @@ impl Processes {
     }
 
     /// Records a call from a member of another ensemble.
-    pub(crate) fn record_stranger(&self, member: MemberId) {
+    pub(crate) fn record_foreign_member(&self, member: MemberId) {
         *self.0.stranger.lock() = Some((member, Instant::now()));
     }
 
     /// Such a member that still calls.
-    pub(crate) fn recent_stranger(&self) -> Option<MemberId> {
+    pub(crate) fn recent_foreign_member(&self) -> Option<MemberId> {
         self.0.stranger.lock().filter(|(_, at)| at.elapsed() < CALL_INTERVAL_MAX).map(|(member, _)| member)
     }
 

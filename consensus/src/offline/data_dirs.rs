@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use proto::MemberId;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
-use super::draft_lock::delete_abandoned;
 use super::files::{change_owner, io_fault, rename, sync_parent, with_suffix};
+use super::staging_lock::delete_abandoned;
 use crate::runtime::clock;
 use crate::{Config, Fault, state};
 
@@ -50,7 +50,7 @@ impl DataDirs {
         self.resume_installation()?;
 
         let _locks = self.lock()?;
-        self.discard_draft()?;
+        self.discard_staged()?;
         Ok(Self::move_aside(&self.state)?.into_iter().chain(Self::move_aside(&self.log)?).collect())
     }
 
@@ -66,7 +66,7 @@ impl DataDirs {
         self.lock_databases()
     }
 
-    /// Takes the locks that exist. An empty folder has none.
+    /// Takes the locks that exist. An empty directory has none.
     pub(super) fn lock_databases(&self) -> Result<DataDirLocks, Fault> {
         let mut files = Vec::new();
         for database in std::iter::once(self.log.clone()).chain(state::database_dirs(&self.state)) {
@@ -100,7 +100,7 @@ impl DataDirs {
     }
 
     /// All directories with data that this member has given up, including those histories.
-    pub fn folders_aside(&self) -> BTreeSet<PathBuf> {
+    pub fn directories_aside(&self) -> BTreeSet<PathBuf> {
         let replaced = [siblings(&self.state, "state.aside-"), siblings(&self.log, "log.aside-")];
         let outvoted = [self.histories_aside(), siblings(&self.log, HISTORY_PREFIX)];
         replaced.into_iter().chain(outvoted).flatten().collect()
@@ -128,39 +128,39 @@ impl DataDirs {
         }
     }
 
-    /// Returns an unused directory beside `folder`, in which its replacement is created. Deletes an
-    /// unfinished replacement there.
-    pub(super) fn new_sibling(folder: &Path) -> Result<PathBuf, Fault> {
-        let replacement = with_suffix(folder, REPLACEMENT_SUFFIX);
+    /// Returns an unused directory beside `directory`, in which its replacement is created. Deletes
+    /// an unfinished replacement there.
+    pub(super) fn new_sibling(directory: &Path) -> Result<PathBuf, Fault> {
+        let replacement = with_suffix(directory, REPLACEMENT_SUFFIX);
         delete_abandoned(&replacement)?;
         Ok(replacement)
     }
 
-    /// Replaces `folder`, and returns the new path of the old directory, if there was one.
-    pub(super) fn replace(folder: &Path, replacement: &Path) -> Result<Option<PathBuf>, Fault> {
-        let old = Self::move_aside(folder)?;
-        rename(replacement, folder)?;
+    /// Replaces `directory`, and returns the new path of the old directory, if there was one.
+    pub(super) fn replace(directory: &Path, replacement: &Path) -> Result<Option<PathBuf>, Fault> {
+        let old = Self::move_aside(directory)?;
+        rename(replacement, directory)?;
         Ok(old)
     }
 
     /// Renames a directory instead of deleting it. Returns its new path, which ends with `.aside`
     /// and the time, or `None` if it did not exist.
-    pub(super) fn move_aside(folder: &Path) -> Result<Option<PathBuf>, Fault> {
-        if fs::symlink_metadata(folder).is_err() {
+    pub(super) fn move_aside(directory: &Path) -> Result<Option<PathBuf>, Fault> {
+        if fs::symlink_metadata(directory).is_err() {
             return Ok(None);
         }
 
         let seconds = clock::wall() / 1_000;
         let aside = (0..)
             .map(|attempt| match attempt {
-                0 => with_suffix(folder, &format!(".aside-{seconds}")),
-                attempt => with_suffix(folder, &format!(".aside-{seconds}-{attempt}")),
+                0 => with_suffix(directory, &format!(".aside-{seconds}")),
+                attempt => with_suffix(directory, &format!(".aside-{seconds}-{attempt}")),
             })
             .find(|aside| !aside.exists());
-        let aside = aside.unwrap_or_else(|| with_suffix(folder, ".aside"));
+        let aside = aside.unwrap_or_else(|| with_suffix(directory, ".aside"));
 
-        fs::rename(folder, &aside).map_err(|error| io_fault("move aside", folder, error))?;
-        sync_parent(folder)?;
+        fs::rename(directory, &aside).map_err(|error| io_fault("move aside", directory, error))?;
+        sync_parent(directory)?;
         Ok(Some(aside))
     }
 }
@@ -170,9 +170,9 @@ pub(super) struct DataDirLocks {
     _files: Vec<File>,
 }
 
-/// The entries beside `folder` whose names begin with `prefix`, in order.
-fn siblings(folder: &Path, prefix: &str) -> Vec<PathBuf> {
-    let entries = folder.parent().and_then(|parent| fs::read_dir(parent).ok()).into_iter().flatten();
+/// The entries beside `directory` whose names begin with `prefix`, in order.
+fn siblings(directory: &Path, prefix: &str) -> Vec<PathBuf> {
+    let entries = directory.parent().and_then(|parent| fs::read_dir(parent).ok()).into_iter().flatten();
     let matching = entries.flatten().filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
 
     let mut found = Vec::from_iter(matching.map(|entry| entry.path()));

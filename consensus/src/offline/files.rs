@@ -15,16 +15,16 @@ pub(super) fn change_owner(path: &Path, owner: (u32, u32)) -> io::Result<()> {
     lchown(path, Some(owner.0), Some(owner.1))
 }
 
-pub(super) fn with_suffix(folder: &Path, suffix: &str) -> PathBuf {
-    let mut name = folder.file_name().unwrap_or_default().to_owned();
+pub(super) fn with_suffix(directory: &Path, suffix: &str) -> PathBuf {
+    let mut name = directory.file_name().unwrap_or_default().to_owned();
     name.push(suffix);
-    folder.with_file_name(name)
+    directory.with_file_name(name)
 }
 
 /// Deletes a directory, if it exists.
-pub(super) fn delete(folder: &Path) -> Result<(), Fault> {
-    match fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_fault("delete", folder, error)),
+pub(super) fn delete(directory: &Path) -> Result<(), Fault> {
+    match fs::remove_dir_all(directory) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_fault("delete", directory, error)),
         _ => Ok(()),
     }
 }
@@ -35,8 +35,8 @@ pub(super) fn rename(from: &Path, to: &Path) -> Result<(), Fault> {
     sync_parent(to)
 }
 
-pub(super) fn sync_parent(folder: &Path) -> Result<(), Fault> {
-    let parent = folder.parent().unwrap_or(Path::new("."));
+pub(super) fn sync_parent(directory: &Path) -> Result<(), Fault> {
+    let parent = directory.parent().unwrap_or(Path::new("."));
     File::open(parent).and_then(|dir| dir.sync_all()).map_err(|error| io_fault("sync", parent, error))
 }
 

@@ -11,8 +11,8 @@ use openraft::{BasicNode, EntryPayload};
 use proto::{ClusterId, MemberId, Zxid};
 
 use super::data_dirs::DataDirs;
-use super::draft_lock::DraftLock;
 use super::inspect::LogPosition;
+use super::staging_lock::StagingLock;
 use crate::log::{self, InitialLog, Log, LogSummary, OfflineLog};
 use crate::raft::invariants::lowest_term;
 use crate::raft::types::{Batch, LogId, Membership, StoredMembership, Vote};
@@ -119,7 +119,7 @@ pub(super) fn single_member(config: &Config) -> Result<Membership, Fault> {
 /// before it replaces the old one. The log continues after `last`, in a later term than `term`.
 pub(super) fn replace_data(
     dirs: &DataDirs,
-    _draft: DraftLock,
+    _draft: StagingLock,
     membership: Membership,
     machine: &Machine,
     (last, term): (LogId, u64),

@@ -20,8 +20,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use super::data_dirs::{DataDirLocks, DataDirs, REPLACEMENT_SUFFIX};
-use super::draft_lock::{DraftLock, check_abandoned, delete_abandoned};
 use super::files::{delete, io_fault, rename, sync_parent, with_suffix};
+use super::staging_lock::{StagingLock, check_abandoned, delete_abandoned};
 use crate::Fault;
 use crate::log::Log;
 use crate::runtime::create_private_dir;
@@ -44,7 +44,7 @@ impl DataDirs {
     /// Moves a new log into place, and deletes any draft of a state. Returns the new path of the
     /// old log, if there was one.
     pub(super) fn install_log(&self, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
-        self.discard_draft()?;
+        self.discard_staged()?;
         self.commit(new_log)
     }
 
@@ -80,7 +80,7 @@ impl DataDirs {
     ///
     /// # Errors
     /// A [`Fault`] of the disk, or if a process is still writing that state.
-    pub fn discard_draft(&self) -> Result<(), Fault> {
+    pub fn discard_staged(&self) -> Result<(), Fault> {
         if self.is_state_pending() || !self.new_state().exists() {
             return Ok(());
         }
@@ -94,34 +94,34 @@ impl DataDirs {
         fs::create_dir_all(self.log_parent()).map_err(failed)?;
 
         let turn = self.take_turn()?;
-        self.check_no_draft()?;
+        self.check_nothing_staged()?;
         create_private_dir(&self.log).map_err(failed)?;
         Ok(turn)
     }
 
     /// Claims empty disks for a command, and begins its draft.
-    pub(super) fn claim_for_draft(&self) -> Result<DraftLock, Fault> {
+    pub(super) fn claim_for_staging(&self) -> Result<StagingLock, Fault> {
         self.create_parents()?;
 
         let _turn = self.take_turn()?;
         self.check_vacant()?;
-        DraftLock::create(&self.new_state())
+        StagingLock::create(&self.new_state())
     }
 
     /// Begins a draft that is to replace existing data. The caller holds the locks of that data.
-    pub(super) fn begin_replacement(&self) -> Result<DraftLock, Fault> {
+    pub(super) fn begin_replacement(&self) -> Result<StagingLock, Fault> {
         self.create_parents()?;
-        DraftLock::create(&self.new_state())
+        StagingLock::create(&self.new_state())
     }
 
-    /// Begins a draft that is to replace existing folders. They may have been empty when the caller
-    /// locked them, so a member may have started in them since.
-    pub(super) fn claim_for_replacement(&self) -> Result<(DraftLock, DataDirLocks), Fault> {
+    /// Begins a draft that is to replace existing directories. They may have been empty when the
+    /// caller locked them, so a member may have started in them since.
+    pub(super) fn claim_for_replacement(&self) -> Result<(StagingLock, DataDirLocks), Fault> {
         self.create_parents()?;
 
         let _turn = self.take_turn()?;
         let locks = self.lock_databases()?;
-        Ok((DraftLock::create(&self.new_state())?, locks))
+        Ok((StagingLock::create(&self.new_state())?, locks))
     }
 
     /// Refuses if the member has a log or a state.
@@ -136,7 +136,7 @@ impl DataDirs {
 
     /// Refuses to begin with an empty tree where a command was about to put data. Applications
     /// would take their znodes for deleted.
-    fn check_no_draft(&self) -> Result<(), Fault> {
+    fn check_nothing_staged(&self) -> Result<(), Fault> {
         let draft = self.new_state();
         if !draft.exists() {
             return Ok(());
@@ -186,17 +186,18 @@ impl DataDirs {
     /// Waits until nobody else installs data, because a member may start while a command runs.
     fn take_turn(&self) -> Result<File, Fault> {
         let log_dir = self.log_parent();
-        let locked = File::open(log_dir).and_then(|folder| folder.lock().map(|()| folder));
+        let locked = File::open(log_dir).and_then(|directory| directory.lock().map(|()| directory));
         locked.map_err(|error| io_fault("lock", log_dir, error))
     }
 
     fn report(&self) -> String {
         let report = "an interrupted command had already taken effect, and its data is now in place";
-        let folders = Vec::from_iter(self.folders_aside().iter().map(|folder| folder.display().to_string()));
-        if folders.is_empty() {
+        let directories =
+            Vec::from_iter(self.directories_aside().iter().map(|directory| directory.display().to_string()));
+        if directories.is_empty() {
             return report.to_owned();
         }
-        format!("{report}. Earlier data is in {}", folders.join(", "))
+        format!("{report}. Earlier data is in {}", directories.join(", "))
     }
 
     fn is_state_pending(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Ties a state to its log, so that a missing or exchanged log folder is noticed.
+//! Ties a state to its log, so that a missing or exchanged log directory is noticed.
 //!
 //! The state is written in the background, so the newest acknowledged writes are only in the log.
 //! The link consists of small files, which older builds ignore. Data without them is accepted.
@@ -14,11 +14,12 @@ use crate::offline::DataDirs;
 use crate::raft::types::LogId;
 use crate::{Config, Fault, durable};
 
-/// In the log folder: a random number. It moves with the folder.
+/// In the log directory: a random number. It moves with the directory.
 const ID_FILE: &str = "ID";
-/// In the state folder: that number, and in a second line the last path of the log.
+/// In the state directory: that number, and in a second line the last path of the log.
 const LINK_FILE: &str = "LOG_ID";
-/// In the state folder, after a clean stop: the state has all writes that this member has answered.
+/// In the state directory, after a clean stop: the state has all writes that this member has
+/// answered.
 const COMPLETE_FILE: &str = "COMPLETE";
 
 /// Decides how a member continues that has a state and no log.

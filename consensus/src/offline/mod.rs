@@ -22,7 +22,6 @@
 mod compare;
 mod data_dirs;
 mod difference;
-mod draft_lock;
 mod files;
 mod force_new_ensemble;
 mod inspect;
@@ -34,6 +33,7 @@ mod relocate;
 mod renumber;
 mod replay;
 mod restore;
+mod staging_lock;
 
 pub use compare::{ComparedMember, Comparison, MemberData, StateAtPosition, compare};
 pub use data_dirs::DataDirs;

@@ -6,32 +6,32 @@ use machine::{Record, RecordKey};
 use proto::ClusterId;
 
 use super::data_dirs::DataDirs;
-use super::draft_lock::DraftLock;
 use super::restore::membership;
+use super::staging_lock::StagingLock;
 use crate::log::{self, InitialLog};
 use crate::raft::types::{LogId, Vote};
-use crate::state::{AppliedPosition, StateDraft};
+use crate::state::{AppliedPosition, StagedState};
 use crate::{Config, Fault};
 
-/// The data of a member, beside its folders until it is finished.
+/// The data of a member, beside its directories until it is finished.
 pub struct NewMember {
     dirs: DataDirs,
-    draft: StateDraft,
-    lock: DraftLock,
+    draft: StagedState,
+    lock: StagingLock,
 }
 
 impl NewMember {
     /// Begins the data of the configured member. Deletes that of an unfinished attempt.
     ///
     /// # Errors
-    /// A [`Fault`] if the member has data, another process is creating it, or its folders cannot
-    /// be written.
+    /// A [`Fault`] if the member has data, another process is creating it, or its directories
+    /// cannot be written.
     pub fn create(config: &Config) -> Result<Self, Fault> {
         let dirs = DataDirs::of(config);
-        let lock = dirs.claim_for_draft()?;
+        let lock = dirs.claim_for_staging()?;
 
         let progress = AppliedPosition::of_new_ensemble(position(), membership(config)?);
-        Ok(Self { draft: StateDraft::create(&dirs.new_state(), progress)?, lock, dirs })
+        Ok(Self { draft: StagedState::create(&dirs.new_state(), progress)?, lock, dirs })
     }
 
     /// Writes and removes records.

@@ -135,7 +135,7 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
         let (draft, locks) = dirs.claim_for_replacement()?;
         (draft, Some(locks))
     } else {
-        (dirs.claim_for_draft()?, None)
+        (dirs.claim_for_staging()?, None)
     };
     let old_dirs = replace_data(&dirs, draft, membership, &machine, (last, 1), cluster)?;
     Ok(Restored {

@@ -91,7 +91,7 @@ impl DigestComparison {
         });
         let digests = join_all(requests).await;
 
-        let before = self.peers.history().differences.digests();
+        let before = self.peers.divergence_check().differences.digests();
         let differing = find_differing(&digests, &before);
         if !differing.is_subset(&before) {
             error!(
@@ -121,7 +121,7 @@ impl DigestComparison {
             )
             .await;
         }
-        self.peers.history().differences.set_digests(members);
+        self.peers.divergence_check().differences.set_digests(members);
     }
 
     async fn append_marker(&self) -> Result<Marker, LeaderRequestError> {

@@ -12,7 +12,7 @@ use tonic::Code;
 use crate::forward::read_index::ReadIndex;
 use crate::node::RaftNode;
 use crate::peer::{Peers, decode_overdue};
-use crate::{Hindrance, Status, Work};
+use crate::{NotReadyReason, Status, Work};
 
 /// Longest wait for the leader's commit index, and then for the peers.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -38,13 +38,13 @@ pub enum NotInSync {
     NoLeader,
     /// A member has found another history in a peer. It may be this member, or the peer.
     #[error("the logs of members {0} and {1} have diverged, because a disk was restored or copied")]
-    OtherHistory(MemberId, MemberId),
+    Diverged(MemberId, MemberId),
     /// The digest of a member is not that of the majority.
     #[error("the data of member {0} differs from that of the others: see `corral digest`")]
     OtherData(MemberId),
     /// The state of this member, and its cause.
     #[error("this member {0}: {1}. {remedy}", remedy = .1.remedy())]
-    Hindered(&'static str, Hindrance),
+    NotReady(&'static str, NotReadyReason),
     /// A disk of this member hangs or is very slow, or its thread is blocked.
     #[error("{0} has been blocked for {seconds} s", seconds = .1.as_secs())]
     Overdue(Work, Duration),
@@ -129,10 +129,10 @@ impl SyncCheck {
     fn check_differences(&self, status: &Status, scope: SyncScope) -> Result<(), NotInSync> {
         // In a readiness probe, one wrong member must not take the others out of service.
         let counts_peers = scope != SyncScope::Own;
-        if let Some(peer) = status.other_history.first()
+        if let Some(peer) = status.diverged_peers.first()
             && (counts_peers || status.leader.is_none())
         {
-            return Err(NotInSync::OtherHistory(self.node.id, *peer));
+            return Err(NotInSync::Diverged(self.node.id, *peer));
         }
 
         let is_outnumbered = 2 * status.other_data.len() < status.members.len();
@@ -150,8 +150,8 @@ impl SyncCheck {
         {
             return Err(NotInSync::OneWayLink(peer));
         }
-        if let Some((state, cause)) = status.hindered() {
-            return Err(NotInSync::Hindered(state, cause.clone()));
+        if let Some((state, cause)) = status.not_ready() {
+            return Err(NotInSync::NotReady(state, cause.clone()));
         }
         if status.leader.is_none() {
             return Err(NotInSync::NoLeader);
@@ -180,9 +180,10 @@ impl SyncCheck {
         let fit = Fitness::default();
         let fitness = match reply {
             Some(Ok(reply)) => {
-                let StandingReply { overdue, recovering, other_history, .. } = reply.into_inner();
-                if let Some(other) = other_history.first() {
-                    return Err(NotInSync::OtherHistory(peer, MemberId::new(*other)));
+                let StandingReply { overdue, recovering, other_history: diverged_peers, .. } =
+                    reply.into_inner();
+                if let Some(other) = diverged_peers.first() {
+                    return Err(NotInSync::Diverged(peer, MemberId::new(*other)));
                 }
                 Fitness { overdue: overdue.map(decode_overdue), is_recovering: recovering, ..fit }
             }

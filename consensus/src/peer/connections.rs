@@ -24,11 +24,11 @@ use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::FeatureLevels;
 use crate::membership::incarnations::Incarnation;
 use crate::membership::processes::Processes;
+use crate::peer::divergence_check::DivergenceCheck;
 use crate::peer::failed_calls::FailedCalls;
 use crate::peer::fence::IncarnationFence;
 use crate::peer::heartbeat_stream::HeartbeatStream;
 use crate::peer::heartbeat_times::HeartbeatTimes;
-use crate::peer::history_check::HistoryCheck;
 use crate::peer::identity::{CallIdentity, IdentifiedChannel, MemberIdentity};
 use crate::peer::keep_alive::StreamKeepAlive;
 use crate::peer::log_holds::LogHolds;
@@ -50,7 +50,7 @@ pub(crate) struct Peers {
 struct PeersInner {
     network: Arc<dyn Transport>,
     identity: Arc<MemberIdentity>,
-    history: HistoryCheck,
+    history: DivergenceCheck,
     log_start: LogStart,
     addresses: PeerAddresses,
     election: Election,
@@ -117,7 +117,7 @@ impl Peers {
                 incarnations,
                 processes,
             }),
-            history: HistoryCheck::new(log),
+            history: DivergenceCheck::new(log),
             log_start: log.log_start(),
             addresses,
             election,
@@ -202,7 +202,7 @@ impl Peers {
     }
 
     /// The comparison of this member's history with those of its peers.
-    pub(crate) fn history(&self) -> &HistoryCheck {
+    pub(crate) fn divergence_check(&self) -> &DivergenceCheck {
         &self.shared.history
     }
 

@@ -36,8 +36,8 @@
 //! wrong party or to nobody, and [`keep_alive`] ends the streams on it. [`fence`] ends calls in
 //! flight when another machine takes the id of the peer.
 //!
-//! The right member may still have been restored from a copy, which [`history_check`] finds. This
-//! member may be such a copy too, which [`bootstrap`](crate::bootstrap) finds out.
+//! The right member may still have been restored from a copy, which [`divergence_check`] finds.
+//! This member may be such a copy too, which [`bootstrap`](crate::bootstrap) finds out.
 //!
 //! # Signs of life
 //!
@@ -50,20 +50,20 @@ mod client;
 mod coalesce;
 pub(crate) mod connection_failure;
 mod connections;
+mod divergence_check;
 mod failed_calls;
 mod fence;
 mod handshake;
 mod heartbeat_stream;
 mod heartbeat_times;
 mod heartbeats;
-mod history_check;
 pub(crate) mod identity;
 pub(crate) mod inspect;
 mod keep_alive;
 mod log_holds;
+pub(crate) mod log_state_reply;
 mod measured_connection;
 mod message;
-pub(crate) mod recall;
 mod receive_snapshot;
 mod reopen;
 mod replication_progress;

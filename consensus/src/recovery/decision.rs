@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ClusterId;
 
-use crate::Hindrance;
+use crate::NotReadyReason;
 use crate::membership::incarnations::Incarnation;
 use crate::recovery::{Disk, RecoveryAssessment, assess};
 
@@ -42,7 +42,7 @@ pub(crate) struct Situation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Write the first entry of a new ensemble.
-    Found,
+    Bootstrap,
     /// Claim a higher incarnation than this one, so that the peers reject its earlier logs.
     Claim(Incarnation),
     /// Follow a leader and serve, but count for no quorum.
@@ -60,7 +60,7 @@ pub(crate) enum Step {
 }
 
 /// The next step, and what keeps the member from serving or voting.
-pub(crate) type Decision = (Step, Option<Hindrance>);
+pub(crate) type Decision = (Step, Option<NotReadyReason>);
 
 /// Returns `None` if the rule does not apply.
 type Rule = fn(&Situation, &Findings<'_>) -> Option<Decision>;
@@ -137,7 +137,7 @@ fn discard_unwritten_tree(situation: &Situation, findings: &Findings<'_>) -> Opt
 fn refuse_beside_other_ensemble(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
     let cannot_choose = situation.ensemble().is_none() && !findings.strangers.is_empty();
     if findings.has_rival || cannot_choose {
-        return Some((Step::Refuse, Some(Hindrance::OtherEnsemble(findings.strangers.clone()))));
+        return Some((Step::Refuse, Some(NotReadyReason::OtherEnsemble(findings.strangers.clone()))));
     }
     None
 }
@@ -146,7 +146,7 @@ fn refuse_beside_other_ensemble(situation: &Situation, findings: &Findings<'_>) 
 fn await_new_voters(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
     let silent = situation.silent(situation.file.iter().copied());
     if findings.is_former_single && !silent.is_empty() {
-        return Some((Step::Refuse, Some(Hindrance::NewVoters(silent))));
+        return Some((Step::Refuse, Some(NotReadyReason::NewVoters(silent))));
     }
     None
 }
@@ -160,17 +160,17 @@ fn found_ensemble(situation: &Situation, _: &Findings<'_>) -> Option<Decision> {
     if situation.disks().any(|(_, disk)| has_had_data(disk)) {
         return None;
     }
-    let is_founder = own.log.last_log_id.is_none() && file.contains(id);
-    if !is_founder && own.cluster.is_none() {
+    let is_initial_voter = own.log.last_log_id.is_none() && file.contains(id);
+    if !is_initial_voter && own.cluster.is_none() {
         return None;
     }
 
     let silent = situation.silent(file.iter().copied());
     if situation.is_misled() {
-        return Some((Step::Learn, Some(Hindrance::Founders(silent))));
+        return Some((Step::Learn, Some(NotReadyReason::InitialVoters(silent))));
     }
     if !silent.is_empty() {
-        return Some((Step::Wait, Some(Hindrance::Founders(silent))));
+        return Some((Step::Wait, Some(NotReadyReason::InitialVoters(silent))));
     }
 
     // The member has promised something to an ensemble of which nothing is left.
@@ -181,12 +181,12 @@ fn found_ensemble(situation: &Situation, _: &Findings<'_>) -> Option<Decision> {
     // All founders must write the same first entry.
     for (peer, disk) in &situation.answers {
         if file.contains(peer) && disk.voters.iter().any(|voters| voters != file) {
-            return Some((Step::Wait, Some(Hindrance::OtherVoters(*peer, disk.voter_ids().collect()))));
+            return Some((Step::Wait, Some(NotReadyReason::OtherVoters(*peer, disk.voter_ids().collect()))));
         }
     }
 
     match situation.ensemble() {
-        None => Some((Step::Found, None)),
+        None => Some((Step::Bootstrap, None)),
         Some(_) => Some((Step::Wait, None)),
     }
 }
@@ -194,7 +194,7 @@ fn found_ensemble(situation: &Situation, _: &Findings<'_>) -> Option<Decision> {
 /// A member that has data, and is missing from the newest membership, was removed.
 fn refuse_after_removal(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
     if findings.is_unlisted && situation.disk.has_data() && situation.may_promise {
-        return Some((Step::Refuse, Some(Hindrance::Removed)));
+        return Some((Step::Refuse, Some(NotReadyReason::Removed)));
     }
     None
 }
@@ -209,7 +209,7 @@ fn refill_replaced_log(situation: &Situation, findings: &Findings<'_>) -> Option
     let is_intact = |id| situation.peers().any(|(peer, disk)| peer == id && disk.is_intact());
     let is_wanted = findings.newest.is_quorum(|id| is_intact(id) && situation.callers.contains_key(&id));
     let step = if is_wanted { Step::Refill } else { Step::Wait };
-    Some((step, Some(Hindrance::Replaced(situation.id))))
+    Some((step, Some(NotReadyReason::Replaced(situation.id))))
 }
 
 /// An incarnation that no disk with data knows is that of an earlier ensemble.
@@ -231,47 +231,47 @@ fn discard_foreign_incarnation(situation: &Situation, findings: &Findings<'_>) -
 
 /// A new log joins by voter recovery. Any other log is left to Raft.
 fn join(situation: &Situation, findings: &Findings<'_>) -> Decision {
-    let (step, hindrance) = match situation.disk.log.new_log {
+    let (step, not_ready_reason) = match situation.disk.log.new_log {
         Some(_) => recover(situation, findings.newest),
         None if situation.has_leader => (Step::Wait, None),
         None => (Step::Wait, why_no_leader(situation, findings)),
     };
 
     if findings.is_unlisted && step != Step::Refuse {
-        return (step, Some(Hindrance::NotAdded));
+        return (step, Some(NotReadyReason::NotAdded));
     }
-    (step, hindrance)
+    (step, not_ready_reason)
 }
 
-fn why_no_leader(situation: &Situation, findings: &Findings<'_>) -> Option<Hindrance> {
-    let missing = situation.missing(findings.newest, Hindrance::NoMajority);
+fn why_no_leader(situation: &Situation, findings: &Findings<'_>) -> Option<NotReadyReason> {
+    let missing = situation.missing(findings.newest, NotReadyReason::NoMajority);
     let has_quorum = findings.newest.is_quorum(|id| id == situation.id || situation.is_peer(id));
     if !has_quorum {
         return missing;
     }
 
     // After a restore, the others may follow a leader whose log this member rejects.
-    if matches!(missing, Some(Hindrance::Replaced(_))) {
+    if matches!(missing, Some(NotReadyReason::Replaced(_))) {
         return missing;
     }
     if findings.has_ensemble && !situation.is_called() {
-        return Some(Hindrance::NotCalled);
+        return Some(NotReadyReason::NotCalled);
     }
-    situation.voter_ahead.map(Hindrance::NewerData)
+    situation.voter_ahead.map(NotReadyReason::NewerData)
 }
 
 /// The steps of a new log. `docs/internals/voter-recovery.md` has their proof.
 fn recover(situation: &Situation, newest: &Disk) -> Decision {
     let id = situation.id;
     let own = situation.disk.incarnation(id);
-    let missing = situation.missing(newest, Hindrance::NoVote);
+    let missing = situation.missing(newest, NotReadyReason::NoVote);
     // What follows from all answers, and from those of the peers that accept this incarnation.
     let heard = situation.assess_peers(newest, |_| true);
     let confirmed = situation.assess_peers(newest, |disk| disk.incarnation(id) == own);
 
     let is_hopeless = heard.is_majority_lost || (missing.is_none() && heard.required_log.is_none());
     if is_hopeless && !situation.has_leader {
-        return (Step::Refuse, Some(Hindrance::MajorityLost));
+        return (Step::Refuse, Some(NotReadyReason::MajorityLost));
     }
 
     if situation.may_promise {
@@ -290,7 +290,7 @@ fn recover(situation: &Situation, newest: &Disk) -> Decision {
     let must_claim = highest > own || (is_required && own == Incarnation::FIRST);
     // Without this wait, a machine with a wrong `myid` would lock out a healthy member.
     if !situation.is_called() && (must_claim || situation.ensemble() != situation.disk.cluster) {
-        return (Step::Wait, Some(Hindrance::NotCalled));
+        return (Step::Wait, Some(NotReadyReason::NotCalled));
     }
     if must_claim {
         return (Step::Claim(highest), missing);
@@ -347,14 +347,14 @@ impl Situation {
     }
 
     /// Says why not all voters count, if they do not. `silence` words that voters do not answer.
-    fn missing(&self, newest: &Disk, silence: fn(Vec<MemberId>) -> Hindrance) -> Option<Hindrance> {
+    fn missing(&self, newest: &Disk, silence: fn(Vec<MemberId>) -> NotReadyReason) -> Option<NotReadyReason> {
         let ignored_voter = self.answers.keys().find(|id| !self.is_peer(**id) && newest.has_voter(**id));
         if let Some(ignored_voter) = ignored_voter {
             let strangers = Vec::from_iter(self.strangers().into_iter().filter(|id| newest.has_voter(*id)));
             if strangers.is_empty() {
-                return Some(Hindrance::Replaced(*ignored_voter));
+                return Some(NotReadyReason::Replaced(*ignored_voter));
             }
-            return Some(Hindrance::OtherEnsemble(strangers));
+            return Some(NotReadyReason::OtherEnsemble(strangers));
         }
 
         let silent = self.silent(newest.voter_ids());

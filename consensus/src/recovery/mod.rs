@@ -12,9 +12,9 @@
 //! | What does a member report about its disk? | [`disk`] |
 //! | Does it bootstrap an ensemble, join one, wait or refuse? | [`decision`] |
 //! | May a member with an empty disk vote or acknowledge? | [`voter_recovery`], [`assessment`] |
-//! | May a restored member outvote the newest data? | [`commit_survey`] |
+//! | May a restored member outvote the newest data? | [`commit_probe`] |
 //! | Which peers must not receive the leadership yet? | [`recovering_peers`] |
-//! | What does the operator read meanwhile? | [`hindrance`] |
+//! | What does the operator read meanwhile? | [`readiness`] |
 //!
 //! # A member returns with an empty disk
 //!
@@ -31,17 +31,17 @@
 
 mod assessment;
 pub(crate) mod close_terms;
-pub(crate) mod commit_survey;
+pub(crate) mod commit_probe;
 pub(crate) mod decision;
 mod disk;
-mod hindrance;
 #[cfg(test)]
 mod model;
+mod readiness;
 pub(crate) mod recovering_peers;
 pub(crate) mod voter_recovery;
 
 pub(crate) use assessment::{PeerLogState, RecoveryAssessment, assess};
 pub(crate) use disk::Disk;
-pub use hindrance::Hindrance;
-pub(crate) use hindrance::Standing;
+pub use readiness::NotReadyReason;
+pub(crate) use readiness::Readiness;
 pub(crate) use voter_recovery::{VoterRecovery, had_leader};

@@ -4,7 +4,7 @@
 //! before and lost its disk. In the second case three things could lose acknowledged writes: its
 //! vote could elect a candidate that lacks such an entry, it could win an election itself, and its
 //! acknowledgements could complete a quorum for a deposed leader. So it first asks its peers for
-//! their terms and logs (`bootstrap::admission`), as in Viewstamped Replication. Until it has
+//! their terms and logs (`bootstrap::join_task`), as in Viewstamped Replication. Until it has
 //! caught up with a leader, it may do only what follows from their answers.
 //! `docs/internals/voter-recovery.md` has the proof.
 

@@ -53,7 +53,7 @@ impl SessionClient {
     }
 
     /// Lets it wait this long for a connect response.
-    pub(super) const fn with_patience(self, patience: Duration) -> Self {
+    pub(super) const fn with_reply_timeout(self, patience: Duration) -> Self {
         Self { patience, ..self }
     }
 

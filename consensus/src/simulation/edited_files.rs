@@ -17,8 +17,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Restarts the new members with their server lines, in any order. Members that leave keep their
 /// old files. Returns when the change is complete.
 pub(super) async fn run(cluster: Arc<SimCluster>) {
-    let is_founded = |member: &RunningMember| !member.consensus.read(Machine::member_list).is_empty();
-    while !cluster.all_running().values().any(is_founded) {
+    let is_bootstrapped = |member: &RunningMember| !member.consensus.read(Machine::member_list).is_empty();
+    while !cluster.all_running().values().any(is_bootstrapped) {
         sleep(CHECK_INTERVAL).await;
     }
     let wanted = loop {

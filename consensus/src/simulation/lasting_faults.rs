@@ -176,7 +176,7 @@ async fn majority_writes(cluster: &SimCluster, voters: usize, others: &[u64], fa
     let needed = voters / 2 + usize::from(fault != LastingFault::CutLink);
     let limit = ADAPTATION_MAX + cluster.sync_limit + snapshot_time(cluster, fault);
     let write_at = async |member: &u64| {
-        let mut client = SessionClient::new((1 << 25) + member, 1_000).with_patience(limit);
+        let mut client = SessionClient::new((1 << 25) + member, 1_000).with_reply_timeout(limit);
         loop {
             if let Some(running) = cluster.running(*member).filter(RunningMember::serves)
                 && matches!(client.connect(cluster, running).await, Ok(Some(_)))

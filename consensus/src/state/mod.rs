@@ -64,7 +64,7 @@ use std::time::{Duration, Instant};
 pub(crate) use backend::{PendingView, ReadView, ReceivedSnapshot, SnapshotWriter, StateStore};
 pub(crate) use blob_files::collect_garbage;
 pub(crate) use load::decode_record;
-pub(crate) use offline::{StateDraft, create, database_dirs, exists_in, progress, read};
+pub(crate) use offline::{StagedState, create, database_dirs, exists_in, progress, read};
 pub(crate) use position::AppliedPosition;
 pub(crate) use reclaim::reclaim_space;
 

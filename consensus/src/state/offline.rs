@@ -45,13 +45,13 @@ pub(crate) fn create(root: &Path, machine: &Machine, progress: &AppliedPosition)
 }
 
 /// A state that is written in batches. It is deleted on drop, unless it is finished.
-pub(crate) struct StateDraft {
+pub(crate) struct StagedState {
     dirs: DatabaseDirs,
     database: Database,
     progress: AppliedPosition,
 }
 
-impl StateDraft {
+impl StagedState {
     /// Begins a state in `root`, where there is none.
     pub(crate) fn create(root: &Path, progress: AppliedPosition) -> Result<Self, Fault> {
         let dirs = DatabaseDirs::create(root)?;

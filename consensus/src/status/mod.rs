@@ -20,7 +20,7 @@ use proto::{ClusterId, MemberId};
 
 use crate::Restart;
 use crate::election::stall::Work;
-use crate::recovery::Hindrance;
+use crate::recovery::NotReadyReason;
 
 pub(crate) use reporter::StatusReporter;
 
@@ -75,9 +75,9 @@ pub struct Status {
     /// Whether this member neither serves nor stands for election, for its `hindrance`.
     pub excluded: bool,
     /// What keeps this member from serving or voting, by the answers of its peers.
-    pub hindrance: Option<Hindrance>,
+    pub not_ready_reason: Option<NotReadyReason>,
     /// The peers in which this member has found another history than its own.
-    pub other_history: BTreeSet<MemberId>,
+    pub diverged_peers: BTreeSet<MemberId>,
     /// The members whose digest was not that of the majority at the last comparison.
     pub other_data: BTreeSet<MemberId>,
     /// Why this member must start again without its data.
@@ -127,19 +127,19 @@ impl Status {
     }
 
     /// The hindrance with its effect, which follows "this member". `None` if it has no effect.
-    pub fn hindered(&self) -> Option<(&'static str, &Hindrance)> {
+    pub fn not_ready(&self) -> Option<(&'static str, &NotReadyReason)> {
         let effect = match self {
             Self { excluded: true, .. } => "cannot join the ensemble",
             Self { leader: None, .. } => "has no leader",
             Self { vote_recovered: false, .. } => "is recovering its vote",
             _ => return None,
         };
-        Some((effect, self.hindrance.as_ref()?))
+        Some((effect, self.not_ready_reason.as_ref()?))
     }
 
     /// Whether this member waits for the operator, because a majority has lost its logs.
     pub fn is_majority_lost(&self) -> bool {
-        self.hindrance == Some(Hindrance::MajorityLost)
+        self.not_ready_reason == Some(NotReadyReason::MajorityLost)
     }
 
     /// Whether this member still catches up or recovers its vote.
@@ -150,7 +150,7 @@ impl Status {
     /// Whether this member knows of members with different data.
     pub fn members_differ(&self) -> bool {
         self.restart == Some(Restart::Outvoted)
-            || !self.other_history.is_empty()
+            || !self.diverged_peers.is_empty()
             || !self.other_data.is_empty()
     }
 

@@ -26,7 +26,7 @@ use crate::membership::addresses::PeerAddresses;
 use crate::membership::logged_nodes;
 use crate::raft::progress::{is_in_sync, is_responding};
 use crate::raft::types::{LogId, StoredMembership, TypeConfig};
-use crate::recovery::Standing;
+use crate::recovery::Readiness;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::watch_channel;
@@ -49,7 +49,7 @@ pub(crate) struct StatusReporter {
     pub(crate) log: LogStore,
     /// Receives the members' addresses.
     pub(crate) addresses: PeerAddresses,
-    pub(crate) standing: watch_channel::Receiver<Standing>,
+    pub(crate) readiness: watch_channel::Receiver<Readiness>,
     pub(crate) differences: Differences,
     pub(crate) apply_failure: ApplyFailure,
 }
@@ -104,7 +104,7 @@ impl StatusReporter {
     async fn report_until_stopped(&self, mut observations: Observations) -> Fatal<TypeConfig> {
         let mut metrics = self.raft.metrics();
         let mut role_changes = self.role_changes.clone();
-        let mut standing = self.standing.clone();
+        let mut readiness = self.readiness.clone();
         let mut ticks = self.election.metronome.ticks(self.period);
 
         loop {
@@ -117,7 +117,7 @@ impl StatusReporter {
                 biased;
                 _ = ticks.tick() => true,
                 changed = role_changes.changed() => changed.is_ok(),
-                Ok(()) = standing.changed() => true,
+                Ok(()) = readiness.changed() => true,
                 // A restored leader may return in the term in which this member still follows it.
                 () = self.differences.changed() => true,
                 changed = metrics.changed(), if !is_settled => changed.is_ok(),
@@ -191,7 +191,7 @@ impl StatusReporter {
     /// The status without the followers and the list of members.
     fn own_status(&self, leader: Option<KnownLeader>, pace: Pace, metrics: &Metrics) -> Status {
         let published_since = self.status.borrow().leaderless_since;
-        let Standing { excluded, hindrance, restart } = self.standing.borrow().clone();
+        let Readiness { excluded, not_ready_reason, restart } = self.readiness.borrow().clone();
         let leaderless_since = match leader {
             Some(_) => None,
             None => Some(published_since.unwrap_or_else(|| Instant::now().into_std())),
@@ -210,8 +210,8 @@ impl StatusReporter {
             stall: self.election.stall(),
             vote_recovered: !self.log.is_recovering(),
             excluded,
-            hindrance,
-            other_history: self.differences.peers().into_keys().filter(is_member).collect(),
+            not_ready_reason,
+            diverged_peers: self.differences.peers().into_keys().filter(is_member).collect(),
             other_data: self.differences.digests().into_iter().filter(is_member).collect(),
             restart: if self.differences.is_outvoted() { Some(Restart::Outvoted) } else { restart },
             ..Status::default()

@@ -46,7 +46,7 @@ impl AdaptiveTimeouts {
     }
 
     /// The time that slow work gets: `syncLimit`, but no less than any call.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn sync_limit(&self) -> Duration {
         self.sync_limit.max(PEER_REPLY_TIMEOUT)
     }
 

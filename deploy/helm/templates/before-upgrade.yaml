@@ -7,7 +7,7 @@ These hooks run before Helm changes the StatefulSet. If one fails, no pod has se
 {{- range until (max $before .Values.replicas | int) -}}
 {{- $pods = printf "%s-%d.%s:%v" (include "corral.name" $) . (include "corral.domain" $) (include "corral.ports" $ | fromJson).metrics | append $pods -}}
 {{- end -}}
-{{- $env := dict "PODS" (join " " $pods) "REPLICAS" (int .Values.replicas) "PATIENCE" (int .Values.rollout.checkSeconds) -}}
+{{- $env := dict "PODS" (join " " $pods) "REPLICAS" (int .Values.replicas) "TIMEOUT_SECONDS" (int .Values.rollout.checkSeconds) -}}
 {{- $job := dict "root" . "component" "check" "hook" "pre-upgrade" "ordinal" 0 -}}
 {{- $wait := .Files.Get "wait-for-voters.sh" -}}
 {{- /* Stopped members have no leader, nor have those that follow ZooKeeper or need a restore. */ -}}

@@ -91,7 +91,7 @@ pub fn run(options: &BenchOptions, print: impl Fn(String)) -> Result<()> {
         let text = serde_json::to_string_pretty(&results).context("write the results as JSON")?;
         std::fs::write(path, text).with_context(|| format!("write {}", path.display()))?;
     }
-    options.plots.iter().try_for_each(|folder| write_charts(folder, options, &measurements, &rows))
+    options.plots.iter().try_for_each(|directory| write_charts(directory, options, &measurements, &rows))
 }
 
 /// Deletes the znodes, unless they are to be kept. Returns a line for the user if any remain, which
@@ -247,19 +247,19 @@ fn results<'a>(
 }
 
 fn write_charts(
-    folder: &Path,
+    directory: &Path,
     options: &BenchOptions,
     measurements: &Measurements,
     rows: &[Row],
 ) -> Result<()> {
-    std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
-    let drawn = plot::latencies(&folder.join("latency.svg"), measurements)
-        .and_then(|()| plot::throughput(&folder.join("throughput.svg"), measurements))
+    std::fs::create_dir_all(directory).with_context(|| format!("create {}", directory.display()))?;
+    let drawn = plot::latencies(&directory.join("latency.svg"), measurements)
+        .and_then(|()| plot::throughput(&directory.join("throughput.svg"), measurements))
         .and_then(|()| match options.workload {
-            Workload::Ladder => plot::ladder(&folder.join("ladder.svg"), rows),
+            Workload::Ladder => plot::ladder(&directory.join("ladder.svg"), rows),
             _ => Ok(()),
         });
-    drawn.map_err(|error| anyhow::anyhow!("write charts to {}: {error}", folder.display()))
+    drawn.map_err(|error| anyhow::anyhow!("write charts to {}: {error}", directory.display()))
 }
 
 fn format_report(options: &BenchOptions, measurements: &Measurements, rows: &[Row]) -> String {

@@ -126,9 +126,9 @@ mod tests {
 
     #[test]
     fn file_behind_a_dangling_link_is_not_absent() {
-        let folder = tempfile::tempdir().unwrap();
-        let kind = |name| LocalHost.read(&folder.path().join(name)).unwrap_err().kind();
-        std::os::unix::fs::symlink("removed", folder.path().join("link")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let kind = |name| LocalHost.read(&dir.path().join(name)).unwrap_err().kind();
+        std::os::unix::fs::symlink("removed", dir.path().join("link")).unwrap();
         assert_eq!([kind("link"), kind("link/zoo.cfg")], [io::ErrorKind::Other; 2]);
         assert_eq!(kind("other/zoo.cfg"), io::ErrorKind::NotFound);
     }

@@ -13,10 +13,10 @@ use super::{java_monitoring, keys, read_error};
 /// Scripts beside `zoo.cfg`, in the order in which they are read. The first one is Debian's.
 const SCRIPTS: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];
 
-/// The script that Debian's service reads after those in ZooKeeper's folder, and that folder with
-/// the link that Corral's package makes to it.
+/// The script that Debian's service reads after those in ZooKeeper's directory, and that directory
+/// with the link that Corral's package makes to it.
 const DEBIAN_SCRIPT: &str = "/etc/default/zookeeper";
-const DEBIAN_FOLDERS: [&str; 2] = ["/etc/zookeeper/conf", "/etc/corral/zookeeper"];
+const DEBIAN_DIRECTORIES: [&str; 2] = ["/etc/zookeeper/conf", "/etc/corral/zookeeper"];
 
 /// Variables with flags: Java's own, Debian's, Kafka's and ZooKeeper's. A later one takes
 /// precedence.
@@ -50,10 +50,12 @@ impl JavaFlags {
     /// # Errors
     /// A script is unreadable, or sets a key in a way that only a shell can follow.
     pub(super) fn read(zoo_cfg: &Path, host: &dyn HostEnvironment) -> Result<Self, ConfigError> {
-        let folder = zoo_cfg.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
+        let directory =
+            zoo_cfg.parent().filter(|directory| *directory != Path::new("")).unwrap_or(Path::new("."));
         let (mut flags, mut variables) = (Self::default(), host.variables());
-        let named = variables.entry("ZOOCFGDIR".to_owned()).or_insert_with(|| folder.display().to_string());
-        for file in scripts(folder, Path::new(named)) {
+        let named =
+            variables.entry("ZOOCFGDIR".to_owned()).or_insert_with(|| directory.display().to_string());
+        for file in scripts(directory, Path::new(named)) {
             let script = match host.read(&file) {
                 Ok(script) => script,
                 Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) => {
@@ -170,10 +172,11 @@ impl JavaFlags {
     }
 }
 
-/// The scripts for a `zoo.cfg` in `folder`, in the order in which they are read.
-fn scripts(folder: &Path, zoocfgdir: &Path) -> Vec<PathBuf> {
-    let other = Some(zoocfgdir).filter(|other| *other != folder && *other != Path::new(""));
-    let in_folders = [folder].into_iter().chain(other).flat_map(|dir| SCRIPTS.map(|name| dir.join(name)));
-    let is_debian = DEBIAN_FOLDERS.map(Path::new).contains(&folder);
-    in_folders.chain(is_debian.then(|| DEBIAN_SCRIPT.into())).collect()
+/// The scripts for a `zoo.cfg` in `directory`, in the order in which they are read.
+fn scripts(directory: &Path, zoocfgdir: &Path) -> Vec<PathBuf> {
+    let other = Some(zoocfgdir).filter(|other| *other != directory && *other != Path::new(""));
+    let in_directories =
+        [directory].into_iter().chain(other).flat_map(|dir| SCRIPTS.map(|name| dir.join(name)));
+    let is_debian = DEBIAN_DIRECTORIES.map(Path::new).contains(&directory);
+    in_directories.chain(is_debian.then(|| DEBIAN_SCRIPT.into())).collect()
 }

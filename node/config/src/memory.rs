@@ -54,16 +54,16 @@ fn usable_memory(host: &dyn HostEnvironment) -> Option<u64> {
 /// name on the host, while its own files appear at the root.
 fn cgroup_limit(host: &dyn HostEnvironment, root: &Path, group: &str, file: &str) -> Option<u64> {
     let own = root.join(group.trim_start_matches('/'));
-    let ancestors = own.ancestors().take_while(|folder| folder.starts_with(root)).map(PathBuf::from);
+    let ancestors = own.ancestors().take_while(|directory| directory.starts_with(root)).map(PathBuf::from);
     // A cgroup without a limit contains `max` (version 2), or a number larger than any memory
     // (version 1).
-    let limit_in = |folder: &Path| host.read(&folder.join(file)).ok()?.trim().parse().ok();
-    ancestors.flat_map(|folder| [limit_in(&folder), inherited_limit(host, &folder)]).flatten().min()
+    let limit_in = |directory: &Path| host.read(&directory.join(file)).ok()?.trim().parse().ok();
+    ancestors.flat_map(|directory| [limit_in(&directory), inherited_limit(host, &directory)]).flatten().min()
 }
 
 /// The limit of the ancestors that a container cannot see. Only version 1 shows it.
-fn inherited_limit(host: &dyn HostEnvironment, folder: &Path) -> Option<u64> {
-    let statistics = host.read(&folder.join("memory.stat")).ok()?;
+fn inherited_limit(host: &dyn HostEnvironment, directory: &Path) -> Option<u64> {
+    let statistics = host.read(&directory.join("memory.stat")).ok()?;
     statistics.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit ")?.parse().ok())
 }
 

@@ -84,8 +84,8 @@ mod tests {
 
     #[test]
     fn only_changed_lines_are_written_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("zoo.cfg");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("zoo.cfg");
         let text = "# a=1\n\nkept : 1\na = one\\\n  two\nzookeeper.b 2\nlast=\\\\";
         for variant in [text.to_owned(), text.replace('\n', "\r\n"), format!("\u{feff}{text}\n")] {
             fs::write(&file, variant).unwrap();
@@ -101,8 +101,8 @@ mod tests {
 
     #[test]
     fn replaced_file_keeps_its_link_and_its_permissions() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, link) = (folder.path().join("file"), folder.path().join("link"));
+        let directory = tempfile::tempdir().unwrap();
+        let (file, link) = (directory.path().join("file"), directory.path().join("link"));
         fs::write(&file, "a long text").unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
         symlink(&file, &link).unwrap();

@@ -18,9 +18,9 @@ use super::{
 /// The configuration of a ZooKeeper server.
 #[derive(Debug)]
 pub struct ZooKeeperConfig {
-    /// The folder with snapshots and `myid`.
+    /// The directory with snapshots and `myid`.
     pub data_dir: PathBuf,
-    /// The folder with logs.
+    /// The directory with logs.
     pub log_dir: PathBuf,
     /// The server lines by id; empty for a single server.
     pub servers: BTreeMap<MemberId, ServerLine>,

@@ -20,7 +20,7 @@ use crate::overload::throttle::requests::RequestThrottle;
 use crate::serving::{Serving, ServingMonitor};
 use crate::session::Registry;
 use crate::session::drain::Drain;
-use crate::watch::{IdleListeners, UpdatePace, WatchManager, imported_deletions};
+use crate::watch::{IdleWatchers, UpdatePace, WatchManager, imported_deletions};
 use node_security::audit::AuditLog;
 use node_security::auth::TicketChecker;
 use node_telemetry::metrics::Metrics;
@@ -123,7 +123,7 @@ impl ServerBuilder {
             budget: self.budget,
             watches: self.watches,
             watch_pace: UpdatePace::new(tokio::time::Instant::now()).into(),
-            idle_listeners: IdleListeners::default(),
+            idle_watchers: IdleWatchers::default(),
             recent_writers: self.recent_writers,
             full_disks: self.full_disks,
             stats: self.stats,
@@ -145,7 +145,7 @@ impl ServerBuilder {
                 biased;
                 () = shutdown.cancelled() => {}
                 () = shared.watches.queues.wake_readers() => {}
-                () = shared.idle_listeners.run(&shared.consensus, shared.config.consensus.boot) => {}
+                () = shared.idle_watchers.run(&shared.consensus, shared.config.consensus.boot) => {}
                 // Both run until consensus stops.
                 _ = async { tokio::join!(monitoring, measuring_leadership) } => {}
             }

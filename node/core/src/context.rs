@@ -17,7 +17,7 @@ use crate::overload::throttle::requests::RequestThrottle;
 use crate::serving::Serving;
 use crate::session::Registry;
 use crate::session::drain::Drain;
-use crate::watch::{IdleListeners, UpdatePace, WatchManager};
+use crate::watch::{IdleWatchers, UpdatePace, WatchManager};
 use node_security::audit::AuditLog;
 use node_security::auth::TicketChecker;
 use node_telemetry::metrics::Metrics;
@@ -40,7 +40,7 @@ pub struct ServerContext {
     /// The pace at which all connections together replicate their watches.
     pub(crate) watch_pace: parking_lot::Mutex<UpdatePace>,
     /// The progress of listeners without events.
-    pub(crate) idle_listeners: IdleListeners,
+    pub(crate) idle_watchers: IdleWatchers,
     /// The connections of this member, and the sessions attached to them.
     pub registry: Arc<Registry>,
     /// Whether an operator drains this member, and which clients it still accepts.

@@ -33,7 +33,7 @@ pub enum Serving {
 fn may_serve_reads(status: &Status) -> bool {
     let has_had_data = status.cluster_id.is_some() && status.vote_recovered;
     has_had_data
-        && status.other_history.is_empty()
+        && status.diverged_peers.is_empty()
         && status.leader.is_none()
         && !status.stopped
         && !status.excluded

@@ -28,7 +28,7 @@ const CLOSE_WAIT: Duration = Duration::from_secs(3);
 
 /// What the coordinator wants on one host.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Order {
+pub(super) enum AgentCommand {
     /// Answer the member's report, with what this host sees of the old servers.
     Report,
     /// Answer it after this request.
@@ -42,7 +42,7 @@ pub(super) enum Order {
     Install { installation: Installation, is_member: bool },
 }
 
-/// The answer to [`Order::Install`]. Older builds know only the first form.
+/// The answer to [`AgentCommand::Install`]. Older builds know only the first form.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(super) enum InstallReply {
@@ -124,15 +124,15 @@ pub fn run(
         "no command on standard input. The command of --via must pass it on, and all hosts need the same Corral",
     )?;
     let answer = match order {
-        Order::Report => serde_json::to_string(&with_old_servers(report(&load()?)?)?),
-        Order::Request(wanted) => serde_json::to_string(&request(&load()?, &wanted)?),
-        Order::AwaitDrain => serde_json::to_string(&await_drain(&Control::of(&load()?))?),
-        Order::SendExport => return Ok(output.write_all(&export::read_own(&Control::of(&load()?))?)?),
-        Order::Install { installation, is_member: true } => {
+        AgentCommand::Report => serde_json::to_string(&with_old_servers(report(&load()?)?)?),
+        AgentCommand::Request(wanted) => serde_json::to_string(&request(&load()?, &wanted)?),
+        AgentCommand::AwaitDrain => serde_json::to_string(&await_drain(&Control::of(&load()?))?),
+        AgentCommand::SendExport => return Ok(output.write_all(&export::read_own(&Control::of(&load()?))?)?),
+        AgentCommand::Install { installation, is_member: true } => {
             let record = Control::of(&load()?).record()?;
             serde_json::to_string(&install(&record.from, &record.old_servers, &installation, input)?)
         }
-        Order::Install { installation, is_member: false } => {
+        AgentCommand::Install { installation, is_member: false } => {
             let zoo_cfg = zoo_cfg.context("--old-via must end with the zoo.cfg of ZooKeeper")?;
             serde_json::to_string(&install(zoo_cfg, &BTreeMap::new(), &installation, input)?)
         }

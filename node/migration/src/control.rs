@@ -32,9 +32,9 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const LOCK_WAIT: Duration = Duration::from_secs(1);
 const ANSWER_WAIT: Duration = Duration::from_secs(15);
 
-/// The folder `dataDir/migration`. The member's process holds a lock on it.
+/// The directory `dataDir/migration`. The member's process holds a lock on it.
 pub(super) struct Control {
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     pub(super) data: DataDirs,
     /// The report of this member without a process.
     stopped: Report,
@@ -43,7 +43,7 @@ pub(super) struct Control {
 impl Control {
     pub(super) fn of(config: &Config) -> Self {
         Self {
-            folder: config.consensus.data_dir.join("migration"),
+            directory: config.consensus.data_dir.join("migration"),
             data: DataDirs::of(&config.consensus),
             stopped: Report::new(config, Phase::Stopped),
         }
@@ -52,13 +52,13 @@ impl Control {
     /// Whether the member has had no data when it began to follow. Then any data that it has now
     /// comes from ZooKeeper.
     pub(super) fn has_begun(&self) -> bool {
-        [RECORD, TAKEN_OVER].iter().any(|name| self.folder.join(name).exists())
+        [RECORD, TAKEN_OVER].iter().any(|name| self.directory.join(name).exists())
     }
 
     /// Takes the lock, and forgets the report and the request of an earlier process.
     pub(super) fn lock(&self) -> Result<File> {
-        let lock = fs::create_dir_all(&self.folder).and_then(|()| File::open(&self.folder));
-        let lock = lock.with_context(|| format!("cannot create {}", self.folder.display()))?;
+        let lock = fs::create_dir_all(&self.directory).and_then(|()| File::open(&self.directory));
+        let lock = lock.with_context(|| format!("cannot create {}", self.directory.display()))?;
         // A reader of the report holds the lock for a moment.
         let start = Instant::now();
         while lock.try_lock().is_err() {
@@ -78,18 +78,18 @@ impl Control {
 
     /// Replaces the record. It is durable on return.
     pub(super) fn save(&self, record: &MigrationRecord) -> Result<()> {
-        let saved = self.write_draft(RECORD, record).and_then(|draft| {
-            durable::rename(&draft, &self.folder.join(RECORD))?;
-            // The folder itself may be new.
-            self.folder.parent().map_or(Ok(()), durable::fsync)
+        let saved = self.write_staged(RECORD, record).and_then(|draft| {
+            durable::rename(&draft, &self.directory.join(RECORD))?;
+            // The directory itself may be new.
+            self.directory.parent().map_or(Ok(()), durable::fsync)
         });
-        saved.with_context(|| format!("cannot write {}", self.folder.join(RECORD).display()))
+        saved.with_context(|| format!("cannot write {}", self.directory.join(RECORD).display()))
     }
 
     /// Replaces the report. A member with a full disk goes on without one.
     pub(super) fn publish(&self, report: &Report) {
-        let draft = self.write_draft(REPORT, report);
-        if let Err(error) = draft.and_then(|draft| fs::rename(draft, self.folder.join(REPORT))) {
+        let draft = self.write_staged(REPORT, report);
+        if let Err(error) = draft.and_then(|draft| fs::rename(draft, self.directory.join(REPORT))) {
             tracing::debug!(%error, "`corral migrate --status` will show an old state");
         }
     }
@@ -107,11 +107,12 @@ impl Control {
 
     /// The state of the member, for another process.
     pub(super) fn report(&self) -> Result<Report> {
-        let is_running = match File::open(&self.folder) {
+        let is_running = match File::open(&self.directory) {
             Err(error) if error.kind() == ErrorKind::NotFound => false,
-            folder => {
-                let folder = folder.with_context(|| format!("cannot open {}", self.folder.display()))?;
-                matches!(folder.try_lock_shared(), Err(TryLockError::WouldBlock))
+            directory => {
+                let directory =
+                    directory.with_context(|| format!("cannot open {}", self.directory.display()))?;
+                matches!(directory.try_lock_shared(), Err(TryLockError::WouldBlock))
             }
         };
         // A loss of power may leave half a report.
@@ -131,9 +132,9 @@ impl Control {
     /// Sends a request to the process, and returns its report afterwards.
     pub(super) fn request(&self, request: &Request) -> Result<Report> {
         ensure!(self.report()?.phase != Phase::Stopped, "no `corral migrate --from` runs for this member");
-        let (file, start) = (self.folder.join(REQUEST), Instant::now());
-        let draft = self.write_draft(&format!("{REQUEST}.{}", std::process::id()), request);
-        let draft = draft.with_context(|| format!("cannot write to {}", self.folder.display()))?;
+        let (file, start) = (self.directory.join(REQUEST), Instant::now());
+        let draft = self.write_staged(&format!("{REQUEST}.{}", std::process::id()), request);
+        let draft = draft.with_context(|| format!("cannot write to {}", self.directory.display()))?;
         let is_answered = || {
             while file.exists() && start.elapsed() < ANSWER_WAIT {
                 sleep(POLL_INTERVAL);
@@ -151,7 +152,7 @@ impl Control {
     }
 
     fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
-        let file = self.folder.join(name);
+        let file = self.directory.join(name);
         let value = match fs::read(&file) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             bytes => bytes.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
@@ -159,8 +160,8 @@ impl Control {
         value.with_context(|| format!("cannot read {}", file.display()))
     }
 
-    fn write_draft(&self, name: &str, value: &impl Serialize) -> io::Result<PathBuf> {
-        let draft = self.folder.join(format!("{name}.part"));
+    fn write_staged(&self, name: &str, value: &impl Serialize) -> io::Result<PathBuf> {
+        let draft = self.directory.join(format!("{name}.part"));
         fs::write(&draft, serde_json::to_vec(value)?)?;
         // The member must read a request of root, whatever the umask of root is.
         fs::set_permissions(&draft, Permissions::from_mode(0o644))?;
@@ -168,11 +169,11 @@ impl Control {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        ignore_missing(fs::remove_file, &self.folder.join(name))
+        ignore_missing(fs::remove_file, &self.directory.join(name))
     }
 }
 
-/// Removes a file or folder that may not exist.
+/// Removes a file or directory that may not exist.
 pub(super) fn ignore_missing<'a>(remove: fn(&'a Path) -> io::Result<()>, path: &'a Path) -> io::Result<()> {
     remove(path).or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

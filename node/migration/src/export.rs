@@ -10,15 +10,15 @@ use consensus::offline::{self, LogPosition};
 use machine::{Machine, StateStats};
 use node_config::{Config, RolloutStage, ZooKeeperConfig};
 use proto::Zxid;
+use zookeeper_data::directory::DIRECTORY;
 use zookeeper_data::export::{self, write_snapshot};
-use zookeeper_data::folder::FOLDER;
 use zookeeper_data::session_password;
 
 use super::Print;
 use super::control::{Control, ignore_missing};
 use super::record::Export;
 
-/// The snapshot of a retired member, in its folder for the migration.
+/// The snapshot of a retired member, in its directory for the migration.
 const OWN_SNAPSHOT: &str = "export";
 
 /// Describes the export from which a `version-2` has begun. ZooKeeper ignores the file.
@@ -27,18 +27,18 @@ const INSTALLED: &str = "from-corral";
 /// Has the last zxid of that export, in decimal. `corral export` writes it too.
 const EXPORTED_ZXID: &str = "from-corral-zxid";
 
-/// Writes the folder `version-2` in `parent`, and prints what ZooKeeper needs for it.
+/// Writes the directory `version-2` in `parent`, and prints what ZooKeeper needs for it.
 ///
 /// # Errors
-/// The member runs or has no data, or the folder exists or cannot be written.
+/// The member runs or has no data, or the directory exists or cannot be written.
 pub fn run(config: &Config, parent: &Path, print: Print) -> Result<()> {
-    let folder = parent.join(FOLDER);
-    ensure!(!folder.exists(), "{} exists: move it away", folder.display());
+    let directory = parent.join(DIRECTORY);
+    ensure!(!directory.exists(), "{} exists: move it away", directory.display());
     let (machine, LogPosition { term, index }) = offline::last_state(&config.consensus)?;
     let write = |file: &File| write_snapshot(&machine, BufWriter::new(file));
-    let draft = write_draft(parent, machine.last_zxid(), None, write);
-    let written = draft.and_then(|draft| durable::rename(&draft, &folder));
-    written.with_context(|| format!("cannot write {}", folder.display()))?;
+    let draft = write_staged(parent, machine.last_zxid(), None, write);
+    let written = draft.and_then(|draft| durable::rename(&draft, &directory));
+    written.with_context(|| format!("cannot write {}", directory.display()))?;
 
     let StateStats { znodes, sessions, .. } = machine.stats();
     print(&format!("exported    zxid {}, {znodes} znodes, {sessions} sessions", machine.last_zxid()));
@@ -52,10 +52,10 @@ pub fn run(config: &Config, parent: &Path, print: Print) -> Result<()> {
 /// Writes the snapshot of a retired member.
 pub(super) fn write_own(config: &Config, control: &Control, cluster: Option<u64>) -> Result<Export> {
     let (machine, LogPosition { term, index }) = offline::last_state(&config.consensus)?;
-    let (mut snapshot, folder) = (Vec::new(), control.folder.join(OWN_SNAPSHOT));
+    let (mut snapshot, directory) = (Vec::new(), control.directory.join(OWN_SNAPSHOT));
     write_snapshot(&machine, &mut snapshot)?;
-    DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
-    fs::write(folder.join("snapshot"), &snapshot)?;
+    DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+    fs::write(directory.join("snapshot"), &snapshot)?;
     Ok(Export {
         cluster,
         position: (term, index),
@@ -66,21 +66,21 @@ pub(super) fn write_own(config: &Config, control: &Control, cluster: Option<u64>
 }
 
 pub(super) fn read_own(control: &Control) -> io::Result<Vec<u8>> {
-    fs::read(control.folder.join(OWN_SNAPSHOT).join("snapshot"))
+    fs::read(control.directory.join(OWN_SNAPSHOT).join("snapshot"))
 }
 
 pub(super) fn delete_own(control: &Control) -> io::Result<()> {
-    ignore_missing(fs::remove_dir_all, &control.folder.join(OWN_SNAPSHOT))
+    ignore_missing(fs::remove_dir_all, &control.directory.join(OWN_SNAPSHOT))
 }
 
 /// The export with which the data of this server has begun. It may have served since.
 pub(super) fn installed(server: &ZooKeeperConfig) -> Option<Export> {
-    serde_json::from_slice(&fs::read(server.data_dir.join(FOLDER).join(INSTALLED)).ok()?).ok()
+    serde_json::from_slice(&fs::read(server.data_dir.join(DIRECTORY).join(INSTALLED)).ok()?).ok()
 }
 
 /// The zxid up to which the `version-2` in `data_dir` has its data from Corral, or zero.
 pub(super) fn installed_zxid(data_dir: &Path) -> Zxid {
-    let text = fs::read_to_string(data_dir.join(FOLDER).join(EXPORTED_ZXID)).unwrap_or_default();
+    let text = fs::read_to_string(data_dir.join(DIRECTORY).join(EXPORTED_ZXID)).unwrap_or_default();
     text.parse().map_or(Zxid::ZERO, Zxid::new)
 }
 
@@ -88,36 +88,37 @@ pub(super) fn installed_zxid(data_dir: &Path) -> Zxid {
 /// of `epoch`.
 pub(super) fn check_installable(server: &ZooKeeperConfig, epoch: Option<u64>) -> Result<()> {
     let entries = fs::read_dir(&server.data_dir).into_iter().flatten().flatten();
-    // An interrupted installation has moved the folder aside.
+    // An interrupted installation has moved the directory aside.
     let mut names = entries.map(|entry| entry.file_name());
-    let has_data = names.any(|name| name.to_string_lossy().starts_with(FOLDER));
+    let has_data = names.any(|name| name.to_string_lossy().starts_with(DIRECTORY));
     ensure!(
         has_data,
         "{} has no data of ZooKeeper on this host. Use --old-via for its hosts",
         server.data_dir.display()
     );
     let user = rustix::process::geteuid();
-    for folder in [&server.data_dir, &server.log_dir] {
-        let owner = fs::metadata(folder).with_context(|| format!("cannot read {}", folder.display()))?.uid();
-        ensure!(user.is_root() || user.as_raw() == owner, "{} belongs to another user", folder.display());
+    for directory in [&server.data_dir, &server.log_dir] {
+        let owner =
+            fs::metadata(directory).with_context(|| format!("cannot read {}", directory.display()))?.uid();
+        ensure!(user.is_root() || user.as_raw() == owner, "{} belongs to another user", directory.display());
     }
-    let folder = server.data_dir.join(FOLDER);
-    let own_epoch = fs::read_to_string(folder.join("currentEpoch")).unwrap_or_default().trim().parse();
+    let directory = server.data_dir.join(DIRECTORY);
+    let own_epoch = fs::read_to_string(directory.join("currentEpoch")).unwrap_or_default().trim().parse();
     ensure!(
         epoch.is_none_or(|epoch| own_epoch.unwrap_or(0) <= epoch),
         "{} is newer than Corral's state, so ZooKeeper has served from it. To give up what it has \
-         accepted, rename the directory to {FOLDER}.kept",
-        folder.display()
+         accepted, rename the directory to {DIRECTORY}.kept",
+        directory.display()
     );
     Ok(())
 }
 
-/// Replaces the data of a stopped server. Its old folders are renamed.
+/// Replaces the data of a stopped server. Its old directories are renamed.
 pub(super) fn install(server: &ZooKeeperConfig, export: &Export, snapshot: &[u8]) -> Result<()> {
     ensure!(crc32fast::hash(snapshot) == export.checksum, "the command of --via has changed the export");
     let write = |mut file: &File| file.write_all(snapshot);
     let draft =
-        write_draft(&server.data_dir, Zxid::new(export.zxid), Some(&serde_json::to_string(export)?), write)?;
+        write_staged(&server.data_dir, Zxid::new(export.zxid), Some(&serde_json::to_string(export)?), write)?;
     let owner = fs::metadata(&server.data_dir)?;
     if rustix::process::geteuid().is_root() {
         let files = fs::read_dir(&draft)?.flatten().map(|entry| entry.path());
@@ -125,13 +126,13 @@ pub(super) fn install(server: &ZooKeeperConfig, export: &Export, snapshot: &[u8]
             .chain([draft.clone()])
             .try_for_each(|path| chown(path, Some(owner.uid()), Some(owner.gid())))?;
     }
-    let aside = format!("{FOLDER}.aside-{}", consensus::wall());
+    let aside = format!("{DIRECTORY}.aside-{}", consensus::wall());
     for parent in [&server.log_dir, &server.data_dir] {
-        if parent.join(FOLDER).exists() {
-            durable::rename(&parent.join(FOLDER), &parent.join(&aside))?;
+        if parent.join(DIRECTORY).exists() {
+            durable::rename(&parent.join(DIRECTORY), &parent.join(&aside))?;
         }
     }
-    Ok(durable::rename(&draft, &server.data_dir.join(FOLDER))?)
+    Ok(durable::rename(&draft, &server.data_dir.join(DIRECTORY))?)
 }
 
 fn warnings(config: &Config, machine: &Machine) -> Vec<String> {
@@ -142,13 +143,13 @@ fn warnings(config: &Config, machine: &Machine) -> Vec<String> {
 }
 
 /// Writes a `version-2` under another name. Only its owner can read it.
-fn write_draft(
+fn write_staged(
     parent: &Path,
     zxid: Zxid,
     description: Option<&str>,
     write: impl FnOnce(&File) -> io::Result<()>,
 ) -> io::Result<PathBuf> {
-    let (draft, zxid) = (parent.join(format!("{FOLDER}.{}.part", std::process::id())), zxid.get());
+    let (draft, zxid) = (parent.join(format!("{DIRECTORY}.{}.part", std::process::id())), zxid.get());
     fs::create_dir_all(parent)?;
     DirBuilder::new().mode(0o700).create(&draft)?;
     let snapshot = File::create(draft.join(format!("snapshot.{zxid:x}")))?;

@@ -19,7 +19,7 @@ use node_config::Config;
 use proto::Zxid;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
-use zookeeper_data::folder::FOLDER;
+use zookeeper_data::directory::DIRECTORY;
 use zookeeper_data::later_writes::{LaterWrite, ServerFiles};
 
 use crate::export;
@@ -72,7 +72,7 @@ pub fn record_present_files(config: &consensus::Config) {
     }
 }
 
-/// Fails if the member's folders have a write of ZooKeeper that its state does not account for.
+/// Fails if the member's directories have a write of ZooKeeper that its state does not account for.
 pub(crate) fn check(config: &Config) -> Result<()> {
     let dirs = DataDirs::of(&config.consensus);
     let Some(seen) = SeenData::load(&dirs.state).filter(|_| dirs.exist()) else { return Ok(()) };
@@ -87,10 +87,10 @@ pub(crate) fn check(config: &Config) -> Result<()> {
     });
     let Some(LaterWrite { file, path, zxid }) = write else { return Ok(()) };
 
-    let folders = [&config.consensus.data_dir, &config.consensus.log_dir].map(|dir| dir.join(FOLDER));
-    let mut folders =
-        Vec::from_iter(folders.iter().filter(|it| it.exists()).map(|it| it.display().to_string()));
-    folders.dedup();
+    let directories = [&config.consensus.data_dir, &config.consensus.log_dir].map(|dir| dir.join(DIRECTORY));
+    let mut directories =
+        Vec::from_iter(directories.iter().filter(|it| it.exists()).map(|it| it.display().to_string()));
+    directories.dedup();
     bail!(
         "ZooKeeper has taken writes that member {} does not have: {} shows a change of {:?} at zxid {zxid}. \
          Make the same choice on all members. To continue with ZooKeeper's data, move {} and {} away, and \
@@ -100,7 +100,7 @@ pub(crate) fn check(config: &Config) -> Result<()> {
         path.as_str(),
         dirs.state.display(),
         dirs.log.display(),
-        folders.join(" and ")
+        directories.join(" and ")
     )
 }
 

@@ -71,7 +71,7 @@ pub fn prepare(
     let (from, ignores_digest) = (source.map(|it| it.zoo_cfg), source.is_some_and(|it| it.ignores_digest));
     let control = Control::of(config);
     let has_foreign_data = control.data.exist() && !control.has_begun();
-    if from.is_none() && (has_foreign_data || !control.folder.exists()) {
+    if from.is_none() && (has_foreign_data || !control.directory.exists()) {
         seen_data::check(config)?;
         return import::deferred::complete(config, runtime, print);
     }
@@ -86,7 +86,7 @@ pub fn prepare(
     let mut record = control.record()?;
     let will_follow = !control.data.exist() || record.discards_data;
     let load = |from| OldEnsemble::new(ZooKeeperConfig::load(from, &LocalHost)?, config.member);
-    // Before the folder exists, so that a file that cannot be followed leaves no trace.
+    // Before the directory exists, so that a file that cannot be followed leaves no trace.
     let old = from.filter(|_| will_follow).map(load).transpose()?;
     let lock = control.lock()?;
     let serve = |in_memory: Option<Machine>| {
@@ -100,8 +100,8 @@ pub fn prepare(
         return serve(None);
     }
     if record.discards_data {
-        for folder in control.data.vacate()? {
-            print(&format!("discarded   {} is no longer used", folder.display()));
+        for directory in control.data.vacate()? {
+            print(&format!("discarded   {} is no longer used", directory.display()));
         }
     }
     if will_follow {

@@ -62,13 +62,13 @@ impl Supervision {
         }
     }
 
-    /// Returns `true` for a restart, and `false` when the folder is deleted.
+    /// Returns `true` for a restart, and `false` when the directory is deleted.
     async fn answer_requests(
         &mut self,
         server: &Server,
         serves_at: &watch::Receiver<Option<String>>,
     ) -> bool {
-        while self.control.folder.exists() {
+        while self.control.directory.exists() {
             let phase = if server.serves() { Phase::Serving } else { Phase::Starting };
             let (epoch, zookeeper_serves_at) =
                 (server.serves().then(|| server.epoch()), serves_at.borrow().clone());

@@ -104,7 +104,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
 
     /// Waits at least this long for each reply. A server answers no ping while a request before it
     /// is unfinished.
-    pub const fn set_patience(&mut self, patience: Duration) {
+    pub const fn set_reply_timeout(&mut self, patience: Duration) {
         self.patience = patience;
     }
 

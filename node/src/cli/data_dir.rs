@@ -14,7 +14,7 @@ pub(super) const PID_FILE: &str = "zookeeper_server.pid";
 /// Checks directories with the files in them, or those in which they would be created.
 ///
 /// # Errors
-/// The command that gives them to this user. Docker creates the folder of a bind mount for root,
+/// The command that gives them to this user. Docker creates the directory of a bind mount for root,
 /// and a member that has once run as root leaves files of root.
 pub(super) fn check_writable(dirs: &[impl AsRef<Path>]) -> Result<(), String> {
     let needs_change = |dir: &&Path| match dir.ancestors().find(|dir| dir.exists()) {

@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use consensus::Hindrance;
+use consensus::NotReadyReason;
 use node_config::{EnsembleConfig, ServerLine, rewrite};
 use node_server::server::Server;
 use proto::MemberId;
@@ -44,7 +44,7 @@ pub(super) async fn follow(server: &Server, own: MemberId, ensemble: Option<Ense
 /// The members of the ensemble, if the file should change to them.
 fn known_members(server: &Server, own: MemberId, file: &Lines) -> Option<Lines> {
     // A member that was down at its removal never receives the new list.
-    let is_removed = server.status().borrow().hindrance == Some(Hindrance::Removed);
+    let is_removed = server.status().borrow().not_ready_reason == Some(NotReadyReason::Removed);
     if !is_removed {
         return server.server_lines();
     }

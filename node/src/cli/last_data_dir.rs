@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use consensus::offline::DataDirs;
 use node_config::Config;
 
-/// The folder of the service. It outlives ZooKeeper's package and any `dataDir` elsewhere.
+/// The directory of the service. It outlives ZooKeeper's package and any `dataDir` elsewhere.
 const SERVICE_DIR: &str = "/var/lib/corral";
 
 /// The file with the `dataDir` of the last start.
@@ -15,8 +15,9 @@ pub(super) struct LastDataDir(PathBuf);
 impl LastDataDir {
     pub(super) fn of_this_host() -> Self {
         let named = std::env::var("STATE_DIRECTORY").ok();
-        let folder = named.as_deref().and_then(|folders| folders.split(':').next()).unwrap_or(SERVICE_DIR);
-        Self(Path::new(folder).join("last-data-dir"))
+        let directory =
+            named.as_deref().and_then(|directories| directories.split(':').next()).unwrap_or(SERVICE_DIR);
+        Self(Path::new(directory).join("last-data-dir"))
     }
 
     /// Checks a member that is about to start.
@@ -40,7 +41,7 @@ impl LastDataDir {
         ))
     }
 
-    /// Records the folder of a member that has opened its data.
+    /// Records the directory of a member that has opened its data.
     pub(super) fn record(&self, data_dir: &Path) {
         let text = format!("{}\n", std::path::absolute(data_dir).unwrap_or_default().display());
         if fs::read_to_string(&self.0).is_ok_and(|known| known == text) {
@@ -48,7 +49,7 @@ impl LastDataDir {
         }
         // The file is replaced, because it can belong to the user of ZooKeeper's package.
         let next = self.0.with_extension("part");
-        // A host without the package has no such folder.
+        // A host without the package has no such directory.
         if let Err(error) = fs::write(&next, text).and_then(|()| fs::rename(&next, &self.0)) {
             tracing::debug!(file = %self.0.display(), %error, "the place of the data is not recorded");
         }

@@ -5,7 +5,7 @@ use std::path::Path;
 use node_config::container::ZOOKEEPER_LINK;
 use node_config::{ConfigError, LoadedConfig, LocalHost};
 
-use super::container::user::data_folders;
+use super::container::user::data_directories;
 use super::data_dir::check_writable;
 
 /// Reads the configuration as [`load_config`] does, but writes and logs nothing.
@@ -43,17 +43,18 @@ pub(super) fn load_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, Config
     if myid.exists() {
         return node_config::container::load(&LocalHost);
     }
-    let folder = myid.parent().unwrap_or(&myid);
-    // Before the folder exists, so that `datadir.autocreate=false` finds it missing.
+    let directory = myid.parent().unwrap_or(&myid);
+    // Before the directory exists, so that `datadir.autocreate=false` finds it missing.
     match node_config::container::load(&LocalHost) {
         Err(error) if !error.is_about(&myid) => return Err(error),
-        // A file names another folder. A stray `myid` would make this host look like a container.
-        Ok(loaded) if loaded.config.consensus.data_dir != folder => return Ok(loaded),
+        // A file names another directory. A stray `myid` would make this host look like a
+        // container.
+        Ok(loaded) if loaded.config.consensus.data_dir != directory => return Ok(loaded),
         _ => {}
     }
-    let log_dir = data_folders(None).map_or_else(|| folder.to_owned(), |[_, log_dir]| log_dir);
-    check_writable(&[folder, &log_dir]).map_err(ConfigError::general)?;
-    fs::create_dir_all(folder)
+    let log_dir = data_directories(None).map_or_else(|| directory.to_owned(), |[_, log_dir]| log_dir);
+    check_writable(&[directory, &log_dir]).map_err(ConfigError::general)?;
+    fs::create_dir_all(directory)
         .and_then(|()| fs::write(&myid, number))
         .map_err(|error| ConfigError::general(format!("cannot write {}: {error}", myid.display())))?;
     // A wrong id must not outlive the correction of its variable.

@@ -19,9 +19,9 @@ pub(super) fn print_completions(mut command: Command, shell: Shell) -> ExitCode 
 }
 
 /// Writes one page for each command.
-pub(super) fn write_pages(command: Command, folder: &Path) -> ExitCode {
-    if let Err(error) = clap_mangen::generate_to(command.version(version::corral()), folder) {
-        print_error(format_args!("cannot write to {}: {error}", folder.display()));
+pub(super) fn write_pages(command: Command, directory: &Path) -> ExitCode {
+    if let Err(error) = clap_mangen::generate_to(command.version(version::corral()), directory) {
+        print_error(format_args!("cannot write to {}: {error}", directory.display()));
         return ExitCode::from(EXIT_FAILURE);
     }
     ExitCode::SUCCESS

@@ -140,7 +140,7 @@ pub(super) fn run(options: &MemberOptions) -> ExitCode {
 
 /// Returns the member list after the command.
 async fn perform(command: &MemberCommand, version: i64, session: &mut Session) -> Result<String> {
-    session.connection.set_patience(ANSWER_WAIT);
+    session.connection.set_reply_timeout(ANSWER_WAIT);
     let members = request_member_list(session, &Op::get_data("/zookeeper/config", false)).await?;
     ensure!(!members.is_empty(), "the server is standalone and has no member list");
     let Some(ReconfigRequest { joining, leaving }) = reconfig_request(command, &members)? else {

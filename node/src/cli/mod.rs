@@ -186,7 +186,7 @@ certificate for it.")]
     },
     /// Write the manual pages, for packages
     #[command(hide = true)]
-    Manual { folder: PathBuf },
+    Manual { directory: PathBuf },
     /// Print the version
     Version,
 }
@@ -311,7 +311,7 @@ fn run_command(command: Command) -> ExitCode {
         Command::Digest(options) => digest::run(&options),
         Command::Level(options) => level::run(&options),
         Command::Completions { shell } => manual::print_completions(definition(), shell),
-        Command::Manual { folder } => manual::write_pages(definition(), &folder),
+        Command::Manual { directory } => manual::write_pages(definition(), &directory),
         Command::Version => {
             output::print(format_args!("corral {}", long_version()));
             ExitCode::SUCCESS
@@ -342,10 +342,10 @@ mod tests {
         definition().debug_assert();
     }
 
-    /// The commands that the string literals in this folder name.
-    fn named_commands(folder: &std::path::Path) -> Vec<String> {
+    /// The commands that the string literals in this directory name.
+    fn named_commands(directory: &std::path::Path) -> Vec<String> {
         let mut commands = Vec::new();
-        for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        for path in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
             if path.is_dir() {
                 commands.extend(named_commands(&path));
             } else if path.extension().is_some_and(|it| it == "rs") {

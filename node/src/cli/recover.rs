@@ -97,8 +97,8 @@ fn print_recovered(member: MemberId, recovered: &Recovered) {
     for finding in damage {
         print(format_args!("found: {finding}"));
     }
-    for folder in old_dirs {
-        print(format_args!("moved aside: {}", folder.display()));
+    for directory in old_dirs {
+        print(format_args!("moved aside: {}", directory.display()));
     }
     match cluster {
         Some(cluster) => {
@@ -141,8 +141,8 @@ fn print_survivor(survivor: &Survivor) {
 }
 
 fn print_new_ensemble(forced: &NewEnsemble) {
-    for folder in &forced.old_dirs {
-        print(format_args!("moved aside: {}", folder.display()));
+    for directory in &forced.old_dirs {
+        print(format_args!("moved aside: {}", directory.display()));
     }
     print(format_args!(
         "member {} is the only member of the new ensemble {}; new zxids start above {}",

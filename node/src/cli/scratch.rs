@@ -9,8 +9,8 @@ use anyhow::Context as _;
 /// Creates a file without a name, so that no secret stays behind if the command is killed. `/tmp`
 /// comes last, because it is often in memory.
 pub(super) fn scratch_file() -> io::Result<File> {
-    let folder = std::env::var_os("TMPDIR").unwrap_or_else(|| "/var/tmp".into());
-    tempfile::tempfile_in(folder).or_else(|_| tempfile::tempfile_in("/tmp"))
+    let directory = std::env::var_os("TMPDIR").unwrap_or_else(|| "/var/tmp".into());
+    tempfile::tempfile_in(directory).or_else(|_| tempfile::tempfile_in("/tmp"))
 }
 
 /// A path for a file without a name. It is valid while the file is open.

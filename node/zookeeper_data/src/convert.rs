@@ -263,7 +263,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use fastrand::Rng;
-    use machine::{Machine, MachineDraft};
+    use machine::{Machine, MachineBuilder};
 
     use super::*;
     use crate::mirror::tests::{SESSION, next_txn, random_effect};
@@ -272,7 +272,7 @@ mod tests {
     fn draft_from_changes_in_any_portions_is_the_state_on_disk() {
         for seed in 0..300 {
             let (mut rng, mut mirror) = (Rng::with_seed(seed), Mirror::initial());
-            let (mut draft, mut disk) = (MachineDraft::default(), BTreeMap::new());
+            let (mut draft, mut disk) = (MachineBuilder::default(), BTreeMap::new());
             let mut write = |changes: Changes| {
                 disk.extend(changes.iter().cloned());
                 draft.write(changes);

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use proto::{ZnodePath, Zxid};
 
-use crate::folder::{FOLDER, list, read_epoch};
+use crate::directory::{DIRECTORY, list, read_epoch};
 use crate::{log, snapshot};
 
 /// A write of a client.
@@ -28,30 +28,30 @@ pub struct LaterWrite {
 /// The logs and snapshots of a server, each with the zxid in its name, oldest first.
 #[derive(Debug)]
 pub struct ServerFiles {
-    data_folder: PathBuf,
+    data_directory: PathBuf,
     logs: Vec<(Zxid, PathBuf)>,
     snapshots: Vec<(Zxid, PathBuf)>,
 }
 
 impl ServerFiles {
-    /// Lists the files. A folder that does not exist has none.
+    /// Lists the files. A directory that does not exist has none.
     ///
     /// # Errors
-    /// A folder cannot be read.
+    /// A directory cannot be read.
     pub fn list(data_dir: &Path, log_dir: &Path) -> Result<Self> {
         // ZooKeeper may have had another `dataLogDir` than this member.
-        let folders = BTreeSet::from([data_dir.join(FOLDER), log_dir.join(FOLDER)]);
+        let directories = BTreeSet::from([data_dir.join(DIRECTORY), log_dir.join(DIRECTORY)]);
         let list_all = |prefix| {
             let mut files = Vec::new();
-            for folder in folders.iter().filter(|folder| folder.is_dir()) {
-                files.extend(list(folder, prefix)?);
+            for directory in directories.iter().filter(|directory| directory.is_dir()) {
+                files.extend(list(directory, prefix)?);
             }
             files.sort();
             anyhow::Ok(files)
         };
 
         Ok(Self {
-            data_folder: data_dir.join(FOLDER),
+            data_directory: data_dir.join(DIRECTORY),
             logs: list_all("log.")?,
             snapshots: list_all("snapshot.")?,
         })
@@ -63,7 +63,7 @@ impl ServerFiles {
     /// A file cannot be read.
     pub fn last_zxid(&self) -> Result<Zxid> {
         // An ensemble begins a new epoch whenever it starts.
-        let epoch = read_epoch(&self.data_folder.join("acceptedEpoch"))?;
+        let epoch = read_epoch(&self.data_directory.join("acceptedEpoch"))?;
         let named =
             self.logs.iter().chain(&self.snapshots).map(|(zxid, _)| *zxid).max().unwrap_or(Zxid::ZERO);
         if epoch > 0 && named <= end_of_epoch(epoch) && self.logs.len() + self.snapshots.len() > 0 {

@@ -7,8 +7,8 @@
 mod compression;
 mod config_znode;
 pub mod convert;
+pub mod directory;
 pub mod export;
-pub mod folder;
 mod input;
 pub mod later_writes;
 pub mod learner;

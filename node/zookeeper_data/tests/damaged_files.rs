@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use proto::Zxid;
-use zookeeper_data::folder::{self, FOLDER, ServerData};
+use zookeeper_data::directory::{self, DIRECTORY, ServerData};
 use zookeeper_data::{Verification, log, snapshot};
 
 const SNAPSHOTS: [&str; 4] = ["snapshot.0", "snapshot.11", "snapshot.13.gz", "snapshot.15.snappy"];
@@ -18,16 +18,16 @@ fn sample(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fuzz/seeds/zookeeper_files").join(name)
 }
 
-/// Loads a folder with these files. In `damaged`, byte 100 is changed.
+/// Loads a directory with these files. In `damaged`, byte 100 is changed.
 fn load(snapshots: &[&str], logs: &[&str], damaged: &str) -> Result<ServerData, String> {
     let dir = tempfile::tempdir().unwrap();
-    fs::create_dir(dir.path().join(FOLDER)).unwrap();
+    fs::create_dir(dir.path().join(DIRECTORY)).unwrap();
     for name in snapshots.iter().chain(logs) {
         let mut bytes = fs::read(sample(name)).unwrap();
         bytes[100] ^= u8::from(*name == damaged);
-        fs::write(dir.path().join(FOLDER).join(name), bytes).unwrap();
+        fs::write(dir.path().join(DIRECTORY).join(name), bytes).unwrap();
     }
-    folder::load(dir.path(), dir.path(), |_, file| file).map_err(|error| format!("{error:#}"))
+    directory::load(dir.path(), dir.path(), |_, file| file).map_err(|error| format!("{error:#}"))
 }
 
 fn with_each_bit_turned(file: &[u8]) -> impl Iterator<Item = Vec<u8>> {
@@ -76,13 +76,13 @@ fn missing_data_is_refused_with_its_place() {
 #[test]
 fn partial_copy_of_the_newest_log_is_told_from_a_crash() {
     let dir = tempfile::tempdir().unwrap();
-    let folder = dir.path().join(FOLDER);
-    fs::create_dir(&folder).unwrap();
-    fs::copy(sample(SNAPSHOTS[3]), folder.join(SNAPSHOTS[3])).unwrap();
+    let directory = dir.path().join(DIRECTORY);
+    fs::create_dir(&directory).unwrap();
+    fs::copy(sample(SNAPSHOTS[3]), directory.join(SNAPSHOTS[3])).unwrap();
     let log = fs::read(sample("log.16")).unwrap();
     let is_truncated = |end, zeros| {
-        fs::write(folder.join("log.16"), [&log[..end], &vec![0; zeros]].concat()).unwrap();
-        folder::load(dir.path(), dir.path(), |_, file| file).unwrap().truncated_log.is_some()
+        fs::write(directory.join("log.16"), [&log[..end], &vec![0; zeros]].concat()).unwrap();
+        directory::load(dir.path(), dir.path(), |_, file| file).unwrap().truncated_log.is_some()
     };
     // The header has 16 bytes, and the second record begins at byte 77.
     let record_end = 77 + 13 + u32::from_be_bytes(log[85..89].try_into().unwrap()) as usize;
@@ -105,13 +105,13 @@ fn log_that_is_missing_before_a_new_epoch_is_noticed() {
     log[16..24].copy_from_slice(&checksum.to_be_bytes());
 
     let dir = tempfile::tempdir().unwrap();
-    let folder = dir.path().join(FOLDER);
-    fs::create_dir(&folder).unwrap();
-    fs::write(folder.join("log.100000001"), log).unwrap();
-    fs::write(folder.join("snapshot.13"), "damaged").unwrap();
+    let directory = dir.path().join(DIRECTORY);
+    fs::create_dir(&directory).unwrap();
+    fs::write(directory.join("log.100000001"), log).unwrap();
+    fs::write(directory.join("snapshot.13"), "damaged").unwrap();
     let add_and_load = |name| {
-        fs::copy(sample(name), folder.join(name)).unwrap();
-        folder::load(dir.path(), dir.path(), |_, file| file).map_err(|error| format!("{error:#}"))
+        fs::copy(sample(name), directory.join(name)).unwrap();
+        directory::load(dir.path(), dir.path(), |_, file| file).map_err(|error| format!("{error:#}"))
     };
     let error = add_and_load("snapshot.11").unwrap_err();
     assert!(error.contains("lack 0x13, which a snapshot has reached"), "{error}");

@@ -26,7 +26,7 @@ pub const ARCHIVE_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Connections, events, stalls and refusals that a member reports about one session. At the limit:
 /// it reports the newest, and says since when they are complete.
-pub const TESTIMONY_RECORDS_MAX: usize = 64;
+pub const SESSION_REPORT_RECORDS_MAX: usize = 64;
 
 /// Events that the record of a connection keeps. At the limit: older ones can only be inferred.
 pub const RECORDED_EVENTS_PER_CONNECTION_MAX: usize = 32;

@@ -40,4 +40,4 @@ pub const HANDOVER_PAUSE: Duration = Duration::from_secs(2);
 
 /// Time for which a started member waits for the last commit of each voter, from its first contact
 /// with a candidate or a leader. On timeout: it takes the silent voters for dead.
-pub const COMMIT_SURVEY_TIMEOUT: Duration = Duration::from_millis(700);
+pub const COMMIT_PROBE_TIMEOUT: Duration = Duration::from_millis(700);

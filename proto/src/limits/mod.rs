@@ -420,7 +420,7 @@ pub const FEATURE_LEVEL_RAISE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time for another member to report its term and log to a member that is new or has no leader.
 /// On timeout: the member goes on without that report, and asks again later.
-pub const RECOVERY_SURVEY_TIMEOUT: Duration = Duration::from_secs(1);
+pub const LOG_STATE_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Bytes that the variables in one script such as `java.env` may expand to.
 /// Above it: the member does not start, and names the line.

@@ -82,13 +82,13 @@ pub const CATCH_UP_STEP_BYTES: usize = 30 << 10;
 
 /// The history divided by this is how far the replicated progress of an idle listener may lag.
 /// At the limit: its member confirms that the listener has missed nothing.
-pub const IDLE_LISTENER_HISTORY_DIVISOR: u64 = 16;
+pub const IDLE_WATCHER_HISTORY_DIVISOR: u64 = 16;
 
 /// Time for which a member collects such confirmations. On timeout: they become one transaction.
-pub const IDLE_LISTENER_INTERVAL: Duration = Duration::from_secs(1);
+pub const IDLE_WATCHER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sessions in that transaction. At the limit: the rest goes into the next one.
-pub const IDLE_LISTENERS_PER_TRANSACTION_MAX: usize = 32_768;
+pub const IDLE_WATCHERS_PER_TRANSACTION_MAX: usize = 32_768;
 
 /// Estimated bytes of ZooKeeper's last deletions that a member keeps through a migration.
 /// At the limit: it forgets the oldest, and a persistent watch that has missed it gets no event.

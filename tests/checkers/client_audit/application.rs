@@ -18,7 +18,7 @@ pub(super) struct Application {
     /// Events that the listener has received before.
     pub(super) repeated: u64,
     leaves: Leaves,
-    folders: BTreeMap<String, BTreeSet<String>>,
+    directories: BTreeMap<String, BTreeSet<String>>,
     /// Path and type of the listener's events, by zxid.
     events: BTreeMap<i64, (String, i32)>,
     /// The zxid of the listener's last event on its present connection.
@@ -35,7 +35,8 @@ impl Application {
             ["disconnected"] => self.last_on_connection = 0,
             ["leaf", path, mzxid] => self.set_leaf(path, number(mzxid)),
             ["folder", path, ref names @ ..] => {
-                self.folders.insert(path.into(), names.iter().map(|name| format!("{path}/{name}")).collect());
+                self.directories
+                    .insert(path.into(), names.iter().map(|name| format!("{path}/{name}")).collect());
             }
             ["event", path, kind, zxid] => self.record_event(path, kind.parse().unwrap_or(-1), number(zxid)),
             ["failed", ..] => self.fail(line.into()),
@@ -48,19 +49,20 @@ impl Application {
         self.events.last_key_value().map_or(0, |(zxid, _)| *zxid)
     }
 
-    /// Returns the leaves and folders at which the cache differs from the tree.
+    /// Returns the leaves and directories at which the cache differs from the tree.
     pub(super) fn stale_paths(&self, tree: &Leaves) -> BTreeSet<String> {
         let leaves =
             tree.keys().chain(self.leaves.keys()).filter(|path| tree.get(*path) != self.leaves.get(*path));
-        let folders = self.folders.iter().filter(|(folder, cached)| **cached != children(tree, folder));
-        leaves.chain(folders.map(|(folder, _)| folder)).cloned().collect()
+        let directories =
+            self.directories.iter().filter(|(directory, cached)| **cached != children(tree, directory));
+        leaves.chain(directories.map(|(directory, _)| directory)).cloned().collect()
     }
 
     /// Replaces the cache by the tree, so that a lost event is counted once.
     pub(super) fn repair(&mut self, tree: &Leaves) {
         self.leaves.clone_from(tree);
-        for (folder, cached) in &mut self.folders {
-            *cached = children(tree, folder);
+        for (directory, cached) in &mut self.directories {
+            *cached = children(tree, directory);
         }
     }
 
@@ -106,8 +108,8 @@ impl Application {
     }
 }
 
-fn children(tree: &Leaves, folder: &str) -> BTreeSet<String> {
-    let is_child = |path: &&String| path.rsplit_once('/').is_some_and(|(parent, _)| parent == folder);
+fn children(tree: &Leaves, directory: &str) -> BTreeSet<String> {
+    let is_child = |path: &&String| path.rsplit_once('/').is_some_and(|(parent, _)| parent == directory);
     tree.keys().filter(is_child).cloned().collect()
 }
 

@@ -12,7 +12,7 @@ use harness::{build_once, java_class_path, scratch_directory};
 use rustix::process::Signal;
 
 use super::application::Application;
-use super::writer::{FOLDERS, LEAVES, Tree};
+use super::writer::{DIRECTORIES, LEAVES, Tree};
 
 /// The session timeout of all programs.
 pub(super) const SESSION_TIMEOUT_MS: u64 = 12_000;
@@ -107,7 +107,7 @@ impl Program {
         fs::create_dir_all(logs)?;
         let mut command = library.command()?;
         command.args([servers, &SESSION_TIMEOUT_MS.to_string(), tree.credentials(), tree.root()]);
-        command.args([FOLDERS, LEAVES].map(|count| count.to_string()));
+        command.args([DIRECTORIES, LEAVES].map(|count| count.to_string()));
         command.stdout(Stdio::piped()).stderr(File::create(logs.join(format!("{library:?}-{tree:?}")))?);
         let mut child = command.spawn().with_context(|| format!("start {command:?}"))?;
         let output = BufReader::new(child.stdout.take().context("the program has no output")?);

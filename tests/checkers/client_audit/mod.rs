@@ -1,7 +1,7 @@
 //! Judges what the applications of real client libraries see, while members and connections fail.
 //!
-//! Each [`Library`] runs twice, as a program of `tests/external/clients/audit`: without credentials on an
-//! open tree, and with credentials on a private one. All connect through a proxy in front of
+//! Each [`Library`] runs twice, as a program of `tests/external/clients/audit`: without credentials
+//! on an open tree, and with credentials on a private one. All connect through a proxy in front of
 //! each member. Their listeners are slow: 0.7 s after each connect, and 0.1 s at each 500th event.
 //!
 //! A round injects one [`Fault`] while writers change both trees. The writers stop during the
@@ -12,14 +12,14 @@
 //! # The programs
 //!
 //! A program's arguments are the connect string, the session timeout in milliseconds, the
-//! credentials or an empty text, the root, and the numbers of folders and of leaves in each. A leaf
-//! is `ROOT/FOLDER/LEAF`. The program prints these lines:
+//! credentials or an empty text, the root, and the numbers of directories and of leaves in each. A
+//! leaf is `ROOT/FOLDER/LEAF`. The program prints these lines:
 //!
 //! ```text
 //! ready                     its watches are set, or about to be
 //! notified                  a watcher or a listener was called
 //! leaf PATH MZXID           its cache has this version of a leaf; 0 if there is none
-//! folder PATH NAME...       its cache has these children
+//! directory PATH NAME...       its cache has these children
 //! event PATH TYPE ZXID      the Java listener has received this event
 //! disconnected              the Java listener has lost its connection
 //! failed REASON             its session has ended

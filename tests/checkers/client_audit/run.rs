@@ -12,7 +12,7 @@ use harness::{Ensemble, Op, wait};
 use super::application::Leaves;
 use super::library::Program;
 use super::proxy::Proxy;
-use super::writer::{FOLDERS, LEAVES, Tree, Writer, leaf_path};
+use super::writer::{DIRECTORIES, LEAVES, Tree, Writer, leaf_path};
 use super::{Fault, Library, Report};
 
 /// The pause of a writer after each change.
@@ -43,10 +43,10 @@ impl<'a> Audit<'a> {
         let proxies = ensemble.addresses().into_iter().map(|member| Proxy::to(member, rng.u64(..)));
         let proxies = proxies.collect::<Result<Vec<_>, _>>()?;
         let servers = proxies.iter().map(|proxy| proxy.address.to_string()).collect::<Vec<_>>().join(",");
-        // These writers only create the folders. Their sessions would expire while the programs are
-        // installed and built.
-        for folder in 0..FOLDERS {
-            Writer::open(ensemble, folder, Rng::with_seed(seed))?;
+        // These writers only create the directories. Their sessions would expire while the programs
+        // are installed and built.
+        for directory in 0..DIRECTORIES {
+            Writer::open(ensemble, directory, Rng::with_seed(seed))?;
         }
         let (mut programs, logs) = (Vec::new(), ensemble.directory(1).with_file_name("clients"));
         // In pairs, because ten JVMs that start together starve each other's sessions.
@@ -58,7 +58,7 @@ impl<'a> Audit<'a> {
                 programs.iter().all(|program| program.application().is_ready).then_some(())
             });
         }
-        let writers = (0..FOLDERS).map(|folder| Writer::open(ensemble, folder, rng.fork()));
+        let writers = (0..DIRECTORIES).map(|directory| Writer::open(ensemble, directory, rng.fork()));
         let writers = writers.collect::<Result<_>>()?;
         Ok(Self { ensemble, programs, proxies, writers, rng, report: Report::default() })
     }
@@ -181,13 +181,17 @@ impl<'a> Audit<'a> {
         reader.call(&Op::sync("/"));
         let mut trees = BTreeMap::from(Tree::BOTH.map(|tree| (tree, Leaves::new())));
         for (tree, leaves) in &mut trees {
-            for (folder, leaf) in (0..FOLDERS).flat_map(|folder| (0..LEAVES).map(move |leaf| (folder, leaf)))
+            for (directory, leaf) in
+                (0..DIRECTORIES).flat_map(|directory| (0..LEAVES).map(move |leaf| (directory, leaf)))
             {
-                let path = leaf_path(*tree, folder, leaf);
+                let path = leaf_path(*tree, directory, leaf);
                 let reply = reader.call(&Op::exists(&path, false));
                 let stat = (reply.err == 0).then(|| reply.stat());
                 let version = stat.as_ref().map(|stat| stat.version);
-                ensure!(version == self.writers[folder].version(leaf), "{path} has the version {version:?}");
+                ensure!(
+                    version == self.writers[directory].version(leaf),
+                    "{path} has the version {version:?}"
+                );
                 leaves.extend(stat.map(|stat| (path, stat.mzxid)));
             }
         }

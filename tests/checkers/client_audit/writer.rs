@@ -9,10 +9,10 @@ use harness::connection::create_with_acl_entries;
 use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, Op, Session};
 
-/// The folders of a tree. Each has one writer.
-pub(super) const FOLDERS: usize = 4;
+/// The directories of a tree. Each has one writer.
+pub(super) const DIRECTORIES: usize = 4;
 
-/// The leaves of a folder.
+/// The leaves of a directory.
 pub(super) const LEAVES: usize = 40;
 
 /// One of two trees that get the same changes in the same transactions.
@@ -47,12 +47,12 @@ impl Tree {
     }
 }
 
-/// The only session that writes to one folder of both trees.
+/// The only session that writes to one directory of both trees.
 #[derive(Debug)]
 pub(super) struct Writer {
     session: Session,
     rng: Rng,
-    folder: usize,
+    directory: usize,
     /// The data version of each leaf that exists.
     versions: [Option<i32>; LEAVES],
     /// The types of the changes of each leaf, in order.
@@ -60,16 +60,16 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Opens a session, and creates the folder.
-    pub(super) fn open(ensemble: &Ensemble, folder: usize, rng: Rng) -> Result<Self> {
+    /// Opens a session, and creates the directory.
+    pub(super) fn open(ensemble: &Ensemble, directory: usize, rng: Rng) -> Result<Self> {
         let mut members = ensemble.addresses();
-        let first = folder % members.len();
+        let first = directory % members.len();
         members.rotate_left(first);
         let session = Session::open(&members, 60_000).map_err(|lost| anyhow!("no session: {lost:?}"))?;
         let changes = std::array::from_fn(|_| Vec::new());
-        let mut writer = Self { session, rng, folder, versions: [None; LEAVES], changes };
+        let mut writer = Self { session, rng, directory, versions: [None; LEAVES], changes };
         writer.write(|tree| tree.create(tree.root()))?;
-        writer.write(|tree| tree.create(&format!("{}/{folder}", tree.root())))?;
+        writer.write(|tree| tree.create(&format!("{}/{directory}", tree.root())))?;
         Ok(writer)
     }
 
@@ -86,7 +86,7 @@ impl Writer {
 
     /// Returns the types of all changes in a tree, by path.
     pub(super) fn changes(&self, tree: Tree) -> BTreeMap<String, Vec<i32>> {
-        (0..LEAVES).map(|leaf| (leaf_path(tree, self.folder, leaf), self.changes[leaf].clone())).collect()
+        (0..LEAVES).map(|leaf| (leaf_path(tree, self.directory, leaf), self.changes[leaf].clone())).collect()
     }
 
     /// Returns the data version that a leaf must have.
@@ -95,12 +95,12 @@ impl Writer {
     }
 
     fn change(&mut self, leaf: usize, may_delete: bool) -> Result<()> {
-        let folder = self.folder;
+        let directory = self.directory;
         let (kind, version) = match self.versions[leaf] {
             None => (CREATED, None),
             Some(version) => (if may_delete { DELETED } else { DATA_CHANGED }, Some(version)),
         };
-        self.write(|tree| match (leaf_path(tree, folder, leaf), version) {
+        self.write(|tree| match (leaf_path(tree, directory, leaf), version) {
             (path, None) => tree.create(&path),
             (path, Some(version)) if may_delete => Op::delete_version(&path, version),
             (path, Some(version)) => Op::set_data(&path, b"", version),
@@ -119,6 +119,6 @@ impl Writer {
     }
 }
 
-pub(super) fn leaf_path(tree: Tree, folder: usize, leaf: usize) -> String {
-    format!("{}/{folder}/{leaf}", tree.root())
+pub(super) fn leaf_path(tree: Tree, directory: usize, leaf: usize) -> String {
+    format!("{}/{directory}/{leaf}", tree.root())
 }

@@ -23,7 +23,7 @@ const TERMINAL: &str = "terminal";
 #[derive(Debug)]
 pub struct Shell {
     process: Child,
-    folder: TempDir,
+    directory: TempDir,
     replacements: Vec<(String, String)>,
 }
 
@@ -37,36 +37,40 @@ pub struct Finished {
 }
 
 impl Shell {
-    /// Opens a shell in a new folder. Its `corral` finds the `zoo.cfg` of this member.
+    /// Opens a shell in a new directory. Its `corral` finds the `zoo.cfg` of this member.
     pub fn on_member(ensemble: &Ensemble, id: usize) -> Self {
-        let folder = tempfile::tempdir().expect("create a folder");
+        let directory = tempfile::tempdir().expect("create a folder");
         let terminal = || {
-            File::options().append(true).create(true).open(folder.path().join(TERMINAL)).expect("open a file")
+            File::options()
+                .append(true)
+                .create(true)
+                .open(directory.path().join(TERMINAL))
+                .expect("open a file")
         };
 
         let mut bash = Command::new("bash");
-        bash.args(["-o", "pipefail"]).current_dir(&folder);
+        bash.args(["-o", "pipefail"]).current_dir(&directory);
         bash.stdin(Stdio::piped()).stdout(terminal()).stderr(terminal());
         bash.env_remove("CORRAL_AUTH").env_remove("CORRAL_SERVER").env_remove("CORRAL_TLS");
-        bash.env("PATH", path_with_corral(folder.path())).env("no_proxy", "*");
-        bash.env("XDG_CONFIG_HOME", "").env("CORRAL_CLIENT_CONFIG", "").env("HOME", folder.path());
+        bash.env("PATH", path_with_corral(directory.path())).env("no_proxy", "*");
+        bash.env("XDG_CONFIG_HOME", "").env("CORRAL_CLIENT_CONFIG", "").env("HOME", directory.path());
         bash.env("ZOOCFGDIR", ensemble.directory(id));
 
-        let shell = Self { process: bash.spawn().expect("run bash"), folder, replacements: Vec::new() };
+        let shell = Self { process: bash.spawn().expect("run bash"), directory, replacements: Vec::new() };
         shell.succeed("trap 'kill -KILL $(jobs -p)' EXIT");
         shell
     }
 
-    /// Replaces a text in all commands, such as a host or a folder that only the page has.
+    /// Replaces a text in all commands, such as a host or a directory that only the page has.
     #[must_use]
     pub fn replacing(mut self, on_page: &str, in_test: &str) -> Self {
         self.replacements.push((on_page.to_owned(), in_test.to_owned()));
         self
     }
 
-    /// The folder in which the shell has started.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    /// The directory in which the shell has started.
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Runs each command of a block as [`Self::run_step`] does, and returns all their output.
@@ -112,7 +116,7 @@ impl Shell {
         }
 
         // Without an input of its own, the command could read the line that prints the prompt.
-        fs::write(self.folder().join(TERMINAL), "").expect("clear the terminal");
+        fs::write(self.directory().join(TERMINAL), "").expect("clear the terminal");
         let mut keyboard = self.process.stdin.as_ref().expect("the shell has an input");
         writeln!(keyboard, "{{ {command}\n}} </dev/null\necho \"{PROMPT}$?\"").expect("the shell runs");
 
@@ -133,7 +137,7 @@ impl Shell {
     }
 
     fn terminal(&self) -> String {
-        let bytes = fs::read(self.folder().join(TERMINAL)).expect("read the terminal");
+        let bytes = fs::read(self.directory().join(TERMINAL)).expect("read the terminal");
         String::from_utf8_lossy(&bytes).into_owned()
     }
 }

@@ -18,8 +18,8 @@ const TIMEOUT_MS: i32 = 30_000;
 const INCOMPLETE: i32 = 3;
 
 /// Compares the data directories of stopped members.
-fn compare_dirs(folders: &[PathBuf]) -> Output {
-    corral_command(&["digest"]).args(folders).output().unwrap()
+fn compare_dirs(directories: &[PathBuf]) -> Output {
+    corral_command(&["digest"]).args(directories).output().unwrap()
 }
 
 fn data_dirs(ensemble: &Ensemble) -> Vec<PathBuf> {
@@ -124,9 +124,9 @@ fn killed_members_are_compared_after_replaying_their_logs() {
         "{text}"
     );
     // A member without a log is brought to the common position by another member's log.
-    let folders = data_dirs(&ensemble);
-    fs::remove_dir_all(folders[1].join("log")).unwrap();
-    let output = compare_dirs(&folders);
+    let directories = data_dirs(&ensemble);
+    fs::remove_dir_all(directories[1].join("log")).unwrap();
+    let output = compare_dirs(&directories);
     assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
     assert!(output_text(&output).contains(" entries of another member's log: "), "{}", output_text(&output));
 }
@@ -142,13 +142,13 @@ fn first_difference_between_members_is_described() {
     assert_eq!(client.call(&Op::create("/common", b"", PERSISTENT)).err, 0);
     drop(client);
     ensemble.stop(1);
-    let folder = ensemble.directory(1).join("data");
+    let directory = ensemble.directory(1).join("data");
     let copies = ["one", "other"].map(|copy_dir| ensemble.directory(1).join(copy_dir));
     let before = ensemble.directory(1).join("before");
-    copy(&folder, &before);
+    copy(&directory, &before);
     for copy_dir in &copies {
-        fs::remove_dir_all(&folder).unwrap();
-        copy(&before, &folder);
+        fs::remove_dir_all(&directory).unwrap();
+        copy(&before, &directory);
         ensemble.start_member(1);
         ensemble.wait_until_serving();
         let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
@@ -156,7 +156,7 @@ fn first_difference_between_members_is_described() {
         assert_eq!(client.call(&Op::create("/changed", data.as_bytes(), PERSISTENT)).err, 0);
         drop(client);
         ensemble.stop(1);
-        copy(&folder, copy_dir);
+        copy(&directory, copy_dir);
     }
     let output = compare_dirs(&copies);
     let text = output_text(&output);

@@ -190,8 +190,8 @@ fn keepers_writes_survive_a_kill_and_their_missed_events_reach_a_client_of_the_o
 
 #[test]
 fn audit_log_and_explanations_name_keepers_writes() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("audit.log");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("audit.log");
     let lines = format!("audit.enable=true\ncorral.auditFile={}", file.display());
     let ensemble = Ensemble::start(&options(1).with_config_line(&lines));
     let (mut keeper, session) = Connection::open(ensemble.keeper_address(1), TIMEOUT_MS);

@@ -232,7 +232,7 @@ fn write_until_stopped(member: SocketAddr, writer: usize, stop: &AtomicBool, wri
 }
 
 /// Returns the size of a directory. Files may disappear meanwhile.
-fn dir_size(folder: &Path) -> u64 {
-    let entries = fs::read_dir(folder).unwrap();
+fn dir_size(directory: &Path) -> u64 {
+    let entries = fs::read_dir(directory).unwrap();
     entries.filter_map(|entry| Some(entry.ok()?.metadata().ok()?.len())).sum()
 }

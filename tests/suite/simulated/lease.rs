@@ -27,9 +27,9 @@ const ROUND_TRIPS_PER_TIMEOUT: u32 = 12;
 const REVEALING_SEED: u64 = 0;
 
 #[test]
-fn no_session_ends_while_its_client_trusts_a_reply() {
+fn session_lease_outlasts_every_reply() {
     let bug = selected_bug(&LEASE_BUGS);
-    let target = "simulate-sessions SIMULATION=trusts";
+    let target = "simulate-sessions SIMULATION=session_lease";
     run_seeds(4, &|seed| run_seed(seed, target, |verbose| run(seed, bug, verbose)));
 }
 

@@ -60,7 +60,8 @@ fn compilers_follow_the_wish_as_far_as_the_memory_holds_them() {
     assert_eq!(jobs(&["default", "1"]), run_successfully(&mut Command::new("nproc")));
 }
 
-/// A directory for the `PATH` in which libssl-dev seems to be missing, and `apt-get` is this script.
+/// A directory for the `PATH` in which libssl-dev seems to be missing, and `apt-get` is this
+/// script.
 fn host_without_openssl(apt_get: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     for (program, script) in [("pkg-config", "false"), ("sudo", r#""$@""#), ("apt-get", apt_get)] {

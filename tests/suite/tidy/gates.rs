@@ -8,7 +8,7 @@ use super::source::{read, root, rust_files};
 /// What decides which `make` target runs a test.
 struct Test {
     name: String,
-    /// Its folder or file in `tests/suite`.
+    /// Its directory or file in `tests/suite`.
     suite: Option<String>,
     is_ignored: bool,
 }
@@ -88,7 +88,7 @@ fn gate_runs_each_test_that_proves_a_guarantee() {
 #[test]
 fn missing_step_of_the_checklist_is_found() {
     let checklist = read("deploy/build/checklist.sh").replace("step check-starts", "");
-    assert!(cited_tests_without_a_gate(&checklist).concat().contains("after_any_accidents"));
+    assert!(cited_tests_without_a_gate(&checklist).concat().contains("after_any_faults"));
 }
 
 /// nextest is silent about a filter that matches nothing, so a renamed test would leave CI.

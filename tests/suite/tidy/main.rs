@@ -54,23 +54,23 @@ const MEANINGLESS: [&str; 6] = ["utils", "util", "common", "helpers", "misc", "b
 fn modules_import_only_from_lower_layers() {
     let layers = parse_layers(&read("ARCHITECTURE.md")).unwrap();
     let mut violations = Vec::new();
-    for (name, folder) in crates() {
+    for (name, directory) in crates() {
         let Some(layers) = layers.get(name) else {
             if !SUBSYSTEMS.contains(&name) {
                 violations.push(format!("ARCHITECTURE.md has no layers for `{name}`"));
             }
             continue;
         };
-        let src = root().join(folder).join("src");
+        let src = root().join(directory).join("src");
         let re_exports = re_exports(&fs::read_to_string(src.join("lib.rs")).unwrap_or_default());
         violations
-            .extend(unlisted(layers, &modules(&src)).into_iter().map(|line| format!("{folder}: {line}")));
+            .extend(unlisted(layers, &modules(&src)).into_iter().map(|line| format!("{directory}: {line}")));
         for file in rust_files(&src) {
             let inner = file.strip_prefix(&src).unwrap().to_path_buf();
             let code = without_tests(&fs::read_to_string(&file).unwrap()).to_owned();
             let found = upward_imports(&inner, &code, layers, &re_exports);
             violations
-                .extend(found.into_iter().map(|line| format!("{folder}/src/{}: {line}", inner.display())));
+                .extend(found.into_iter().map(|line| format!("{directory}/src/{}: {line}", inner.display())));
         }
     }
     assert_none(&violations);
@@ -79,13 +79,13 @@ fn modules_import_only_from_lower_layers() {
 #[test]
 fn crates_use_only_allowed_crates() {
     let mut violations = Vec::new();
-    for (name, folder) in crates() {
+    for (name, directory) in crates() {
         let forbidden =
             FORBIDDEN.iter().find(|(krate, _)| *krate == name).map_or(&[][..], |(_, names)| names);
         let forbidden =
             [forbidden, if name == "consensus" { &[] } else { &["openraft", "rocksdb"] }].concat();
-        let manifest = read(&format!("{folder}/Cargo.toml"));
-        for file in rust_files(&root().join(folder).join("src")) {
+        let manifest = read(&format!("{directory}/Cargo.toml"));
+        for file in rust_files(&root().join(directory).join("src")) {
             let code = fs::read_to_string(&file).unwrap();
             let code = only_code(without_tests(&code));
             let impure = IMPURE.iter().filter(|path| name == "machine" && code.contains(*path));
@@ -94,7 +94,7 @@ fn crates_use_only_allowed_crates() {
             violations.extend(used.chain(impure).map(|it| format!("{path} uses {it}")));
         }
         let depends = forbidden.iter().filter(|krate| dependencies(&manifest).contains(**krate));
-        violations.extend(depends.map(|krate| format!("{folder}/Cargo.toml depends on {krate}")));
+        violations.extend(depends.map(|krate| format!("{directory}/Cargo.toml depends on {krate}")));
     }
     assert_none(&violations);
 }
@@ -217,7 +217,7 @@ fn assert_none(violations: &[String]) {
     assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
 }
 
-/// The crates of the server, with their folders.
+/// The crates of the server, with their directories.
 fn crates() -> [(&'static str, &'static str); 14] {
     [
         ("proto", "proto"),

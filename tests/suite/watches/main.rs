@@ -1,7 +1,8 @@
 //! Runs golden traces of watches: which events clients receive while connections and members fail.
 //!
-//! The scripts are in `tests/data/traces/watches`. Each runs on three real members, with clients on real
-//! connections. A command is one line that begins with `>`. `home` is the member of most clients.
+//! The scripts are in `tests/data/traces/watches`. Each runs on three real members, with clients on
+//! real connections. A command is one line that begins with `>`. `home` is the member of most
+//! clients.
 //!
 //! ```text
 //! > members                       starts three members; `wired` allows partitions, and with
@@ -67,9 +68,9 @@ use trace_runner::TraceRunner;
 type Fallible<T> = Result<T, Box<dyn Error>>;
 
 fn main() -> ExitCode {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/traces/watches");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/traces/watches");
     let scripts: BTreeSet<PathBuf> =
-        std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+        std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(!scripts.is_empty(), "there are no traces");
     let trials = scripts.into_iter().map(|script| {
         let name = script.file_name().unwrap().to_string_lossy().into_owned();

@@ -121,16 +121,17 @@ impl Side {
     fn take_turn(&mut self, storm: &Storm, outcome: &mut Outcome) {
         let ensemble = self.ensemble.take().unwrap_or_else(|| start(self.server));
         let address = ensemble.address(ensemble.follower());
-        let (mut bystander, _) = Connection::open(address, SESSION_TIMEOUT_MS);
+        let (mut probe_client, _) = Connection::open(address, SESSION_TIMEOUT_MS);
 
         let load = storm.begin(address, HEAD_START + MEASUREMENT);
         thread::sleep(HEAD_START);
-        let medians = stand_by(&mut bystander);
+        let medians = stand_by(&mut probe_client);
         outcome.medians.extend(medians);
         outcome.closed += load.join().expect("the storm does not panic");
 
         // Members that are still busy would take CPU time from the other side's turn.
-        let has_recovered = medians.is_some() && timed(&mut bystander, &own_write(), BACKLOG_TIME).is_some();
+        let has_recovered =
+            medians.is_some() && timed(&mut probe_client, &own_write(), BACKLOG_TIME).is_some();
         self.ensemble = has_recovered.then_some(ensemble);
     }
 }

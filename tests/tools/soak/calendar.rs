@@ -161,8 +161,9 @@ impl Calendar {
 
     fn back_up(&self) {
         let server = self.ensemble.admin_address(1).expect("the members have an AdminServer").to_string();
-        let folder = self.ensemble.directory(1).join("backups");
-        let output = run_corral(&["backup", "--server", &server, "--keep", "1", &folder.to_string_lossy()]);
+        let directory = self.ensemble.directory(1).join("backups");
+        let output =
+            run_corral(&["backup", "--server", &server, "--keep", "1", &directory.to_string_lossy()]);
         assert!(output.status.success(), "{}", output_text(&output));
     }
 

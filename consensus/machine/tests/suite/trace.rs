@@ -1,8 +1,8 @@
 //! Runs golden traces: scripts that specify the behaviour of the state machine for operators.
 //!
-//! The scripts are in `tests/data/traces/machine`, in one folder for each feature level. Those of
-//! released levels are frozen: members of all later builds must give the same output. Each command
-//! is a line that begins with `>`:
+//! The scripts are in `tests/data/traces/machine`, in one directory for each feature level. Those
+//! of released levels are frozen: members of all later builds must give the same output. Each
+//! command is a line that begins with `>`:
 //!
 //! ```text
 //! > s1 open                  opens a session from a new connection; member=2 address=10.0.0.7

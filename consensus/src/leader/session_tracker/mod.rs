@@ -12,7 +12,7 @@ use proto::peer::{Absence, Touches, TouchesNoted};
 use proto::{Attachment, MemberId, SessionId};
 use tokio::time::Instant;
 
-use super::absences::{Absences, Process, Seen};
+use super::last_seen::{LastSeenTracker, Process, Seen};
 use super::session_clock::{ServiceRecord, expires_at};
 use crate::election::Election;
 use crate::election::quorum_view::QuorumView;
@@ -53,7 +53,7 @@ pub(super) struct SessionClocks {
     term: u64,
     sessions: HashMap<SessionId, SessionClock>,
     pub(super) service: ServiceRecord,
-    absences: Absences,
+    absences: LastSeenTracker,
     /// The time up to which each process has reported all that it has heard.
     reported_until: BTreeMap<Process, Instant>,
     /// When the next report of each member is due.
@@ -183,7 +183,7 @@ impl SessionTracker {
     /// ordinary failover short.
     pub(crate) fn confirmation_timeout(&self) -> Duration {
         let timeouts = &self.election.timeouts;
-        timeouts.patience().saturating_sub(self.tick / 2).max(2 * timeouts.quorum_silence_max())
+        timeouts.sync_limit().saturating_sub(self.tick / 2).max(2 * timeouts.quorum_silence_max())
     }
 
     /// How late a report may be. Unlike the election timeouts, it must not grow when gaps recur.
@@ -202,7 +202,7 @@ impl SessionTracker {
             term,
             sessions: HashMap::new(),
             service: ServiceRecord::decode(received_at, &answer.gaps_ago_ms),
-            absences: Absences::new(self.own, self.election.voters(), now),
+            absences: LastSeenTracker::new(self.own, self.election.voters(), now),
             reported_until: BTreeMap::new(),
             reports_due: BTreeMap::new(),
             renewals: BTreeMap::new(),

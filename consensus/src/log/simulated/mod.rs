@@ -4,7 +4,7 @@
 //! frame detects a torn write, and nothing after it was durable.
 #![cfg_attr(not(test), allow(dead_code, reason = "only the tests of this crate use all of it"))]
 
-mod accidents;
+mod faults;
 
 use std::collections::BTreeMap;
 use std::ops::Range;

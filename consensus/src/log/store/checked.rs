@@ -16,7 +16,7 @@ pub(crate) struct CheckedLog(pub(crate) LogStore);
 impl CheckedLog {
     /// Unlike the saved commit index, this includes an installed snapshot.
     fn committed(&self) -> Option<LogId> {
-        self.0.lineage.committed().map(|landmark| landmark.at)
+        self.0.lineage.committed().map(|hashed_log_id| hashed_log_id.at)
     }
 }
 

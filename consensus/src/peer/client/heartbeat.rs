@@ -17,7 +17,7 @@ impl PeerClient {
         rpc: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let election = self.peers.election();
-        let history = self.peers.history();
+        let history = self.peers.divergence_check();
         let fence = self.peers.fence(self.target);
         let stream = self.peers.heartbeat_stream(self.target).ok_or_else(|| self.no_address())?;
 
@@ -30,7 +30,7 @@ impl PeerClient {
             ..history.sign(message::encode_append(rpc, self.peers.cluster_id().claimed()))
         };
 
-        let limit = election.timeouts.patience();
+        let limit = election.timeouts.sync_limit();
         let reply = timeout(limit, self.exchange_heartbeat(&stream, request)).await.unwrap_or_else(|_| {
             stream.close();
             Err(Status::deadline_exceeded(format!("no answer within {limit:?}")))
@@ -60,7 +60,7 @@ impl PeerClient {
         }
 
         let mut client = self.urgent_client().map_err(|error| Status::unavailable(error.to_string()))?;
-        let request = with_deadline(request, self.peers.timeouts().patience());
+        let request = with_deadline(request, self.peers.timeouts().sync_limit());
         let reply = client.heartbeat(request).await?.into_inner();
 
         if reply.accepts_stream {

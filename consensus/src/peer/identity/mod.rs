@@ -146,7 +146,7 @@ impl IdentityCheck {
             None => "no ensemble yet".to_owned(),
         };
         if caller.is_some() {
-            self.own.processes.record_stranger(from);
+            self.own.processes.record_foreign_member(from);
             if self.log_limiter.allows(&from) {
                 warn!(
                     peer = from.get(), ensemble = %own, caller_ensemble,

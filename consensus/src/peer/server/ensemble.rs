@@ -114,7 +114,7 @@ impl Ensemble for PeerService {
             overdue: unfinished.overdue().map(message::encode_overdue),
             membership: Some(convert::encode_stored_membership(&latest)),
             process: self.parts.peers.identity().processes.own().map_or(0, NonZeroU64::get),
-            other_history: status.other_history.iter().map(|member| member.get()).collect(),
+            other_history: status.diverged_peers.iter().map(|member| member.get()).collect(),
             voters: voters.into_iter().map(MemberId::get).collect(),
         }))
     }

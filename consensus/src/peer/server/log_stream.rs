@@ -16,7 +16,7 @@ use super::{PeerService, raft_stopped};
 use crate::election::Election;
 use crate::peer::append_pipeline::append_all;
 use crate::peer::coalesce::{coalesce, skip_repeated};
-use crate::peer::history_check::HistoryCheck;
+use crate::peer::divergence_check::DivergenceCheck;
 use crate::peer::identity::caller_id;
 use crate::peer::message;
 use crate::raft::convert;
@@ -60,7 +60,7 @@ impl PeerService {
         let service = self.clone();
         let replies = results.map_err(raft_stopped).map_ok(move |result| AppendReply {
             commits_early: service.can_commit_early(leader),
-            ..encode_reply(service.parts.peers.history(), &result)
+            ..encode_reply(service.parts.peers.divergence_check(), &result)
         });
         let replies = if abstains {
             self.clone().hold_all_back(call.clone(), replies).left_stream()
@@ -135,7 +135,7 @@ impl PeerService {
     }
 }
 
-fn encode_reply(history: &HistoryCheck, result: &AppendResult<TypeConfig>) -> AppendReply {
+fn encode_reply(history: &DivergenceCheck, result: &AppendResult<TypeConfig>) -> AppendReply {
     match result {
         #[cfg(any(test, feature = "simulation"))]
         Err(AppendError::Conflict { log_id: gap, .. }) if is_injected(Bug::GapAcknowledged) => {

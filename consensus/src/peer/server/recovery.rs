@@ -12,7 +12,7 @@ use crate::membership::incarnations::Incarnation;
 use crate::membership::server_list::ServerList;
 use crate::node::RaftNode;
 use crate::peer::identity::{caller_id, cluster_id_of};
-use crate::peer::recall;
+use crate::peer::log_state_reply;
 
 #[tonic::async_trait]
 impl Recollection for PeerService {
@@ -29,7 +29,7 @@ impl Recollection for PeerService {
             self.record_claim(from, &claim);
         }
 
-        let reply = recall::describe(raft, log, peers, &announcements.own().voters()).await;
+        let reply = log_state_reply::describe(raft, log, peers, &announcements.own().voters()).await;
         let reply = reply.ok_or_else(|| raft_stopped("Raft has stopped"))?;
         let Err(rejection) = admitted else { return Ok(Response::new(reply)) };
 
@@ -47,7 +47,7 @@ impl Recollection for PeerService {
         if cluster.is_none() || cluster != self.parts.peers.identity().cluster_id.get() {
             return Ok(Response::new(peer::LastCommitReply::default()));
         }
-        Ok(Response::new(recall::last_commit(&self.parts.peers, request.into_inner())))
+        Ok(Response::new(log_state_reply::last_commit(&self.parts.peers, request.into_inner())))
     }
 
     async fn announce(

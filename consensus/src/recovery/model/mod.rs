@@ -2,27 +2,27 @@
 
 mod paths;
 mod search;
+mod state;
 mod steps;
-mod world;
 
 use std::{env, fs};
 
 use self::search::search;
-use self::world::{Member, Volume, World};
+use self::state::{Member, ModelState, Volume};
 use super::decision::{Decision, Situation, Step, decide};
 use crate::membership::incarnations::Incarnation;
 
 /// Three voters with each combination of disks.
-fn any_three() -> Vec<World> {
+fn any_three() -> Vec<ModelState> {
     let all = Volume::ALL;
-    all.map(|one| all.map(|two| all.map(|three| World::new(&[one, two, three])))).concat().concat()
+    all.map(|one| all.map(|two| all.map(|three| ModelState::new(&[one, two, three])))).concat().concat()
 }
 
 /// One voter with the newest writes, beside each combination of restored and empty disks.
-fn restored(voters: usize) -> Vec<World> {
-    let mut worlds = vec![World::new(&vec![Volume::Current; voters])];
+fn restored(voters: usize) -> Vec<ModelState> {
+    let mut worlds = vec![ModelState::new(&vec![Volume::Current; voters])];
     for id in 1..voters {
-        let with_disk = |world: World, volume| {
+        let with_disk = |world: ModelState, volume| {
             let mounted = world.mount(id, volume, 1);
             world.set(id, Member { is_behind: mounted.has_data(), ..mounted })
         };
@@ -34,20 +34,20 @@ fn restored(voters: usize) -> Vec<World> {
 }
 
 #[track_caller]
-fn check(first: &[World], accidents: Option<u8>) {
+fn check(first: &[ModelState], accidents: Option<u8>) {
     println!("{} states", search(first, accidents, decide).unwrap_or_else(|fault| panic!("{fault}")));
 }
 
 #[test]
 fn small_scopes_serve_one_tree_or_name_a_command() {
     check(&any_three(), Some(0));
-    check(&[World::new(&[Volume::Current; 2])], Some(2));
-    check(&[World::new(&[Volume::Current; 3])], Some(2));
+    check(&[ModelState::new(&[Volume::Current; 2])], Some(2));
+    check(&[ModelState::new(&[Volume::Current; 3])], Some(2));
 }
 
 #[test]
 #[ignore = "takes minutes: run `make check-starts`"]
-fn three_voters_serve_one_tree_or_name_a_command_after_any_accidents() {
+fn three_voters_serve_one_tree_or_name_a_command_after_any_faults() {
     check(&any_three(), None);
     check(&restored(3), Some(2));
     check(&restored(5), Some(0));
@@ -56,10 +56,10 @@ fn three_voters_serve_one_tree_or_name_a_command_after_any_accidents() {
 #[test]
 #[ignore = "needs an optimized build: run `make check-starts`"]
 fn other_sizes_serve_one_tree_or_name_a_command() {
-    check(&[World::new(&[Volume::Current; 2])], None);
-    check(&[World::new(&[Volume::Current; 4])], Some(2));
-    check(&[World::new(&[Volume::Empty; 5])], Some(1));
-    check(&[World::new(&[Volume::Current; 5])], Some(3));
+    check(&[ModelState::new(&[Volume::Current; 2])], None);
+    check(&[ModelState::new(&[Volume::Current; 4])], Some(2));
+    check(&[ModelState::new(&[Volume::Empty; 5])], Some(1));
+    check(&[ModelState::new(&[Volume::Current; 5])], Some(3));
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn search_finds_two_trees_if_a_single_voter_asks_nobody() {
     fn old_rules(it: &Situation) -> Decision {
         if it.disk.has_data() && it.disk.is_alone(it.id) { (Step::Wait, decide(it).1) } else { decide(it) }
     }
-    let fault = search(&[World::new(&[Volume::Forced; 3])], Some(0), old_rules).unwrap_err();
+    let fault = search(&[ModelState::new(&[Volume::Forced; 3])], Some(0), old_rules).unwrap_err();
     assert!(fault.starts_with("two trees are served"), "{fault}");
 }
 
@@ -94,7 +94,7 @@ fn search_finds_a_standstill_if_an_incarnation_outlives_its_ensemble() {
         let is_called = it.callers.values().any(Option::is_some);
         if is_called { (Step::Claim(Incarnation::FIRST), None) } else { (Step::Wait, None) }
     }
-    let last_old_member = World::new(&[Volume::Current, Volume::Empty, Volume::Empty]);
+    let last_old_member = ModelState::new(&[Volume::Current, Volume::Empty, Volume::Empty]);
     let fault = search(&[last_old_member], Some(1), old_rules).unwrap_err();
     assert!(fault.starts_with("neither service nor a command"), "{fault}");
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::world::{File, Volume, World};
-use crate::Hindrance;
+use super::state::{File, ModelState, Volume};
+use crate::NotReadyReason;
 use crate::recovery::decision::decide;
 use crate::runtime::rng::SimRng;
 
@@ -12,7 +12,7 @@ pub(super) fn draw(seed: u64) -> String {
     let rng = SimRng::new(seed);
     let usual = rng.choose(&[Volume::Current, Volume::Current, Volume::Empty, Volume::Unused]);
     let volumes = [(); 3].map(|()| if rng.chance(500) { usual } else { rng.choose(&Volume::ALL) });
-    let mut worlds = BTreeSet::from([World::new(&volumes)]);
+    let mut worlds = BTreeSet::from([ModelState::new(&volumes)]);
     let (mut events, mut running, length) = (Vec::new(), [false; 3], rng.choose(&[3, 5, 7]));
     while events.len() < length || running.contains(&false) {
         let id = rng.choose(&[0, 1, 2]);
@@ -37,7 +37,7 @@ pub(super) fn draw(seed: u64) -> String {
 }
 
 /// The operator does not wait, so the members may have taken any number of steps.
-fn reachable(first: impl Iterator<Item = World>) -> BTreeSet<World> {
+fn reachable(first: impl Iterator<Item = ModelState>) -> BTreeSet<ModelState> {
     let (mut queue, mut worlds) = (Vec::from_iter(first), BTreeSet::new());
     while let Some(world) = queue.pop() {
         if worlds.insert(world) {
@@ -48,7 +48,7 @@ fn reachable(first: impl Iterator<Item = World>) -> BTreeSet<World> {
 }
 
 /// The tree that all serve, or the causes that the members name.
-fn ends(world: World, volumes: &[Volume]) -> Vec<String> {
+fn ends(world: ModelState, volumes: &[Volume]) -> Vec<String> {
     if world.is_in_full_service() {
         return vec![match usize::from(world.members[0].cluster) {
             1 => "/main".to_owned(),
@@ -58,9 +58,9 @@ fn ends(world: World, volumes: &[Volume]) -> Vec<String> {
         }];
     }
     let cause = |id| match world.round(id, decide).1.1? {
-        Hindrance::OtherEnsemble(_) => Some("other-ensemble".to_owned()),
-        Hindrance::MajorityLost => Some("majority-lost".to_owned()),
-        Hindrance::Replaced(_) => Some("replaced".to_owned()),
+        NotReadyReason::OtherEnsemble(_) => Some("other-ensemble".to_owned()),
+        NotReadyReason::MajorityLost => Some("majority-lost".to_owned()),
+        NotReadyReason::Replaced(_) => Some("replaced".to_owned()),
         _ => None,
     };
     world.ids().filter_map(cause).collect()

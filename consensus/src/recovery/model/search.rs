@@ -3,17 +3,18 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt::Write;
 
+use super::state::index_of;
+use super::state::{File, Log, Member, ModelState, Trust, Volume};
 use super::steps::Rules;
-use super::world::index_of;
-use super::world::{File, Log, Member, Trust, Volume, World};
-use crate::Hindrance;
+use crate::NotReadyReason;
 use crate::recovery::decision::Step;
 
 /// Searches from these worlds. Stopped members may start at any time.
 /// Returns the number of worlds, or the broken promise with the way there.
-pub(super) fn search(first: &[World], accidents: Option<u8>, rules: Rules) -> Result<usize, String> {
-    let mut origins: HashMap<World, Option<World>> = first.iter().map(|it| (it.normalized(), None)).collect();
-    let mut queue: VecDeque<World> = first.iter().map(|it| it.normalized()).collect();
+pub(super) fn search(first: &[ModelState], accidents: Option<u8>, rules: Rules) -> Result<usize, String> {
+    let mut origins: HashMap<ModelState, Option<ModelState>> =
+        first.iter().map(|it| (it.normalized(), None)).collect();
+    let mut queue: VecDeque<ModelState> = first.iter().map(|it| it.normalized()).collect();
     let mut cured = HashMap::new();
     for round in 0..=accidents.unwrap_or(u8::MAX) {
         let mut visited = Vec::new();
@@ -44,10 +45,10 @@ pub(super) fn search(first: &[World], accidents: Option<u8>, rules: Rules) -> Re
 }
 
 fn discover(
-    from: World,
-    next: Vec<World>,
-    origins: &mut HashMap<World, Option<World>>,
-    queue: &mut VecDeque<World>,
+    from: ModelState,
+    next: Vec<ModelState>,
+    origins: &mut HashMap<ModelState, Option<ModelState>>,
+    queue: &mut VecDeque<ModelState>,
 ) {
     for world in next.into_iter().filter(|it| *it != from).map(|it| it.after_calls().normalized()) {
         origins.entry(world).or_insert_with(|| {
@@ -58,7 +59,7 @@ fn discover(
 }
 
 /// A member stops. With that, it may get another disk, or a file without the others.
-fn accidents_of(world: World) -> Vec<World> {
+fn accidents_of(world: ModelState) -> Vec<ModelState> {
     let mut worlds = Vec::new();
     for (id, it) in world.ids().zip(world.members.map(|it| it.with(None))) {
         worlds.push(world.set(id, it));
@@ -77,10 +78,10 @@ fn accidents_of(world: World) -> Vec<World> {
 }
 
 /// Returns the worlds after a round of each member.
-fn check_safety(world: World, rules: Rules) -> Result<Vec<World>, String> {
+fn check_safety(world: ModelState, rules: Rules) -> Result<Vec<ModelState>, String> {
     let (mut worlds, mut trees) = (Vec::new(), BTreeSet::new());
     for id in world.running() {
-        let (it, (next, (step, hindrance))) = (world.members[id], world.round(id, rules));
+        let (it, (next, (step, not_ready_reason))) = (world.members[id], world.round(id, rules));
         let is_named = it.file == Some(File::AllLines);
         // A member that serves learns of a newcomer in its next round.
         trees.extend((is_named && world.serves(id) && next.serves(id)).then_some(it.cluster));
@@ -90,16 +91,16 @@ fn check_safety(world: World, rules: Rules) -> Result<Vec<World>, String> {
             own.is_written && world.members.iter().filter(has_all).count() == 1
         };
         let drops_data = match step {
-            Step::Found => is_named && world.members.iter().any(|other| other.is_written),
+            Step::Bootstrap => is_named && world.members.iter().any(|other| other.is_written),
             Step::BeginEmpty => it.is_written,
             Step::Refill => is_last_copy(id),
-            _ => matches!(hindrance, Some(Hindrance::Replaced(id)) if is_last_copy(index_of(id))),
+            _ => matches!(not_ready_reason, Some(NotReadyReason::Replaced(id)) if is_last_copy(index_of(id))),
         };
         let is_other = |other: Member| other.has_data() && other.cluster != it.cluster;
         let has_rival = is_named && world.ids().any(|other| is_other(world.members[other]));
         let displaces_data = has_rival && next.members[id].log == Log::Single && !next.members[id].refuses;
         if drops_data || displaces_data {
-            return Err(format!("member {id} drops data by {step:?} or its advice for {hindrance:?}"));
+            return Err(format!("member {id} drops data by {step:?} or its advice for {not_ready_reason:?}"));
         }
 
         let is_newer = |other: Member| other.cluster == it.cluster && other.last_write() > it.last_write();
@@ -114,7 +115,11 @@ fn check_safety(world: World, rules: Rules) -> Result<Vec<World>, String> {
 
 /// Checks that every way ends in full service, if the operator follows the advice whenever nothing
 /// else moves. `cured` is `false` for the worlds on the present way.
-fn check_liveness(world: World, rules: Rules, cured: &mut HashMap<World, bool>) -> Result<(), String> {
+fn check_liveness(
+    world: ModelState,
+    rules: Rules,
+    cured: &mut HashMap<ModelState, bool>,
+) -> Result<(), String> {
     match cured.get(&world) {
         Some(true) => return Ok(()),
         Some(false) => return Err(format!("the members go round in a circle:\n{}", lines(world))),
@@ -138,30 +143,32 @@ fn check_liveness(world: World, rules: Rules, cured: &mut HashMap<World, bool>) 
 }
 
 /// The worlds after each way of following an advice.
-fn remedies(world: World, hindrance: &Hindrance) -> Vec<World> {
+fn remedies(world: ModelState, not_ready_reason: &NotReadyReason) -> Vec<ModelState> {
     let empty_unless = |keeps: &dyn Fn(Member) -> bool| {
         world
             .ids()
             .filter(|id| !keeps(world.members[*id]))
             .fold(world, |it, id| it.set(id, it.members[id].emptied()))
     };
-    match *hindrance {
-        Hindrance::OtherEnsemble(_) => {
+    match *not_ready_reason {
+        NotReadyReason::OtherEnsemble(_) => {
             let choices = world.members.iter().filter(|it| it.cluster != 0);
             choices.map(|kept| empty_unless(&|it| [0, kept.cluster].contains(&it.cluster))).collect()
         }
-        Hindrance::MajorityLost => {
+        NotReadyReason::MajorityLost => {
             let (emptied, survivor) =
                 (empty_unless(&|_| false), world.ids().find(|id| world.members[*id].has_data()));
             let forced = |id| world.mount(id, Volume::Forced, world.new_cluster()).with(Some(File::AllLines));
             vec![survivor.map_or(emptied, |id| emptied.set(id, forced(id)))]
         }
-        Hindrance::Replaced(id) => vec![world.set(index_of(id), world.members[index_of(id)].recovered())],
+        NotReadyReason::Replaced(id) => {
+            vec![world.set(index_of(id), world.members[index_of(id)].recovered())]
+        }
         _ => Vec::new(),
     }
 }
 
-impl World {
+impl ModelState {
     pub(super) fn is_in_full_service(&self) -> bool {
         let votes = |it: Member| (it.log, it.trust) == (Log::Full, Trust::Intact);
         self.ids().all(|id| self.serves(id) && votes(self.members[id]))
@@ -169,12 +176,12 @@ impl World {
 }
 
 /// Lists the way to a fault, backwards. Each world has its members in an order of its own.
-fn describe(fault: String, last: World, origins: &HashMap<World, Option<World>>) -> String {
+fn describe(fault: String, last: ModelState, origins: &HashMap<ModelState, Option<ModelState>>) -> String {
     std::iter::successors(Some(last), |it| origins[it])
         .fold(fault, |text, it| format!("{text}\n{}", lines(it)))
 }
 
-fn lines(world: World) -> String {
+fn lines(world: ModelState) -> String {
     let mut text = String::new();
     world.ids().for_each(|id| writeln!(text, "{id}: {:?}", world.members[id]).unwrap());
     text

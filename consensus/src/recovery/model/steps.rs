@@ -5,15 +5,15 @@
 use proto::ClusterId;
 use proto::MemberId;
 
-use super::world::{File, Log, Member, Trust, World};
-use super::world::{index_of, member_id};
-use crate::recovery::commit_survey::voter_ahead_of;
+use super::state::{File, Log, Member, ModelState, Trust};
+use super::state::{index_of, member_id};
+use crate::recovery::commit_probe::voter_ahead_of;
 use crate::recovery::decision::{Decision, Situation, Step};
 
 /// The real decision, or one with an old rule.
 pub(super) type Rules = fn(&Situation) -> Decision;
 
-impl World {
+impl ModelState {
     pub(super) fn running(&self) -> impl Iterator<Item = usize> {
         self.ids().filter(|id| self.members[*id].file.is_some())
     }
@@ -64,7 +64,7 @@ impl World {
         if it.trust == Trust::Intact && situation.has_leader && !situation.must_ask_first() {
             return (self.set(id, Member { refuses: false, ..it }), (Step::Wait, None));
         }
-        let (step, hindrance) = rules(&situation);
+        let (step, not_ready_reason) = rules(&situation);
         let ensemble = situation.ensemble().map_or(0, |it| it.get() as u8);
         // A member without its vote cannot stand, and a leader ends its refusal.
         it.refuses = step == Step::Refuse && (it.trust == Trust::Intact || it.only_voter.is_some());
@@ -80,9 +80,9 @@ impl World {
             }
         }
         match step {
-            Step::Found => {
+            Step::Bootstrap => {
                 (it.log, it.only_voter) =
-                    (Log::Founded, (it.file == Some(File::OwnLine)).then_some(id as u8));
+                    (Log::Bootstrapped, (it.file == Some(File::OwnLine)).then_some(id as u8));
             }
             // The clock makes a claim higher than all earlier ones.
             Step::Claim(_) => {
@@ -112,7 +112,7 @@ impl World {
                 peer.incarnations[id] = peer.incarnations[id].max(it.incarnations[id]);
             }
         }
-        (self.set(id, it), (step, hindrance))
+        (self.set(id, it), (step, not_ready_reason))
     }
 
     /// The world after each member has called its peers, which store its incarnation. Calls never
@@ -187,7 +187,7 @@ impl World {
         let agreeing = self.members.iter().filter(|it| it.file == Some(File::AllLines)).count();
         let grows = it.file == Some(File::AllLines);
         let next = match it.log {
-            Log::Founded => {
+            Log::Bootstrapped => {
                 let log = it.only_voter.map_or(Log::Full, |_| Log::Alone);
                 commit(Member { log, cluster: self.new_cluster(), ..it }, &electors)
             }

@@ -12,7 +12,7 @@ use super::steps::{
     TIMEOUT, all_serve, all_votes_recovered, commits_within, ensemble, fill_log, leader, others, start,
     start_at_newest_level, start_voters, status, wait_for_status, write,
 };
-use crate::Hindrance;
+use crate::NotReadyReason;
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::invariant_checker::InvariantChecker;
 use crate::runtime::rng::SimRng;
@@ -326,7 +326,7 @@ pub(super) async fn wait_for_service_or_advice(cluster: &Arc<SimCluster>, member
             continue;
         }
         let statuses: Vec<_> = members.iter().map(|member| status(cluster, *member)).collect();
-        let has_advice = statuses.iter().any(|it| it.is_majority_lost() || !it.other_history.is_empty());
+        let has_advice = statuses.iter().any(|it| it.is_majority_lost() || !it.diverged_peers.is_empty());
         if has_advice && statuses.iter().all(|it| !it.recovered) {
             return cluster.checker.record("ends with advice", &[]);
         }
@@ -337,7 +337,8 @@ pub(super) async fn wait_for_service_or_advice(cluster: &Arc<SimCluster>, member
 /// Whether any member advises `corral recover` for this one.
 fn is_replaced(cluster: &SimCluster, member: u64) -> bool {
     let advises = |it: &RunningMember| {
-        it.consensus.status().borrow().hindrance == Some(Hindrance::Replaced(MemberId::new(member)))
+        it.consensus.status().borrow().not_ready_reason
+            == Some(NotReadyReason::Replaced(MemberId::new(member)))
     };
     cluster.all_running().iter().any(|(machine, it)| *machine != cluster.size && advises(it))
 }

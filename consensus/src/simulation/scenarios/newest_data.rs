@@ -10,7 +10,7 @@ use super::copies::wait_for_service_or_advice;
 use super::steps::{
     all_serve, all_votes_recovered, leader, start, start_at_newest_level, start_voters, with_defaults, write,
 };
-use crate::lineage::{Landmark, Lineage};
+use crate::lineage::{HashedLogId, Lineage};
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::invariant_checker::InvariantChecker;
 use crate::runtime::rng::SimRng;
@@ -90,7 +90,7 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>) {
 }
 
 /// Checks that no member commits a history without this entry of the witness.
-async fn check_commit_stays(cluster: Arc<SimCluster>, witness: u64, newest: Landmark) {
+async fn check_commit_stays(cluster: Arc<SimCluster>, witness: u64, newest: HashedLogId) {
     loop {
         sleep(Duration::from_millis(20)).await;
         for (member, _) in cluster.all_running().iter().filter(|(_, it)| lineage(it).excludes(newest)) {
@@ -102,7 +102,7 @@ async fn check_commit_stays(cluster: Arc<SimCluster>, witness: u64, newest: Land
 }
 
 fn lineage(running: &RunningMember) -> &Lineage {
-    &running.consensus.member.peers.history().lineage
+    &running.consensus.member.peers.divergence_check().lineage
 }
 
 fn silent_voter_delays_a_restart_by_at_most_a_second() {

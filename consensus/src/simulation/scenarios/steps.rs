@@ -179,7 +179,7 @@ pub(super) async fn commits_within(cluster: &SimCluster, members: &[u64], limit:
     let attempts = members.iter().map(|member| {
         Box::pin(async move {
             let number = cluster.checker.event_count() * 8 + member;
-            let mut client = SessionClient::new(number, 20_000).with_patience(limit);
+            let mut client = SessionClient::new(number, 20_000).with_reply_timeout(limit);
             while client.connect(cluster, cluster.running(*member).unwrap()).await.unwrap().is_none() {}
         })
     });

@@ -24,7 +24,7 @@ fn key(name: &str) -> Option<String> {
     }
     let letters = |text: &str| text.replace(['_', '.', '-'], "").to_ascii_lowercase();
     let wanted = match name {
-        // The folders of the image are fixed.
+        // The directories of the image are fixed.
         "DATA_DIR" | "DATA_LOG_DIR" => return None,
         "SSL_OCPS" => letters("ssl.ocsp"),
         _ => letters(name),

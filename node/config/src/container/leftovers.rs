@@ -30,15 +30,15 @@ pub(super) fn review(
     let points = mounts.lines().filter_map(|mount| mount.split(' ').nth(4));
 
     for point in points.filter(|point| !own.iter().any(|dir| dir.starts_with(point))) {
-        let folders = [Path::new(point).to_owned(), Path::new(point).join("data")];
-        let old_data = folders.iter().find(|folder| host.has_directory(&folder.join("version-2")));
+        let directories = [Path::new(point).to_owned(), Path::new(point).join("data")];
+        let old_data = directories.iter().find(|directory| host.has_directory(&directory.join("version-2")));
 
-        if let Some(folder) = old_data.filter(|_| !has_data) {
+        if let Some(directory) = old_data.filter(|_| !has_data) {
             return Err(ConfigError::general(format!(
                 "{} contains ZooKeeper data, but this member would begin empty in {}: set ZOO_DATA_DIR and \
                  ZOO_DATA_LOG_DIR to the directories of ZooKeeper's snapshots and logs, or remove that \
                  mount",
-                folder.display(),
+                directory.display(),
                 own[0].display()
             )));
         }

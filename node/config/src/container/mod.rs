@@ -114,22 +114,22 @@ fn mounted_file(
 }
 
 fn own_file(variables: &ContainerVariables) -> PathBuf {
-    own_folder(variables).join(variables.get("ZOOCFG").unwrap_or("zoo.cfg"))
+    own_directory(variables).join(variables.get("ZOOCFG").unwrap_or("zoo.cfg"))
 }
 
-fn own_folder(variables: &ContainerVariables) -> &Path {
+fn own_directory(variables: &ContainerVariables) -> &Path {
     Path::new(variables.first(&["ZOOCFGDIR", "ZOO_CONF_DIR"]).unwrap_or("/conf"))
 }
 
 /// Whether the variables name another file than the one that the official image would generate.
 fn names_file(variables: &ContainerVariables) -> bool {
     let generated_in = ["/conf", variables.get("ZOO_CONF_DIR").unwrap_or("/conf")].map(Path::new);
-    variables.get("ZOOCFG").is_some() || !generated_in.contains(&own_folder(variables))
+    variables.get("ZOOCFG").is_some() || !generated_in.contains(&own_directory(variables))
 }
 
 /// The `zoo.cfg` of a package. `None` if a variable or a mounted file shows that the configuration
-/// of a container is meant. Data in a container's folder counts only without Corral's package,
-/// whose file may name the same folder.
+/// of a container is meant. Data in a container's directory counts only without Corral's package,
+/// whose file may name the same directory.
 pub fn installed_file(host: &dyn HostEnvironment) -> Option<&'static Path> {
     let exists = |file: &&Path| !host.read(file).is_err_and(|error| error.kind() == ErrorKind::NotFound);
     let variables = ContainerVariables::of(host);

@@ -196,7 +196,7 @@ fn installed_file_counts_only_without_the_configuration_of_a_container() {
 }
 
 #[test]
-fn file_of_the_package_counts_also_with_data_in_a_folder_of_the_images() {
+fn file_of_the_package_counts_also_with_data_in_a_directory_of_the_images() {
     let mount = ("/proc/self/mountinfo", "1 1 8:1 / /var/lib/zookeeper rw");
     for myid in ["/data/myid", "/var/lib/zookeeper/data/myid"] {
         for file in &INSTALLED_FILES[..2] {

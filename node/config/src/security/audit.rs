@@ -35,7 +35,7 @@ pub(crate) fn validate(
             "Corral loads no Java classes: the events are written to the audit file",
         );
     }
-    let default = || default_folder(settings, flags, host).unwrap_or(data_dir).join("zookeeper_audit.log");
+    let default = || default_directory(settings, flags, host).unwrap_or(data_dir).join("zookeeper_audit.log");
     Ok(Some(AuditConfig {
         file: settings.text("corral.auditFile").map_or_else(default, PathBuf::from),
         file_bytes_max: settings.number("corral.auditFileMaxMiB", 1..=u64::MAX >> 20)?.unwrap_or(10) << 20,
@@ -43,20 +43,20 @@ pub(crate) fn validate(
     }))
 }
 
-/// The folder that ZooKeeper's scripts or systemd name for logs. That of the scripts may belong to
-/// ZooKeeper's user.
-fn default_folder<'a>(
+/// The directory that ZooKeeper's scripts or systemd name for logs. That of the scripts may belong
+/// to ZooKeeper's user.
+fn default_directory<'a>(
     settings: &Settings,
     flags: &'a JavaFlags,
     host: &dyn HostEnvironment,
 ) -> Option<&'a Path> {
     ["ZOO_LOG_DIR", "LOGS_DIRECTORY"].into_iter().find_map(|name| {
-        let folder = flags.variable(name, settings)?;
-        let is_usable = host.may_write_in(Path::new(folder));
+        let directory = flags.variable(name, settings)?;
+        let is_usable = host.may_write_in(Path::new(directory));
         if !is_usable {
             settings
-                .warn(name, &format!("`{folder}` is missing or not writable: the audit log goes to `LOGS_DIRECTORY` or `dataDir`"));
+                .warn(name, &format!("`{directory}` is missing or not writable: the audit log goes to `LOGS_DIRECTORY` or `dataDir`"));
         }
-        is_usable.then(|| Path::new(folder))
+        is_usable.then(|| Path::new(directory))
     })
 }

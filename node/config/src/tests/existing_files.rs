@@ -52,7 +52,7 @@ fn peer_type_that_contradicts_the_server_line_gives_a_warning() {
 }
 
 #[test]
-fn scripts_beside_the_file_name_the_audit_folder_and_the_process_id_file() {
+fn scripts_beside_the_file_name_the_audit_directory_and_the_process_id_file() {
     let zoo_cfg = format!("{STANDALONE}audit.enable=true");
     for (script, expected) in [
         ("BASE=/var\nexport ZOO_LOG_DIR=\"$BASE/log\"", "\"/var/log/zookeeper_audit.log\""),

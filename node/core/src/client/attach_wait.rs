@@ -79,7 +79,7 @@ impl<S: ClientStream> AttachWait<'_, S> {
 
         // While the members wait for their disks, the client would fare no better at another one.
         // The attach may wait for the fsync that is under way, and then for its own.
-        let wait_max = CONNECT_TIMEOUT.max(2 * context.consensus.patience());
+        let wait_max = CONNECT_TIMEOUT.max(2 * context.consensus.sync_limit());
         let mut outcome = pin!(timeout(wait_max, outcome));
         let mut service_lost = pin!(handshake::service_lost(context, request));
 

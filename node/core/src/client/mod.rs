@@ -49,7 +49,8 @@
 //! blocked in a write to its socket. It starts no request while too many of the client's watches
 //! wait for replication. It stops reading the socket when the pipeline is full, so a backlog stays
 //! with its client. The [events](crate::events) of persistent watches wait in their queues until
-//! the client reads. All connections share one [`budget`](crate::overload::budget) of memory and time.
+//! the client reads. All connections share one [`budget`](crate::overload::budget) of memory and
+//! time.
 
 mod accept;
 mod attach_wait;

@@ -38,10 +38,10 @@
 //!   [`WatchManager::snapshot_installed`] computes their events as for a reconnect.
 //! * A watch may be replicated only after its client has moved. [`sent_events`] keeps such a late
 //!   watch from repeating the events of the new connection.
-//! * [`idle_listeners`] keeps clients without events within the history.
+//! * [`idle_watchers`] keeps clients without events within the history.
 //! * A read-only session exists on this member only, so its watches are not replicated.
 
-mod idle_listeners;
+mod idle_watchers;
 pub mod imported_deletions;
 mod kinds;
 mod manager;
@@ -50,7 +50,7 @@ mod replicate;
 mod sent_events;
 mod table;
 
-pub(crate) use idle_listeners::IdleListeners;
+pub(crate) use idle_watchers::IdleWatchers;
 pub(crate) use kinds::{kinds_of, watch_of};
 pub(crate) use manager::{WatchManager, Watcher};
 pub(crate) use pace::UpdatePace;

@@ -138,9 +138,9 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     let text = "has lost its log, as has a majority of the voters: acknowledged writes may be lost";
     let remedy =
         "Stop all members, and run `corral recover --force-new-ensemble` on the one with the newest data.";
-    let remedy = state.hindrance.as_ref().map_or(remedy, |(_, remedy)| remedy);
+    let remedy = state.not_ready_reason.as_ref().map_or(remedy, |(_, remedy)| remedy);
     check(state.is_majority_lost, LOGS_LOST, bad, text, remedy);
-    for peer in &state.other_history {
+    for peer in &state.diverged_peers {
         let text = format!("has diverged from member {peer}: a disk was restored or copied");
         let remedy = "Start all voters; the leader then replaces the data of a diverged minority. If no \
                       leader is elected, stop them, and choose one with `corral recover \
@@ -157,7 +157,7 @@ fn findings(state: &MemberState) -> Vec<Finding> {
         remedy,
     );
     // Older builds name no member.
-    let is_unnamed = state.members_differ && state.other_history.is_empty() && state.other_data.is_empty();
+    let is_unnamed = state.members_differ && state.diverged_peers.is_empty() && state.other_data.is_empty();
     check(is_unnamed, "data differs", bad, "has found that the members have different data", remedy);
     let text = "has detected that the old ZooKeeper ensemble is serving again";
     check(state.zookeeper_serves, "split brain", bad, text, "Stop ZooKeeper: see docs/migration.md.");
@@ -179,8 +179,8 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     }
     let remedy = "Wait for the transfer; the member's log shows its progress. A restart would start it over.";
     check(state.receives_snapshot, "snapshot", warning, "is receiving a snapshot from the leader", remedy);
-    let is_explained = state.hindrance.is_some() || state.is_majority_lost;
-    if let Some((cause, remedy)) = state.hindrance.as_ref().filter(|_| !state.is_majority_lost) {
+    let is_explained = state.not_ready_reason.is_some() || state.is_majority_lost;
+    if let Some((cause, remedy)) = state.not_ready_reason.as_ref().filter(|_| !state.is_majority_lost) {
         let (health, tone) = match state.leader {
             _ if state.is_excluded => (EXCLUDED, bad),
             None => (NO_LEADER, bad),

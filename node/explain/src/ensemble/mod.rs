@@ -62,7 +62,7 @@ impl Roster {
 
     /// Whether no leader is elected however many voters answer.
     fn needs_operator(&self) -> bool {
-        let is_blocked = |state: &MemberState| state.is_majority_lost || !state.other_history.is_empty();
+        let is_blocked = |state: &MemberState| state.is_majority_lost || !state.diverged_peers.is_empty();
         self.leader().is_none() && self.states.values().any(is_blocked)
     }
 
@@ -76,7 +76,7 @@ impl Roster {
     fn lone_outsider(&self) -> Option<(MemberId, &str)> {
         let (id, state) = self.states.first_key_value().filter(|_| self.states.len() == 1)?;
         let is_rejected = self.missing.values().any(|error| matches!(error, InspectError::Rejected(_)));
-        state.hindrance.as_ref().filter(|_| is_rejected).map(|(cause, _)| (*id, cause.as_str()))
+        state.not_ready_reason.as_ref().filter(|_| is_rejected).map(|(cause, _)| (*id, cause.as_str()))
     }
 
     /// The leader of the newest term that any member follows.

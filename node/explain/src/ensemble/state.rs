@@ -39,7 +39,8 @@ pub(crate) struct MemberState {
     pub(super) lacks_vote: bool,
     pub(super) is_excluded: bool,
     /// What keeps it from serving or voting, and the remedy. Older builds do not report it.
-    pub(super) hindrance: Option<(String, String)>,
+    #[serde(rename = "hindrance")]
+    pub(super) not_ready_reason: Option<(String, String)>,
     /// A member of another ensemble that calls it, and whose id its own ensemble lacks.
     pub(super) foreign_caller: Option<MemberId>,
     pub(super) receives_snapshot: bool,
@@ -56,12 +57,14 @@ pub(crate) struct MemberState {
     pub(super) rejects_watches: bool,
     pub(super) members_differ: bool,
     /// The peers in which it has found another history.
-    pub(super) other_history: Vec<MemberId>,
+    #[serde(rename = "other_history")]
+    pub(super) diverged_peers: Vec<MemberId>,
     /// The members whose digest is not that of the majority.
     pub(super) other_data: Vec<MemberId>,
     pub(super) has_history_aside: bool,
-    /// The folders with data that it has given up. Older builds do not report them.
-    pub(super) folders_aside: Vec<String>,
+    /// The directories with data that it has given up. Older builds do not report them.
+    #[serde(rename = "folders_aside")]
+    pub(super) directories_aside: Vec<String>,
     pub(super) is_majority_lost: bool,
     pub(super) id: MemberId,
     pub(super) zookeeper_serves: bool,
@@ -129,8 +132,8 @@ impl MemberState {
             is_fit: Some(consensus.is_fit()),
             lacks_vote: !status.vote_recovered,
             is_excluded: status.excluded,
-            hindrance: status
-                .hindered()
+            not_ready_reason: status
+                .not_ready()
                 .map(|(effect, it)| (format!("{effect}: {it}"), it.remedy().to_owned())),
             is_majority_lost: status.is_majority_lost(),
             foreign_caller: consensus.foreign_caller().filter(|id| !status.members.contains_key(id)),
@@ -147,10 +150,10 @@ impl MemberState {
             is_disk_full: disk.is_full,
             rejects_watches: context.watches.rejects_watches(),
             members_differ: status.members_differ(),
-            other_history: status.other_history.into_iter().collect(),
+            diverged_peers: status.diverged_peers.into_iter().collect(),
             other_data: status.other_data.into_iter().collect(),
             has_history_aside: metrics.histories_aside.get() > 0,
-            folders_aside: metrics.folders_aside.lock().clone(),
+            directories_aside: metrics.directories_aside.lock().clone(),
             id: config.member,
             zookeeper_serves: metrics.zookeeper_serves.get() == 1,
             certificate_seconds_left: certificates.iter().map(|it| it.seconds_left).min(),

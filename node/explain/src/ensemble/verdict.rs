@@ -69,10 +69,10 @@ pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Trou
     conclusion.advice.extend(troubles.advice.into_iter().map(str::to_owned));
 
     // These are no fault, but they take space until the operator deletes them.
-    for (id, state) in roster.states.iter().filter(|(_, state)| !state.folders_aside.is_empty()) {
-        let folders = state.folders_aside.join(", ");
+    for (id, state) in roster.states.iter().filter(|(_, state)| !state.directories_aside.is_empty()) {
+        let directories = state.directories_aside.join(", ");
         let text =
-            format!("Member {id} has moved old data aside, which is kept until you delete it: {folders}");
+            format!("Member {id} has moved old data aside, which is kept until you delete it: {directories}");
         conclusion.evidence.push(Evidence::recorded(None, text));
     }
     conclusion

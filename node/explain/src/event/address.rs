@@ -67,14 +67,15 @@ pub(super) fn choose(judged: &[(&Facts<'_>, EventVerdict<'_>)]) -> usize {
     let change = judged.first().and_then(|(facts, _)| facts.history.changes.first());
     let came_late = |facts: &Facts<'_>, verdict: &EventVerdict<'_>| {
         matches!(verdict, EventVerdict::OpenedLater(_) | EventVerdict::WatchTooLate(_))
-            || change
-                .is_some_and(|it| it.time.is_some_and(|time| facts.story.id.is_opened_after(it.zxid, time)))
+            || change.is_some_and(|it| {
+                it.time.is_some_and(|time| facts.timeline.id.is_opened_after(it.zxid, time))
+            })
     };
     // An expired session stands for its client until a new session watches again.
     let is_over = |facts: &Facts<'_>| {
-        facts.story.end().is_some_and(|(at, end)| {
+        facts.timeline.end().is_some_and(|(at, end)| {
             let mut successors =
-                watchers().filter(|(_, (other, _))| other.story.id.is_opened_after(at.zxid, at.time));
+                watchers().filter(|(_, (other, _))| other.timeline.id.is_opened_after(at.zxid, at.time));
             let was_replaced = change.is_none_or(|it| at.zxid <= it.zxid)
                 && successors.any(|(_, (other, verdict))| !came_late(other, verdict));
             !end.is_expiry || was_replaced

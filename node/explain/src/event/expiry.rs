@@ -19,18 +19,18 @@ pub(super) fn unheard<'a>(
     zxid: Zxid,
     time: Option<Millis>,
 ) -> Option<EventVerdict<'a>> {
-    let story = &facts.story;
+    let timeline = &facts.timeline;
     let unknown = Some(EventVerdict::Unknown(Doubt::Arrival));
     if confirmation(facts, zxid).is_some() {
         return None;
     }
-    let Some((_, end)) = story.end() else {
-        return unknown.filter(|_| story.live.is_none() || !story.is_current);
+    let Some((_, end)) = timeline.end() else {
+        return unknown.filter(|_| timeline.live.is_none() || !timeline.is_current);
     };
     if !end.is_expiry {
         return None;
     }
-    let (Some((_, last)), Some(time)) = (story.connection(end.attachment), time) else { return unknown };
+    let (Some((_, last)), Some(time)) = (timeline.connection(end.attachment), time) else { return unknown };
     let silence = time - last.last_packet;
     let was_closed = last.end.as_ref().is_some_and(|it| it.cause == DisconnectCause::Client);
     let has_missed_ping = silence > Millis::from(end.timeout_ms) / PINGS_PER_TIMEOUT;
@@ -48,6 +48,6 @@ pub(super) fn unheard<'a>(
 
 /// Whether the last connection of an ended session had ended before a time.
 pub(super) fn had_left(facts: &Facts<'_>, time: Option<Millis>) -> bool {
-    let last = facts.story.end().and_then(|(_, end)| facts.story.connection(end.attachment));
+    let last = facts.timeline.end().and_then(|(_, end)| facts.timeline.connection(end.attachment));
     last.and_then(|(_, it)| it.end.as_ref()).zip(time).is_some_and(|(end, time)| end.time < time)
 }

@@ -2,19 +2,19 @@
 use machine::{ChangeKind, FoundChange, Identities, Machine, Millis};
 use node_telemetry::recorder::Moment;
 use node_telemetry::recorder::sessions::KnownWatch;
-use proto::limits::{ITEMS_PER_LOCK_MAX, LOCK_CHILDREN_MAX, TESTIMONY_RECORDS_MAX};
+use proto::limits::{ITEMS_PER_LOCK_MAX, LOCK_CHILDREN_MAX, SESSION_REPORT_RECORDS_MAX};
 use proto::path::ancestors;
 use proto::{Attachment, EventKind, Permissions, Stat, ZnodePath, Zxid};
 
 use super::watches::{self, WatchSpan};
 use crate::inquiry::Replica;
-use crate::session::Story;
+use crate::session::Timeline;
 use crate::tree::search_history;
 
 /// What is known about a session and a path.
 pub(crate) struct Facts<'a> {
     pub(super) history: &'a PathHistory,
-    pub(super) story: Story,
+    pub(super) timeline: Timeline,
     /// The known watches at the path and above it.
     pub(super) spans: Vec<WatchSpan>,
     /// Whether `spans` has each watch that the session has now, or had at its end.
@@ -148,9 +148,9 @@ fn last_changes(stat: &Stat) -> impl Iterator<Item = PathChange> + use<> {
 
 impl<'a> Facts<'a> {
     /// Adds the session's watches to its story.
-    pub(crate) fn new(replica: &impl Replica, history: &'a PathHistory, story: Story) -> Self {
-        let (path, id) = (&history.path, story.id);
-        let (table, knows_table) = match story.end() {
+    pub(crate) fn new(replica: &impl Replica, history: &'a PathHistory, timeline: Timeline) -> Self {
+        let (path, id) = (&history.path, timeline.id);
+        let (table, knows_table) = match timeline.end() {
             Some((_, end)) => (end.first_watches.clone(), end.first_watches.len() == end.watches),
             None => replica.with_state(|machine| {
                 let mut table = Vec::new();
@@ -161,32 +161,37 @@ impl<'a> Facts<'a> {
                 (table, machine.session(id).is_some())
             }),
         };
-        Self { history, spans: watches::rebuild(path, &story.watch_requests, &table), story, knows_table }
+        Self {
+            history,
+            spans: watches::rebuild(path, &timeline.watch_requests, &table),
+            timeline,
+            knows_table,
+        }
     }
 
     /// Whether the records of watches reach back to the opening of the session.
     pub(super) fn knows_all_watches(&self) -> bool {
-        let story = &self.story;
-        story.opened().zip(story.watches_since).is_some_and(|(opened, since)| since < opened)
+        let timeline = &self.timeline;
+        timeline.opened().zip(timeline.watches_since).is_some_and(|(opened, since)| since < opened)
     }
 
     /// Whether the records have every watch that was set after this one.
     pub(super) fn knows_watches_after(&self, span: &WatchSpan) -> bool {
-        self.knows_all_watches() || self.story.watches_since.is_some_and(|since| since.zxid < span.set_at)
+        self.knows_all_watches() || self.timeline.watches_since.is_some_and(|since| since.zxid < span.set_at)
     }
 
     /// The session's present or last attachment, and its timeout in milliseconds.
     pub(super) fn last_attachment(&self) -> (Attachment, Millis) {
-        let live = self.story.live.as_ref().map(|it| (it.attachment, it.timeout_ms));
+        let live = self.timeline.live.as_ref().map(|it| (it.attachment, it.timeout_ms));
         let (attachment, timeout) =
-            live.or(self.story.end().map(|(_, it)| (it.attachment, it.timeout_ms))).unwrap_or_default();
+            live.or(self.timeline.end().map(|(_, it)| (it.attachment, it.timeout_ms))).unwrap_or_default();
         (attachment, timeout.into())
     }
 
     /// The newest attachment that is known to have begun before a transaction.
     pub(super) fn attachment_at(&self, zxid: Zxid) -> Attachment {
-        let attaches = self.story.attaches().filter(|(at, _)| at.zxid < zxid).map(|(_, it)| it.attachment);
-        let connections = self.story.connections.iter().filter(|(_, it)| it.attached_at < zxid);
+        let attaches = self.timeline.attaches().filter(|(at, _)| at.zxid < zxid).map(|(_, it)| it.attachment);
+        let connections = self.timeline.connections.iter().filter(|(_, it)| it.attached_at < zxid);
         attaches.chain(connections.map(|(_, it)| it.attachment)).max().unwrap_or(Attachment::new(1))
     }
 
@@ -201,22 +206,22 @@ impl<'a> Facts<'a> {
         let (last, timeout) = self.last_attachment();
         let is_near = |at: Moment| change.time.is_none_or(|time| (time - at.time).abs() <= timeout);
         (2..=last.get())
-            .any(|number| self.story.attach(Attachment::new(number)).is_none_or(|(at, _)| is_near(at)))
+            .any(|number| self.timeline.attach(Attachment::new(number)).is_none_or(|(at, _)| is_near(at)))
     }
 
     /// Looks at the connection at the time of a change, and at all later ones.
     pub(super) fn coverage(&self, zxid: Zxid, time: Option<Millis>) -> Coverage {
-        let story = &self.story;
+        let timeline = &self.timeline;
         let numbers = self.attachment_at(zxid).get()..=self.last_attachment().0.get();
         let mut coverage = Coverage::default();
         // No member reports more connections, so one of these is lost if there are further ones.
         for number in
-            numbers.take(TESTIMONY_RECORDS_MAX * (2 * story.witnesses.len() + 1)).map(Attachment::new)
+            numbers.take(SESSION_REPORT_RECORDS_MAX * (2 * timeline.witnesses.len() + 1)).map(Attachment::new)
         {
-            let is_lost = match (story.connection(number), story.attach(number)) {
+            let is_lost = match (timeline.connection(number), timeline.attach(number)) {
                 (Some((member, record)), attach) => {
-                    let since = story
-                        .testimonies_of(member)
+                    let since = timeline
+                        .session_reports_of(member)
                         .next()
                         .filter(|run| attach.is_some_and(|(_, it)| it.boot == run.boot));
                     let since = since.and_then(|run| run.notices_since);
@@ -232,14 +237,14 @@ impl<'a> Facts<'a> {
                         || record.end.is_some() && unsent.any(|it| it.zxid == zxid)
                 }
                 // If the member has all its connections, the client had left before it was served.
-                (None, Some((at, attach))) => !story.testimonies_of(attach.member).any(|run| {
+                (None, Some((at, attach))) => !timeline.session_reports_of(attach.member).any(|run| {
                     run.boot == attach.boot && run.connections_since.is_none_or(|since| since < at.time)
                 }),
                 (None, None) => true,
             };
             if is_lost && coverage.lost_until.is_none() {
                 coverage.lost_until =
-                    Some(story.attach(number.next()).map_or(Millis::MIN, |(at, _)| at.time));
+                    Some(timeline.attach(number.next()).map_or(Millis::MIN, |(at, _)| at.time));
             }
         }
         coverage

@@ -24,7 +24,7 @@ use rules::EventVerdict;
 use super::answer::{Answer, Block, Cell, Conclusion, Evidence, Form, Link};
 use super::inspect::Question;
 use super::parameters::client_address;
-use super::session::{Story, successors};
+use super::session::{Timeline, successors};
 use super::tree::{KnownAuthors, describe_author};
 use super::{Inquiry, Parameters, Rejection, session_id};
 
@@ -69,8 +69,8 @@ pub(super) fn explain(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answe
     }
     let mut all = Vec::new();
     for id in ids {
-        let story = Story::gather(ask, id, Some(&path));
-        all.push(Facts::new(ask, &history, story));
+        let timeline = Timeline::gather(ask, id, Some(&path));
+        all.push(Facts::new(ask, &history, timeline));
     }
     let judged: Vec<_> = all.iter().map(|facts| (facts, rules::judge(facts))).collect();
     let Some((facts, verdict)) = judged.get(address::choose(&judged)) else {
@@ -79,7 +79,7 @@ pub(super) fn explain(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answe
         )));
     };
 
-    let id = facts.story.id;
+    let id = facts.timeline.id;
     answer.command = ["explain", "event", &path, "--session", &id.to_string()].map(str::to_owned).into();
     answer.command.extend(until.into_iter().flat_map(|zxid| ["--zxid".to_owned(), zxid.to_string()]));
     let mut conclusion = conclude(ask, facts, verdict, &authors);
@@ -132,19 +132,19 @@ fn conclude(
     });
     let has_lost_watch = matches!(verdict, EventVerdict::SessionEnded(_) | EventVerdict::Unheard(_))
         && !facts.spans.is_empty();
-    let expiry = facts.story.end().filter(|(_, end)| end.is_expiry && has_lost_watch);
+    let expiry = facts.timeline.end().filter(|(_, end)| end.is_expiry && has_lost_watch);
     let later = expiry.and_then(|(at, end)| successors(ask, at, end, Some(path)));
     wording::describe(facts, verdict).because(change.into_iter().chain(later))
 }
 
 fn add_sessions(answer: &mut Answer, judged: &[(&Facts<'_>, EventVerdict<'_>)], explained: &Facts<'_>) {
     let rows = judged.iter().map(|(facts, verdict)| {
-        let (id, history) = (facts.story.id, facts.history);
+        let (id, history) = (facts.timeline.id, facts.history);
         let link = Link::to("explain/event").with("path", &history.path).with("session", id);
         let link = history.until.into_iter().fold(link, |link, zxid| link.with("zxid", zxid));
         let yes = |is_so: bool| Cell::text(if is_so { "yes" } else { "no" });
-        let port = facts.story.connections.last().map(|(_, it)| Cell::text(it.peer.port()));
-        let (watched, is_explained) = (yes(!facts.spans.is_empty()), yes(id == explained.story.id));
+        let port = facts.timeline.connections.last().map(|(_, it)| Cell::text(it.peer.port()));
+        let (watched, is_explained) = (yes(!facts.spans.is_empty()), yes(id == explained.timeline.id));
         vec![Cell::Link(id.to_string(), link), port.into(), Cell::text(verdict.name()), watched, is_explained]
     });
     let columns = ["session", "port", "verdict", "watched_the_path", "explained_here"];
@@ -153,8 +153,8 @@ fn add_sessions(answer: &mut Answer, judged: &[(&Facts<'_>, EventVerdict<'_>)], 
 
 fn add_recent_changes(answer: &mut Answer, facts: &Facts<'_>) {
     let question =
-        Link::to("explain/event").with("path", &facts.history.path).with("session", facts.story.id);
-    let exists = facts.story.live.is_some() || facts.story.end().is_some();
+        Link::to("explain/event").with("path", &facts.history.path).with("session", facts.timeline.id);
+    let exists = facts.timeline.live.is_some() || facts.timeline.end().is_some();
     let rows = recent(facts.history).map(|change| {
         let verdict = if exists { rules::judge_change(facts, change).name() } else { "unknown" };
         let verdict = Cell::Link(verdict.to_owned(), question.clone().with("zxid", change.zxid));

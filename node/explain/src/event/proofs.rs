@@ -31,7 +31,7 @@ impl WatchProofs {
     /// `last` is the last watch before the change that would have reported it.
     pub(super) fn of(facts: &Facts<'_>, change: &PathChange, last: Option<&WatchSpan>) -> Self {
         let (_, session_timeout) = facts.last_attachment();
-        let mut requests = facts.story.watch_requests.iter();
+        let mut requests = facts.timeline.watch_requests.iter();
         Self {
             coverage: facts.coverage(change.zxid, change.time),
             change_time: change.time,

@@ -110,16 +110,16 @@ impl EventVerdict<'_> {
 
 /// Judges the last change that the question includes.
 pub(crate) fn judge<'a>(facts: &'a Facts<'_>) -> EventVerdict<'a> {
-    let Facts { history, story, .. } = facts;
+    let Facts { history, timeline, .. } = facts;
 
     // The record of an event shows its change, even if the history or an old state lacks that.
     if let Some(recorded) = history.until.and_then(|zxid| recorded(facts, zxid)) {
         return recorded;
     }
-    if !story.is_current {
+    if !timeline.is_current {
         return EventVerdict::Unknown(Doubt::CurrentState);
     }
-    if story.live.is_none() && story.end().is_none() {
+    if timeline.live.is_none() && timeline.end().is_none() {
         return EventVerdict::Unknown(Doubt::Session);
     }
 
@@ -139,19 +139,19 @@ pub(crate) fn judge<'a>(facts: &'a Facts<'_>) -> EventVerdict<'a> {
 
 /// Judges one change.
 pub(super) fn judge_change<'a>(facts: &'a Facts<'_>, change: &PathChange) -> EventVerdict<'a> {
-    let story = &facts.story;
+    let timeline = &facts.timeline;
     let zxid = change.zxid;
 
     if let Some(recorded) = recorded(facts, zxid) {
         return recorded;
     }
-    if story.end().is_some_and(|(at, _)| at.zxid <= zxid) {
+    if timeline.end().is_some_and(|(at, _)| at.zxid <= zxid) {
         return EventVerdict::SessionEnded(None);
     }
-    if let Some(opened) = story.opened().filter(|opened| opened.zxid > zxid) {
+    if let Some(opened) = timeline.opened().filter(|opened| opened.zxid > zxid) {
         return EventVerdict::OpenedLater(opened);
     }
-    if !story.is_current {
+    if !timeline.is_current {
         return EventVerdict::Unknown(Doubt::CurrentState);
     }
     if is_in_gap(facts, zxid) {
@@ -368,7 +368,7 @@ fn judge_unrecorded<'a>(facts: &'a Facts<'_>, change: &PathChange, event: &DueEv
 /// Says why no connection has sent an event.
 fn judge_unsent<'a>(facts: &Facts<'_>, event: &DueEvent<'a>) -> EventVerdict<'a> {
     let DueEvent { span, coverage, is_restricted, was_given_up } = *event;
-    let story = &facts.story;
+    let timeline = &facts.timeline;
 
     // The watch may also have been removed only after a catch-up had withheld the event.
     if is_restricted && (coverage.lacks_notices || was_given_up) {
@@ -377,11 +377,11 @@ fn judge_unsent<'a>(facts: &Facts<'_>, event: &DueEvent<'a>) -> EventVerdict<'a>
     if was_given_up {
         return EventVerdict::WatchGivenUp(span);
     }
-    if story.end().is_some() {
+    if timeline.end().is_some() {
         return EventVerdict::SessionEnded(Some(span));
     }
 
-    let connection = match story.live.as_ref().and_then(|live| story.connection(live.attachment)) {
+    let connection = match timeline.live.as_ref().and_then(|live| timeline.connection(live.attachment)) {
         Some((_, connection)) if connection.end.is_none() => connection,
         _ => return EventVerdict::Waiting(span, WaitReason::Disconnected),
     };
@@ -422,7 +422,7 @@ fn judge_descendants<'a>(facts: &'a Facts<'_>) -> Option<EventVerdict<'a>> {
 /// The verdict if a member has recorded that it sent or withheld the event.
 fn recorded<'a>(facts: &'a Facts<'_>, zxid: Zxid) -> Option<EventVerdict<'a>> {
     let path_hash = path_hash(&facts.history.path);
-    for (member, connection) in facts.story.connections.iter().rev() {
+    for (member, connection) in facts.timeline.connections.iter().rev() {
         let mut sent = connection.events.iter().rev().skip(connection.unsent_events);
         let Some(event) = sent.find(|event| event.zxid == zxid && event.path_hash == path_hash) else {
             continue;
@@ -445,19 +445,19 @@ fn recorded<'a>(facts: &'a Facts<'_>, zxid: Zxid) -> Option<EventVerdict<'a>> {
 /// The member that has recorded that it withheld the event, and the time.
 pub(super) fn withholding(facts: &Facts<'_>, zxid: Zxid) -> Option<(MemberId, Millis)> {
     let kind = NoticeKind::Withheld { zxid, path_hash: path_hash(&facts.history.path) };
-    facts.story.notices.iter().find(|(_, it)| it.kind == kind).map(|(member, it)| (*member, it.time))
+    facts.timeline.notices.iter().find(|(_, it)| it.kind == kind).map(|(member, it)| (*member, it.time))
 }
 
 /// Whether a later connection may have sent a withheld event without leaving a record. A client
 /// that has not seen its zxid still lists the watch, or returns with other identities.
 fn may_have_been_sent_later(facts: &Facts<'_>, zxid: Zxid) -> bool {
-    let story = &facts.story;
-    let next_attach = story.attach(facts.attachment_at(zxid).next());
+    let timeline = &facts.timeline;
+    let next_attach = timeline.attach(facts.attachment_at(zxid).next());
     if next_attach.is_some_and(|(_, attach)| attach.seen >= zxid) {
         return false;
     }
 
-    let knows_last_attachment = story.end().is_some() || (story.is_current && story.live.is_some());
+    let knows_last_attachment = timeline.end().is_some() || (timeline.is_current && timeline.live.is_some());
     if !knows_last_attachment {
         return true;
     }
@@ -467,16 +467,16 @@ fn may_have_been_sent_later(facts: &Facts<'_>, zxid: Zxid) -> bool {
 /// The zxid up to which the client has received all events, if it includes this one. If a reconnect
 /// has shown that, also its time.
 pub(super) fn confirmation(facts: &Facts<'_>, zxid: Zxid) -> Option<(Zxid, Option<Millis>)> {
-    let story = &facts.story;
-    let reconnects = story.attaches().map(|(at, attach)| (attach.seen, Some(at.time)));
-    let received = story.live.as_ref().map(|it| it.received).or(story.end().map(|(_, it)| it.received));
+    let timeline = &facts.timeline;
+    let reconnects = timeline.attaches().map(|(at, attach)| (attach.seen, Some(at.time)));
+    let received = timeline.live.as_ref().map(|it| it.received).or(timeline.end().map(|(_, it)| it.received));
     reconnects.chain(received.map(|received| (received, None))).find(|(until, _)| *until >= zxid)
 }
 
 /// Whether a catch-up of the session has lacked this transaction, while it had a watch there.
 fn is_in_gap(facts: &Facts<'_>, zxid: Zxid) -> bool {
     let had_watch = facts.spans.iter().any(|span| span.set_at < zxid);
-    let was_skipped = facts.story.notices.iter().any(|(_, notice)| match notice.kind {
+    let was_skipped = facts.timeline.notices.iter().any(|(_, notice)| match notice.kind {
         NoticeKind::IncompleteCatchUp { since, until } => since < zxid && zxid <= until,
         _ => false,
     });
@@ -493,30 +493,30 @@ enum WatchTransfer {
 }
 
 fn watch_transfer(facts: &Facts<'_>, span: &WatchSpan) -> WatchTransfer {
-    let story = &facts.story;
+    let timeline = &facts.timeline;
     let (last_attachment, _) = facts.last_attachment();
     if span.in_table != TableEntry::Absent || last_attachment == Attachment::new(1) {
         return WatchTransfer::Kept;
     }
 
-    for event in &story.events {
+    for event in &timeline.events {
         let is_rejection = matches!(event.kind, SessionEventKind::WatchesRejected { .. });
-        if is_rejection && event.at.zxid >= span.set_at && story.attaches().any(|(at, _)| at > event.at) {
+        if is_rejection && event.at.zxid >= span.set_at && timeline.attaches().any(|(at, _)| at > event.at) {
             return WatchTransfer::PossiblyLost;
         }
     }
 
-    let knows_all_rejections = story.events_since.is_some_and(|since| since.zxid < span.set_at);
+    let knows_all_rejections = timeline.events_since.is_some_and(|since| since.zxid < span.set_at);
     if knows_all_rejections { WatchTransfer::Kept } else { WatchTransfer::Unknown }
 }
 
 /// Whether the session is still with the member that it had at a change, and that member had
 /// already fallen silent.
 fn had_member_failed(facts: &Facts<'_>, change: &PathChange, coverage: Coverage) -> bool {
-    let Some(live) = &facts.story.live else { return false };
+    let Some(live) = &facts.timeline.live else { return false };
     let Some(time) = change.time else { return false };
 
-    let mut silent = facts.story.witnesses.iter().flat_map(|(_, it)| &it.silent_members);
+    let mut silent = facts.timeline.witnesses.iter().flat_map(|(_, it)| &it.silent_members);
     !coverage.has_sent_later
         && facts.attachment_at(change.zxid) == live.attachment
         && silent.any(|(member, since)| *member == live.member && *since <= time)

@@ -7,7 +7,7 @@ use super::facts::{Facts, PathHistory};
 use super::rules::{Doubt, EventVerdict, WaitReason, confirmation, withholding};
 use super::watches::WatchSpan;
 use crate::answer::{Conclusion, Evidence, Tone, format, watch_name};
-use crate::session::timeline;
+use crate::session::describe_timeline;
 
 const IN_THE_CLIENT: &str = "If the application did not see it, look for a blocked event thread, or for a library that \
                              drops its callbacks when the connection breaks, as kazoo does.";
@@ -21,7 +21,7 @@ const CHROOT: &str = "If the client has a chroot, add it to the path.";
 
 /// The sentence, the evidence and the advice for the verdict about the last change.
 pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclusion {
-    let (story, PathHistory { path, changes, .. }) = (&facts.story, facts.history);
+    let (timeline, PathHistory { path, changes, .. }) = (&facts.timeline, facts.history);
     let zxid = changes.first().map_or(Zxid::ZERO, |last| last.zxid);
     let says = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
     let warns = |text| says(Tone::Warning, text);
@@ -53,20 +53,20 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
                 WaitReason::NoRequestYet => "the client has reconnected, and gets it with its first request",
                 WaitReason::Queued => "it is queued, because the client reads slowly or its member lags",
             };
-            warns(format!("The event for zxid {zxid} is pending: {why}.")).because(timeline(story)).because([span.evidence()])
+            warns(format!("The event for zxid {zxid} is pending: {why}.")).because(describe_timeline(timeline)).because([span.evidence()])
         }
         EventVerdict::SessionEnded(span) => {
-            let end = story.end().map(|(at, end)| (if end.is_expiry { "expired" } else { "was closed" }, format::time(at.time)));
+            let end = timeline.end().map(|(at, end)| (if end.is_expiry { "expired" } else { "was closed" }, format::time(at.time)));
             let (how, time) = end.unwrap_or_default();
             let when = if span.is_some() { "before its client reconnected to receive the event" } else { "before the change" };
             warns(format!("No event was sent: the session {how} at {time}, {when}."))
-                .because(timeline(story).into_iter().chain(span.map(WatchSpan::evidence)))
-                .advise(format!("Watches end with their session. `corral explain session {}` says why it ended.", story.id))
+                .because(describe_timeline(timeline).into_iter().chain(span.map(WatchSpan::evidence)))
+                .advise(format!("Watches end with their session. `corral explain session {}` says why it ended.", timeline.id))
         }
         EventVerdict::Unheard(since) => {
             warns(format!("The session expired: its client was last heard from at {}, so the event has probably not reached it.", format::time(since)))
-                .because(timeline(story))
-                .advise(format!("A socket accepts events even while the network is down. `corral explain session {}` says more.", story.id))
+                .because(describe_timeline(timeline))
+                .advise(format!("A socket accepts events even while the network is down. `corral explain session {}` says more.", timeline.id))
         }
         EventVerdict::OpenedLater(at) => warns(format!("The session was opened after the change at zxid {zxid}."))
             .because([Evidence::recorded(at.time, format!("The session was opened at zxid {}.", at.zxid))])
@@ -111,7 +111,7 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
         }
         EventVerdict::PossiblyLost => {
             says(Tone::Bad, "Corral may have lost the event: a limit was reached before the client reconnected.".to_owned())
-                .because(timeline(story))
+                .because(describe_timeline(timeline))
                 .advise("Have the client read its znodes again. docs/guarantees.md has the limits.")
         }
         EventVerdict::Unknown(doubt) => describe_doubt(facts, zxid, doubt),
@@ -120,7 +120,7 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
 
 /// Says what is known in spite of a doubt.
 fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion {
-    let (story, PathHistory { path, since, stat, changes, deeper, .. }) = (&facts.story, facts.history);
+    let (timeline, PathHistory { path, since, stat, changes, deeper, .. }) = (&facts.timeline, facts.history);
     let deeper = deeper.as_ref().filter(|it| it.zxid > zxid).map(|it| {
         let text = format!(
             "Below it, {} changed at zxid {}. Only a recursive watch at {path} reports that.",
@@ -131,17 +131,17 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
     let watches = facts.spans.iter().rev().take(3).map(WatchSpan::evidence).chain(deeper);
     match doubt {
         Doubt::CurrentState => Conclusion::old_state(),
-        Doubt::Arrival if !story.is_current => Conclusion::old_state(),
+        Doubt::Arrival if !timeline.is_current => Conclusion::old_state(),
         Doubt::Arrival => {
-            let fate = if story.end().is_some() { "expired" } else { "ended" };
+            let fate = if timeline.end().is_some() { "expired" } else { "ended" };
             let lack = format!(
                 "a member sent the event, but the session {fate}, and no record shows that its client was still there"
             );
-            Conclusion::unknown(lack).because(timeline(story))
+            Conclusion::unknown(lack).because(describe_timeline(timeline))
         }
         Doubt::Session => Conclusion::unknown(format_args!(
             "session {} does not exist, and no member remembers its end",
-            story.id
+            timeline.id
         )),
         Doubt::History if stat.is_none() && changes.is_empty() && facts.history.until.is_none() => {
             let lack = format!(
@@ -161,7 +161,7 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
                 false => format!("no watch for the change at zxid {zxid} is known"),
             };
             let begin =
-                story.watches_since.map(|it| Evidence::recorded(it.time, "No earlier watch is recorded."));
+                timeline.watches_since.map(|it| Evidence::recorded(it.time, "No earlier watch is recorded."));
             let found = Conclusion::unknown(format_args!(
                 "{known}, but the records do not have all watches that the session had"
             ));
@@ -173,7 +173,7 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
                 "no watch for the change at zxid {zxid} is known, but the session left or lost a member about \
                  then, whose newest watches may not have been replicated"
             ));
-            let found = found.because(timeline(story).into_iter().chain(watches));
+            let found = found.because(describe_timeline(timeline).into_iter().chain(watches));
             let Some(fired) = fired else { return with_causes_of_no_watch(facts, found) };
             found.because(denial(facts, fired)).advise(format!(
                 "Its last known watch had fired by zxid {fired}. No event was due unless the client set it again."
@@ -182,24 +182,26 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
         Doubt::LateWatch(span) => Conclusion::unknown(
             "the watch was replicated only after the session had moved, so its client may never have had it",
         )
-        .because(timeline(story).into_iter().chain([span.evidence()])),
+        .because(describe_timeline(timeline).into_iter().chain([span.evidence()])),
         Doubt::Connection(span) if span.removal.is_none() && awaits_reconnect(facts, zxid) => {
             let lack =
                 format!("the event for zxid {zxid} was due, but its member is gone or has no record of it");
             Conclusion::unknown(lack)
-                .because(timeline(story).into_iter().chain([span.evidence()]))
+                .because(describe_timeline(timeline).into_iter().chain([span.evidence()]))
                 .advise("Unless the client has the event already, it gets it when it reconnects.")
         }
         Doubt::Connection(span) => Conclusion::unknown(
             "the session had a watch there, but the records of its connection are gone or unavailable",
         )
-        .because(timeline(story).into_iter().chain([span.evidence()]).chain(span.removal_evidence())),
+        .because(
+            describe_timeline(timeline).into_iter().chain([span.evidence()]).chain(span.removal_evidence()),
+        ),
     }
 }
 
 /// Whether the client gets an event that was due, and that it may lack, at its next reconnect.
 fn awaits_reconnect(facts: &Facts<'_>, zxid: Zxid) -> bool {
-    facts.story.live.as_ref().is_some_and(|live| live.attachment == facts.attachment_at(zxid))
+    facts.timeline.live.as_ref().is_some_and(|live| live.attachment == facts.attachment_at(zxid))
         && confirmation(facts, zxid).is_none()
         && !facts.history.at(zxid).any(|it| it.is_restricted)
 }
@@ -215,7 +217,7 @@ fn denial(facts: &Facts<'_>, zxid: Zxid) -> Option<Evidence> {
 
 fn with_causes_of_no_watch(facts: &Facts<'_>, mut conclusion: Conclusion) -> Conclusion {
     if let Some((member, notice)) =
-        facts.story.notices.iter().find(|(_, it)| it.kind == NoticeKind::WatchRejected)
+        facts.timeline.notices.iter().find(|(_, it)| it.kind == NoticeKind::WatchRejected)
     {
         let text = format!("Member {member} began to reject the session's watches for lack of memory.");
         conclusion = conclusion.because([Evidence::recorded(notice.time, text)]).advise(
@@ -253,8 +255,10 @@ fn delivery(
     let sent =
         Evidence::recorded(event.time, format!("Member {member} sent it to {}, {how}.", connection.peer));
     // A close by the client ends its connection in order.
-    let was_closed =
-        facts.story.end().is_some_and(|(_, end)| !end.is_expiry && end.attachment == connection.attachment);
+    let was_closed = facts
+        .timeline
+        .end()
+        .is_some_and(|(_, end)| !end.is_expiry && end.attachment == connection.attachment);
     let broken = connection.end.as_ref().filter(|_| !was_closed).map(|end| {
         Evidence::recorded(
             end.time,

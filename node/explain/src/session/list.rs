@@ -8,7 +8,7 @@ use proto::limits::{ENDING_ITEMS_MAX, PAGE_ROWS_MAX};
 use proto::{MemberId, Permissions, SessionId, ZnodePath};
 use serde::{Deserialize, Serialize};
 
-use super::{EndFilter, Story, verdict};
+use super::{EndFilter, Timeline, verdict};
 use crate::answer::{Answer, Block, Cell, Form, Link, Tone};
 use crate::inspect::Question;
 use crate::parameters::client_address;
@@ -131,7 +131,7 @@ pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, 
         answer.next = (ends.len() > limit).then(|| link.with("after", ends[limit - 1].at.zxid));
         let ends = ends.iter().take(limit).filter_map(|it| Some((it.at, it.session, it.end()?)));
         let rows = ends.enumerate().map(|(place, (at, id, end))| {
-            let story = (place < EXPLAINED_ROWS).then(|| Story::gather(ask, id, None));
+            let timeline = (place < EXPLAINED_ROWS).then(|| Timeline::gather(ask, id, None));
             let how = if end.is_expiry {
                 Cell::State("expired", Tone::Warning)
             } else {
@@ -147,12 +147,12 @@ pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, 
                 member,
                 watches,
                 ephemerals,
-                story
+                timeline
                     .as_ref()
                     .filter(|_| end.is_expiry)
                     .map(|it| Cell::text(verdict::judge(it).name()))
                     .into(),
-                story
+                timeline
                     .as_ref()
                     .and_then(|it| it.connections.last())
                     .map(|(_, it)| Cell::text(&it.users))

@@ -1,12 +1,13 @@
 //! Shows sessions, and says why one has ended.
 //!
-//! [`story`] joins what all members know about one session, [`verdict`] judges it, and [`wording`]
-//! says it. [`stale`] finds clients that have not set their watches again after an expiry.
+//! [`timeline`] joins what all members know about one session, [`verdict`] judges it, and
+//! [`wording`] says it. [`stale`] finds clients that have not set their watches again after an
+//! expiry.
 
 mod ended;
 mod list;
 mod stale;
-pub(super) mod story;
+pub(super) mod timeline;
 pub(super) mod verdict;
 mod wording;
 
@@ -19,8 +20,8 @@ use node_telemetry::recorder::sessions::{KnownWatch, SessionEnd};
 use proto::limits::{PAGE_ROWS, PAGE_ROWS_MAX};
 use proto::{EventKind, SessionId};
 pub(super) use stale::{STALE_CLIENT_ADVICE, find_stale_clients, stale_clients, still_stale, successors};
-pub(super) use story::{Story, occasion, testify};
-pub(super) use wording::timeline;
+pub(super) use timeline::{Timeline, occasion, testify};
+pub(super) use wording::describe_timeline;
 
 use super::Inquiry;
 use super::answer::{Answer, Block, Cell, Evidence, Link, format, watch_name};
@@ -31,10 +32,11 @@ const SAME_TIME: Millis = 10_000;
 
 /// Answers `corral explain session`.
 pub(super) fn explain(ask: &mut Inquiry<'_>, id: SessionId) -> Answer {
-    let story = Story::gather(ask, id, None);
+    let timeline = Timeline::gather(ask, id, None);
     let mut answer = Answer::new(format!("Session {id}"), &["explain", "session", &id.to_string()]);
-    let mut conclusion = wording::describe(&story, &verdict::judge(&story)).because(timeline(&story));
-    let (watches, ephemerals) = match story.end() {
+    let mut conclusion =
+        wording::describe(&timeline, &verdict::judge(&timeline)).because(describe_timeline(&timeline));
+    let (watches, ephemerals) = match timeline.end() {
         Some((at, end)) => {
             if end.is_expiry {
                 conclusion =
@@ -50,7 +52,7 @@ pub(super) fn explain(ask: &mut Inquiry<'_>, id: SessionId) -> Answer {
     };
     ask.is_partial |= watches.len().max(ephemerals.len()) == PAGE_ROWS;
     answer.conclusion = Some(conclusion);
-    if ask.viewer.is_writer && story.live.is_some() {
+    if ask.viewer.is_writer && timeline.live.is_some() {
         answer.blocks.push(Block::Links(vec![(
             "End this session…".to_owned(),
             Link::to("preview/end").with("session", id),
@@ -72,11 +74,11 @@ pub(super) fn explain(ask: &mut Inquiry<'_>, id: SessionId) -> Answer {
     answer.add_table("watches", &["path", "kind", "set_at", "fired_at", ""], rows.collect());
     let rows = ephemerals.iter().map(|path| vec![Cell::Path(path.to_string())]);
     answer.add_table(
-        if story.live.is_some() { "ephemerals" } else { "deleted_ephemerals" },
+        if timeline.live.is_some() { "ephemerals" } else { "deleted_ephemerals" },
         &["path"],
         rows.collect(),
     );
-    let events = story
+    let events = timeline
         .connections
         .iter()
         .rev()

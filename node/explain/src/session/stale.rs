@@ -19,7 +19,7 @@ use proto::limits::{ITEMS_PER_LOCK_MAX, STALE_CLIENT_DELAY};
 use proto::path::ancestors;
 use proto::{SessionId, ZnodePath, Zxid};
 
-use super::{OpenConnections, Story};
+use super::{OpenConnections, Timeline};
 use crate::Inquiry;
 use crate::answer::{Evidence, format};
 use crate::inspect::Question;
@@ -174,11 +174,11 @@ fn has_returned(ask: &mut Inquiry<'_>, event: &SessionEvent) -> bool {
     let Some(end) = event.end() else { return false };
     let mut later = later_sessions(ask, event.at, end);
     later.retain(|id| ask.read(|machine| is_bare_successor(machine, *id, end)));
-    let (story, open) =
-        (Story::gather(ask, event.session, None), OpenConnections::gather(ask, later.clone(), None));
+    let (timeline, open) =
+        (Timeline::gather(ask, event.session, None), OpenConnections::gather(ask, later.clone(), None));
     let mut logins = later.iter().filter_map(|id| open.of_session(*id)).map(|it| &it.users);
     // If the old member has died with its record, only a client without a login is recognized.
-    logins.any(|users| users == story.connections.last().map_or("", |(_, old)| &old.users))
+    logins.any(|users| users == timeline.connections.last().map_or("", |(_, old)| &old.users))
 }
 
 /// The live sessions that the address of an ended one has opened since, oldest first.

@@ -11,7 +11,7 @@ use node_telemetry::recorder::series::{MemberEvent, MemberEventKind};
 use node_telemetry::recorder::sessions::SessionEnd;
 use proto::MemberId;
 
-use super::story::{LiveSession, Story};
+use super::timeline::{LiveSession, Timeline};
 
 /// An outage of its member is the cause of an expiry if it lasted for this part of the timeout.
 const OUTAGE_DIVISOR: Millis = 3;
@@ -96,15 +96,17 @@ impl SessionVerdict<'_> {
 }
 
 /// Judges a session.
-pub(crate) fn judge(story: &Story) -> SessionVerdict<'_> {
-    match (story.end(), &story.live) {
-        (Some((at, end)), _) if end.is_expiry => SessionVerdict::Expired(at, end, find_cause(story, at, end)),
+pub(crate) fn judge(timeline: &Timeline) -> SessionVerdict<'_> {
+    match (timeline.end(), &timeline.live) {
+        (Some((at, end)), _) if end.is_expiry => {
+            SessionVerdict::Expired(at, end, find_cause(timeline, at, end))
+        }
         (Some((at, _)), _) => SessionVerdict::Closed(at),
-        _ if !story.is_current => SessionVerdict::OldState,
+        _ if !timeline.is_current => SessionVerdict::OldState,
         (None, None) => SessionVerdict::Forgotten,
-        (None, Some(live)) => match story.connection(live.attachment) {
+        (None, Some(live)) => match timeline.connection(live.attachment) {
             Some((_, open)) if open.end.is_none() => SessionVerdict::Connected(live, open),
-            _ if story.testimonies_of(live.member).next().is_some_and(|it| !it.is_off) => {
+            _ if timeline.session_reports_of(live.member).next().is_some_and(|it| !it.is_off) => {
                 SessionVerdict::Disconnected(live)
             }
             _ => SessionVerdict::Unseen(live),
@@ -112,28 +114,28 @@ pub(crate) fn judge(story: &Story) -> SessionVerdict<'_> {
     }
 }
 
-fn find_cause<'a>(story: &'a Story, at: Moment, end: &'a SessionEnd) -> Result<Cause<'a>, Doubt> {
-    if let Some(operator) = operator(story, end) {
+fn find_cause<'a>(timeline: &'a Timeline, at: Moment, end: &'a SessionEnd) -> Result<Cause<'a>, Doubt> {
+    if let Some(operator) = operator(timeline, end) {
         return Ok(Cause::Operator(operator));
     }
     if end.member.get() == 0 && end.boot == Some(0) {
         return Ok(Cause::NeverMigrated);
     }
     let timeout = Millis::from(end.timeout_ms);
-    let last = story.connection(end.attachment).map(|(_, record)| record);
+    let last = timeline.connection(end.attachment).map(|(_, record)| record);
     // The leader knows that no operator has ended the session. So does a silence of a whole
     // timeout.
     if end.decision.is_none() && last.is_none_or(|last| at.time - last.last_packet < timeout) {
         return Err(if last.is_some() { Doubt::Decision } else { Doubt::Connection });
     }
-    if let Some(outage) = find_outage(story, at, end) {
+    if let Some(outage) = find_outage(timeline, at, end) {
         return Ok(Cause::MemberFailed(outage));
     }
     let last = last.ok_or(Doubt::Connection)?;
     // Only the end of the connection shows whether its member had read everything.
     let disconnect = last.end.as_ref().ok_or(Doubt::Connection)?;
     let Disconnect { time: ended_at, cause: ended_by, .. } = *disconnect;
-    let mut runs = story.testimonies_of(end.member).filter(|it| Some(it.boot) == end.boot);
+    let mut runs = timeline.session_reports_of(end.member).filter(|it| Some(it.boot) == end.boot);
     if !runs.any(|it| it.outages_during.start <= at.time - timeout && ended_at <= it.outages_during.end) {
         return Err(Doubt::Connection);
     }
@@ -144,7 +146,7 @@ fn find_cause<'a>(story: &'a Story, at: Moment, end: &'a SessionEnd) -> Result<C
         || matches!(ended_by, DisconnectCause::Silence | DisconnectCause::Session);
 
     if !was_open {
-        after_disconnect(story, at, timeout, disconnect)
+        after_disconnect(timeline, at, timeout, disconnect)
     } else if at.time - ended_at >= timeout / 2 {
         // The member itself may have stood still, and have taken that for silence.
         Err(Doubt::Connection)
@@ -157,9 +159,9 @@ fn find_cause<'a>(story: &'a Story, at: Moment, end: &'a SessionEnd) -> Result<C
     }
 }
 
-fn operator<'a>(story: &'a Story, end: &'a SessionEnd) -> Option<&'a str> {
+fn operator<'a>(timeline: &'a Timeline, end: &'a SessionEnd) -> Option<&'a str> {
     // A leader of an older release has only the notice.
-    let noticed = story.notices.iter().find_map(|(_, notice)| match &notice.kind {
+    let noticed = timeline.notices.iter().find_map(|(_, notice)| match &notice.kind {
         NoticeKind::EndedByOperator { operator } => Some(operator.as_str()),
         _ => None,
     });
@@ -167,10 +169,10 @@ fn operator<'a>(story: &'a Story, end: &'a SessionEnd) -> Option<&'a str> {
 }
 
 /// An outage of the session's member, as that member or else the leader has seen it.
-fn find_outage(story: &Story, at: Moment, end: &SessionEnd) -> Option<Outage> {
+fn find_outage(timeline: &Timeline, at: Moment, end: &SessionEnd) -> Option<Outage> {
     let timeout = Millis::from(end.timeout_ms);
     let is_long = |millis: Millis| millis >= timeout / OUTAGE_DIVISOR;
-    let runs = story.testimonies_of(end.member);
+    let runs = timeline.session_reports_of(end.member);
     let mut events = runs.flat_map(|run| run.outages.iter().map(move |event| (run.boot, event)));
     let own_view = events.find_map(|(boot, &MemberEvent { time, kind })| match kind {
         MemberEventKind::Stalled { millis } => {
@@ -189,13 +191,13 @@ fn find_outage(story: &Story, at: Moment, end: &SessionEnd) -> Option<Outage> {
 
 /// Says why a client whose connection had ended got no new one in time.
 fn after_disconnect<'a>(
-    story: &'a Story,
+    timeline: &'a Timeline,
     at: Moment,
     timeout: Millis,
     disconnect: &'a Disconnect,
 ) -> Result<Cause<'a>, Doubt> {
     let mut refusals =
-        story.witnesses.iter().flat_map(|(id, it)| it.refused.iter().map(move |refused| (*id, refused)));
+        timeline.witnesses.iter().flat_map(|(id, it)| it.refused.iter().map(move |refused| (*id, refused)));
     // A gap in the service ends no session, because the client has its timeout afterwards.
     let is_cause = |it: &RefusedConnection| {
         (disconnect.time..=at.time).contains(&it.time)
@@ -205,17 +207,19 @@ fn after_disconnect<'a>(
         return Ok(Cause::Refused(member, refused));
     }
     let knows_refusals = |member: &MemberId| {
-        story.testimonies_of(*member).any(|it| it.refused_since.is_some_and(|since| since <= disconnect.time))
+        timeline
+            .session_reports_of(*member)
+            .any(|it| it.refused_since.is_some_and(|since| since <= disconnect.time))
     };
-    if let Some(member) = story.members.iter().find(|member| !knows_refusals(member)) {
+    if let Some(member) = timeline.members.iter().find(|member| !knows_refusals(member)) {
         return Err(Doubt::Refusals(*member));
     }
     if disconnect.cause == DisconnectCause::Member {
         return Ok(Cause::ClosedByMember(disconnect));
     }
-    match story.events.iter().find(|event| event.at >= at && event.is_rejected_attach()) {
+    match timeline.events.iter().find(|event| event.at >= at && event.is_rejected_attach()) {
         Some(late) => Ok(Cause::ReturnedTooLate(late.at.time - at.time)),
-        None if story.knows_returns => Ok(Cause::NeverReturned),
+        None if timeline.knows_returns => Ok(Cause::NeverReturned),
         None => Err(Doubt::Returns),
     }
 }

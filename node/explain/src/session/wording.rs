@@ -4,7 +4,7 @@ use node_telemetry::recorder::Moment;
 use node_telemetry::recorder::connections::NoticeKind;
 use node_telemetry::recorder::sessions::{Attach, SessionEnd, SessionEvent, SessionEventKind};
 
-use super::story::{LiveSession, Story};
+use super::timeline::{LiveSession, Timeline};
 use super::verdict::{Cause, Doubt, Outage, SessionVerdict};
 use crate::answer::{Conclusion, Evidence, Tone, format};
 
@@ -12,7 +12,7 @@ const OTHER_MEMBERS: &str =
     "Give the client the addresses of all members, and a session timeout that leaves time to try them.";
 
 /// The sentence and the advice for a verdict.
-pub(super) fn describe(story: &Story, verdict: &SessionVerdict<'_>) -> Conclusion {
+pub(super) fn describe(timeline: &Timeline, verdict: &SessionVerdict<'_>) -> Conclusion {
     let says = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
     match verdict {
         SessionVerdict::Connected(LiveSession { member, address, timeout_ms, .. }, open) => {
@@ -23,7 +23,7 @@ pub(super) fn describe(story: &Story, verdict: &SessionVerdict<'_>) -> Conclusio
             says(Tone::Good, text).because([Evidence::recorded(open.last_packet, "Its last packet arrived.")])
         }
         SessionVerdict::Disconnected(LiveSession { address, .. }) => {
-            let left = story.expires_in().map(format::millis);
+            let left = timeline.expires_in().map(format::millis);
             let left = left
                 .map(|left| format!(" It expires in {left} unless its client returns."))
                 .unwrap_or_default();
@@ -33,7 +33,7 @@ pub(super) fn describe(story: &Story, verdict: &SessionVerdict<'_>) -> Conclusio
             )
         }
         SessionVerdict::Unseen(LiveSession { member, .. }) => {
-            let lack = silence_or(story, *member, "has no recorder: `corral.recorderMiB` is 0");
+            let lack = silence_or(timeline, *member, "has no recorder: `corral.recorderMiB` is 0");
             Conclusion::unknown(format_args!("the session is alive, but its member {member} {lack}"))
         }
         SessionVerdict::Closed(at) => {
@@ -56,10 +56,10 @@ pub(super) fn describe(story: &Story, verdict: &SessionVerdict<'_>) -> Conclusio
             });
             says(Tone::Warning, text).because(refusal).advise(advice)
         }
-        SessionVerdict::Expired(at, end, Err(doubt)) => describe_doubt(story, *at, end, *doubt),
+        SessionVerdict::Expired(at, end, Err(doubt)) => describe_doubt(timeline, *at, end, *doubt),
         SessionVerdict::Forgotten => Conclusion::unknown(format_args!(
             "session {} does not exist, and no member remembers its end",
-            story.id
+            timeline.id
         ))
         .advise("`corral sessions --ended` lists the sessions that the members remember."),
         SessionVerdict::OldState => Conclusion::old_state(),
@@ -123,17 +123,17 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
     }
 }
 
-fn describe_doubt(story: &Story, at: Moment, end: &SessionEnd, doubt: Doubt) -> Conclusion {
+fn describe_doubt(timeline: &Timeline, at: Moment, end: &SessionEnd, doubt: Doubt) -> Conclusion {
     let lack = match doubt {
         Doubt::Decision => {
             ", but the leader of that time has no record of it, or is not responding".to_owned()
         }
         Doubt::Connection => {
-            let lack = silence_or(story, end.member, "lacks the records of that time");
+            let lack = silence_or(timeline, end.member, "lacks the records of that time");
             format!(", but member {}, which had its last connection, {lack}", end.member)
         }
         Doubt::Refusals(member) => {
-            let lack = silence_or(story, member, "lacks the records of that time");
+            let lack = silence_or(timeline, member, "lacks the records of that time");
             format!(
                 " after its connection had ended, but member {member}, where its client may have tried, {lack}"
             )
@@ -146,16 +146,16 @@ fn describe_doubt(story: &Story, at: Moment, end: &SessionEnd, doubt: Doubt) -> 
 }
 
 /// Says why a member does not help: it is silent, or else has this lack.
-fn silence_or(story: &Story, member: proto::MemberId, lack: &'static str) -> &'static str {
-    if story.testimonies_of(member).next().is_some() { lack } else { "is not responding" }
+fn silence_or(timeline: &Timeline, member: proto::MemberId, lack: &'static str) -> &'static str {
+    if timeline.session_reports_of(member).next().is_some() { lack } else { "is not responding" }
 }
 
 /// Everything that happened to the session and its connections.
-pub(crate) fn timeline(story: &Story) -> Vec<Evidence> {
-    let events = story.events.iter().map(|SessionEvent { at, kind, .. }| {
+pub(crate) fn describe_timeline(timeline: &Timeline) -> Vec<Evidence> {
+    let events = timeline.events.iter().map(|SessionEvent { at, kind, .. }| {
         let text = match kind {
             SessionEventKind::Attached(Attach { attachment, member, address, seen, .. }) => {
-                let record = story.connection(*attachment).map(|(_, it)| it);
+                let record = timeline.connection(*attachment).map(|(_, it)| it);
                 let from = record.map_or_else(|| address.clone(), |it| it.peer.to_string());
                 let users = record.filter(|it| !it.users.is_empty()).map(|it| format!(" ({})", it.users)).unwrap_or_default();
                 match attachment.get() {
@@ -177,7 +177,7 @@ pub(crate) fn timeline(story: &Story) -> Vec<Evidence> {
         };
         Evidence::recorded(at.time, text)
     });
-    let ends = story.connections.iter().filter_map(|(member, it)| {
+    let ends = timeline.connections.iter().filter_map(|(member, it)| {
         let end = it.end.as_ref()?;
         let silence = format::millis(end.time - it.last_packet);
         let text = format!(
@@ -186,7 +186,7 @@ pub(crate) fn timeline(story: &Story) -> Vec<Evidence> {
         );
         Some(Evidence::recorded(end.time, text))
     });
-    let notices = story.notices.iter().filter_map(|(member, notice)| {
+    let notices = timeline.notices.iter().filter_map(|(member, notice)| {
         let text = match &notice.kind {
             NoticeKind::Withheld { .. } => return None,
             NoticeKind::IncompleteCatchUp { since, .. } => {

@@ -1,15 +1,15 @@
 //! Checks that fewer facts give the same verdict or none.
 //!
-//! A [`world`] runs twice from one seed: once with all records, and once with small rings, a short
-//! history, restarted and silent members, or an old state. Then both get the same questions.
+//! A [`ensemble`] runs twice from one seed: once with all records, and once with small rings, a
+//! short history, restarted and silent members, or an old state. Then both get the same questions.
 
-mod world;
+mod ensemble;
 
 use std::collections::BTreeMap;
 
+use ensemble::{Losses, ModelEnsemble, PATHS};
 use machine::Machine;
 use proto::{SessionId, ZnodePath, Zxid};
-use world::{Losses, PATHS, World};
 
 use super::event::facts::{Facts, PathHistory};
 use super::event::rules;
@@ -37,20 +37,20 @@ enum Question {
     Znode(ZnodePath),
 }
 
-fn ask(world: &World, question: &Question) -> &'static str {
+fn ask(ensemble: &ModelEnsemble, question: &Question) -> &'static str {
     match question {
         Question::Event(path, until) => {
-            let mut history = PathHistory::find(&world.machine, path, *until);
-            let authors = world.authors(&Vec::from_iter(history.changes.iter().map(|it| it.zxid)), None);
+            let mut history = PathHistory::find(&ensemble.machine, path, *until);
+            let authors = ensemble.authors(&Vec::from_iter(history.changes.iter().map(|it| it.zxid)), None);
             for change in &mut history.changes {
                 change.time = authors.get(change.zxid).map(|it| it.at.time).or(change.time);
             }
-            rules::judge(&Facts::new(&world.machine, &history, world.story(Some(path)))).name()
+            rules::judge(&Facts::new(&ensemble.machine, &history, ensemble.timeline(Some(path)))).name()
         }
-        Question::Session => verdict::judge(&world.story(None)).name(),
+        Question::Session => verdict::judge(&ensemble.timeline(None)).name(),
         Question::Znode(path) => {
-            let facts = ZnodeFacts::find(&world.machine, path, world.is_current);
-            last_change::judge(&facts, &world.authors(&facts.zxids(), Some(path))).name()
+            let facts = ZnodeFacts::find(&ensemble.machine, path, ensemble.is_current);
+            last_change::judge(&facts, &ensemble.authors(&facts.zxids(), Some(path))).name()
         }
     }
 }
@@ -64,7 +64,7 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
     let seeds = std::env::var("CORRAL_SEEDS").map_or(SEEDS, |it| SEEDS.max(it.parse().unwrap()));
     for seed in 0..seeds {
         let losses = Losses::random(seed);
-        let (whole, partial) = (World::run(seed, &Losses::none()), World::run(seed, &losses));
+        let (whole, partial) = (ModelEnsemble::run(seed, &Losses::none()), ModelEnsemble::run(seed, &losses));
         let paths = PATHS.map(|path| ZnodePath::parse(path).unwrap());
         let events = whole.events.iter().map(|event| Question::Event(event.path.clone(), Some(event.zxid)));
         let last = paths
@@ -87,17 +87,17 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
                 Question::Znode(path) => (verdict == "deleted") != whole.machine.contains(path),
             };
             if !is_true || fewer != verdict && fewer != "unknown" {
-                let story = format!("seed {seed}, {question:?}, {losses:?}\n{}", whole.log.join("\n"));
+                let timeline = format!("seed {seed}, {question:?}, {losses:?}\n{}", whole.log.join("\n"));
                 let kind =
                     if is_true { format!("{verdict} became {fewer}") } else { format!("{verdict} is false") };
-                let known = failures.entry(kind).or_insert_with(|| story.clone());
-                *known = std::cmp::min_by_key(story, known.clone(), String::len);
+                let known = failures.entry(kind).or_insert_with(|| timeline.clone());
+                *known = std::cmp::min_by_key(timeline, known.clone(), String::len);
             }
             let [given, kept] = seen.entry(verdict).or_default();
             (*given, *kept) = (*given + 1, *kept + u32::from(fewer == verdict));
         }
     }
-    failures.iter().for_each(|(kind, story)| println!("{kind}: {story}\n"));
+    failures.iter().for_each(|(kind, timeline)| println!("{kind}: {timeline}\n"));
     assert!(failures.is_empty(), "{:?}", failures.keys());
     println!("{seen:?}");
     // Rules that always say "unknown" would pass so far.

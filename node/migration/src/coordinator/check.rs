@@ -4,21 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::server_line::is_wildcard;
 
-use super::survey::Survey;
+use super::overview::Overview;
 use crate::report::Report;
 use crate::review::{Finding, FindingKind};
 
 /// The findings for the whole ensemble, with the changes last.
-pub(super) fn findings(survey: &Survey, are_clients_prepared: bool) -> Vec<Finding> {
+pub(super) fn findings(overview: &Overview, are_clients_prepared: bool) -> Vec<Finding> {
     let mut members_by_finding: BTreeMap<&Finding, Vec<MemberId>> = BTreeMap::new();
-    for report in survey.reports.values() {
+    for report in overview.reports.values() {
         for finding in &report.findings {
             members_by_finding.entry(finding).or_default().push(report.member);
         }
     }
     let mut findings = Vec::new();
     for (Finding { kind, text }, members) in members_by_finding {
-        let is_common = members.len() == survey.reports.len();
+        let is_common = members.len() == overview.reports.len();
         findings.push(match kind {
             FindingKind::NewAddress if are_clients_prepared => continue,
             FindingKind::NewAddress if is_common => {
@@ -33,24 +33,24 @@ pub(super) fn findings(survey: &Survey, are_clients_prepared: bool) -> Vec<Findi
     }
 
     let change = |text| FindingKind::Change.with(text);
-    let builds: BTreeSet<&str> = survey.reports.values().map(|report| report.build.as_str()).collect();
+    let builds: BTreeSet<&str> = overview.reports.values().map(|report| report.build.as_str()).collect();
     if builds.len() > 1 {
         findings.push(change(format!(
             "the members differ: {builds:?}. Give them one version and `corral.featureLevelMax`"
         )));
     }
-    let voters = survey.voters();
-    if survey.reports.values().any(|report| report.voters != voters) {
+    let voters = overview.voters();
+    if overview.reports.values().any(|report| report.voters != voters) {
         findings
             .push(change("the members name different voters: give them the same server lines".to_owned()));
     }
-    let down = survey.members_except(Report::runs);
+    let down = overview.members_except(Report::runs);
     if !down.is_empty() {
         findings.push(change(format!(
             "the members {down:?} do not answer: start them with `corral.migrateFrom`"
         )));
     }
-    for (id, server) in survey.old_servers().iter().filter(|(_, server)| is_wildcard(&server.host)) {
+    for (id, server) in overview.old_servers().iter().filter(|(_, server)| is_wildcard(&server.host)) {
         findings.push(change(format!(
             "ZooKeeper's server {id} is known only as {}: name its host in the file of `corral.migrateFrom`",
             server.host
@@ -74,9 +74,10 @@ mod tests {
             phase: Phase::Following,
             ..Report::default()
         };
-        let mut survey = Survey { reports: [1, 2, 3].map(MemberId::new).map(|id| (id, report(id))).into() };
-        alter(survey.reports.get_mut(&MemberId::new(3)).unwrap());
-        let changes = findings(&survey, false).into_iter().filter(|it| it.kind == FindingKind::Change);
+        let mut overview =
+            Overview { reports: [1, 2, 3].map(MemberId::new).map(|id| (id, report(id))).into() };
+        alter(overview.reports.get_mut(&MemberId::new(3)).unwrap());
+        let changes = findings(&overview, false).into_iter().filter(|it| it.kind == FindingKind::Change);
         changes.map(|finding| finding.text).collect()
     }
 
@@ -92,17 +93,17 @@ mod tests {
 
     #[test]
     fn host_of_an_old_server_comes_from_a_member_that_knows_its_name() {
-        let survey = |hosts: &[&str]| {
+        let overview = |hosts: &[&str]| {
             let report = |(member, host): (MemberId, &&str)| {
                 let mut report = Report { member, phase: Phase::Following, ..Report::default() };
                 let server = OldServer { host: (*host).to_owned(), addresses: Vec::new(), is_voter: true };
                 report.record.old_servers.insert(MemberId::new(1), server);
                 (member, report)
             };
-            Survey { reports: (1..).map(MemberId::new).zip(hosts).map(report).collect() }
+            Overview { reports: (1..).map(MemberId::new).zip(hosts).map(report).collect() }
         };
-        assert_eq!(survey(&["0.0.0.0", "zoo1", "::"]).old_servers()[&MemberId::new(1)].host, "zoo1");
-        assert_eq!(survey(&["zoo1", "localhost"]).old_servers()[&MemberId::new(1)].host, "zoo1");
-        assert!(findings(&survey(&["0.0.0.0"; 2]), false)[0].text.contains("known only as 0.0.0.0"));
+        assert_eq!(overview(&["0.0.0.0", "zoo1", "::"]).old_servers()[&MemberId::new(1)].host, "zoo1");
+        assert_eq!(overview(&["zoo1", "localhost"]).old_servers()[&MemberId::new(1)].host, "zoo1");
+        assert!(findings(&overview(&["0.0.0.0"; 2]), false)[0].text.contains("known only as 0.0.0.0"));
     }
 }

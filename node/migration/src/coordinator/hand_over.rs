@@ -11,7 +11,7 @@ use proto::Zxid;
 
 use super::stop::old_hosts;
 use super::{Answers, CommandTemplate, Coordinator};
-use crate::agent::{DELETES_TTL_ZNODES, InstallReply, Installation, Order, ttl_refusal};
+use crate::agent::{AgentCommand, DELETES_TTL_ZNODES, InstallReply, Installation, ttl_refusal};
 use crate::record::Export;
 use crate::report::Request;
 
@@ -34,10 +34,10 @@ impl Coordinator {
         request: &Request,
         old_via: Option<&CommandTemplate>,
     ) -> Result<()> {
-        let reports = || answers.survey.reports.values();
+        let reports = || answers.overview.reports.values();
         let check = match request {
             // Corral still serves.
-            Request::Retire if !answers.survey.is_going_back() => Installation::Check {
+            Request::Retire if !answers.overview.is_going_back() => Installation::Check {
                 epoch: reports().filter_map(|report| report.epoch).max(),
                 has_ttl_znodes: reports().any(|report| report.has_ttl_znodes),
                 reads_refusal: true,
@@ -75,11 +75,11 @@ impl Coordinator {
             export
         } else {
             ensure!(
-                !answers.survey.zookeeper_serves(),
+                !answers.overview.zookeeper_serves(),
                 "ZooKeeper serves, but no majority of its servers is known to have Corral's data"
             );
             let mut own =
-                answers.survey.reports.values().filter_map(|it| Some((it.member, it.export.as_ref()?)));
+                answers.overview.reports.values().filter_map(|it| Some((it.member, it.export.as_ref()?)));
             let begun = own.find(|(_, own)| installed.clone().any(|export| export.has_same_state(own)));
             let (member, export) = begun.unwrap_or((member, newest));
             self.say(
@@ -87,12 +87,12 @@ impl Coordinator {
                 &format!("zxid {} from member {member} to ZooKeeper", Zxid::new(export.zxid)),
             );
             let source = answers.hosts.get(&member).context("the member is unknown")?;
-            let snapshot = self.via.send(source, &Order::SendExport, &[]).await?;
+            let snapshot = self.via.send(source, &AgentCommand::SendExport, &[]).await?;
             self.install(answers, old_via, Installation::Write(export.clone()), &snapshot).await?;
             export
         };
         export.warnings.iter().for_each(|warning| self.say("warning", warning));
-        let holders = answers.survey.members(|report| report.has_data && report.runs());
+        let holders = answers.overview.members(|report| report.has_data && report.runs());
         self.ask_and_report(answers, &holders, Request::Discard(Some(export.clone()))).await;
         Ok(())
     }
@@ -129,7 +129,7 @@ impl Coordinator {
             Some(old_via) => (old_via, old_hosts(answers, |_| true)?),
             None => (&self.via, answers.hosts.values().cloned().collect()),
         };
-        let order = Order::Install { installation, is_member: old_via.is_none() };
+        let order = AgentCommand::Install { installation, is_member: old_via.is_none() };
         let results = join_all(hosts.iter().map(|host| via.ask(host, &order, snapshot))).await;
         let mut replies = Replies::default();
         for (host, result) in hosts.iter().zip(results) {
@@ -151,7 +151,7 @@ impl Coordinator {
 
 /// The old voters that do not fulfil a condition, unless a majority does.
 fn lacking_majority(answers: &Answers, condition: impl Fn(&MemberId) -> bool) -> Option<Vec<MemberId>> {
-    let voters = answers.survey.old_servers().into_iter().filter(|(_, server)| server.is_voter);
+    let voters = answers.overview.old_servers().into_iter().filter(|(_, server)| server.is_voter);
     let (fulfilling, others): (Vec<MemberId>, Vec<MemberId>) = voters.map(|(id, _)| id).partition(condition);
     (fulfilling.len() <= others.len()).then_some(others)
 }

@@ -6,10 +6,10 @@
 
 mod check;
 mod hand_over;
+pub(super) mod overview;
 pub(super) mod plan;
 mod remote;
 mod stop;
-pub(super) mod survey;
 mod verdict;
 
 use proto::MemberId;
@@ -19,15 +19,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use futures_util::future::join_all;
+use overview::Overview;
 use plan::Step;
 pub use remote::{CommandTemplate, Host};
 use stop::{CommandOutcome, STOP_WAIT};
-use survey::Survey;
 use tokio::time::sleep;
 use verdict::{Serves, verdict};
 
 use super::Print;
-use super::agent::Order;
+use super::agent::AgentCommand;
 use super::report::{Phase, Report, Request};
 use super::review::FindingKind;
 
@@ -70,7 +70,7 @@ pub struct SwitchOptions {
 /// The answers to one order.
 #[derive(Default)]
 struct Answers {
-    survey: Survey,
+    overview: Overview,
     /// The host of each report.
     hosts: BTreeMap<MemberId, Host>,
     /// A line for each host without a report.
@@ -101,22 +101,22 @@ impl Coordinator {
     /// # Errors
     /// Two hosts answer as the same member.
     pub async fn check(&self, options: SwitchOptions) -> Result<bool> {
-        let mut answers = self.survey().await?;
-        if answers.survey.is_established() || !answers.survey.zookeeper_serves() {
+        let mut answers = self.overview().await?;
+        if answers.overview.is_established() || !answers.overview.zookeeper_serves() {
             self.conclude(&answers);
             return Ok(false);
         }
-        let following = answers.survey.members(|report| report.runs() && !report.has_data);
+        let following = answers.overview.members(|report| report.runs() && !report.has_data);
         let request = Request::Check { ignores_digest: options.ignores_digest };
         answers.failures.extend(self.ask(&answers, &following, request).await);
         let failures = std::mem::take(&mut answers.failures);
-        answers = self.survey().await?;
-        let mut findings = check::findings(&answers.survey, options.are_clients_prepared);
+        answers = self.overview().await?;
+        let mut findings = check::findings(&answers.overview, options.are_clients_prepared);
         findings.extend(
             stop::old_hosts(&answers, |_| true).err().map(|it| FindingKind::Change.with(format!("{it:#}"))),
         );
         findings.extend(failures.iter().map(|line| FindingKind::Change.with(line)));
-        for report in answers.survey.reports.values() {
+        for report in answers.overview.reports.values() {
             self.say(&format!("member {}", report.member), &report.summary());
         }
         for finding in &findings {
@@ -141,7 +141,7 @@ impl Coordinator {
     /// # Errors
     /// The same as those of [`Self::check`].
     pub async fn status(&self) -> Result<bool> {
-        Ok(matches!(self.conclude(&self.survey().await?), Serves::Corral | Serves::ZooKeeper))
+        Ok(matches!(self.conclude(&self.overview().await?), Serves::Corral | Serves::ZooKeeper))
     }
 
     /// Withdraws a switch or a way back, and then does the same as [`Self::status`].
@@ -149,26 +149,27 @@ impl Coordinator {
     /// # Errors
     /// The same as those of [`Self::check`].
     pub async fn cancel(&self) -> Result<bool> {
-        let mut answers = self.survey().await?;
-        let followers = answers.survey.members(|it| it.runs() && !it.has_data);
+        let mut answers = self.overview().await?;
+        let followers = answers.overview.members(|it| it.runs() && !it.has_data);
         self.ask_and_report(&answers, &followers, Request::Cancel).await;
-        let retired = answers.survey.members(|it| it.runs() && it.has_data && it.record.is_retired);
-        if answers.survey.can_resume() {
+        let retired = answers.overview.members(|it| it.runs() && it.has_data && it.record.is_retired);
+        if answers.overview.can_resume() {
             self.ask_and_report(&answers, &retired, Request::Resume).await;
         } else if !retired.is_empty() {
             self.say("failed", "ZooKeeper may have received Corral's data, so the members stay retired");
             self.conclude(&answers);
             return Ok(false);
         }
-        answers = self.survey().await?;
+        answers = self.overview().await?;
         // Members that still followed the leader have promised nothing.
-        if let Step::Ask(Request::Cancel, members) = plan::switch(&answers.survey) {
+        if let Step::Ask(Request::Cancel, members) = plan::switch(&answers.overview) {
             self.ask_and_report(&answers, &members, Request::Cancel).await;
         }
         let start = Instant::now();
         loop {
-            answers = self.survey().await?;
-            let is_starting = verdict(&answers.survey).0 == Serves::Nobody && answers.survey.is_established();
+            answers = self.overview().await?;
+            let is_starting =
+                verdict(&answers.overview).0 == Serves::Nobody && answers.overview.is_established();
             if !is_starting || start.elapsed() >= PATIENCE {
                 return Ok(matches!(self.conclude(&answers), Serves::Corral | Serves::ZooKeeper));
             }
@@ -182,11 +183,11 @@ impl Coordinator {
     /// The same as those of [`Self::check`].
     pub async fn switch(&self, stop: &CommandTemplate, options: SwitchOptions) -> Result<bool> {
         let mut answers = self.pursue(Goal::Corral { stop, options }).await?;
-        let armed = answers.survey.members(|report| report.phase == Phase::Ready);
+        let armed = answers.overview.members(|report| report.phase == Phase::Ready);
         if !armed.is_empty() {
             // An armed member would take over at the next ordinary stop of ZooKeeper.
             self.ask_and_report(&answers, &armed, Request::Cancel).await;
-            answers = self.survey().await?;
+            answers = self.overview().await?;
         }
         Ok(self.conclude(&answers) == Serves::Corral)
     }
@@ -197,11 +198,11 @@ impl Coordinator {
     /// # Errors
     /// The same as those of [`Self::check`].
     pub async fn go_back(&self, old_via: Option<&CommandTemplate>) -> Result<bool> {
-        let before = self.survey().await?;
+        let before = self.overview().await?;
         let answers = self.pursue(Goal::ZooKeeper { old_via }).await?;
         // An earlier command may not have reached all hosts.
-        if before.survey.zookeeper_serves() && verdict(&answers.survey).0 == Serves::ZooKeeper {
-            let down = answers.survey.old_voters_down();
+        if before.overview.zookeeper_serves() && verdict(&answers.overview).0 == Serves::ZooKeeper {
+            let down = answers.overview.old_voters_down();
             self.start_old_servers(&answers, |id| down.contains(&id)).await?;
         }
         Ok(self.conclude(&answers) == Serves::ZooKeeper)
@@ -214,13 +215,13 @@ impl Coordinator {
         let mut changed_at = Instant::now();
 
         loop {
-            let answers = self.survey().await?;
+            let answers = self.overview().await?;
             let step = match goal {
-                Goal::Corral { .. } => plan::switch(&answers.survey),
-                Goal::ZooKeeper { .. } => plan::back(&answers.survey),
+                Goal::Corral { .. } => plan::switch(&answers.overview),
+                Goal::ZooKeeper { .. } => plan::back(&answers.overview),
             };
 
-            let current: Vec<Phase> = answers.survey.reports.values().map(|report| report.phase).collect();
+            let current: Vec<Phase> = answers.overview.reports.values().map(|report| report.phase).collect();
             if current != phases {
                 phases = current;
                 changed_at = Instant::now();
@@ -263,7 +264,7 @@ impl Coordinator {
 
             if let Err(error) = self.take(step, goal, &answers, &mut taken).await {
                 self.say("failed", &format!("{error:#}"));
-                return self.survey().await;
+                return self.overview().await;
             }
             changed_at = Instant::now();
         }
@@ -309,7 +310,7 @@ impl Coordinator {
             bail!("the check has found something to change. --force switches anyway");
         }
         let request = Request::Switch { ignores_digest: options.ignores_digest };
-        if !self.ask_and_report(answers, &answers.survey.members(|_| true), request).await {
+        if !self.ask_and_report(answers, &answers.overview.members(|_| true), request).await {
             bail!("not all members are ready");
         }
         Ok(())
@@ -317,10 +318,10 @@ impl Coordinator {
 
     /// Asks all members for their reports. If they follow a leader that seems to have no majority,
     /// it waits whether that leader steps down: the client ports may only be out of their reach.
-    async fn survey(&self) -> Result<Answers> {
+    async fn overview(&self) -> Result<Answers> {
         loop {
             let answers = self.ask_for_reports().await?;
-            let is_alone = answers.survey.follows_a_lone_leader();
+            let is_alone = answers.overview.follows_a_lone_leader();
             let since = is_alone.then(|| self.leader_alone_since.get().unwrap_or_else(Instant::now));
             self.leader_alone_since.set(since);
             if since.is_none_or(|since| since.elapsed() >= STEP_DOWN_WAIT) {
@@ -332,12 +333,12 @@ impl Coordinator {
 
     async fn ask_for_reports(&self) -> Result<Answers> {
         let ask = |host| async move {
-            let report: Report = self.via.ask(host, &Order::Report, &[]).await?;
+            let report: Report = self.via.ask(host, &AgentCommand::Report, &[]).await?;
             if report.runs() {
                 return Ok(report);
             }
             sleep(RESTART_TIME).await;
-            self.via.ask(host, &Order::Report, &[]).await
+            self.via.ask(host, &AgentCommand::Report, &[]).await
         };
         let mut answers = Answers::default();
         for (host, report) in self.members.iter().zip(join_all(self.members.iter().map(ask)).await) {
@@ -349,7 +350,7 @@ impl Coordinator {
                             report.member
                         );
                     }
-                    answers.survey.reports.insert(report.member, report);
+                    answers.overview.reports.insert(report.member, report);
                 }
                 Err(error) => answers.failures.push(format!("member {host} cannot be asked: {error:#}")),
             }
@@ -359,7 +360,7 @@ impl Coordinator {
 
     /// Sends a request to these members. Returns a line for each failure.
     async fn ask(&self, answers: &Answers, members: &[MemberId], request: Request) -> Vec<String> {
-        let order = &Order::Request(request);
+        let order = &AgentCommand::Request(request);
         let ask = |host| async move {
             let error = self.via.ask::<Report>(host, order, &[]).await.err()?;
             Some(format!("member {host}: {error:#}"))
@@ -391,11 +392,11 @@ impl Coordinator {
     }
 
     fn conclude(&self, answers: &Answers) -> Serves {
-        for report in answers.survey.reports.values() {
+        for report in answers.overview.reports.values() {
             report.to_string().lines().for_each(|line| self.say(&format!("member {}", report.member), line));
         }
         answers.failures.iter().for_each(|line| self.say("unknown", line));
-        let (serves, text) = verdict(&answers.survey);
+        let (serves, text) = verdict(&answers.overview);
         self.say("verdict", &text);
         serves
     }

@@ -12,7 +12,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::agent::{DRAIN_WAIT, Order};
+use crate::agent::{AgentCommand, DRAIN_WAIT};
 
 /// Longest wait for a command that stops or starts a server. systemd gives a service 90 s.
 const COMMAND_WAIT: Duration = Duration::from_secs(120);
@@ -89,9 +89,13 @@ impl CommandTemplate {
     }
 
     /// Gives an order and its payload to the agent on a host, and returns its output.
-    pub(super) async fn send(&self, host: &Host, order: &Order, payload: &[u8]) -> Result<Vec<u8>> {
+    pub(super) async fn send(&self, host: &Host, order: &AgentCommand, payload: &[u8]) -> Result<Vec<u8>> {
         let words = [self.words(host), vec!["--agent".to_owned()]].concat();
-        let limit = if matches!(order, Order::Report | Order::Request(_)) { AGENT_WAIT } else { DRAIN_WAIT };
+        let limit = if matches!(order, AgentCommand::Report | AgentCommand::Request(_)) {
+            AGENT_WAIT
+        } else {
+            DRAIN_WAIT
+        };
         execute(&words, &[&serde_json::to_vec(order)?, b"\n", payload], limit).await
     }
 
@@ -99,7 +103,7 @@ impl CommandTemplate {
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
         host: &Host,
-        order: &Order,
+        order: &AgentCommand,
         payload: &[u8],
     ) -> Result<T> {
         let output = self.send(host, order, payload).await?;

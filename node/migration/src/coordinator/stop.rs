@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::plan::{self, Step};
 use super::{Answers, CommandTemplate, Coordinator, Host};
-use crate::agent::Order;
+use crate::agent::AgentCommand;
 use crate::report::{Phase, Report, Request};
 
 /// Longest wait for the other members after the first has the leader's last commit. One that comes
@@ -84,7 +84,7 @@ impl Coordinator {
     }
 
     async fn await_drain(&self, answers: &Answers) -> DrainOutcome {
-        let ask = |host| self.via.ask::<Report>(host, &Order::AwaitDrain, &[]);
+        let ask = |host| self.via.ask::<Report>(host, &AgentCommand::AwaitDrain, &[]);
         let mut reports: FuturesUnordered<_> = answers.hosts.values().map(ask).collect();
 
         while let Some(report) = reports.next().await {
@@ -110,18 +110,18 @@ impl Coordinator {
     /// that leader has ended after all.
     pub(super) async fn abandon_switch(&self, taken: &mut Vec<Step>) -> Result<()> {
         let answers = self.ask_for_reports().await?;
-        if !matches!(plan::switch(&answers.survey), Step::StopLeader(_)) {
+        if !matches!(plan::switch(&answers.overview), Step::StopLeader(_)) {
             return Ok(());
         }
 
         // A command makes only one attempt, so the members must not be armed again.
         taken.push(Step::Arm);
-        let following = answers.survey.members(|report| report.runs() && !report.has_data);
+        let following = answers.overview.members(|report| report.runs() && !report.has_data);
         self.ask_and_report(&answers, &following, Request::Cancel).await;
 
         let answers = self.ask_for_reports().await?;
         // Otherwise the plan first collects the promises of a majority.
-        if answers.survey.is_disarmed() {
+        if answers.overview.is_disarmed() {
             self.start_old_servers(&answers, |_| true).await?;
             taken.push(Step::StartZooKeeper);
         }
@@ -154,7 +154,7 @@ impl Coordinator {
 /// The selected servers of ZooKeeper. All names are checked, so that no switch ends halfway.
 pub(super) fn old_hosts(answers: &Answers, selects: impl Fn(MemberId) -> bool) -> Result<Vec<Host>> {
     let mut hosts = Vec::new();
-    for (id, server) in answers.survey.old_servers() {
+    for (id, server) in answers.overview.old_servers() {
         let host = Host::new(id, &server.host).with_context(|| format!("ZooKeeper's server {id}"))?;
         if selects(id) {
             hosts.push(host);

@@ -1,7 +1,7 @@
 //! Says in one line who serves, at which zxid, and what to do.
 use proto::Zxid;
 
-use super::survey::Survey;
+use super::overview::Overview;
 use crate::report::{Phase, Report};
 
 /// Who accepts writes.
@@ -16,12 +16,12 @@ pub(super) enum Serves {
 }
 
 /// Who serves, and the line for the operator.
-pub(super) fn verdict(survey: &Survey) -> (Serves, String) {
-    let corral_serves = survey.reports.values().any(|report| report.phase == Phase::Serving);
-    match (corral_serves, survey.zookeeper_serves()) {
-        (true, false) => (Serves::Corral, with_corral(survey)),
-        (false, true) if !survey.is_established() => (Serves::ZooKeeper, with_zookeeper(survey)),
-        (false, true) if survey.zookeeper_serves_an_export() => (
+pub(super) fn verdict(overview: &Overview) -> (Serves, String) {
+    let corral_serves = overview.reports.values().any(|report| report.phase == Phase::Serving);
+    match (corral_serves, overview.zookeeper_serves()) {
+        (true, false) => (Serves::Corral, with_corral(overview)),
+        (false, true) if !overview.is_established() => (Serves::ZooKeeper, with_zookeeper(overview)),
+        (false, true) if overview.zookeeper_serves_an_export() => (
             Serves::Undecided,
             "UNFINISHED. ZooKeeper serves with Corral's data, which the members still hold. Repeat --back".to_owned(),
         ),
@@ -31,34 +31,34 @@ pub(super) fn verdict(survey: &Survey) -> (Serves, String) {
              has accepted since its start is only in its files: keep them"
                 .to_owned(),
         ),
-        (false, false) => match why_unknown(survey) {
+        (false, false) => match why_unknown(overview) {
             Some(reason) => (Serves::Undecided, format!("UNKNOWN. {reason}")),
-            None => (Serves::Nobody, format!("NOBODY SERVES. {}", without_service(survey))),
+            None => (Serves::Nobody, format!("NOBODY SERVES. {}", without_service(overview))),
         },
     }
 }
 
 /// Why the reports say nothing about who serves.
-fn why_unknown(survey: &Survey) -> Option<String> {
-    let ordinary = survey.members(|report| report.is_ordinary);
-    if survey.reports.is_empty() {
+fn why_unknown(overview: &Overview) -> Option<String> {
+    let ordinary = overview.members(|report| report.is_ordinary);
+    if overview.reports.is_empty() {
         Some("No member has answered: correct the command of --via, or --members".to_owned())
     } else if !ordinary.is_empty() {
         Some(format!(
             "The members {ordinary:?} have finished their migration, or had none: use `corral health`"
         ))
-    } else if survey.old_servers().is_empty() {
+    } else if overview.old_servers().is_empty() {
         Some("No member has followed ZooKeeper yet: start them with `corral.migrateFrom`".to_owned())
     } else {
         None
     }
 }
 
-fn with_corral(survey: &Survey) -> String {
-    let serving = survey.reports.values().filter(|report| report.phase == Phase::Serving);
+fn with_corral(overview: &Overview) -> String {
+    let serving = overview.reports.values().filter(|report| report.phase == Phase::Serving);
     let zxid = serving.filter_map(|report| report.record.origin.as_ref()?.zxid).max().map(Zxid::new);
     let since = zxid.map(|zxid| format!(", with all that ZooKeeper had at zxid {zxid}")).unwrap_or_default();
-    let todo = match &survey.members_except(|it| it.phase == Phase::Serving || it.is_ordinary)[..] {
+    let todo = match &overview.members_except(|it| it.phase == Phase::Serving || it.is_ordinary)[..] {
         [] => "Nothing is left to do for the switch".to_owned(),
         others => format!(
             "The members {others:?} do not serve, or were not reached: start them, or read their logs"
@@ -67,12 +67,12 @@ fn with_corral(survey: &Survey) -> String {
     format!("Corral serves{since}. {todo}. Never start ZooKeeper with its old data")
 }
 
-fn with_zookeeper(survey: &Survey) -> String {
-    let zxid = survey.reports.values().filter_map(|report| report.zxid).max().map(Zxid::new);
+fn with_zookeeper(overview: &Overview) -> String {
+    let zxid = overview.reports.values().filter_map(|report| report.zxid).max().map(Zxid::new);
     let at = zxid.map(|zxid| format!(", at zxid {zxid}")).unwrap_or_default();
-    let holders = survey.members(|report| report.has_data);
+    let holders = overview.members(|report| report.has_data);
     let follows = |report: &Report| matches!(report.phase, Phase::Following | Phase::Ready);
-    let (others, armed) = (survey.members_except(follows), survey.members(|it| it.phase == Phase::Ready));
+    let (others, armed) = (overview.members_except(follows), overview.members(|it| it.phase == Phase::Ready));
     let todo = if !holders.is_empty() {
         format!("The members {holders:?} have data of an earlier attempt, which --switch and --back discard")
     } else if !armed.is_empty() {
@@ -82,27 +82,29 @@ fn with_zookeeper(survey: &Survey) -> String {
     } else {
         "All members follow it".to_owned()
     };
-    let down = match &Vec::from_iter(survey.old_voters_down())[..] {
+    let down = match &Vec::from_iter(overview.old_voters_down())[..] {
         [] => String::new(),
         down => format!(". Its servers {down:?} do not serve yet: see that they run"),
     };
     format!("ZooKeeper serves{at}{down}. {todo}")
 }
 
-fn without_service(survey: &Survey) -> String {
-    let (holders, down) = (survey.members(|it| survey.holds_data(it)), survey.members_except(Report::runs));
-    let drained = survey.reports.values().find(|report| report.phase == Phase::Drained);
+fn without_service(overview: &Overview) -> String {
+    let (holders, down) =
+        (overview.members(|it| overview.holds_data(it)), overview.members_except(Report::runs));
+    let drained = overview.reports.values().find(|report| report.phase == Phase::Drained);
     if let Some(leader) = drained.and_then(|report| report.leader) {
         format!(
             "Stop ZooKeeper's server {leader}, and the members take over. Or run --cancel, and start its followers"
         )
-    } else if survey.is_abandoned() {
+    } else if overview.is_abandoned() {
         "Start ZooKeeper, which has lost nothing".to_owned()
-    } else if survey.is_going_back() {
-        let or_cancel = if survey.can_resume() { ", or serve again with --cancel" } else { "" };
-        let when = if survey.is_majority(Report::runs) { "" } else { " when a majority of the members runs" };
+    } else if overview.is_going_back() {
+        let or_cancel = if overview.can_resume() { ", or serve again with --cancel" } else { "" };
+        let when =
+            if overview.is_majority(Report::runs) { "" } else { " when a majority of the members runs" };
         format!("The way back is unfinished: repeat --back{when}{or_cancel}")
-    } else if holders.is_empty() && survey.is_majority(Report::runs) {
+    } else if holders.is_empty() && overview.is_majority(Report::runs) {
         "No member that answers has taken over. Run --cancel, and then start ZooKeeper".to_owned()
     } else if holders.is_empty() {
         format!("Do not start ZooKeeper yet, because the members {down:?} may have taken over: start them")
@@ -138,7 +140,7 @@ mod tests {
             alter(&mut report);
             (member, report)
         };
-        verdict(&Survey { reports: [1, 2, 3].map(MemberId::new).map(report).into() }).1
+        verdict(&Overview { reports: [1, 2, 3].map(MemberId::new).map(report).into() }).1
     }
 
     #[test]
@@ -149,7 +151,7 @@ mod tests {
         );
         assert!(verdict_of(|it| it.is_ordinary = it.member == MemberId::new(1)).starts_with("UNKNOWN"));
         assert!(verdict_of(|it| it.record = MigrationRecord::default()).starts_with("UNKNOWN"));
-        assert!(verdict(&Survey::default()).1.starts_with("UNKNOWN"));
+        assert!(verdict(&Overview::default()).1.starts_with("UNKNOWN"));
     }
 
     #[test]

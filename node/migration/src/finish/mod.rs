@@ -52,9 +52,9 @@ pub fn run(config: &Config, zoo_cfg: Option<&Path>, print: Print) -> Result<()> 
             "remove `corral.migrateFrom` from the variables of this container, and repeat the command in the new one"
         ),
     }
-    // After the key, with which a member without this folder would refuse its data.
-    ignore_missing(fs::remove_dir_all, &control.folder)
-        .with_context(|| format!("cannot delete {}", control.folder.display()))?;
+    // After the key, with which a member without this directory would refuse its data.
+    ignore_missing(fs::remove_dir_all, &control.directory)
+        .with_context(|| format!("cannot delete {}", control.directory.display()))?;
     if config.zookeeper_passwords != RolloutStage::Off {
         print("note        when all members run with `corral.zookeeperPasswords=accept`, remove that key");
     }

@@ -75,9 +75,9 @@ impl OwnFiles {
                 .unwrap_or_else(|| DATA_DIR.into()),
             "dynamicConfigFile" => Path::new(DATA_DIR).join(name),
             "corral.auditFile" => Path::new(LOG_DIR).join(name),
-            // Such as the folder of ZooKeeper's own log.
+            // Such as the directory of ZooKeeper's own log.
             _ if !old.is_file() => return value,
-            // Two stores in different folders may have one name.
+            // Two stores in different directories may have one name.
             _ => {
                 let first = Path::new(CONFIG_DIR).join(name);
                 let is_taken = self.paths.iter().any(|(other, new)| *new == first && other != old);
@@ -155,8 +155,8 @@ mod tests {
 
     #[test]
     fn only_paths_of_the_package_get_new_places() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("zoo.cfg");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("zoo.cfg");
         let plan = |text: &str| fs::write(&file, text).map(|()| OwnFiles::plan(&file).unwrap()).unwrap();
         let files =
             plan("# Ours.\ndataDir=/var/lib/zookeeper-1\ncorral.migrateFrom=/etc/zookeeper/conf/zoo.cfg\n");

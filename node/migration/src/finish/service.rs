@@ -106,9 +106,9 @@ mod tests {
 
     #[test]
     fn member_that_cannot_be_asked_does_not_count_as_in_sync() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("zoo.cfg");
-        fs::write(&file, format!("dataDir={}\nclientPort=2181\n", folder.path().display())).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("zoo.cfg");
+        fs::write(&file, format!("dataDir={}\nclientPort=2181\n", directory.path().display())).unwrap();
         let config = Config { client_listen: None, ..load(&file, &LocalHost).unwrap().config };
         assert!(check_in_sync(&config).unwrap_err().to_string().contains("only a TLS port"));
     }

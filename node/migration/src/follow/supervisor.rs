@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use consensus::offline::{DataDirs, NewMember};
-use machine::{Machine, MachineDraft};
+use machine::{Machine, MachineBuilder};
 use node_config::ListenAddress;
 use node_core::imported_deletions;
 use node_server::server::Server;
@@ -62,7 +62,7 @@ pub(crate) fn run(
 ) -> Result<Option<Machine>> {
     // After the switch, an unusable file would be an outage.
     let probe = Server::prepare(process.config)?;
-    let (mut member, mut draft) = (NewMember::create(&process.config.consensus)?, MachineDraft::default());
+    let (mut member, mut draft) = (NewMember::create(&process.config.consensus)?, MachineBuilder::default());
     let (old, shared) = (old.map(Arc::new), Arc::new(Mutex::new(Progress::default())));
     shared.lock().servers.clone_from(&process.record.old_servers);
     let follower = old.clone().map(|old| Follower::spawn(old, &process, shared.clone())).transpose()?;
@@ -79,7 +79,7 @@ pub(crate) fn run(
         if std::mem::take(&mut progress.is_replaced) {
             drop(member);
             (member, draft) =
-                (NewMember::create(&supervisor.process.config.consensus)?, MachineDraft::default());
+                (NewMember::create(&supervisor.process.config.consensus)?, MachineBuilder::default());
         }
         let changes = progress.mirror.as_mut().map(|mirror| mirror.take_changes(RECORDS_PER_STEP));
         let changes = changes.unwrap_or_default();
@@ -247,7 +247,7 @@ impl Supervisor<'_> {
         outcome: &Outcome,
         progress: &mut Progress,
         member: NewMember,
-        mut draft: MachineDraft,
+        mut draft: MachineBuilder,
     ) -> Result<Option<Machine>> {
         let now = UNIX_EPOCH + Duration::from_millis(consensus::wall().try_into().unwrap_or_default());
         let (at, process) = (humantime::format_rfc3339_seconds(now).to_string(), &mut self.process);

@@ -25,7 +25,7 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 use zookeeper_data::convert::epoch_of;
-use zookeeper_data::folder::ServerData;
+use zookeeper_data::directory::ServerData;
 use zookeeper_data::later_writes::{ServerFiles, end_of_epoch};
 
 use super::Import;

@@ -15,7 +15,7 @@ use indicatif::ProgressBar;
 use machine::Machine;
 use node_config::{Config, LocalHost, ZooKeeperConfig, container};
 use node_core::imported_deletions;
-use zookeeper_data::folder::{self, FOLDER, ServerData};
+use zookeeper_data::directory::{self, DIRECTORY, ServerData};
 
 use self::deferred::Consent;
 use super::old_servers::running_at;
@@ -31,7 +31,7 @@ const RECORDS_PER_WRITE: usize = 10_000;
 /// One run of `corral import`.
 pub struct Import<'a> {
     /// For each server its `zoo.cfg`, or a directory with all its files. Without any, the files
-    /// are in the member's own folders.
+    /// are in the member's own directories.
     pub from: &'a [PathBuf],
     /// Whether to write nothing. Then the files of one running server are enough.
     pub is_rehearsal: bool,
@@ -68,7 +68,7 @@ impl Import<'_> {
         if result.is_err() && !self.is_rehearsal {
             // A draft keeps the member from starting, but a voter without files must start empty.
             // The first error names the cause.
-            let _discarded = dirs.discard_draft();
+            let _discarded = dirs.discard_staged();
         }
         result
     }
@@ -174,7 +174,7 @@ impl Import<'_> {
 
     fn own_server(&self, old: &ZooKeeperConfig) -> Result<ServerData> {
         ensure!(
-            old.data_dir.join(FOLDER).exists(),
+            old.data_dir.join(DIRECTORY).exists(),
             "{} has no files of ZooKeeper: name its zoo.cfg with --from",
             old.data_dir.display()
         );
@@ -193,7 +193,10 @@ impl Import<'_> {
 
         let data = self.read_server(data_dir, log_dir)?;
         if data.lacks_log {
-            self.accept_risk(&format!("{} has no log; check `dataLogDir`", log_dir.join(FOLDER).display()))?;
+            self.accept_risk(&format!(
+                "{} has no log; check `dataLogDir`",
+                log_dir.join(DIRECTORY).display()
+            ))?;
         }
         if let Some(log) = &data.truncated_log {
             self.accept_risk(&format!(
@@ -208,7 +211,7 @@ impl Import<'_> {
     /// has not written since its start, so its port is asked too.
     fn check_stopped(&self, server: Option<&ZooKeeperConfig>, log_dir: &Path) -> Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        if is_in_use(&log_dir.join(FOLDER)) {
+        if is_in_use(&log_dir.join(DIRECTORY)) {
             self.accept_risk(&format!("a process has a log in {} open; stop ZooKeeper", log_dir.display()))
         } else if let Some(address) = server.and_then(|server| runtime.block_on(running_at(server))) {
             self.accept_risk(&format!("a server answers at {address}; stop ZooKeeper"))
@@ -239,7 +242,7 @@ impl Import<'_> {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             (self.progress_bar)(&name, file.metadata().map_or(0, |about| about.len())).wrap_read(file)
         };
-        let data = folder::load(data_dir, log_dir, observe)?;
+        let data = directory::load(data_dir, log_dir, observe)?;
         data.notes.iter().for_each(|note| self.warn(note));
         (self.print)(&format!("read        {}: {}", data_dir.display(), describe(&data.mirror)));
         Ok(data)
@@ -259,10 +262,10 @@ impl Import<'_> {
     }
 }
 
-/// Whether a process that this user can see has a file in this folder open.
-fn is_in_use(folder: &Path) -> bool {
-    let Ok(folder) = folder.canonicalize() else { return false };
+/// Whether a process that this user can see has a file in this directory open.
+fn is_in_use(directory: &Path) -> bool {
+    let Ok(directory) = directory.canonicalize() else { return false };
     let list = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut open = list("/proc".into()).flat_map(|process| list(process.join("fd"))).flat_map(fs::read_link);
-    open.any(|file| file.parent() == Some(&folder))
+    open.any(|file| file.parent() == Some(&directory))
 }

@@ -19,8 +19,8 @@ use member::Member;
 use proto::MemberId;
 use zookeeper::ZooKeeper;
 
+use super::coordinator::overview::Overview;
 use super::coordinator::plan::{self, Step};
-use super::coordinator::survey::Survey;
 use super::report::Request;
 
 const STEP: Duration = Duration::from_millis(10);
@@ -124,12 +124,12 @@ impl World {
         }
     }
 
-    fn survey(&self) -> Survey {
-        Survey { reports: self.members.iter().map(|(id, member)| (*id, member.report.clone())).collect() }
+    fn overview(&self) -> Overview {
+        Overview { reports: self.members.iter().map(|(id, member)| (*id, member.report.clone())).collect() }
     }
 
     fn cancel_the_way_back(&mut self) {
-        let request = if self.survey().can_resume() { Request::Resume } else { Request::Cancel };
+        let request = if self.overview().can_resume() { Request::Resume } else { Request::Cancel };
         for member in self.members.values_mut().filter(|member| member.data.is_some()) {
             member.handle(&request, self.now, &self.zookeeper);
         }
@@ -141,8 +141,9 @@ impl World {
         let now = self.now;
         let mut reaches = |_: &MemberId| !is_flaky || self.rng.u8(..8) != 0;
         let reachable = self.members.iter().filter(|(id, _)| reaches(id));
-        let survey = Survey { reports: reachable.map(|(id, member)| (*id, member.report.clone())).collect() };
-        let step = if self.goes_back { plan::back(&survey) } else { plan::switch(&survey) };
+        let overview =
+            Overview { reports: reachable.map(|(id, member)| (*id, member.report.clone())).collect() };
+        let step = if self.goes_back { plan::back(&overview) } else { plan::switch(&overview) };
         let servers: Vec<MemberId> =
             (1..=self.zookeeper.voters()).map(MemberId::new).filter(&mut reaches).collect();
         let (request, members) = match step {
@@ -156,7 +157,7 @@ impl World {
                 if self.zookeeper.installed != export.cluster || !reaches(&MemberId::new(0)) {
                     return;
                 }
-                let holders = survey.reports.values().filter(|report| report.has_data);
+                let holders = overview.reports.values().filter(|report| report.has_data);
                 (Request::Discard(Some(export)), holders.map(|report| report.member).collect())
             }
             Step::StopFollowers(leader) => {
@@ -207,7 +208,7 @@ impl World {
             if step > 300 && (self.corral.is_some() || self.zookeeper.serves()) {
                 return Ok(());
             }
-            self.goes_back = self.survey().is_going_back();
+            self.goes_back = self.overview().is_going_back();
             self.operate(false);
         }
         Err(format!("nobody serves: {:#?}", self.members.values().map(|it| &it.report).collect::<Vec<_>>()))

@@ -284,10 +284,10 @@ mod tests {
 
     #[test]
     fn only_settings_that_clients_would_notice_are_to_be_changed() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("zoo.cfg");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("zoo.cfg");
         let lines = "clientPort=2181\ntickTime=2000\ncorral.zookeeperPasswords=send";
-        std::fs::write(&file, format!("dataDir={}\n{lines}", folder.path().display())).unwrap();
+        std::fs::write(&file, format!("dataDir={}\n{lines}", directory.path().display())).unwrap();
         let new = load(&file, &LocalHost).unwrap().config;
         for (lines, expected) in [
             ("", ""),

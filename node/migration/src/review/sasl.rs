@@ -158,10 +158,10 @@ mod tests {
 
     /// Reviews two servers, each with a JAAS file, if that is not empty, and further lines.
     fn review((old_jaas, old_lines): (&str, &str), (new_jaas, new_lines): (&str, &str)) -> String {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
-            std::fs::write(folder.path().join(name), text).unwrap();
-            folder.path().join(name)
+            std::fs::write(directory.path().join(name), text).unwrap();
+            directory.path().join(name)
         };
         let lines = |name, jaas: &str, lines: &str| match jaas {
             "" => lines.to_owned(),
@@ -169,7 +169,7 @@ mod tests {
         };
         let new = format!(
             "dataDir={}\nclientPort=2181\n{}",
-            folder.path().display(),
+            directory.path().display(),
             lines("new", new_jaas, new_lines)
         );
         let new = load(&write("zoo.cfg", &new), &LocalHost).unwrap().config;

@@ -25,7 +25,7 @@ impl AuditFile {
         // A link is never rotated.
         match (fs::symlink_metadata(file), file.parent()) {
             (Ok(present), _) if present.len() >= *file_bytes_max => self.rotate()?,
-            (Err(_), Some(folder)) => fs::create_dir_all(folder)?,
+            (Err(_), Some(directory)) => fs::create_dir_all(directory)?,
             _ => {}
         }
         OpenOptions::new().append(true).create(true).mode(0o640).open(file)?.write_all(lines.as_bytes())
@@ -37,8 +37,8 @@ impl AuditFile {
         let file = std::path::absolute(&self.0.file)?;
         match file.ancestors().find(|path| path.exists()) {
             _ if self.stream().is_some() => Ok(()),
-            // The dot fails for a file that stands in the place of a folder.
-            Some(folder) if folder != file => Ok(access(folder.join("."), Access::WRITE_OK)?),
+            // The dot fails for a file that stands in the place of a directory.
+            Some(directory) if directory != file => Ok(access(directory.join("."), Access::WRITE_OK)?),
             _ => OpenOptions::new().append(true).open(file).map(drop),
         }
     }
@@ -70,11 +70,11 @@ mod tests {
 
     #[test]
     fn rotation_keeps_the_newest_files() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let file =
-            AuditFile(AuditConfig { file: folder.path().join("a.log"), file_bytes_max: 2, files_kept: 2 });
+            AuditFile(AuditConfig { file: directory.path().join("a.log"), file_bytes_max: 2, files_kept: 2 });
         (1..=7).for_each(|line| file.append(&line.to_string()).unwrap());
-        let read = |name| fs::read_to_string(folder.path().join(name)).unwrap_or_default();
+        let read = |name| fs::read_to_string(directory.path().join(name)).unwrap_or_default();
         assert_eq!(["a.log", "a.log.1", "a.log.2", "a.log.3"].map(read), ["7", "56", "34", ""]);
     }
 }

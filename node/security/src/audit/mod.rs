@@ -30,7 +30,7 @@ const CRASH_MARGIN: Millis = 5_000;
 
 /// What an operator orders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum AdminCommand {
     /// `corral leader`, with the successor.
     MoveLeader(MemberId),
     /// `corral drain`.
@@ -41,7 +41,7 @@ pub enum Order {
     EndSession(SessionId),
 }
 
-impl fmt::Display for Order {
+impl fmt::Display for AdminCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::MoveLeader(member) => write!(f, "move the leadership to member {member}"),
@@ -116,16 +116,22 @@ impl AuditLog {
 
     /// Records that an operator asks to end the session of a client.
     pub fn operator_ends(&self, session: SessionId, address: &Text, authenticated: &[Id]) {
-        self.operator_orders(Order::EndSession(session), AuditResult::Invoked, address, authenticated);
+        self.admin_command(AdminCommand::EndSession(session), AuditResult::Invoked, address, authenticated);
     }
 
     /// Records the order of an operator, or its result.
-    pub fn operator_orders(&self, order: Order, result: AuditResult, address: &Text, authenticated: &[Id]) {
-        let (operation, member, session) = match order {
-            Order::MoveLeader(member) => ("moveLeader", Some(member), None),
-            Order::Drain(member) => ("drain", Some(member), None),
-            Order::UndoDrain(member) => ("undoDrain", Some(member), None),
-            Order::EndSession(session) => ("endSession", None, Some(session)),
+    pub fn admin_command(
+        &self,
+        admin_command: AdminCommand,
+        result: AuditResult,
+        address: &Text,
+        authenticated: &[Id],
+    ) {
+        let (operation, member, session) = match admin_command {
+            AdminCommand::MoveLeader(member) => ("moveLeader", Some(member), None),
+            AdminCommand::Drain(member) => ("drain", Some(member), None),
+            AdminCommand::UndoDrain(member) => ("undoDrain", Some(member), None),
+            AdminCommand::EndSession(session) => ("endSession", None, Some(session)),
         };
         let operator = self.actor(session, address, authenticated);
         self.record(consensus::wall(), &operator, [AuditEvent::new(operation, result).concerning(member)]);

@@ -29,7 +29,7 @@ pub struct HandshakeQueue {
 }
 
 /// The right to begin a handshake.
-pub struct Turn<'a> {
+pub struct HandshakePermit<'a> {
     permit: SemaphorePermit<'a>,
 }
 
@@ -45,18 +45,18 @@ impl HandshakeQueue {
 
     /// Waits for the turn of a client that has sent its first message. `None` if it has
     /// disconnected while it waited.
-    pub async fn next_turn(&self, stream: &TcpStream) -> Option<Turn<'_>> {
+    pub async fn next_turn(&self, stream: &TcpStream) -> Option<HandshakePermit<'_>> {
         if let Ok(permit) = self.turns.try_acquire().or_else(|_| self.turns_on_arrival.try_acquire()) {
-            return Some(Turn { permit });
+            return Some(HandshakePermit { permit });
         }
 
         let permit = self.turns.acquire().await.ok()?;
         let is_gone = stream.ready(Interest::READABLE).await.is_ok_and(Ready::is_read_closed);
-        (!is_gone).then_some(Turn { permit })
+        (!is_gone).then_some(HandshakePermit { permit })
     }
 }
 
-impl Turn<'_> {
+impl HandshakePermit<'_> {
     /// Performs a handshake. The next client's turn comes after the first answer to this one, so a
     /// slow client delays no other.
     pub async fn perform<F: Future>(self, handshake: F) -> F::Output {

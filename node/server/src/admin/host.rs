@@ -78,8 +78,8 @@ impl HostStats {
     }
 }
 
-fn directory_bytes(folder: &Path, depth: usize) -> u64 {
-    let Ok(entries) = std::fs::read_dir(folder) else { return 0 };
+fn directory_bytes(directory: &Path, depth: usize) -> u64 {
+    let Ok(entries) = std::fs::read_dir(directory) else { return 0 };
     entries
         .flatten()
         .map(|entry| match entry.metadata() {
@@ -110,13 +110,13 @@ mod tests {
 
     #[test]
     fn directory_size_is_the_sum_of_its_files() {
-        let folder = tempfile::tempdir().expect("a directory");
-        std::fs::write(folder.path().join("a"), [0; 100]).expect("a file");
-        std::fs::create_dir(folder.path().join("below")).expect("a directory");
-        std::fs::write(folder.path().join("below/b"), [0; 11]).expect("a file");
-        assert_eq!(directory_bytes(folder.path(), 4), 111);
-        assert_eq!(directory_bytes(folder.path(), 0), 100);
-        assert_eq!(directory_bytes(&folder.path().join("missing"), 4), 0);
+        let directory = tempfile::tempdir().expect("a directory");
+        std::fs::write(directory.path().join("a"), [0; 100]).expect("a file");
+        std::fs::create_dir(directory.path().join("below")).expect("a directory");
+        std::fs::write(directory.path().join("below/b"), [0; 11]).expect("a file");
+        assert_eq!(directory_bytes(directory.path(), 4), 111);
+        assert_eq!(directory_bytes(directory.path(), 0), 100);
+        assert_eq!(directory_bytes(&directory.path().join("missing"), 4), 0);
     }
 
     #[test]

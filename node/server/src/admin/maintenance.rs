@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use axum::http::HeaderMap;
 use node_explain::{Parameters, Rejection, session_id};
-use node_security::audit::{AuditResult, Order};
+use node_security::audit::{AdminCommand, AuditResult};
 use proto::{Id, MemberId};
 use serde_json::{Value, json};
 
@@ -35,13 +35,13 @@ pub(super) async fn perform(
     caller: &Caller,
 ) -> Result<Value, Rejection> {
     let given = Parameters::parse(query);
-    let Some(order) = order_of(task, &given)? else {
+    let Some(admin_command) = admin_command_of(task, &given)? else {
         let progress = drain::progress(&context, member(&given)?).await;
         return progress.map(|it| json!(it)).map_err(|error| failed(&error));
     };
     let rate =
         given.number("rate", 1..=DRAIN_RATE_MAX.into())?.map_or(DRAIN_RATE_DEFAULT, |rate| rate as u32);
-    let identities = admit(&context, order, headers, caller)?;
+    let identities = admit(&context, admin_command, headers, caller)?;
     let (address, operator) = (caller.address.to_string().into(), describe_operator(headers, caller));
     // In a task of its own, so that the result is recorded even if the caller disconnects.
     let recorded = tokio::spawn(async move {
@@ -49,17 +49,17 @@ pub(super) async fn perform(
             context
                 .audit
                 .iter()
-                .for_each(|audit| audit.operator_orders(order, result, &address, &identities));
+                .for_each(|audit| audit.admin_command(admin_command, result, &address, &identities));
         };
         record(AuditResult::Invoked);
-        let result = carry_out(&context, order, rate, &operator).await;
+        let result = carry_out(&context, admin_command, rate, &operator).await;
         record(result.is_ok().into());
         match &result {
             Ok(_) => {
-                tracing::warn!(command = order.to_string(), operator, "admin command completed");
+                tracing::warn!(command = admin_command.to_string(), operator, "admin command completed");
             }
             Err(error) => tracing::warn!(
-                command = order.to_string(),
+                command = admin_command.to_string(),
                 operator,
                 reason = format!("{error:#}"),
                 "admin command failed"
@@ -73,7 +73,7 @@ pub(super) async fn perform(
 /// Returns the identities of a caller that may give this order. A refusal is audited.
 pub(super) fn admit(
     context: &AdminState,
-    order: Order,
+    admin_command: AdminCommand,
     headers: &HeaderMap,
     caller: &Caller,
 ) -> Result<Vec<Id>, Rejection> {
@@ -82,49 +82,49 @@ pub(super) fn admit(
         Err(check) => check,
     };
 
-    audit_refusal(context, order, caller);
+    audit_refusal(context, admin_command, caller);
     Err(not_allowed(check))
 }
 
 /// Audits a request for this task that was refused before its parameters were read.
 pub(super) fn audit_refused_task(context: &AdminState, task: Task, query: &str, caller: &Caller) {
-    if let Ok(Some(order)) = order_of(task, &Parameters::parse(query)) {
-        audit_refusal(context, order, caller);
+    if let Ok(Some(admin_command)) = admin_command_of(task, &Parameters::parse(query)) {
+        audit_refusal(context, admin_command, caller);
     }
 }
 
 /// The line names only the address, because the caller has proved no other identity.
-fn audit_refusal(context: &AdminState, order: Order, caller: &Caller) {
+fn audit_refusal(context: &AdminState, admin_command: AdminCommand, caller: &Caller) {
     if let Some(audit) = &context.audit {
-        audit.operator_orders(order, AuditResult::Failure, &caller.address.to_string().into(), &[]);
+        audit.admin_command(admin_command, AuditResult::Failure, &caller.address.to_string().into(), &[]);
     }
 }
 
 /// `None` for the task that changes nothing.
-fn order_of(task: Task, given: &Parameters) -> Result<Option<Order>, Rejection> {
+fn admin_command_of(task: Task, given: &Parameters) -> Result<Option<AdminCommand>, Rejection> {
     Ok(match task {
-        Task::MoveLeader => Some(Order::MoveLeader(member(given)?)),
-        Task::Drain => Some(Order::Drain(member(given)?)),
-        Task::UndoDrain => Some(Order::UndoDrain(member(given)?)),
-        Task::EndSession => Some(Order::EndSession(session_id(given.required("session")?)?)),
+        Task::MoveLeader => Some(AdminCommand::MoveLeader(member(given)?)),
+        Task::Drain => Some(AdminCommand::Drain(member(given)?)),
+        Task::UndoDrain => Some(AdminCommand::UndoDrain(member(given)?)),
+        Task::EndSession => Some(AdminCommand::EndSession(session_id(given.required("session")?)?)),
         Task::DrainProgress => None,
     })
 }
 
 async fn carry_out(
     context: &Arc<AdminState>,
-    order: Order,
+    admin_command: AdminCommand,
     rate: u32,
     operator: &str,
 ) -> anyhow::Result<Value> {
-    Ok(match order {
-        Order::MoveLeader(member) => {
+    Ok(match admin_command {
+        AdminCommand::MoveLeader(member) => {
             let previous = leader::move_to(context, member, operator).await?;
             json!({ "leader_id": member, "previous_leader_id": previous })
         }
-        Order::Drain(member) => json!(drain::begin(context, member, rate, operator).await?),
-        Order::UndoDrain(member) => json!(drain::undo(context, member, operator).await?),
-        Order::EndSession(id) => {
+        AdminCommand::Drain(member) => json!(drain::begin(context, member, rate, operator).await?),
+        AdminCommand::UndoDrain(member) => json!(drain::undo(context, member, operator).await?),
+        AdminCommand::EndSession(id) => {
             session::end(context, id, operator).await?;
             json!({ "session": id.to_string() })
         }

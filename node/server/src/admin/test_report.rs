@@ -16,9 +16,9 @@ use super::report::{Latency, Report};
 
 /// A configuration with these additional lines. All files are read before the directory is deleted.
 pub(super) fn config(lines: &str) -> Config {
-    let folder = tempfile::tempdir().expect("a directory");
-    let (file, data) = (folder.path().join("zoo.cfg"), folder.path().display());
-    std::fs::write(folder.path().join("myid"), "2\n").expect("myid");
+    let directory = tempfile::tempdir().expect("a directory");
+    let (file, data) = (directory.path().join("zoo.cfg"), directory.path().display());
+    std::fs::write(directory.path().join("myid"), "2\n").expect("myid");
     std::fs::write(&file, format!("dataDir={data}\nclientPort=2182\ntickTime=2000\n{lines}"))
         .expect("zoo.cfg");
     let mut config = node_config::load(&file, &LocalHost).expect("a configuration").config;

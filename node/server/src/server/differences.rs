@@ -9,12 +9,12 @@ use node_core::context::ServerContext;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-/// Pause between two looks whether the operator has deleted a folder that was moved aside.
+/// Pause between two looks whether the operator has deleted a directory that was moved aside.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs until consensus stops.
 pub(super) async fn report(context: Arc<ServerContext>) {
-    tokio::join!(follow_status(&context), follow_folders_aside(&context));
+    tokio::join!(follow_status(&context), follow_directories_aside(&context));
 }
 
 async fn follow_status(context: &ServerContext) {
@@ -29,16 +29,17 @@ async fn follow_status(context: &ServerContext) {
 }
 
 /// Such directories appear only between two runs of the member.
-async fn follow_folders_aside(context: &ServerContext) {
+async fn follow_directories_aside(context: &ServerContext) {
     let mut is_logged = false;
     loop {
         let dirs = DataDirs::of(&context.config.consensus);
-        let listing = spawn_blocking(move || (dirs.histories_aside(), dirs.folders_aside()));
-        let (histories, folders) = listing.await.unwrap_or_default();
+        let listing = spawn_blocking(move || (dirs.histories_aside(), dirs.directories_aside()));
+        let (histories, directories) = listing.await.unwrap_or_default();
 
-        *context.metrics.folders_aside.lock() = folders.iter().map(|it| it.display().to_string()).collect();
+        *context.metrics.directories_aside.lock() =
+            directories.iter().map(|it| it.display().to_string()).collect();
         context.metrics.histories_aside.set(histories.len().try_into().unwrap_or(i64::MAX));
-        if folders.is_empty() {
+        if directories.is_empty() {
             return;
         }
 

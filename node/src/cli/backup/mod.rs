@@ -1,6 +1,6 @@
 //! Saves backups of a running ensemble, and restores members from them.
+mod directory;
 mod download;
-mod folder;
 mod restore;
 mod schedule;
 

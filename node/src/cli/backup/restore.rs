@@ -122,8 +122,8 @@ fn is_gzip(file: &Path) -> bool {
 fn print_restored(member: MemberId, restored: &Restored) {
     let Restored { backup, cluster, zxid, digest, znodes, sessions, old_dirs, .. } = restored;
     print_backup(backup);
-    for folder in old_dirs {
-        print(format_args!("moved aside {}", folder.display()));
+    for directory in old_dirs {
+        print(format_args!("moved aside {}", directory.display()));
     }
     print(format_args!("restored    member {member} of the new ensemble {cluster}, with {znodes} znodes"));
     print(format_args!("sessions    {sessions} ended; new zxids start above {zxid}"));

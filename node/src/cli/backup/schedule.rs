@@ -1,4 +1,4 @@
-//! Saves backups into a folder, once or at an interval.
+//! Saves backups into a directory, once or at an interval.
 #![expect(clippy::disallowed_methods, reason = "commands never run in simulated time")]
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -8,7 +8,7 @@ use consensus::offline::ensemble_of_backup;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
-use super::folder::{BackupFolder, surplus};
+use super::directory::{BackupDirectory, surplus};
 use super::{BackupOptions, download, print_backup};
 use crate::cli::output::{print, print_error};
 
@@ -26,7 +26,7 @@ pub(super) async fn repeat(options: &BackupOptions, interval: Duration) -> anyho
     // The first process of a container ignores signals that it does not handle.
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     // Frequent restarts must not replace all backups with equal ones.
-    let mut delay = BackupFolder::lock(&options.path)?.time_until_due(interval, SystemTime::now())?;
+    let mut delay = BackupDirectory::lock(&options.path)?.time_until_due(interval, SystemTime::now())?;
     if !delay.is_zero() {
         print(format_args!("the next backup is due in {} s", delay.as_secs()));
     }
@@ -51,14 +51,14 @@ pub(super) async fn repeat(options: &BackupOptions, interval: Duration) -> anyho
 /// Saves one backup. Old ones are deleted only after it is verified and durable, and only those of
 /// the same ensemble: after a loss of all data, the members are a new and empty one.
 pub(super) async fn save_and_prune(options: &BackupOptions) -> anyhow::Result<()> {
-    let folder = BackupFolder::lock(&options.path)?;
-    let file = folder.file_at(SystemTime::now());
-    let backup = download::save(options, &folder.draft(), &file).await?;
+    let directory = BackupDirectory::lock(&options.path)?;
+    let file = directory.file_at(SystemTime::now());
+    let backup = download::save(options, &directory.draft(), &file).await?;
     print_backup(&backup);
     print(format_args!("saved       {}", file.display()));
     let Some(keep) = options.keep else { return Ok(()) };
     let is_own = |old: &PathBuf| ensemble_of_backup(old).is_ok_and(|id| id.is_some() && id == backup.cluster);
-    let (own, foreign): (Vec<_>, Vec<_>) = folder.others(&file)?.into_iter().partition(is_own);
+    let (own, foreign): (Vec<_>, Vec<_>) = directory.others(&file)?.into_iter().partition(is_own);
     if let Some(newest) = foreign.first() {
         print(format_args!(
             "kept        {} of another or an unknown ensemble, the newest is {}",

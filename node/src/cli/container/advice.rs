@@ -6,10 +6,10 @@ use std::{env, fs};
 
 use rustix::process::{getgid, getpid, getppid, getuid};
 
-use super::user::{data_folders, is_in_image};
+use super::user::{data_directories, is_in_image};
 use crate::cli::output::print_note;
 
-/// The commands that need the folders of a stopped member.
+/// The commands that need the directories of a stopped member.
 const OFFLINE_COMMANDS: [&str; 5] = ["export", "import", "inspect", "recover", "restore"];
 
 /// Logs how to run the commands that later lines of the log may name.
@@ -30,9 +30,9 @@ pub(crate) fn print_for_message(message: &str) {
 }
 
 /// Follows the failure of a command, if it has run beside the member, or on volumes that lack this
-/// folder of `dataDir`.
+/// directory of `dataDir`.
 pub(crate) fn print_for_failure(needed: &str) {
-    let Some([data_dir, _]) = own_container().and_then(|_| data_folders(None)) else { return };
+    let Some([data_dir, _]) = own_container().and_then(|_| data_directories(None)) else { return };
     // The parent of `docker exec` is outside the container.
     let is_beside_member = getppid().is_none() && !getpid().is_init();
 

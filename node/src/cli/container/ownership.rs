@@ -1,4 +1,4 @@
-//! Gives a data folder to the member's user, without following any link.
+//! Gives a data directory to the member's user, without following any link.
 //!
 //! That user may have made the links. Each step therefore works on an open file, so that no name
 //! can lead elsewhere between the check and the change.
@@ -10,7 +10,7 @@ use std::path::{self, Path};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, chownat, fstat, mkdirat, open, openat};
 use rustix::process::Uid;
 
-const FOLDER: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
+const DIRECTORY: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 const ANY_ENTRY: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
 /// What the member does with a file.
@@ -21,21 +21,21 @@ enum Access {
     Read,
 }
 
-/// Creates the folder if it is missing, and gives it to `user` with all that is in it.
+/// Creates the directory if it is missing, and gives it to `user` with all that is in it.
 pub(super) fn take_over(path: &Path, user: Uid) -> io::Result<()> {
-    let mut folder = open("/", FOLDER, Mode::empty())?;
-    let root = fstat(&folder)?;
+    let mut directory = open("/", DIRECTORY, Mode::empty())?;
+    let root = fstat(&directory)?;
     for name in path::absolute(path)?.iter().skip(1) {
-        // If this fails and the folder is missing, the next call fails too.
-        let _ = mkdirat(&folder, name, Mode::from_raw_mode(0o755));
-        folder = openat(&folder, name, FOLDER, Mode::empty())?;
+        // If this fails and the directory is missing, the next call fails too.
+        let _ = mkdirat(&directory, name, Mode::from_raw_mode(0o755));
+        directory = openat(&directory, name, DIRECTORY, Mode::empty())?;
     }
 
-    let found = fstat(&folder)?;
+    let found = fstat(&directory)?;
     if (found.st_dev, found.st_ino) == (root.st_dev, root.st_ino) {
         return Err(io::ErrorKind::InvalidInput.into());
     }
-    take_over_entry(&folder, c".", user, Access::Write)
+    take_over_entry(&directory, c".", user, Access::Write)
 }
 
 fn take_over_entry(parent: &OwnedFd, name: &CStr, user: Uid, access: Access) -> io::Result<()> {
@@ -44,7 +44,7 @@ fn take_over_entry(parent: &OwnedFd, name: &CStr, user: Uid, access: Access) -> 
 
     let readable = match FileType::from_raw_mode(stat.st_mode) {
         FileType::Directory => {
-            // First, because root may lack the right to read the folder of another user.
+            // First, because root may lack the right to read the directory of another user.
             take_over_children(&entry, user, access)?;
             Mode::ROTH | Mode::XOTH
         }
@@ -60,8 +60,8 @@ fn take_over_entry(parent: &OwnedFd, name: &CStr, user: Uid, access: Access) -> 
     Ok(())
 }
 
-fn take_over_children(folder: &OwnedFd, user: Uid, access: Access) -> io::Result<()> {
-    for child in Dir::new(openat(folder, c".", FOLDER, Mode::empty())?)? {
+fn take_over_children(directory: &OwnedFd, user: Uid, access: Access) -> io::Result<()> {
+    for child in Dir::new(openat(directory, c".", DIRECTORY, Mode::empty())?)? {
         let child = child?;
         let access = match child.file_name().to_bytes() {
             b"." | b".." | b"lost+found" => continue,
@@ -70,7 +70,7 @@ fn take_over_children(folder: &OwnedFd, user: Uid, access: Access) -> io::Result
         };
 
         // A single file, such as `myid`, may be mounted read-only.
-        let _ = take_over_entry(folder, child.file_name(), user, access);
+        let _ = take_over_entry(directory, child.file_name(), user, access);
     }
     Ok(())
 }

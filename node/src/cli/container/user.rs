@@ -1,8 +1,8 @@
 //! Leaves the user root in a container.
 //!
-//! Docker creates a mounted folder for root, so only root can give it to the member. This is not a
-//! step of the entry script, because `docker exec` and `entrypoint:` pass that script by, and would
-//! leave files that the member cannot use.
+//! Docker creates a mounted directory for root, so only root can give it to the member. This is not
+//! a step of the entry script, because `docker exec` and `entrypoint:` pass that script by, and
+//! would leave files that the member cannot use.
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -43,11 +43,11 @@ impl ImageUser {
         Ok((id != 0).then_some(user))
     }
 
-    /// Gives the data folders of this configuration to the user.
+    /// Gives the data directories of this configuration to the user.
     pub(crate) fn take_over_data(&self, zoo_cfg: Option<&Path>) {
-        for folder in data_folders(zoo_cfg).into_iter().flatten() {
+        for directory in data_directories(zoo_cfg).into_iter().flatten() {
             // Some mounts have no owners. If the member cannot write, it says so itself.
-            let _ = take_over(&folder, Uid::from_raw(self.uid));
+            let _ = take_over(&directory, Uid::from_raw(self.uid));
         }
     }
 
@@ -68,7 +68,7 @@ fn owns_first_process() -> bool {
 }
 
 /// `dataDir` and `dataLogDir`, also before `myid` exists. `None` for an invalid configuration.
-pub(crate) fn data_folders(zoo_cfg: Option<&Path>) -> Option<[PathBuf; 2]> {
+pub(crate) fn data_directories(zoo_cfg: Option<&Path>) -> Option<[PathBuf; 2]> {
     let lacks_myid = match read_config(zoo_cfg) {
         Ok(loaded) => return Some([loaded.config.consensus.data_dir, loaded.config.consensus.log_dir]),
         Err(error) => zoo_cfg.is_none() && error.is_about(&container::myid(&LocalHost).0),

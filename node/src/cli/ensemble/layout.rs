@@ -154,34 +154,34 @@ impl EnsembleOptions {
     }
 
     fn write_member(&self, number: u16, admin_port: u16) -> io::Result<MemberLayout> {
-        let folder = self.dir.join(number.to_string());
-        let data = folder.join("data");
+        let directory = self.dir.join(number.to_string());
+        let data = directory.join("data");
         std::fs::create_dir_all(&data)?;
         // Absolute paths let the member be restarted from any working directory.
-        let folder = folder.canonicalize()?;
+        let directory = directory.canonicalize()?;
         std::fs::write(data.join("myid"), format!("{number}\n"))?;
-        let zoo_cfg = folder.join("zoo.cfg");
-        std::fs::write(&zoo_cfg, self.zoo_cfg(number, admin_port, &folder))?;
+        let zoo_cfg = directory.join("zoo.cfg");
+        std::fs::write(&zoo_cfg, self.zoo_cfg(number, admin_port, &directory))?;
         Ok(MemberLayout {
             id: number.into(),
             client_port: self.client_port(number),
             admin_port,
-            data: folder.join("data"),
+            data: directory.join("data"),
             zoo_cfg,
-            log: folder.join("corral.log"),
+            log: directory.join("corral.log"),
         })
     }
 
-    fn zoo_cfg(&self, number: u16, admin_port: u16, folder: &Path) -> String {
+    fn zoo_cfg(&self, number: u16, admin_port: u16, directory: &Path) -> String {
         // A backslash starts an escape sequence in a properties file.
-        let folder = folder.display().to_string().replace('\\', "\\\\");
+        let directory = directory.display().to_string().replace('\\', "\\\\");
         let mut text = format!(
             "# Written by `corral ensemble` at every start.\n\
              tickTime=2000\n\
              initLimit=10\n\
              syncLimit=5\n\
-             dataDir={folder}/data\n\
-             dataLogDir={folder}/log\n\
+             dataDir={directory}/data\n\
+             dataLogDir={directory}/log\n\
              clientPortAddress=127.0.0.1\n\
              clientPort={}\n\
              maxClientCnxns=0\n\
@@ -221,8 +221,8 @@ mod tests {
 
     #[test]
     fn written_configuration_is_valid() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let dir = folder.path().join("größe \\ 1");
+        let directory = tempfile::tempdir().expect("a directory");
+        let dir = directory.path().join("größe \\ 1");
         let member = options(&dir, 3).write_member(3, 8082).expect("must write the files");
         let config = node_config::load(&member.zoo_cfg, &LocalHost).expect("must parse").config;
         assert_eq!(config.member.get(), 3);
@@ -254,12 +254,12 @@ mod tests {
 
     #[test]
     fn number_of_members_cannot_change() {
-        let folder = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("a directory");
         for number in 1..=3 {
-            options(folder.path(), 3).write_member(number, 8080).expect("must write the files");
+            options(directory.path(), 3).write_member(number, 8080).expect("must write the files");
         }
-        assert_eq!(options(folder.path(), 3).check_size(), Ok(()));
-        let refusal = options(folder.path(), 5).check_size().expect_err("must fail");
+        assert_eq!(options(directory.path(), 3).check_size(), Ok(()));
+        let refusal = options(directory.path(), 5).check_size().expect_err("must fail");
         assert!(
             refusal.ends_with("contains an ensemble of 3 members, not 5: choose another --dir, or remove it"),
             "{refusal}"

@@ -23,7 +23,7 @@ pub(crate) struct ExportOptions {
     zoo_cfg: Option<PathBuf>,
 }
 
-/// Writes the folder, and prints what ZooKeeper needs for it.
+/// Writes the directory, and prints what ZooKeeper needs for it.
 pub(crate) fn run(options: &ExportOptions) -> Result<()> {
     export::run(&load_config(options.zoo_cfg.as_deref())?.config, &options.to, print_line)
 }

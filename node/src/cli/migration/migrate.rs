@@ -57,7 +57,7 @@ pub(crate) struct MigrateOptions {
     #[arg(long, group = "action", requires_all = ["via", "start"])]
     back: bool,
 
-    /// End this member's migration, and move it out of ZooKeeper's folders
+    /// End this member's migration, and move it out of ZooKeeper's directories
     #[arg(long, group = "action", conflicts_with_all = ["via", "ignore_digest"])]
     finish: bool,
 

@@ -182,15 +182,15 @@ async fn set(client: &mut Client, path: &str, new: &NewLimits) -> Result<()> {
     // zkCli gives these znodes an open ACL, so that any client could lift the quota.
     let acl = reply::read_acl(client.session.call(QUOTAS, &Op::get_acl(QUOTAS)).await?)?;
     ensure!(!is_masked(&acl), Reason::NoAuth.with(format_args!("log in as an administrator of {QUOTAS}")));
-    let folders = Vec::from_iter(ancestors(&limits_path).take_while(|folder| *folder != QUOTAS));
-    let folders = folders.into_iter().rev().map(|folder| (folder.to_owned(), String::new()));
+    let directories = Vec::from_iter(ancestors(&limits_path).take_while(|directory| *directory != QUOTAS));
+    let directories = directories.into_iter().rev().map(|directory| (directory.to_owned(), String::new()));
     // The servers count the subtree when its usage is created, which must follow the limits.
     let files = [
         (limits_path.clone(), Numbers::default().with(new)),
         (quota_znode(path, USAGE), "count=0,bytes=0".to_owned()),
     ];
     let mode = CreateMode { lifetime: Lifetime::Persistent, sequential: false };
-    for (znode, data) in folders.chain(files) {
+    for (znode, data) in directories.chain(files) {
         let request = Op::create_znode(&znode, Some(data.as_bytes()), &acl, mode);
         match client.session.try_call(&znode, &request).await? {
             Err(code) if code != Code::NodeExists.to_wire() || znode == limits_path => {
@@ -225,9 +225,9 @@ async fn delete(client: &mut Client, path: &str) -> Result<()> {
         }
         Err(code) => return Err(rejection(&limits_path, code)),
     }
-    // The quota has ended. Folders that other quotas need are not empty, and stay.
-    let folders = ancestors(&limits_path).take_while(|folder| *folder != QUOTAS);
-    let requests = [Op::delete(&quota_znode(path, USAGE))].into_iter().chain(folders.map(Op::delete));
+    // The quota has ended. Directorys that other quotas need are not empty, and stay.
+    let directories = ancestors(&limits_path).take_while(|directory| *directory != QUOTAS);
+    let requests = [Op::delete(&quota_znode(path, USAGE))].into_iter().chain(directories.map(Op::delete));
     client.call_all(requests).await.map(drop)
 }
 
@@ -251,12 +251,12 @@ pub(super) async fn room_around(client: &mut Client, root: &str) -> Result<BTree
 
 /// The paths in a subtree that have a quota, each with its limits.
 async fn find_below(client: &mut Client, root: &str) -> Result<Vec<(String, Numbers)>> {
-    let (folder, mut quotas) = (join(QUOTAS, root), Vec::new());
-    if client.call(&Op::exists(&folder, false)).await? == Err(Code::NoNode.to_wire()) {
+    let (directory, mut quotas) = (join(QUOTAS, root), Vec::new());
+    if client.call(&Op::exists(&directory, false)).await? == Err(Code::NoNode.to_wire()) {
         return Ok(quotas);
     }
-    let unreadable = walk(client, &folder, usize::MAX, Parts { data: true, acl: false }, |path, znode| {
-        if let Some(subject) = path.strip_suffix(LIMITS).and_then(|folder| suffix(QUOTAS, folder)) {
+    let unreadable = walk(client, &directory, usize::MAX, Parts { data: true, acl: false }, |path, znode| {
+        if let Some(subject) = path.strip_suffix(LIMITS).and_then(|directory| suffix(QUOTAS, directory)) {
             quotas.push((join("/", subject), Numbers::new(znode.data.as_deref())));
         }
     });

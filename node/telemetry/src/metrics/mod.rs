@@ -65,7 +65,7 @@ pub struct Metrics {
     /// The outvoted histories that this member has moved aside, until the operator deletes them.
     pub histories_aside: Gauge,
     /// The paths of all data that this member has moved aside. Only `corral status` shows them.
-    pub folders_aside: Mutex<Vec<String>>,
+    pub directories_aside: Mutex<Vec<String>>,
     /// When a backup from this member was last saved, in Unix milliseconds. The console shows it.
     pub last_backup: Mutex<Option<i64>>,
     /// 1 while the ZooKeeper ensemble that Corral has replaced serves again.

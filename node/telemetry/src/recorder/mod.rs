@@ -18,8 +18,8 @@
 //! | [`series`]: one row of figures a second, and events of the member | a timer | this member |
 //! | [`pauses`] of the process | a thread | this member |
 //!
-//! A [`testimony`] is what all of them have about one session. [`Recorder::applied`] runs under the
-//! replica's write lock, so it only appends.
+//! A [`session_report`] is what all of them have about one session. [`Recorder::applied`] runs
+//! under the replica's write lock, so it only appends.
 
 pub mod archive;
 pub mod authors;
@@ -28,8 +28,8 @@ pub(crate) mod leadership;
 mod pauses;
 mod ring;
 pub mod series;
+pub mod session_report;
 pub mod sessions;
-pub mod testimony;
 
 use archive::Archive;
 use authors::Authors;

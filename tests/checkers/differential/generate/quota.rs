@@ -39,14 +39,14 @@ fn create(path: &str, data: &str) -> Request {
 /// Returns the requests with which zkCli sets a quota.
 pub(super) fn create_quota(rng: &mut Rng, path: &str) -> Vec<Request> {
     let mut requests = Vec::new();
-    let mut folder = "/zookeeper/quota".to_owned();
+    let mut directory = "/zookeeper/quota".to_owned();
     for part in path.split('/').skip(1) {
-        folder.push('/');
-        folder.push_str(part);
-        requests.push(create(&folder, ""));
+        directory.push('/');
+        directory.push_str(part);
+        requests.push(create(&directory, ""));
     }
-    requests.push(create(&format!("{folder}/zookeeper_limits"), &generate_limits(rng)));
-    requests.push(create(&format!("{folder}/zookeeper_stats"), "count=0,bytes=0"));
+    requests.push(create(&format!("{directory}/zookeeper_limits"), &generate_limits(rng)));
+    requests.push(create(&format!("{directory}/zookeeper_stats"), "count=0,bytes=0"));
     requests
 }
 
@@ -60,8 +60,9 @@ pub(super) fn quota_path(rng: &mut Rng) -> &'static str {
 /// and statistics are only created with zeros.
 pub(super) fn request(rng: &mut Rng, quota_paths: &[&'static str]) -> Request {
     let path = pick(rng, quota_paths);
-    let folder = format!("/zookeeper/quota{path}");
-    let (limits_node, stats) = (format!("{folder}/zookeeper_limits"), format!("{folder}/zookeeper_stats"));
+    let directory = format!("/zookeeper/quota{path}");
+    let (limits_node, stats) =
+        (format!("{directory}/zookeeper_limits"), format!("{directory}/zookeeper_stats"));
     match rng.u32(..20) {
         0..6 => RequestBuilder::default().string(Some(&stats)).byte(u8::from(chance(rng, 30))).request(4),
         6..8 => {
@@ -78,7 +79,7 @@ pub(super) fn request(rng: &mut Rng, quota_paths: &[&'static str]) -> Request {
         11..13 => create(&stats, "count=0,bytes=0"),
         13 => create(&limits_node, &generate_limits(rng)),
         14..16 => RequestBuilder::default().string(Some(&stats)).int(-1).request(2),
-        16 => RequestBuilder::default().string(Some(&folder)).byte(0).request(12),
+        16 => RequestBuilder::default().string(Some(&directory)).byte(0).request(12),
         // Limits directly below /zookeeper/quota belong to no path. Creating them would block
         // ZooKeeper forever, so only delete them.
         17 => RequestBuilder::default().string(Some("/zookeeper/quota/zookeeper_limits")).int(-1).request(2),

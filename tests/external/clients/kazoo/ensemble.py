@@ -11,7 +11,7 @@ import time
 from kazoo.client import KazooClient, KazooState
 from kazoo.retry import KazooRetry
 
-PATIENCE = 60
+WAIT_MAX = 60
 HOSTS = sys.argv[1]
 
 
@@ -26,10 +26,10 @@ def log(text):
 
 
 def until(what, probe):
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + WAIT_MAX
     while not probe():
         if time.monotonic() > end:
-            raise AssertionError(f"timed out after {PATIENCE} s waiting until {what}")
+            raise AssertionError(f"timed out after {WAIT_MAX} s waiting until {what}")
         time.sleep(0.02)
 
 
@@ -61,7 +61,7 @@ def clients(count, kind=Client):
     all_clients = [kind() for _ in range(count)]
     try:
         for client in all_clients:
-            client.start(timeout=PATIENCE)
+            client.start(timeout=WAIT_MAX)
         sessions = [client.client_id[0] for client in all_clients]
         yield all_clients
         for client, session in zip(all_clients, sessions):

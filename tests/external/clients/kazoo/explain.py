@@ -22,7 +22,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
-from ensemble import HOSTS, PATIENCE, ask, clients, log, until
+from ensemble import HOSTS, WAIT_MAX, ask, clients, log, until
 from kazoo.client import KazooClient
 from kazoo.exceptions import AuthFailedError
 from kazoo.security import make_acl
@@ -64,7 +64,7 @@ def session(client: KazooClient) -> str:
 
 def connect(timeout: int = LONG, hosts: str = HOSTS, client_id: Any = None) -> KazooClient:
     client = KazooClient(hosts, timeout=timeout, client_id=client_id)
-    client.start(PATIENCE)
+    client.start(WAIT_MAX)
     return client
 
 
@@ -74,7 +74,7 @@ def events_of(client: KazooClient, received: list[Any]) -> list[str]:
     marker = client.create("/marker-", ephemeral=True, sequence=True)
     client.get(marker, lambda _: done.set())
     client.delete(marker)
-    assert done.wait(PATIENCE)
+    assert done.wait(WAIT_MAX)
     return [event.type for event in received]
 
 
@@ -320,7 +320,7 @@ def refused_client() -> None:
         crashed.call("lock /refused")
     others.append(connect())
     KazooClient(HOSTS, timeout=SHORT, client_id=crashed.client_id).start_async()
-    assert others[0].Lock("/refused").acquire(timeout=PATIENCE)
+    assert others[0].Lock("/refused").acquire(timeout=WAIT_MAX)
     # The command needs a connection too.
     for other in others:
         other.stop()

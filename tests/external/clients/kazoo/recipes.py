@@ -10,7 +10,7 @@ import threading
 import time
 import traceback
 
-from ensemble import PATIENCE, ask, clients, log, until
+from ensemble import WAIT_MAX, ask, clients, log, until
 from kazoo.exceptions import ConnectionLoss
 
 
@@ -34,7 +34,7 @@ class Threads:
 
     def join(self):
         for thread in self.threads:
-            thread.join(PATIENCE)
+            thread.join(WAIT_MAX)
         assert not self.failures, "\n".join(self.failures)
         assert not any(thread.is_alive() for thread in self.threads), "a thread did not end"
 
@@ -82,7 +82,7 @@ def election():
 
         def lead(name):
             # The first candidate keeps its leadership while the ensemble elects a new leader.
-            section.visit(name, lambda: killed.wait(PATIENCE))
+            section.visit(name, lambda: killed.wait(WAIT_MAX))
 
         for number, client in enumerate(all_clients):
             name = f"candidate-{number}"
@@ -150,13 +150,13 @@ def queue():
         waiting = producer.LockingQueue("/locking-queue")
         waiting.put_all([b"first", b"second"])
         taker = consumer.LockingQueue("/locking-queue")
-        assert taker.get(PATIENCE) == b"first"
+        assert taker.get(WAIT_MAX) == b"first"
         ask("heal")
         ask("kill the leader")
         # This asks the server, perhaps while the connection to the leader breaks.
         assert consumer.retry(taker.holds_lock), "the consumer lost its item"
         consumer.retry(taker.consume)
-        assert taker.get(PATIENCE) == b"second"
+        assert taker.get(WAIT_MAX) == b"second"
         consumer.retry(taker.consume)
 
 
@@ -218,7 +218,7 @@ def barrier():
             room = client.DoubleBarrier("/double-barrier", 3)
             room.enter()
             entered.append(name)
-            may_leave.wait(PATIENCE)
+            may_leave.wait(WAIT_MAX)
             # For the same reason, no client may wait to leave while connections break.
             client.retry(client.sync, "/double-barrier")
             room.leave()

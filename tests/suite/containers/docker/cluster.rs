@@ -51,7 +51,8 @@ impl Cluster {
         command
     }
 
-    /// A script of `tests/external/clients/kazoo`, which gets the connect string as its last argument.
+    /// A script of `tests/external/clients/kazoo`, which gets the connect string as its last
+    /// argument.
     pub(crate) fn kazoo(&self, script: &str, arguments: &[&str]) -> Command {
         let mut command = self.command(python_with_kazoo());
         command.arg(root().join("tests/external/clients/kazoo").join(script)).args(arguments);

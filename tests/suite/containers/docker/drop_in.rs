@@ -8,7 +8,7 @@ use harness::{Ensemble, EnsembleOptions, Op, ServerKind};
 
 use crate::prepared;
 
-const FOLDERS_OF_ROOT: [&str; 2] = ["--tmpfs=/data:mode=755", "--tmpfs=/datalog:mode=755"];
+const DIRECTORIES_OF_ROOT: [&str; 2] = ["--tmpfs=/data:mode=755", "--tmpfs=/datalog:mode=755"];
 
 fn run(options: &[&str], image: &str, command: &[&str]) -> Container {
     Container::run(&[&["--network=none"], options, &[&prepared(image)], command].concat())
@@ -34,7 +34,7 @@ fn neither_the_server_nor_a_command_runs_as_root() {
         ),
     ];
     for (image, options, user) in rows {
-        let container = run(&[&FOLDERS_OF_ROOT, options].concat(), image, &["serve"]);
+        let container = run(&[&DIRECTORIES_OF_ROOT, options].concat(), image, &["serve"]);
         container.wait_for(&["corral", "health"]);
 
         docker(&["exec", "--user=0", &container.0, "corral", "backup", "/dev/shm/backup"]);
@@ -46,14 +46,15 @@ fn neither_the_server_nor_a_command_runs_as_root() {
 fn user_of_a_pause_process_in_a_shared_namespace_is_not_taken() {
     let pause = run(&["--user=65535", "--entrypoint=sleep"], "CORRAL_DROP_IN_IMAGE", &["600"]);
     let namespace = format!("--pid=container:{}", pause.0);
-    let container = run(&[&FOLDERS_OF_ROOT[..], &[&namespace]].concat(), "CORRAL_DROP_IN_IMAGE", &["serve"]);
+    let container =
+        run(&[&DIRECTORIES_OF_ROOT[..], &[&namespace]].concat(), "CORRAL_DROP_IN_IMAGE", &["serve"]);
     container.wait_for(&["corral", "health"]);
 
     assert_eq!(container.shell("stat -c %u /data/state"), "1000");
 }
 
 #[test]
-fn only_the_own_folders_change_their_owner() {
+fn only_the_own_directories_change_their_owner() {
     let script = "mkdir -p /own/version-2 /own/inner /other && touch /other/a /other/b /own/inner/c && \
                   ln -s /other /own/folder && ln -s /other/a /own/file && ln /other/b /own/hard && \
                   ZOO_DATA_DIR=/own/folder corral serve; ZOO_DATA_DIR=/own exec corral serve";
@@ -70,7 +71,7 @@ fn plain_image_keeps_its_user_and_its_check_and_names_the_other_one() {
     let settings = |image| docker(&["inspect", "--format", format, &prepared(image)]);
     assert_eq!(["CORRAL_IMAGE", "CORRAL_DROP_IN_IMAGE"].map(settings), ["1000:1000 checked", ""]);
 
-    let log = last_words(&run(&FOLDERS_OF_ROOT, "CORRAL_IMAGE", &[]));
+    let log = last_words(&run(&DIRECTORIES_OF_ROOT, "CORRAL_IMAGE", &[]));
     assert!(log.contains("/data and /datalog: use the image corral:drop-in"), "{log}");
 }
 

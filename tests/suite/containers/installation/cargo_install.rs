@@ -8,17 +8,22 @@ use harness::{Ensemble, EnsembleOptions};
 
 use super::zkcli;
 
-fn cargo_install(folder: &Path) -> Command {
+fn cargo_install(directory: &Path) -> Command {
     let mut cargo = Command::new("cargo");
     cargo.args([
         "install",
         "--quiet",
         "--locked",
         "--git",
-        &format!("file://{}", folder.join("origin").display()),
+        &format!("file://{}", directory.join("origin").display()),
         "corral",
     ]);
-    cargo.arg("--root").arg(folder).arg("--target-dir").arg(folder.join("target")).current_dir(folder);
+    cargo
+        .arg("--root")
+        .arg(directory)
+        .arg("--target-dir")
+        .arg(directory.join("target"))
+        .current_dir(directory);
     cargo.env("PROTOC", "/missing").env("LIBCLANG_PATH", "/missing");
     // Optimization would take most of the time. The tests of the packages run an optimized binary.
     cargo.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0").env("CARGO_PROFILE_RELEASE_LTO", "off");
@@ -28,27 +33,27 @@ fn cargo_install(folder: &Path) -> Command {
 #[test]
 #[ignore = "run `make check-packages`"]
 fn cargo_install_needs_only_a_compiler_and_says_so() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // A repository of its own, because cargo cannot fetch from a shallow clone.
     let publish = "git init -q $0 && git archive HEAD | tar -x -C $0 && cd $0 && git add . && \
                    git -c user.name=test -c user.email=test@localhost commit -qm test";
     run_successfully(
-        Command::new("sh").args(["-c", publish]).arg(folder.path().join("origin")).current_dir(root()),
+        Command::new("sh").args(["-c", publish]).arg(directory.path().join("origin")).current_dir(root()),
     );
-    let refused = cargo_install(folder.path()).env("CXX", "/missing").output().unwrap();
+    let refused = cargo_install(directory.path()).env("CXX", "/missing").output().unwrap();
     let errors = String::from_utf8_lossy(&refused.stderr);
     assert!(!refused.status.success() && errors.contains("apt-get install g++"), "{errors}");
 
-    run_successfully(&mut cargo_install(folder.path()));
-    assert!(folder.path().join("bin/corral-kerberos").exists());
-    let version = run_successfully(Command::new(folder.path().join("bin/corral")).arg("version"));
+    run_successfully(&mut cargo_install(directory.path()));
+    assert!(directory.path().join("bin/corral-kerberos").exists());
+    let version = run_successfully(Command::new(directory.path().join("bin/corral")).arg("version"));
     let commit = run_successfully(
-        Command::new("git").args(["rev-parse", "HEAD"]).current_dir(folder.path().join("origin")),
+        Command::new("git").args(["rev-parse", "HEAD"]).current_dir(directory.path().join("origin")),
     );
     assert!(version.contains(&format!(".g{} ", &commit[..8])), "{version}");
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3));
     for id in ensemble.ids() {
-        ensemble.set_binary(id, Some(folder.path().join("bin/corral")));
+        ensemble.set_binary(id, Some(directory.path().join("bin/corral")));
         ensemble.start_member(id);
     }
     ensemble.wait_until_serving();

@@ -1,4 +1,5 @@
-//! Renders the chart, and runs its pods as containers. `tests/external/kubernetes` uses a real cluster.
+//! Renders the chart, and runs its pods as containers. `tests/external/kubernetes` uses a real
+//! cluster.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -146,11 +147,11 @@ fn unknown_foreign_and_unsafe_values_are_rejected() {
 fn rollout_under_load_loses_no_write() {
     let chart = render("backup.enabled=true,backup.authSecret=super");
     let member = &pod(&chart)["spec"]["containers"][0];
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let [config, servers] =
         [("zoo.cfg", zoo_cfg(&chart)), ("servers.cfg", server_lines(&chart))].map(|(name, text)| {
-            fs::write(folder.path().join(name), text).unwrap();
-            format!("--volume={}:/conf/{name}:ro", folder.path().join(name).display())
+            fs::write(directory.path().join(name), text).unwrap();
+            format!("--volume={}:/conf/{name}:ro", directory.path().join(name).display())
         });
     let image = prepared("CORRAL_IMAGE");
     let image = image.as_str();

@@ -27,8 +27,8 @@ const FOLLOW: &str = "dpkg --install /packages/corral_*-1_*.deb
 const IN_SYNC: [&str; 3] = ["corral", "health", "--in-sync=all"];
 
 fn switch(hosts: &[Container]) {
-    let folder = tempfile::tempdir().unwrap();
-    let ssh = folder.path().join("ssh");
+    let directory = tempfile::tempdir().unwrap();
+    let ssh = directory.path().join("ssh");
     let cases: String = (1..).zip(hosts).map(|(id, host)| format!("{id}) host={};; ", host.0)).collect();
     fs::write(&ssh, format!("case $1 in {cases}esac; shift; exec docker exec -i $host \"$@\"")).unwrap();
     let on_host = |command: &str| format!("sh {} {{id}} {command}", ssh.display());

@@ -117,9 +117,9 @@ fn rpm_keeps_all_data_through_upgrade_and_removal() {
 #[ignore = "run `make check-packages`"]
 fn deb_of_the_previous_release_is_upgraded_and_restored_under_load() {
     let [old, new] = ["dpkg --install /previous.deb", "dpkg --install /packages/corral_*-1_*.deb"];
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let package = run_successfully(
-        Command::new(root().join("tests/external/downloads/previous-package.sh")).arg(folder.path()),
+        Command::new(root().join("tests/external/downloads/previous-package.sh")).arg(directory.path()),
     );
     let network = Network::create();
     let hosts = ["zoo1", "zoo2", "zoo3"].map(|name| boot(&network, name));

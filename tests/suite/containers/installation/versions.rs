@@ -19,31 +19,32 @@ pub(super) fn assert_ascending(versions: &[impl AsRef<str>]) {
     }
 }
 
-/// Runs commands in a folder. `commit DAY` commits all files at noon of that day of January 2027.
-fn shell(folder: &Path, commands: &str) -> String {
+/// Runs commands in a directory. `commit DAY` commits all files at noon of that day of January
+/// 2027.
+fn shell(directory: &Path, commands: &str) -> String {
     let prelude = "export GIT_CONFIG_GLOBAL=/dev/null
                    export GIT_{AUTHOR,COMMITTER}_{NAME=test,EMAIL=test@localhost}
                    commit() { git add .; GIT_COMMITTER_DATE=2027-01-$1T12:00:00Z git commit -qm $1; }";
     run_successfully(
-        Command::new("bash").args(["-ec", &format!("{prelude}\n{commands}")]).current_dir(folder),
+        Command::new("bash").args(["-ec", &format!("{prelude}\n{commands}")]).current_dir(directory),
     )
 }
 
 /// Creates a repository for version 1.2.9, whose first commit is of January 10.
 fn repository() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    fs::create_dir_all(folder.path().join("deploy/build")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir_all(directory.path().join("deploy/build")).unwrap();
     for file in [SCRIPT, ".gitattributes"] {
-        fs::copy(root().join(file), folder.path().join(file)).unwrap();
+        fs::copy(root().join(file), directory.path().join(file)).unwrap();
     }
-    fs::write(folder.path().join("Cargo.toml"), "[workspace.package]\nversion = \"1.2.9\"\n").unwrap();
-    shell(folder.path(), "git init -q; commit 10");
-    folder
+    fs::write(directory.path().join("Cargo.toml"), "[workspace.package]\nversion = \"1.2.9\"\n").unwrap();
+    shell(directory.path(), "git init -q; commit 10");
+    directory
 }
 
 #[test]
 fn builds_around_a_release_have_distinct_and_ascending_versions() {
-    let folder = repository();
+    let directory = repository();
     let mut packages = Vec::new();
     for (step, expected) in [
         ("touch file", "1.2.9-dev.20270110120000.gCOMMIT"),
@@ -54,8 +55,8 @@ fn builds_around_a_release_have_distinct_and_ascending_versions() {
         ("commit 12", "1.2.10-dev.20270112120000.gCOMMIT"),
         ("sed -i s/1.2.9/1.3.0/ Cargo.toml; commit 13", "1.3.0-dev.20270113120000.gCOMMIT"),
     ] {
-        let version = shell(folder.path(), &format!("{step}; {SCRIPT} | cut -d, -f1"));
-        let commit = shell(folder.path(), "git rev-parse HEAD");
+        let version = shell(directory.path(), &format!("{step}; {SCRIPT} | cut -d, -f1"));
+        let commit = shell(directory.path(), "git rev-parse HEAD");
         assert_eq!(version, expected.replace("COMMIT", &commit[..8]), "after `{step}`");
         packages.push(version.replacen('-', "~", 1));
     }
@@ -64,12 +65,12 @@ fn builds_around_a_release_have_distinct_and_ascending_versions() {
 
 #[test]
 fn source_archive_has_the_version_of_its_commit() {
-    let folder = repository();
+    let directory = repository();
     let unpacked = format!("mkdir -p unpacked; git archive HEAD | tar -x -C unpacked; unpacked/{SCRIPT}");
-    assert_eq!(shell(folder.path(), &unpacked), shell(folder.path(), SCRIPT));
-    shell(folder.path(), "git tag v1.2.9");
-    assert_eq!(shell(folder.path(), &unpacked), "1.2.9, built on 2027-01-10 12:00 UTC");
+    assert_eq!(shell(directory.path(), &unpacked), shell(directory.path(), SCRIPT));
+    shell(directory.path(), "git tag v1.2.9");
+    assert_eq!(shell(directory.path(), &unpacked), "1.2.9, built on 2027-01-10 12:00 UTC");
 
-    let copied = shell(folder.path(), &format!("rm -r .git; {SCRIPT}"));
+    let copied = shell(directory.path(), &format!("rm -r .git; {SCRIPT}"));
     assert_eq!(copied, "1.2.9-dev.0.unknown, built on 1970-01-01 00:00 UTC");
 }

@@ -37,8 +37,9 @@ fn each_documented_metric_exists() {
     let [prometheus, mntr, answers] =
         [&prometheus, &mntr, &answers].map(|text| words(text).collect::<BTreeSet<_>>());
 
-    let folders = ["docs", "docs/internals"].map(|folder| fs::read_dir(root().join(folder)).unwrap());
-    let pages = folders.into_iter().flatten().map(|entry| entry.unwrap().path());
+    let directories =
+        ["docs", "docs/internals"].map(|directory| fs::read_dir(root().join(directory)).unwrap());
+    let pages = directories.into_iter().flatten().map(|entry| entry.unwrap().path());
     let pages = pages.filter(|page| page.extension().is_some_and(|it| it == "md"));
     let mut missing = BTreeSet::new();
     for page in pages.chain(["README.md", "CHANGELOG.md"].map(|name| root().join(name))) {

@@ -20,7 +20,7 @@ const GROWTH_MIB_MAX: u64 = 160;
 /// A member with a small and a large znode, and a client that behaves.
 struct Scene {
     ensemble: Ensemble,
-    bystander: Connection,
+    probe_client: Connection,
     initial_mib: u64,
 }
 
@@ -32,10 +32,10 @@ impl Scene {
     fn with(options: &EnsembleOptions) -> Self {
         take_all_file_descriptors();
         let ensemble = Ensemble::start(options);
-        let mut bystander = open(&ensemble, 1);
-        create(&mut bystander, "/small", b"");
-        create(&mut bystander, "/large", &large(0));
-        Self { initial_mib: ensemble.peak_memory_mib(1), ensemble, bystander }
+        let mut probe_client = open(&ensemble, 1);
+        create(&mut probe_client, "/small", b"");
+        create(&mut probe_client, "/large", &large(0));
+        Self { initial_mib: ensemble.peak_memory_mib(1), ensemble, probe_client }
     }
 
     fn crowd(&self, clients: usize) -> Vec<Connection> {
@@ -45,8 +45,8 @@ impl Scene {
     /// Checks that the bystander gets large replies and writes too, and the peak of the memory.
     #[track_caller]
     fn check(&mut self, growth_mib_max: u64) {
-        assert_eq!(self.bystander.call(&Op::get_data("/large", false)).err, 0);
-        assert_eq!(self.bystander.call(&Op::set_data("/small", &[1; 20_000], -1)).err, 0);
+        assert_eq!(self.probe_client.call(&Op::get_data("/large", false)).err, 0);
+        assert_eq!(self.probe_client.call(&Op::set_data("/small", &[1; 20_000], -1)).err, 0);
         let growth = self.ensemble.peak_memory_mib(1) - self.initial_mib;
         assert!(growth <= growth_mib_max, "the member has grown by {growth} MiB");
     }
@@ -76,7 +76,7 @@ fn fast_writers_take_no_memory_and_keep_their_sessions() {
         writer.into_stream()
     };
     let writers: Vec<_> = (0..16).map(register).collect();
-    let mut registered = || scene.bystander.call(&Op::get_children("/small", false)).children().len();
+    let mut registered = || scene.probe_client.call(&Op::get_children("/small", false)).children().len();
     let survivors = scope(|threads| {
         for mut writer in &writers {
             let requests = &requests;
@@ -116,7 +116,7 @@ fn paused_readers_of_replaced_values_make_room() {
     let reads = encode_request(1, &Op::get_data("/large", false)).repeat(20);
     let mut paused = Vec::new();
     for (version, reader) in (1..=200).zip(scene.crowd(200)) {
-        assert_eq!(scene.bystander.call(&Op::set_data("/large", &large(version), -1)).err, 0);
+        assert_eq!(scene.probe_client.call(&Op::set_data("/large", &large(version), -1)).err, 0);
         paused.push(send_and_pause(reader, &reads));
     }
     scene.check(GROWTH_MIB_MAX);
@@ -130,7 +130,7 @@ fn clients_that_stop_within_a_request_make_room() {
     let pause = |writer| send_and_pause(writer, &write[..write.len() - 1]);
     let paused: Vec<_> = scene.crowd(300).into_iter().map(pause).collect();
     // This write waits behind them all, so the member must close a whole pool of them at a time.
-    assert_eq!(scene.bystander.call(&Op::set_data("/large", &large(2), -1)).err, 0);
+    assert_eq!(scene.probe_client.call(&Op::set_data("/large", &large(2), -1)).err, 0);
     scene.check(GROWTH_MIB_MAX);
     scene.ensemble.wait_for_line(1, &["Closing a slow client"]);
     drop(paused);
@@ -163,7 +163,7 @@ fn paused_listeners_share_one_budget_and_lose_no_event() {
     const CHANGES: usize = 40_000;
     let mut scene = Scene::start();
     let path = |number: usize| format!("/small/{}-{}", "x".repeat(500), number % 100);
-    (0..100).for_each(|number| create(&mut scene.bystander, &path(number), b""));
+    (0..100).for_each(|number| create(&mut scene.probe_client, &path(number), b""));
     let listen = |_| {
         let (mut listener, session) = Connection::open(scene.ensemble.address(1), i32::MAX);
         let zxid = listener.call(&Op::add_watch("/small", 1)).zxid;
@@ -172,7 +172,7 @@ fn paused_listeners_share_one_budget_and_lose_no_event() {
     let mut listeners: Vec<_> = (0..300).map(listen).collect();
     let (mut healthy, _) = listeners.pop().unwrap();
     for _ in 0..CHANGES / 1_000 {
-        write_all(&mut scene.bystander, (0..1_000).map(|number| Op::set_data(&path(number), b"", -1)));
+        write_all(&mut scene.probe_client, (0..1_000).map(|number| Op::set_data(&path(number), b"", -1)));
         assert!((0..1_000).all(|number| healthy.expect_event().1 == path(number)));
     }
     assert!(scene.ensemble.peak_memory_mib(1) <= scene.initial_mib + GROWTH_MIB_MAX);

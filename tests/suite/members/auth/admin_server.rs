@@ -235,8 +235,8 @@ fn commands_reach_a_protected_server() {
         assert!(!corral(&format!("{command} --server https://localhost:{port}"), &remote).is_empty());
     }
     // On the member's host, as in the timer of the packages.
-    let folder = server.ensemble.directory(1);
-    let local = [("ZOOCFGDIR", folder.to_str().unwrap()), ("CORRAL_AUTH", "digest:super:secret")];
+    let directory = server.ensemble.directory(1);
+    let local = [("ZOOCFGDIR", directory.to_str().unwrap()), ("CORRAL_AUTH", "digest:super:secret")];
     assert!(corral("backup file", &local).contains("verified"));
     assert!(corral("level", &local).contains("feature level"));
     let with_own_key = [local[0], remote[1], remote[2]];

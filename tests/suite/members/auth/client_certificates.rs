@@ -24,7 +24,7 @@ fn certificate_metric(ensemble: &Ensemble, name: &str, port: &str) -> i64 {
     metrics.lines().find_map(|line| line.strip_prefix(&series)).unwrap().parse().unwrap()
 }
 
-/// Replaces the files of a secret as Kubernetes does: it exchanges a link to their folder.
+/// Replaces the files of a secret as Kubernetes does: it exchanges a link to their directory.
 fn publish(certificates: &Certificates, certificate: &str, key: &str) {
     let version = certificates.file(&format!("..{certificate}-{key}"));
     fs::create_dir(&version).unwrap();

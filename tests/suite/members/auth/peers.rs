@@ -20,10 +20,10 @@ fn with_stores(certificates: &Certificates) -> EnsembleOptions {
 }
 
 /// Writes a file with secrets, and returns the line that names it.
-fn secret_line(folder: &Certificates, secrets: &[&str]) -> String {
+fn secret_line(directory: &Certificates, secrets: &[&str]) -> String {
     let name = secrets.concat();
-    folder.write(&name, &secrets.iter().map(|secret| secret.repeat(8) + "\n").collect::<String>());
-    format!("corral.peerSecretFile={}", folder.file(&name).display())
+    directory.write(&name, &secrets.iter().map(|secret| secret.repeat(8) + "\n").collect::<String>());
+    format!("corral.peerSecretFile={}", directory.file(&name).display())
 }
 
 /// Whether a write can be read in the traffic between the members.
@@ -70,16 +70,16 @@ fn change_to_tls_and_back_loses_no_write_and_no_session() {
 
 #[test]
 fn secret_is_introduced_changed_and_replaced_by_tls_under_load() {
-    let folder = Certificates::new();
+    let directory = Certificates::new();
     let steps: [(&str, bool); 6] = [
-        (&(secret_line(&folder, &["old"]) + "\ncorral.peerSecretMode=accept"), false),
+        (&(secret_line(&directory, &["old"]) + "\ncorral.peerSecretMode=accept"), false),
         ("corral.peerSecretMode=send", false),
-        (&(secret_line(&folder, &["old", "new"]) + "\ncorral.peerSecretMode=require"), false),
-        (&secret_line(&folder, &["new", "old"]), false),
-        (&(secret_line(&folder, &["new"]) + "\nportUnification=true"), false),
+        (&(secret_line(&directory, &["old", "new"]) + "\ncorral.peerSecretMode=require"), false),
+        (&secret_line(&directory, &["new", "old"]), false),
+        (&(secret_line(&directory, &["new"]) + "\nportUnification=true"), false),
         ("sslQuorum=true", true),
     ];
-    check_rollout(with_stores(&folder), &steps);
+    check_rollout(with_stores(&directory), &steps);
 }
 
 #[test]
@@ -220,11 +220,11 @@ fn member_of_another_ensemble_is_rejected_despite_its_certificate() {
 
 #[test]
 fn member_without_the_secret_is_rejected_and_warns_of_its_open_port() {
-    let folder = Certificates::new();
+    let directory = Certificates::new();
     let options = EnsembleOptions::members(3).with_config_line("quorumListenOnAllIPs=true");
-    let mut ensemble = Ensemble::start(&options.with_config_line(&secret_line(&folder, &["right"])));
+    let mut ensemble = Ensemble::start(&options.with_config_line(&secret_line(&directory, &["right"])));
     for (line, cause) in [
-        (&*secret_line(&folder, &["wrong"]), "secret does not match"),
+        (&*secret_line(&directory, &["wrong"]), "secret does not match"),
         ("corral.peerSecretFile=", "has not proved the secret"),
     ] {
         ensemble.restart_with(3, line);
@@ -238,7 +238,7 @@ fn member_without_the_secret_is_rejected_and_warns_of_its_open_port() {
 #[test]
 #[ignore = "needs Java: run `make test-all`"]
 fn jks_stores_from_the_guide_of_zookeeper_work() {
-    let folder = Certificates::new();
+    let directory = Certificates::new();
     for command in [
         "-genkeypair -keyalg RSA -dname cn=127.0.0.1 -keystore key.jks",
         "-exportcert -keystore key.jks -file own.cer",
@@ -246,11 +246,11 @@ fn jks_stores_from_the_guide_of_zookeeper_work() {
     ] {
         let options =
             format!("{command} -alias own -storetype JKS -storepass {PASSWORD} -keypass {PASSWORD}");
-        run_successfully(Command::new("keytool").args(options.split(' ')).current_dir(folder.file("")));
+        run_successfully(Command::new("keytool").args(options.split(' ')).current_dir(directory.file("")));
     }
     let trust =
-        format!("sslQuorum=true\nssl.quorum.trustStore.location={}", folder.file("trust.jks").display());
-    let lines = folder.quorum_lines(&folder.file("key.jks")) + &trust;
+        format!("sslQuorum=true\nssl.quorum.trustStore.location={}", directory.file("trust.jks").display());
+    let lines = directory.quorum_lines(&directory.file("key.jks")) + &trust;
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_config_line(&lines));
     assert_eq!(ensemble.open(1).call(&Op::create("/a", b"", PERSISTENT)).err, 0);
 

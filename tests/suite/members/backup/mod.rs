@@ -108,7 +108,7 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
 
     let mut new = AdminEnsemble::prepare(&EnsembleOptions::members(3));
     let digest = new.restore_all(&file, &[]);
-    let dirs: Vec<String> = new.data_dirs().iter().map(|folder| folder.display().to_string()).collect();
+    let dirs: Vec<String> = new.data_dirs().iter().map(|directory| directory.display().to_string()).collect();
     let comparison =
         run_corral(&[&["digest"], &*dirs.iter().map(String::as_str).collect::<Vec<_>>()].concat());
     assert!(
@@ -321,8 +321,8 @@ fn broken_transfer_names_the_member() {
     assert!(text.contains("no backup was saved: the transfer from 127.0.0.1:"), "{text}");
 }
 
-fn file_names(folder: &Path) -> Vec<String> {
-    let entries = fs::read_dir(folder).unwrap();
+fn file_names(directory: &Path) -> Vec<String> {
+    let entries = fs::read_dir(directory).unwrap();
     let mut names: Vec<String> =
         entries.map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned()).collect();
     names.sort();
@@ -366,11 +366,11 @@ fn backup_needs_all_permissions_on_the_root() {
 #[test]
 fn schedule_keeps_the_newest_backups_and_outlasts_an_outage() {
     let mut member = AdminEnsemble::prepare(&EnsembleOptions::members(1));
-    let (folder, log) =
+    let (directory, log) =
         (member.ensemble.directory(1).join("backups"), member.ensemble.directory(1).join("schedule"));
     let output = fs::File::create(&log).unwrap();
     let mut command = Command::new(corral_binary().unwrap());
-    command.args(["backup", "--every", "1s", "--keep", "2", "--server", &member.admin[0]]).arg(&folder);
+    command.args(["backup", "--every", "1s", "--keep", "2", "--server", &member.admin[0]]).arg(&directory);
     let mut schedule = command.stderr(output.try_clone().unwrap()).stdout(output).spawn().unwrap();
     let prints = |text| {
         wait::within(wait::TIMEOUT, || fs::read_to_string(&log).unwrap().contains(text).then_some(()))
@@ -387,7 +387,7 @@ fn schedule_keeps_the_newest_backups_and_outlasts_an_outage() {
         "{:?}",
         fs::read_to_string(&log)
     );
-    let files = fs::read_dir(&folder).unwrap().map(|file| file.unwrap().path());
+    let files = fs::read_dir(&directory).unwrap().map(|file| file.unwrap().path());
     let backups = files.filter(|file| file.extension().unwrap() == "backup");
     let valid: Vec<bool> = backups
         .map(|file| run_corral(&["restore", "--check", file.to_str().unwrap()]).status.success())
@@ -399,26 +399,26 @@ fn schedule_keeps_the_newest_backups_and_outlasts_an_outage() {
 fn schedule_deletes_no_backup_of_another_ensemble() {
     let options = EnsembleOptions::members(1).with_config_line("admin.rateLimiterIntervalInMS=0");
     let mut member = AdminEnsemble::prepare(&options);
-    let folder = member.ensemble.directory(1).join("backups");
+    let directory = member.ensemble.directory(1).join("backups");
     // The names have whole seconds, so each backup is renamed to an older time.
     let save = |member: &AdminEnsemble, day: u32| {
-        let saved = member.backup(1, &folder, &["--keep", "2"]);
+        let saved = member.backup(1, &directory, &["--keep", "2"]);
         assert!(saved.status.success(), "{}", output_text(&saved));
         let name = format!("corral-2001-01-0{day}T00.00.00Z.backup");
-        fs::rename(value_after(&saved, "saved"), folder.join(name)).unwrap();
+        fs::rename(value_after(&saved, "saved"), directory.join(name)).unwrap();
         saved
     };
     member.ensemble.start_all();
     for day in 1..=3 {
         save(&member, day);
     }
-    fs::write(folder.join("corral-2001-01-04T00.00.00Z.backup"), "unreadable").unwrap();
+    fs::write(directory.join("corral-2001-01-04T00.00.00Z.backup"), "unreadable").unwrap();
     member.ensemble.stop(1);
     member.ensemble.clear_data(1);
     member.ensemble.start_all();
     let [.., last] = [5, 6, 7].map(|day| save(&member, day));
 
     let expected = [2, 3, 4, 6, 7].map(|day| format!("corral-2001-01-0{day}T00.00.00Z.backup"));
-    assert_eq!(file_names(&folder), expected);
+    assert_eq!(file_names(&directory), expected);
     assert!(value_after(&last, "kept").starts_with("3 of another"), "{}", output_text(&last));
 }

@@ -46,7 +46,7 @@ fn listeners_hear_of_true_deletions_only_and_idle_ones_stay_within_the_history()
 }
 
 #[test]
-fn idle_listeners_share_their_entries_and_cost_none_without_changes() {
+fn idle_watchers_share_their_entries_and_cost_none_without_changes() {
     let ensemble = start(LINES);
     create(&ensemble, &["/busy"]);
     let watch = [(Watch::Recursive, "/quiet")];

@@ -17,7 +17,7 @@ pub(crate) fn data_dir(ensemble: &Ensemble, id: usize) -> PathBuf {
     ensemble.directory(id).join("data")
 }
 
-/// Replaces a folder by a copy of another one.
+/// Replaces a directory by a copy of another one.
 pub(crate) fn copy(from: &Path, to: &Path) {
     let _ = fs::remove_dir_all(to);
     run_successfully(Command::new("cp").arg("-aT").args([from, to]));

@@ -123,8 +123,8 @@ fn write(fixture: &Path) {
         assert!(saved.status.success(), "{}", output_text(&saved));
     }
     ensemble.stop(1);
-    for folder in ["log", "state"] {
-        copy(&ensemble.directory(1).join("data").join(folder), &fixture.join(folder));
+    for directory in ["log", "state"] {
+        copy(&ensemble.directory(1).join("data").join(directory), &fixture.join(directory));
     }
     eprintln!("{:?}", digest(&ensemble, 1));
 }

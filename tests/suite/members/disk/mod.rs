@@ -106,12 +106,12 @@ fn stop_and_compare(ensemble: &mut Ensemble) {
 /// Flips one bit of `needle` in a file below `dir` whose name has this ending.
 #[track_caller]
 fn flip_bit(dir: &Path, ending: &str, needle: &[u8]) {
-    let mut folders = vec![dir.to_owned()];
-    while let Some(folder) = folders.pop() {
+    let mut directories = vec![dir.to_owned()];
+    while let Some(folder) = directories.pop() {
         for entry in fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
-                folders.push(path);
+                directories.push(path);
                 continue;
             }
             let mut bytes = fs::read(&path).unwrap();

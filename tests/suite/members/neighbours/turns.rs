@@ -34,12 +34,12 @@ fn large_write_gets_its_turn_beside_a_client_that_has_written_alone() {
 fn small_write_overtakes_large_ones_which_all_succeed_in_their_order() {
     const WRITERS: usize = 100;
     let ensemble = start(1, "maxClientCnxns=0");
-    let (mut bystander, mut writers) =
+    let (mut probe_client, mut writers) =
         (ensemble.open(1), Vec::from_iter((0..WRITERS).map(|_| ensemble.open(1))));
-    succeed(&mut bystander, [create("/a")]);
+    succeed(&mut probe_client, [create("/a")]);
     let multi = Op::multi(&vec![Op::set_data("/a", b"", -1); 5_000]);
     writers.iter_mut().for_each(|writer| drop(writer.send(&multi)));
-    let own = bystander.call(&Op::set_data("/", b"", -1)).zxid;
+    let own = probe_client.call(&Op::set_data("/", b"", -1)).zxid;
     let replies = Vec::from_iter(writers.iter_mut().map(harness::Connection::expect_reply));
     assert!(replies.iter().all(|it| it.err == 0));
     assert!(replies.iter().filter(|it| it.zxid > own).count() > WRITERS / 5);

@@ -26,7 +26,7 @@ fn advised_commands_work_beside_a_web_application_and_ctrl_c_stops_restarted_mem
     });
 
     let restarted = [1, 2, 3].map(|id| {
-        let file = ensemble.folder.path().join(format!("corral-data/{id}/data/zookeeper_server.pid"));
+        let file = ensemble.directory.path().join(format!("corral-data/{id}/data/zookeeper_server.pid"));
         let pid = || Pid::from_raw(fs::read_to_string(&file).ok()?.parse().ok()?);
         kill_process(wait::until("it had a pid file", pid), Signal::KILL).unwrap();
 

@@ -1,6 +1,7 @@
-//! Tests what operators of ZooKeeper do with their files and folders, and what their tools expect.
+//! Tests what operators of ZooKeeper do with their files and directories, and what their tools
+//! expect.
 
-mod data_folders;
+mod data_directories;
 mod defaults;
 mod local_ensemble;
 mod maintenance;

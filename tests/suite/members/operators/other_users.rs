@@ -20,29 +20,32 @@ fn as_root(program: &str) -> Command {
 #[ignore = "needs root or sudo: run `make test-all`"]
 fn offline_commands_of_root_leave_only_files_of_the_service_user() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
-    let folder = ensemble.directory(1);
-    let backup = folder.join("backup").display().to_string();
+    let directory = ensemble.directory(1);
+    let backup = directory.join("backup").display().to_string();
     assert!(run_corral(&["backup", "--server", &ensemble.address(1).to_string(), &backup]).status.success());
     ensemble.stop_all();
-    let (data, log_dir) = (folder.join("data"), folder.join("new-log-disk"));
-    let tester = fs::metadata(&folder).unwrap().uid();
+    let (data, log_dir) = (directory.join("data"), directory.join("new-log-disk"));
+    let tester = fs::metadata(&directory).unwrap().uid();
     let give_to = |user: u32, path| {
         run_successfully(as_root("chown").args(["-R", &format!("{user}:{user}")]).arg(path))
     };
     give_to(SERVICE_USER, &data);
     let run = |arguments: &[&str], target| {
         run_successfully(as_root(corral_binary().unwrap().to_str().unwrap()).args(arguments).arg(target));
-        let folders = [&data, &log_dir].into_iter().filter(|folder| folder.exists());
-        let foreign =
-            run_successfully(as_root("find").args(folders).args(["!", "-uid", &SERVICE_USER.to_string()]));
+        let directories = [&data, &log_dir].into_iter().filter(|directory| directory.exists());
+        let foreign = run_successfully(as_root("find").args(directories).args([
+            "!",
+            "-uid",
+            &SERVICE_USER.to_string(),
+        ]));
         assert_eq!(foreign.trim(), "", "after {arguments:?}");
     };
-    let zoo_cfg = folder.join("zoo.cfg");
+    let zoo_cfg = directory.join("zoo.cfg");
     run(&["inspect", "state", "--summary"], &data);
     run(&["inspect", "log", "--summary"], &data);
     run(&["recover", "--force-new-ensemble", "--accept-data-loss"], &zoo_cfg);
     run(&["recover", "--even-if-well"], &zoo_cfg);
     ensemble.append_config_line(1, &format!("dataLogDir={}", log_dir.display()));
     run(&["restore", "--replace", &backup], &zoo_cfg);
-    give_to(tester, &folder);
+    give_to(tester, &directory);
 }

@@ -26,14 +26,12 @@ fn scripts_find_the_start_line_and_the_process_id() {
 #[test]
 fn script_beside_the_file_places_the_audit_log_and_the_process_id() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(1).with_config_line("audit.enable=true"));
-    let folder = ensemble.directory(1);
-    fs::create_dir(folder.join("logs")).unwrap();
-    let script =
-        format!("export ZOO_LOG_DIR={}/logs\nZOOPIDFILE=\"$ZOO_LOG_DIR/zk.pid\"\n", folder.display());
-    fs::write(folder.join("zookeeper-env.sh"), script).unwrap();
+    let dir = ensemble.directory(1);
+    fs::create_dir(dir.join("logs")).unwrap();
+    let script = format!("export ZOO_LOG_DIR={}/logs\nZOOPIDFILE=\"$ZOO_LOG_DIR/zk.pid\"\n", dir.display());
+    fs::write(dir.join("zookeeper-env.sh"), script).unwrap();
     ensemble.start_member(1);
-    let (read, pid) =
-        (|name| fs::read_to_string(folder.join("logs").join(name)).ok(), ensemble.pid(1).unwrap());
+    let (read, pid) = (|name| fs::read_to_string(dir.join("logs").join(name)).ok(), ensemble.pid(1).unwrap());
     wait::until("the file had the process id", || (read("zk.pid")? == pid.to_string()).then_some(()));
     ensemble.stop(1);
     assert!(read("zookeeper_audit.log").unwrap().contains("serverStop"));
@@ -224,7 +222,7 @@ fn check_of_a_configuration_starts_nothing_and_rejects_what_would_be_ignored() {
     let (file, valid) = (ensemble.directory(1).join("zoo.cfg"), ensemble.config(1));
     let logs = ensemble.directory(1).join("audit");
     let audit =
-        |folder: &std::path::Path| format!("audit.enable=true\ncorral.auditFile={}/a.log", folder.display());
+        |dir: &std::path::Path| format!("audit.enable=true\ncorral.auditFile={}/a.log", dir.display());
     for (line, code, text) in [
         ("autopurge.purgeInterval=1", 0, "the configuration is valid"),
         (&audit(&logs), 0, "the configuration is valid"),
@@ -254,9 +252,9 @@ fn word_that_the_whitelist_refuses_is_a_failure() {
 
 #[test]
 fn no_command_asks_localhost_in_the_place_of_a_missing_file() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for command in [&["health"][..], &["word", "ruok"], &["status"], &["ls", "/"], &["member", "list"]] {
-        let output = corral_command(command).env("ZOOCFGDIR", folder.path()).output().unwrap();
+        let output = corral_command(command).env("ZOOCFGDIR", dir.path()).output().unwrap();
         assert!(!output.status.success() && output_text(&output).contains("ZOOCFGDIR"), "{output:?}");
     }
 }

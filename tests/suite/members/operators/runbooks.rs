@@ -9,7 +9,7 @@ fn start(members: usize) -> Ensemble {
     Ensemble::start(&EnsembleOptions::members(members).with_admin())
 }
 
-/// A shell on a member's host. A folder that all members share stands for `/backups`.
+/// A shell on a member's host. A directory that all members share stands for `/backups`.
 fn shell_on(ensemble: &Ensemble, id: usize) -> Shell {
     let backups = ensemble.directory(1).join("backups");
     std::fs::create_dir_all(&backups).unwrap();

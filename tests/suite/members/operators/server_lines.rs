@@ -220,11 +220,11 @@ fn copies_of_a_single_server_do_not_lead() {
     create(&ensemble, 1, "/old");
     ensemble.stop(1);
     let [original, copy] = [1, 2].map(|id| ensemble.directory(id).join("data"));
-    let folders = ["log", "state"];
+    let directories = ["log", "state"];
     assert!(
         Command::new("cp")
             .arg("-r")
-            .args(folders.map(|name| original.join(name)))
+            .args(directories.map(|name| original.join(name)))
             .arg(&copy)
             .status()
             .unwrap()
@@ -236,7 +236,7 @@ fn copies_of_a_single_server_do_not_lead() {
     assert!(!ensemble.ids().any(|id| ensemble.log(id).contains("has taken its id")));
 
     ensemble.kill(2);
-    folders.into_iter().for_each(|name| fs::remove_dir_all(copy.join(name)).unwrap());
+    directories.into_iter().for_each(|name| fs::remove_dir_all(copy.join(name)).unwrap());
     ensemble.start_member(2);
     wait_for_members(&mut ensemble, &[1, 2, 3]);
     assert!(exists(&ensemble, 2, "/old"));

@@ -5,8 +5,8 @@ use harness::{Connection, Ensemble, EnsembleOptions, Op};
 
 mod bursts;
 mod connections;
-mod crowds;
 mod events;
+mod many_clients;
 mod members;
 mod reconnect;
 mod requests;

@@ -71,7 +71,7 @@ fn quotas_are_set_enforced_and_deleted() {
         ("ls /zookeeper/quota/a --json", 0, r#"["d"]"#),
         ("quota delete /a/d", 0, ""),
         ("ls /zookeeper/quota --json", 0, "[]"),
-        // A new quota is as protected as its folder.
+        // A new quota is as protected as its directory.
         ("acl set /zookeeper/quota world:anyone:r", 0, ""),
         (&format!("quota set /a -N 1 {AS_SUPER}"), 0, ""),
         ("quota set /a -N none", 1, "NoAuth"),

@@ -33,7 +33,7 @@ fn start(members: usize, lines: &str) -> Ensemble {
     Ensemble::start(&options.with_config_line(lines))
 }
 
-/// A command for this ensemble, in the folder of member 1. Spaces separate its arguments.
+/// A command for this ensemble, in the directory of member 1. Spaces separate its arguments.
 fn command(ensemble: &Ensemble, line: &str) -> Command {
     let mut command = corral_command(&Vec::from_iter(line.split(' ')));
     command.env("CORRAL_SERVER", ensemble.connect_string()).current_dir(ensemble.directory(1));

@@ -69,8 +69,8 @@ struct BenchOutput {
 
 /// Runs a load to its end.
 pub(crate) fn run(load: LoadOptions, servers: &[SocketAddr], processes: &[Process]) -> Result<LoadResults> {
-    let folder = tempfile::tempdir().context("create a directory for the results")?;
-    let (json, stderr) = (folder.path().join("results.json"), folder.path().join("stderr"));
+    let directory = tempfile::tempdir().context("create a directory for the results")?;
+    let (json, stderr) = (directory.path().join("results.json"), directory.path().join("stderr"));
     let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
     let mut command = Command::new(corral_binary()?);
     command.args(["bench", load.workload, "--servers", &servers.join(",")]);

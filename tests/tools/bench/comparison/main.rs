@@ -12,7 +12,6 @@ mod applications;
 mod client;
 mod conntrack;
 mod counters;
-mod crowd;
 mod ensemble;
 mod environment;
 mod etcd;
@@ -23,6 +22,7 @@ mod large_tree;
 mod load;
 #[cfg(test)]
 mod manual;
+mod many_sessions;
 mod many_watches;
 mod measure;
 mod member_join;
@@ -88,7 +88,7 @@ struct Arguments {
     /// same build as the rows that are already stored
     #[arg(long, conflicts_with_all = ["small", "peer_tls", "delays", "report_from"])]
     store: bool,
-    /// Write the results into the folder `report` of this directory
+    /// Write the results into the directory `report` of this directory
     #[arg(long)]
     out: Option<PathBuf>,
     /// Print the tables of this results file, without measuring
@@ -104,7 +104,7 @@ struct Arguments {
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     if let Some(sessions) = arguments.hold_sessions {
-        return crowd::hold_sessions(sessions, &arguments.servers);
+        return many_sessions::hold_sessions(sessions, &arguments.servers);
     }
     if let Some(file) = &arguments.report_from {
         return print_tables(file);
@@ -128,19 +128,19 @@ fn print_tables(file: &Path) -> Result<()> {
 }
 
 fn choose_store(arguments: &Arguments) -> Result<ResultStore> {
-    let folder = arguments.out.as_ref().map(|out| out.join("report"));
+    let directory = arguments.out.as_ref().map(|out| out.join("report"));
     if arguments.store {
         let has_both = [Side::ZooKeeper, Side::Corral].iter().all(|side| arguments.sides.contains(side));
         ensure!(has_both, "the manual compares Corral with ZooKeeper; name both in --sides");
-        return Ok(ResultStore::Manual(folder.unwrap_or_else(|| MANUAL_RESULTS.into())));
+        return Ok(ResultStore::Manual(directory.unwrap_or_else(|| MANUAL_RESULTS.into())));
     }
 
-    let Some(folder) = folder else { return Ok(ResultStore::Nowhere) };
+    let Some(directory) = directory else { return Ok(ResultStore::Nowhere) };
     if let Ok(manual) = Path::new(MANUAL_RESULTS).canonicalize() {
-        let is_manual = folder.canonicalize().is_ok_and(|folder| folder == manual);
+        let is_manual = directory.canonicalize().is_ok_and(|directory| directory == manual);
         ensure!(!is_manual, "--out has the results of the manual; add --store, or name another directory");
     }
-    Ok(ResultStore::Trial(folder))
+    Ok(ResultStore::Trial(directory))
 }
 
 /// Runs all measurements, and returns those that failed.

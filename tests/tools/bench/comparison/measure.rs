@@ -13,7 +13,9 @@ use crate::load::{self, LoadOptions};
 use crate::resource_usage::{largest_memory, total_cpu_s};
 use crate::results::{Measured, Side};
 use crate::scenarios::{Figure, Scenario, Workload};
-use crate::{conntrack, crowd, ensemble, etcd, floor, large_tree, many_watches, member_join, slow_disk};
+use crate::{
+    conntrack, ensemble, etcd, floor, large_tree, many_sessions, many_watches, member_join, slow_disk,
+};
 
 /// Longest warm-up of the servers that compile no code while they run.
 const NATIVE_WARMUP_MAX: Duration = Duration::from_secs(3);
@@ -134,7 +136,7 @@ impl<'a> Series<'a> {
     fn start(&self, side: Side, environment: &mut Environment) -> Result<Ensemble> {
         let server = if side == Side::ZooKeeper { ServerKind::Apache39 } else { ServerKind::Corral };
         let (voters, observers) = match self.workload() {
-            Workload::Crowd { .. } => (crowd::MEMBERS, 0),
+            Workload::Crowd { .. } => (many_sessions::MEMBERS, 0),
             Workload::FanoutWithObservers { observers, .. } => (3, observers),
             _ => (3, 0),
         };
@@ -163,7 +165,7 @@ impl<'a> Series<'a> {
             Workload::ManyWatches { sessions, per_session } => {
                 many_watches::measure(ensemble, sessions, per_session, scale)
             }
-            Workload::Crowd { sessions } => crowd::measure(ensemble, sessions, scale),
+            Workload::Crowd { sessions } => many_sessions::measure(ensemble, sessions, scale),
             Workload::MemberJoin { .. } | Workload::SlowDisk { .. } => {
                 bail!("{} starts members of its own", self.scenario.id)
             }

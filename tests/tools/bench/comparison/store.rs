@@ -9,7 +9,7 @@ use crate::applications::Turn;
 use crate::environment::{BUSY_CORES_MAX, Environment};
 use crate::results::{Measurement, Results, Run, Side, read_json, write_json};
 
-/// The folder from which `make bless` generates the manual's tables.
+/// The directory from which `make bless` generates the manual's tables.
 pub(crate) const MANUAL_RESULTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/bench/report");
 
 /// The fewest turns whose median leaves out one disturbed turn.
@@ -20,16 +20,16 @@ const TURNS_MIN: u32 = 3;
 pub(crate) enum ResultStore {
     /// The figures are only printed.
     Nowhere,
-    /// All results replace the files in this folder.
+    /// All results replace the files in this directory.
     Trial(PathBuf),
-    /// Complete rows join the rows in this folder.
+    /// Complete rows join the rows in this directory.
     Manual(PathBuf),
 }
 
 impl ResultStore {
     /// Checks before a run that its results can be saved.
     pub(crate) fn check<T: Measurement>(&self, about: &Environment) -> Result<()> {
-        let Self::Manual(folder) = self else { return Ok(()) };
+        let Self::Manual(directory) = self else { return Ok(()) };
         ensure!(
             about.turns >= TURNS_MIN,
             "the manual needs at least {TURNS_MIN} turns of each row; raise --turns, or leave out --store"
@@ -41,16 +41,16 @@ impl ResultStore {
             about.busy_cores.unwrap_or_default()
         );
 
-        check_same_build::<Run>(folder, about)?;
-        check_same_build::<Turn>(folder, about)?;
+        check_same_build::<Run>(directory, about)?;
+        check_same_build::<Turn>(directory, about)?;
 
         // The manual describes all rows of a file in one sentence.
-        let Some(stored) = read::<T>(folder)? else { return Ok(()) };
+        let Some(stored) = read::<T>(directory)? else { return Ok(()) };
         let options = method_options(&stored.about);
         ensure!(
             options == method_options(about),
             "the stored rows have another method; use {options}, or delete {}",
-            folder.join(T::FILE).display()
+            directory.join(T::FILE).display()
         );
         Ok(())
     }
@@ -59,24 +59,24 @@ impl ResultStore {
     pub(crate) fn save<T: Measurement>(&self, results: &Results<T>) -> Result<()> {
         match self {
             Self::Nowhere => Ok(()),
-            Self::Trial(folder) => write(folder, results),
-            Self::Manual(folder) => add_complete_rows(folder, results),
+            Self::Trial(directory) => write(directory, results),
+            Self::Manual(directory) => add_complete_rows(directory, results),
         }
     }
 }
 
-fn check_same_build<T: Measurement>(folder: &Path, about: &Environment) -> Result<()> {
-    let Some(Results { about: stored, .. }) = read::<T>(folder)? else { return Ok(()) };
-    let folder = folder.display();
+fn check_same_build<T: Measurement>(directory: &Path, about: &Environment) -> Result<()> {
+    let Some(Results { about: stored, .. }) = read::<T>(directory)? else { return Ok(()) };
+    let directory = directory.display();
     ensure!(
         stored.corral == about.corral && stored.checksum == about.checksum,
         "the stored rows are from another build, {}; name its binary in CORRAL_BIN, or delete the \
-         files in {folder} and measure all rows",
+         files in {directory} and measure all rows",
         stored.corral
     );
     ensure!(
         stored.processor == about.processor && stored.cores == about.cores,
-        "the stored rows are from another machine; delete the files in {folder} and measure all rows"
+        "the stored rows are from another machine; delete the files in {directory} and measure all rows"
     );
     Ok(())
 }
@@ -86,7 +86,7 @@ pub(crate) fn method_options(about: &Environment) -> String {
     format!("--turns {} --seconds {} --warmup {}", about.turns, about.seconds, about.warmup)
 }
 
-fn add_complete_rows<T: Measurement>(folder: &Path, results: &Results<T>) -> Result<()> {
+fn add_complete_rows<T: Measurement>(directory: &Path, results: &Results<T>) -> Result<()> {
     let complete = complete_rows(results);
     if complete.is_empty() {
         return Ok(());
@@ -94,7 +94,7 @@ fn add_complete_rows<T: Measurement>(folder: &Path, results: &Results<T>) -> Res
 
     let mut about = results.about.clone();
     let mut takes = Vec::new();
-    if let Some(stored) = read::<T>(folder)? {
+    if let Some(stored) = read::<T>(directory)? {
         // A run knows only the versions of the servers that its rows have started.
         if about.etcd.is_empty() {
             about.etcd = stored.about.etcd;
@@ -109,7 +109,7 @@ fn add_complete_rows<T: Measurement>(folder: &Path, results: &Results<T>) -> Res
 
     takes.retain(|take| !complete.contains(take.row()));
     takes.extend(results.takes.iter().filter(|take| complete.contains(take.row())).cloned());
-    write(folder, &Results { about, takes, failures: Vec::new() })
+    write(directory, &Results { about, takes, failures: Vec::new() })
 }
 
 /// Returns the rows in which Corral and each other server with a figure have all their turns.
@@ -124,15 +124,15 @@ fn complete_rows<T: Measurement>(results: &Results<T>) -> BTreeSet<&str> {
     rows.into_keys().collect()
 }
 
-/// Reads the results of one kind, if the folder has them.
-pub(crate) fn read<T: Measurement>(folder: &Path) -> Result<Option<Results<T>>> {
-    let file = folder.join(T::FILE);
+/// Reads the results of one kind, if the directory has them.
+pub(crate) fn read<T: Measurement>(directory: &Path) -> Result<Option<Results<T>>> {
+    let file = directory.join(T::FILE);
     if file.exists() { read_json(&file).map(Some) } else { Ok(None) }
 }
 
-fn write<T: Measurement>(folder: &Path, results: &Results<T>) -> Result<()> {
-    std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
-    write_json(results, &folder.join(T::FILE))
+fn write<T: Measurement>(directory: &Path, results: &Results<T>) -> Result<()> {
+    std::fs::create_dir_all(directory).with_context(|| format!("create {}", directory.display()))?;
+    write_json(results, &directory.join(T::FILE))
 }
 
 #[cfg(test)]
@@ -153,8 +153,8 @@ mod tests {
 
     #[test]
     fn manual_refuses_conditions_that_a_trial_accepts() {
-        let folder = tempfile::tempdir().unwrap();
-        let manual = ResultStore::Manual(folder.path().into());
+        let directory = tempfile::tempdir().unwrap();
+        let manual = ResultStore::Manual(directory.path().into());
         manual.save(&complete_row("set-1")).unwrap();
         manual.check::<Run>(&good_conditions()).unwrap();
 
@@ -168,14 +168,14 @@ mod tests {
         ] {
             let error = manual.check::<Run>(&about).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
-            ResultStore::Trial(folder.path().into()).check::<Run>(&about).unwrap();
+            ResultStore::Trial(directory.path().into()).check::<Run>(&about).unwrap();
         }
     }
 
     #[test]
     fn applications_share_the_build_of_the_scenarios_but_not_their_method() {
-        let folder = tempfile::tempdir().unwrap();
-        let manual = ResultStore::Manual(folder.path().into());
+        let directory = tempfile::tempdir().unwrap();
+        let manual = ResultStore::Manual(directory.path().into());
         manual.save(&complete_row("set-1")).unwrap();
 
         manual.check::<Turn>(&Environment { checksum: "ab".into(), ..good_conditions() }).unwrap_err();
@@ -184,8 +184,8 @@ mod tests {
 
     #[test]
     fn later_runs_add_and_replace_only_complete_rows() {
-        let folder = tempfile::tempdir().unwrap();
-        let manual = ResultStore::Manual(folder.path().into());
+        let directory = tempfile::tempdir().unwrap();
+        let manual = ResultStore::Manual(directory.path().into());
         let mut first = complete_row("set-1");
         first.about.etcd = "3.5.1".into();
         let mut interrupted = complete_row("tree");
@@ -195,7 +195,7 @@ mod tests {
             manual.save(&results).unwrap();
         }
 
-        let stored = read::<Run>(folder.path()).unwrap().unwrap();
+        let stored = read::<Run>(directory.path()).unwrap().unwrap();
         let rows: Vec<&str> = stored.takes.iter().map(Run::row).collect();
         assert_eq!(rows, [["set-1"; 6], ["get-32"; 6]].concat());
         assert_eq!(stored.about.etcd, "3.5.1");

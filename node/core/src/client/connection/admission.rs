@@ -1,4 +1,5 @@
-//! Estimates what the next request takes of a pool, and asks the [budget](crate::overload::budget) for it.
+//! Estimates what the next request takes of a pool, and asks the [budget](crate::overload::budget)
+//! for it.
 
 use std::task::Waker;
 

@@ -165,7 +165,7 @@ impl Connection<'_> {
             Delivery::LateWatches(watches) => {
                 // These watches of an earlier connection were replicated only now. The client may
                 // have missed their events, so it no longer counts as up to date.
-                self.context.idle_listeners.remove(self.client.session);
+                self.context.idle_watchers.remove(self.client.session);
 
                 // The missed events go to the end of the queue, because it may hold older events.
                 self.catch_up(Due::LateWatches(*watches));

@@ -18,10 +18,10 @@
 //! * [`liveness`] decides whether the client lives, and [`keep_alive`] shows the client that its
 //!   member does. Everything but an early reply has the order of the mailbox.
 //!
-//! Only starting and encoding need a [time slice](crate::overload::budget). So a connection with a backlog
-//! hears its client and ends on time, however many others have a backlog too. Nor does a long apply
-//! stop it: the steps that need the replica are left out until the apply has ended, and a ping is
-//! not among them.
+//! Only starting and encoding need a [time slice](crate::overload::budget). So a connection with a
+//! backlog hears its client and ends on time, however many others have a backlog too. Nor does a
+//! long apply stop it: the steps that need the replica are left out until the apply has ended, and
+//! a ping is not among them.
 
 mod admission;
 mod calls;

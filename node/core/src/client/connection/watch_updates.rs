@@ -63,7 +63,7 @@ impl Connection<'_> {
         let Some(level) = due_at_level.flatten() else { return };
 
         if level.has_event_confirmations() {
-            self.context.idle_listeners.add(session, zxid);
+            self.context.idle_watchers.add(session, zxid);
         } else {
             self.client.watch_replicator.events_received(zxid);
         }

@@ -6,7 +6,7 @@ use std::task::Waker;
 
 use tokio::time::Instant;
 
-use super::{Charge, Pool, Priority, Turn};
+use super::{Charge, Pool, Priority, Waiter};
 
 /// Charges are rounded down to this, so that few requests write to the counter of all threads.
 const STEP_BYTES: usize = 2 << 10;
@@ -16,13 +16,13 @@ const STEP_BYTES: usize = 2 << 10;
 pub(crate) struct Account {
     charge: Charge,
     held: usize,
-    turn: Turn,
+    turn: Waiter,
 }
 
 impl Account {
     /// Opens an empty account.
     pub(crate) fn new(pool: &Arc<Pool>) -> Self {
-        Self { charge: Charge::new(pool, 0), held: 0, turn: Turn::new(pool) }
+        Self { charge: Charge::new(pool, 0), held: 0, turn: Waiter::new(pool) }
     }
 
     /// Its pool.

@@ -1,7 +1,7 @@
 //! Protects a member from overload, and its clients from each other.
 //!
-//! There are two mechanisms. The limits of [`throttle`](crate::overload::throttle) are ZooKeeper's: an
-//! operator sets them, and they *reject* a connection or a request. The budget needs no setting,
+//! There are two mechanisms. The limits of [`throttle`](crate::overload::throttle) are ZooKeeper's:
+//! an operator sets them, and they *reject* a connection or a request. The budget needs no setting,
 //! and only *delays*. A request meets them in this order:
 //!
 //! | step | limit | at the limit |
@@ -17,7 +17,7 @@
 //!
 //! A limit for each connection would not be enough, because there may be thousands. A fixed part
 //! for each would be too small for a value of one megabyte. So each resource is a [`Pool`], and
-//! there is one way to wait for a pool: a [`Turn`] in its queue.
+//! there is one way to wait for a pool: a [`Waiter`] in its queue.
 //!
 //! # Memory
 //!
@@ -50,7 +50,7 @@ mod pool;
 mod progress;
 mod shared_chunks;
 mod time_slice;
-mod turn;
+mod waiter;
 
 use std::sync::Arc;
 
@@ -67,8 +67,8 @@ use proto::limits::{
 pub(crate) use shared_chunks::SharedCharge;
 pub(crate) use time_slice::{Slice, TimeSlice};
 use tokio::sync::Semaphore;
-pub(crate) use turn::Priority;
-use turn::Turn;
+pub(crate) use waiter::Priority;
+use waiter::Waiter;
 
 /// The pools of one member.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::Progress;
 use super::shared_chunks::SharedChunks;
-use super::turn::TurnQueue;
+use super::waiter::TurnQueue;
 
 /// A counter with a limit. The size of a reply is known only when it exists, so connections ask
 /// first and count afterwards. Each thread can thus exceed the limit by one message.

@@ -207,7 +207,8 @@ fn connections_with_a_waiting_client_get_every_other_turn() {
     let threads = Arc::new(Pool::new(1, 0));
     let busy = Charge::new(&threads, 1);
     let priorities = [vec![Events; 100], vec![Reply; 3]].concat();
-    let mut turns: Vec<_> = priorities.into_iter().map(|priority| (priority, Turn::new(&threads))).collect();
+    let mut turns: Vec<_> =
+        priorities.into_iter().map(|priority| (priority, Waiter::new(&threads))).collect();
     assert!(turns.iter_mut().all(|(priority, turn)| !turn.take(*priority, Waker::noop())));
 
     // A request arrives while its connection waits.

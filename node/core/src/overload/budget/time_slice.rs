@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use proto::limits::CONNECTION_TURN;
 
-use super::{Charge, Pool, Priority, Turn};
+use super::{Charge, Pool, Priority, Waiter};
 
 /// Whether a connection may work in this pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub(crate) struct TimeSlice {
     state: Slice,
     /// Holds a thread from the grant until the end of the next pass.
     thread: Charge,
-    turn: Turn,
+    turn: Waiter,
 }
 
 impl TimeSlice {
@@ -44,7 +44,7 @@ impl TimeSlice {
             has_backlog: false,
             state: Slice::Running,
             thread: Charge::new(threads, 0),
-            turn: Turn::new(threads),
+            turn: Waiter::new(threads),
         }
     }
 

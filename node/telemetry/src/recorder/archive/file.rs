@@ -81,8 +81,8 @@ impl ArchiveFile {
         let must_replace = copied.is_none_or(|copied| copied.thinnings != position.thinnings);
         if must_replace {
             // A draft must not keep the last space of a full disk.
-            let remove_draft = |_: &_| drop(fs::remove_file(self.path.with_added_extension("new")));
-            durable::replace(&self.path, &lines).inspect_err(remove_draft)?;
+            let remove_staged = |_: &_| drop(fs::remove_file(self.path.with_added_extension("new")));
+            durable::replace(&self.path, &lines).inspect_err(remove_staged)?;
         } else if !lines.is_empty() {
             File::options().append(true).open(&self.path)?.write_all(&lines)?;
         }

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::recorder::Moment;
 use crate::recorder::authors::Author;
 use crate::recorder::series::MemberEvent;
+use crate::recorder::session_report::SessionReport;
 use crate::recorder::sessions::SessionEvent;
-use crate::recorder::testimony::Testimony;
 
 /// Something that an operator may ask about days later.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -46,7 +46,8 @@ pub struct RareChange {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Expiry {
     pub end: SessionEvent,
-    pub testimony: Testimony,
+    #[serde(rename = "testimony")]
+    pub session_report: SessionReport,
 }
 
 /// An expired session whose address has opened new sessions, which lacked its watches.

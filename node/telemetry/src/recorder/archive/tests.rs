@@ -35,12 +35,16 @@ fn paths(archive: &Archive) -> Vec<String> {
     archive.search(usize::MAX, path).into_iter().rev().collect()
 }
 
-fn file_in(folder: &Path) -> ArchiveFile {
-    ArchiveFile::of(&DataDirs { member: MemberId::new(1), log: folder.to_owned(), state: folder.to_owned() })
+fn file_in(directory: &Path) -> ArchiveFile {
+    ArchiveFile::of(&DataDirs {
+        member: MemberId::new(1),
+        log: directory.to_owned(),
+        state: directory.to_owned(),
+    })
 }
 
-fn read(folder: &Path) -> (Archive, ArchiveFile) {
-    let (archive, mut file) = (Archive::new(SHARE), file_in(folder));
+fn read(directory: &Path) -> (Archive, ArchiveFile) {
+    let (archive, mut file) = (Archive::new(SHARE), file_in(directory));
     file.read_once(&archive).unwrap();
     (archive, file)
 }
@@ -118,10 +122,10 @@ fn top_of_a_large_subtree_stays_and_a_week_makes_room() {
 
 #[test]
 fn file_follows_the_archive_through_restarts_and_thinnings() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut expected = Vec::new();
     for run in 0..5 {
-        let (archive, mut file) = read(folder.path());
+        let (archive, mut file) = read(directory.path());
         assert_eq!(paths(&archive), expected);
         for second in 0..8 {
             (0..100)
@@ -135,13 +139,13 @@ fn file_follows_the_archive_through_restarts_and_thinnings() {
 
 #[test]
 fn smaller_archive_keeps_the_rare_records_of_a_larger_file() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let large = Archive::new(100 * SHARE);
     delete(&large, "/config");
     (0..10_000).for_each(|number| delete(&large, &format!("/queue/{number}")));
     assert_eq!(paths(&large).len(), 10_001);
-    file_in(folder.path()).update(&large).unwrap();
-    let (small, mut file) = read(folder.path());
+    file_in(directory.path()).update(&large).unwrap();
+    let (small, mut file) = read(directory.path());
     assert_eq!(paths(&small)[0], "/config");
     file.update(&small).unwrap();
     assert!(fs::metadata(file.path()).unwrap().len() <= small.bytes_max as u64);
@@ -149,8 +153,8 @@ fn smaller_archive_keeps_the_rare_records_of_a_larger_file() {
 
 #[test]
 fn damage_costs_only_its_lines_and_invents_nothing() {
-    let (folder, mut random) = (tempfile::tempdir().unwrap(), fastrand::Rng::with_seed(59));
-    let (archive, mut file) = read(folder.path());
+    let (directory, mut random) = (tempfile::tempdir().unwrap(), fastrand::Rng::with_seed(59));
+    let (archive, mut file) = read(directory.path());
     (0..20).for_each(|number| delete(&archive, &format!("/{number}")));
     let all = paths(&archive);
     file.update(&archive).unwrap();
@@ -164,7 +168,7 @@ fn damage_costs_only_its_lines_and_invents_nothing() {
             _ => bytes.truncate(at),
         }
         fs::write(file.path(), bytes).unwrap();
-        let (archive, mut file) = read(folder.path());
+        let (archive, mut file) = read(directory.path());
         let found = paths(&archive);
         let expected = if round % 3 == 2 { lines_before } else { all.len() - 2 };
         assert!(found.len() >= expected && found.iter().all(|path| all.contains(path)), "{found:?}");
@@ -172,14 +176,14 @@ fn damage_costs_only_its_lines_and_invents_nothing() {
         delete(&archive, "/new");
         let found = paths(&archive);
         file.update(&archive).unwrap();
-        assert_eq!(paths(&read(folder.path()).0), found);
+        assert_eq!(paths(&read(directory.path()).0), found);
     }
 }
 
 #[test]
 fn file_that_could_not_be_read_or_written_is_completed_later() {
-    let folder = tempfile::tempdir().unwrap();
-    let (archive, mut file) = (Archive::new(SHARE), file_in(folder.path()));
+    let directory = tempfile::tempdir().unwrap();
+    let (archive, mut file) = (Archive::new(SHARE), file_in(directory.path()));
     fs::create_dir(file.path()).unwrap();
     delete(&archive, "/a");
     assert!(file.update(&archive).is_err() && paths(&archive) == ["/a"]);
@@ -189,13 +193,13 @@ fn file_that_could_not_be_read_or_written_is_completed_later() {
     delete(&archive, "/b");
     assert!(paths(&archive).len() == 2 && file.update(&archive).is_err());
     file.update(&archive).unwrap();
-    assert_eq!(paths(&read(folder.path()).0), ["/a", "/b"]);
+    assert_eq!(paths(&read(directory.path()).0), ["/a", "/b"]);
 }
 
 #[test]
 fn file_of_the_first_format_opens_whole() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/fixtures/archive-format-1");
-    let (archive, file) = read(&folder);
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/fixtures/archive-format-1");
+    let (archive, file) = read(&directory);
     let kinds = archive.search(usize::MAX, |record| {
         Some(match record {
             Record::Change(change) => {
@@ -206,7 +210,7 @@ fn file_of_the_first_format_opens_whole() {
                 }
             }
             Record::Expiry(expiry) => {
-                if expiry.testimony.connections.is_empty() {
+                if expiry.session_report.connections.is_empty() {
                     "return"
                 } else {
                     "expiry"

@@ -18,7 +18,7 @@ final class Locks {
     static final int CONTENDERS = 4;
 
     private static void acquire(InterProcessLock lock) throws Exception {
-        Stage.require(lock.acquire(Stage.PATIENCE_S, TimeUnit.SECONDS), "timed out waiting for a lock");
+        Stage.require(lock.acquire(Stage.WAIT_MAX_S, TimeUnit.SECONDS), "timed out waiting for a lock");
     }
 
     // The parent is a container, which may be deleted while it is empty.
@@ -114,7 +114,7 @@ final class Locks {
         for (int number = 0; number < CONTENDERS; number++) {
             InterProcessSemaphoreV2 semaphore = new InterProcessSemaphoreV2(stage.client(), "/semaphore", 2);
             stage.work(() -> {
-                Lease lease = semaphore.acquire(Stage.PATIENCE_S, TimeUnit.SECONDS);
+                Lease lease = semaphore.acquire(Stage.WAIT_MAX_S, TimeUnit.SECONDS);
                 Stage.require(lease != null, "timed out waiting for a lease");
                 section.enter();
                 stage.progress.incrementAndGet();

@@ -92,7 +92,7 @@ final class Nodes {
             String path = "/kept-" + mode.name().toLowerCase();
             PersistentNode node = new PersistentNode(stage.client(), mode, false, path, text("mine"));
             node.start();
-            Stage.require(node.waitForInitialCreate(Stage.PATIENCE_S, TimeUnit.SECONDS), "timed out waiting for the znode");
+            Stage.require(node.waitForInitialCreate(Stage.WAIT_MAX_S, TimeUnit.SECONDS), "timed out waiting for the znode");
             nodes.add(node);
         }
         for (int round = 0; round < Stage.ROUNDS; round++) {
@@ -138,7 +138,7 @@ final class Nodes {
         CuratorFramework checker = stage.client();
         PersistentTtlNode node = new PersistentTtlNode(stage.client(), "/outlives", ttlMs, text("mine"));
         node.start();
-        Stage.require(node.waitForInitialCreate(Stage.PATIENCE_S, TimeUnit.SECONDS), "timed out waiting for the znode");
+        Stage.require(node.waitForInitialCreate(Stage.WAIT_MAX_S, TimeUnit.SECONDS), "timed out waiting for the znode");
         long made = checker.checkExists().forPath("/outlives").getCzxid();
         for (int round = 0; round < Stage.ROUNDS; round++) {
             stage.kill();

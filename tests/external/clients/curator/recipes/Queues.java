@@ -140,7 +140,7 @@ final class Queues {
         });
         stage.killLeaders();
         stage.join();
-        Stage.require(producer.flushPuts(Stage.PATIENCE_S, TimeUnit.SECONDS), "timed out waiting for puts");
+        Stage.require(producer.flushPuts(Stage.WAIT_MAX_S, TimeUnit.SECONDS), "timed out waiting for puts");
         drain(stage, consumers, () -> builder(stage.client(), collector, "/queue").buildQueue(), collector, put);
         producer.close();
     }
@@ -196,7 +196,7 @@ final class Queues {
             put.add(name("priority", priority));
             producer.put(name("priority", priority), priority);
         }
-        Stage.require(producer.flushPuts(Stage.PATIENCE_S, TimeUnit.SECONDS), "timed out waiting for puts");
+        Stage.require(producer.flushPuts(Stage.WAIT_MAX_S, TimeUnit.SECONDS), "timed out waiting for puts");
         Collector collector = new Throttled(stage);
         CuratorFramework consumers = stage.client();
         DistributedPriorityQueue<String> consumer = builder(consumers, collector, "/priority-queue").buildPriorityQueue(0);
@@ -240,7 +240,7 @@ final class Queues {
         });
         stage.killLeaders();
         stage.join();
-        Stage.require(producer.flushPuts(Stage.PATIENCE_S, TimeUnit.SECONDS), "timed out waiting for puts");
+        Stage.require(producer.flushPuts(Stage.WAIT_MAX_S, TimeUnit.SECONDS), "timed out waiting for puts");
         drain(stage, consumers, () -> builder(stage.client(), collector, "/delay-queue").buildDelayQueue(), collector, put);
         Stage.require(early.isEmpty(), "items arrived too early: " + early);
         producer.close();
@@ -255,7 +255,7 @@ final class Queues {
             producer.put(name("id", number), "id" + number);
             expected.add(name("id", number));
         }
-        Stage.require(producer.flushPuts(Stage.PATIENCE_S, TimeUnit.SECONDS), "timed out waiting for puts");
+        Stage.require(producer.flushPuts(Stage.WAIT_MAX_S, TimeUnit.SECONDS), "timed out waiting for puts");
         for (int number = 0; number < ITEMS; number += 3) {
             Stage.require(producer.remove("id" + number) == 1, number + " was not in the queue exactly once");
             expected.remove(name("id", number));

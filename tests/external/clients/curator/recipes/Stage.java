@@ -17,7 +17,7 @@ import org.apache.curator.framework.state.ConnectionState;
 import org.apache.curator.retry.RetryForever;
 
 final class Stage implements AutoCloseable {
-    static final int PATIENCE_S = 60;
+    static final int WAIT_MAX_S = 60;
     static final int ROUNDS = 3;
     // Steps to complete before each fault, and again after it.
     static final int STEPS = 5;
@@ -61,7 +61,7 @@ final class Stage implements AutoCloseable {
         });
         clients.add(client);
         client.start();
-        if (!client.blockUntilConnected(PATIENCE_S, TimeUnit.SECONDS)) {
+        if (!client.blockUntilConnected(WAIT_MAX_S, TimeUnit.SECONDS)) {
             throw new AssertionError("cannot connect");
         }
         return client;
@@ -119,7 +119,7 @@ final class Stage implements AutoCloseable {
     void join() throws Exception {
         over = true;
         for (Thread thread : threads) {
-            thread.join(TimeUnit.SECONDS.toMillis(PATIENCE_S));
+            thread.join(TimeUnit.SECONDS.toMillis(WAIT_MAX_S));
             if (thread.isAlive()) {
                 AssertionError failure = new AssertionError("a thread does not end");
                 failure.setStackTrace(thread.getStackTrace());
@@ -132,7 +132,7 @@ final class Stage implements AutoCloseable {
     }
 
     void until(String what, Callable<Boolean> probe) throws Exception {
-        long end = System.nanoTime() + TimeUnit.SECONDS.toNanos(PATIENCE_S);
+        long end = System.nanoTime() + TimeUnit.SECONDS.toNanos(WAIT_MAX_S);
         while (!probe.call()) {
             check();
             if (System.nanoTime() > end) {

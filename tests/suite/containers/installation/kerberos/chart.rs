@@ -10,7 +10,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::super::chart::{RESTRICTED, SERVICE, command, pod, render, server_lines};
-use super::{CLIENT, kerberos_name, public_folder, publish, sasl_name, start_realm};
+use super::{CLIENT, kerberos_name, public_directory, publish, sasl_name, start_realm};
 use crate::prepared;
 
 /// Every secret of these values has the name `keys`.
@@ -28,7 +28,7 @@ struct Kubelet {
 impl Kubelet {
     fn new(values: &str) -> Self {
         let chart = render(&format!("{VALUES},{values}"));
-        let config = public_folder();
+        let config = public_directory();
         let volumes = list(&pod(&chart)["spec"]["volumes"]);
         let projected = &volumes.iter().find(|it| it["name"] == "config").unwrap()["projected"];
         for item in list(&projected["sources"][0]["downwardAPI"]["items"]) {
@@ -36,7 +36,7 @@ impl Kubelet {
             publish(config.path(), text(&item["path"]), text(annotation));
         }
         publish(config.path(), "servers.cfg", server_lines(&chart));
-        Self { chart, config, secret: public_folder(), network: Network::create() }
+        Self { chart, config, secret: public_directory(), network: Network::create() }
     }
 
     fn set_keytab(&self, realm: &Realm, keytab: &str) {
@@ -50,8 +50,12 @@ impl Kubelet {
         arguments.push(format!("--network={}", self.network.0));
         for mount in list(&container["volumeMounts"]).iter().filter(|it| it["name"] != "data") {
             assert!(mount["subPath"].is_null(), "the kubelet would not renew {mount}");
-            let folder = if mount["name"] == "config" { &self.config } else { &self.secret };
-            arguments.push(format!("--volume={}:{}:ro", folder.path().display(), text(&mount["mountPath"])));
+            let directory = if mount["name"] == "config" { &self.config } else { &self.secret };
+            arguments.push(format!(
+                "--volume={}:{}:ro",
+                directory.path().display(),
+                text(&mount["mountPath"])
+            ));
         }
         let mut variables: Vec<(&str, String)> = Vec::new();
         for variable in list(&container["env"]) {

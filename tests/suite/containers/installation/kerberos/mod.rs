@@ -45,31 +45,31 @@ fn sasl_name(member: &Container, flags: &str) -> String {
     name.unwrap_or_else(|| panic!("the client has not logged in: {printed}")).to_owned()
 }
 
-/// A folder that the user of a container can read.
-fn public_folder() -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).unwrap();
-    folder
+/// A directory that the user of a container can read.
+fn public_directory() -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    fs::set_permissions(directory.path(), Permissions::from_mode(0o755)).unwrap();
+    directory
 }
 
 /// Replaces a file by another one, as the kubelet does.
-fn publish(folder: &Path, name: &str, content: impl AsRef<[u8]>) {
-    let draft = folder.join("draft");
+fn publish(directory: &Path, name: &str, content: impl AsRef<[u8]>) {
+    let draft = directory.join("draft");
     fs::write(&draft, content).unwrap();
     fs::set_permissions(&draft, Permissions::from_mode(0o644)).unwrap();
-    fs::rename(draft, folder.join(name)).unwrap();
+    fs::rename(draft, directory.join(name)).unwrap();
 }
 
 fn server_files(realm: &Realm) -> TempDir {
-    let folder = public_folder();
+    let directory = public_directory();
     let jaas = format!(
         "Server {{ com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true \
          keyTab=\"/kerberos/keytab\" principal=\"{SERVER_PRINCIPAL}\"; }};"
     );
-    publish(folder.path(), "jaas.conf", jaas);
-    publish(folder.path(), "krb5.conf", "[libdefaults]\ndefault_realm = CORRAL.TEST\n");
-    publish(folder.path(), "keytab", fs::read(realm.file(SERVER_KEYTAB)).unwrap());
-    folder
+    publish(directory.path(), "jaas.conf", jaas);
+    publish(directory.path(), "krb5.conf", "[libdefaults]\ndefault_realm = CORRAL.TEST\n");
+    publish(directory.path(), "keytab", fs::read(realm.file(SERVER_KEYTAB)).unwrap());
+    directory
 }
 
 #[test]

@@ -8,7 +8,7 @@
 //! `rows` defines the loads, `testbed` measures one of them on one ensemble, `bystander` is the
 //! client that waits beside it, and `section` writes their table.
 
-mod bystander;
+mod probe_client;
 mod rows;
 mod section;
 mod testbed;

@@ -136,10 +136,10 @@ fn set_paced_watches(testbed: &mut Testbed) -> Result<Costs> {
     })
 }
 
-fn list_children(testbed: &mut Testbed, has_bystanders: bool) -> Result<Costs> {
+fn list_children(testbed: &mut Testbed, has_probe_clients: bool) -> Result<Costs> {
     testbed.tree(TreeShape::flat("/wide", testbed.size(LONG_LIST_CHILDREN), b""))?;
     let requests = repeat(Op::get_children2("/wide", false));
-    measure_at_follower(testbed, has_bystanders, |client| {
+    measure_at_follower(testbed, has_probe_clients, |client| {
         client.run(during(testbed.scale.seconds, requests), 1)
     })
 }
@@ -178,17 +178,17 @@ fn leave_together(testbed: &mut Testbed) -> Result<Costs> {
     let requests = [Op::set_watches(zxid, [&paths, &[], &[]]), Op::ping()];
     group.call_each(|_| requests.clone()).context("set the watches")?;
     let surroundings =
-        Surroundings { bystander_at: Some(testbed.follower()), aftermath: Duration::from_millis(500) };
+        Surroundings { probe_client_at: Some(testbed.follower()), aftermath: Duration::from_millis(500) };
     testbed.measure(surroundings, || group.close().map(|()| 1))
 }
 
 fn count_descendants(testbed: &mut Testbed) -> Result<Costs> {
     let leaves = testbed.size(1_000_000);
-    testbed.tree(TreeShape { root: "/counted", folders: leaves / 1_000, leaves, data: b"" })?;
+    testbed.tree(TreeShape { root: "/counted", directories: leaves / 1_000, leaves, data: b"" })?;
     let count = Op::raw(OpCode::GetAllChildrenNumber.to_wire(), |out| out.text("/counted"));
     let leader = testbed.leader();
     let mut client = Client::open(leader)?;
-    let surroundings = Surroundings { bystander_at: Some(leader), aftermath: Duration::from_millis(300) };
+    let surroundings = Surroundings { probe_client_at: Some(leader), aftermath: Duration::from_millis(300) };
     let costs = testbed.measure(surroundings, || client.run([count], 1))?;
     client.close().map(|()| costs)
 }
@@ -203,7 +203,7 @@ fn set_large_values(testbed: &mut Testbed, bytes: usize) -> Result<Costs> {
     let data: Vec<u8> = repeat_with(|| fastrand::u8(..)).take(bytes).collect();
     let requests = paths.iter().map(|path| Op::set_data(path, &data, -1));
     let mut client = Client::open(testbed.follower())?;
-    let surroundings = Surroundings { bystander_at: None, aftermath: Duration::from_secs(2) };
+    let surroundings = Surroundings { probe_client_at: None, aftermath: Duration::from_secs(2) };
     let costs = testbed.measure(surroundings, || client.run(requests, 4))?;
     client.close().map(|()| costs)
 }
@@ -215,13 +215,13 @@ fn small_tree(testbed: &mut Testbed) -> Result<Rc<[String]>> {
 /// Measures the load of one new session at a follower.
 fn measure_at_follower(
     testbed: &Testbed,
-    has_bystanders: bool,
+    has_probe_clients: bool,
     load: impl FnOnce(&mut Client) -> Result<usize>,
 ) -> Result<Costs> {
     let follower = testbed.follower();
     let mut client = Client::open(follower)?;
     let surroundings =
-        Surroundings { bystander_at: has_bystanders.then_some(follower), aftermath: Duration::ZERO };
+        Surroundings { probe_client_at: has_probe_clients.then_some(follower), aftermath: Duration::ZERO };
     let costs = testbed.measure(surroundings, || load(&mut client))?;
     client.close().map(|()| costs)
 }

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, Op};
 
-use super::bystander::Bystander;
+use super::probe_client::ProbeClient;
 use super::{Cost, Costs};
 use crate::client::Client;
 use crate::counters::Counters;
@@ -22,7 +22,7 @@ use crate::results::Side;
 pub(super) const VALUE: &[u8] = &[b'v'; 100];
 
 /// The znode that bystanders read and write.
-const BYSTANDER_PATH: &str = "/bystander";
+const PROBE_PATH: &str = "/bystander";
 
 /// A small run divides the sizes of all loads by this.
 const SMALL_DIVISOR: usize = 100;
@@ -45,7 +45,7 @@ pub(super) struct Testbed {
 pub(super) struct TreeShape<'a> {
     pub(super) root: &'a str,
     /// Znodes between the root and the leaves. With 0, the leaves are children of the root.
-    pub(super) folders: usize,
+    pub(super) directories: usize,
     pub(super) leaves: usize,
     pub(super) data: &'a [u8],
 }
@@ -54,7 +54,7 @@ pub(super) struct TreeShape<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Surroundings {
     /// The member at which a bystander reads. A second bystander writes at another member.
-    pub(super) bystander_at: Option<SocketAddr>,
+    pub(super) probe_client_at: Option<SocketAddr>,
     /// Least time after the load in which costs still count.
     pub(super) aftermath: Duration,
 }
@@ -62,7 +62,7 @@ pub(super) struct Surroundings {
 impl<'a> TreeShape<'a> {
     /// Children of one znode.
     pub(super) fn flat(root: &'a str, leaves: usize, data: &'a [u8]) -> Self {
-        Self { root, folders: 0, leaves, data }
+        Self { root, directories: 0, leaves, data }
     }
 }
 
@@ -72,7 +72,7 @@ impl Testbed {
         let ensemble = Ensemble::start(&ensemble::options_for_clients(side));
         environment.record_server(side, &ensemble)?;
         let testbed = Self { ensemble, scale, is_warming_up: true, trees: BTreeMap::new() };
-        testbed.create([Op::create(BYSTANDER_PATH, VALUE, PERSISTENT)])?;
+        testbed.create([Op::create(PROBE_PATH, VALUE, PERSISTENT)])?;
         Ok(testbed)
     }
 
@@ -101,19 +101,19 @@ impl Testbed {
 
     /// Returns the paths of a tree's leaves. The first call creates the tree.
     pub(super) fn tree(&mut self, shape: TreeShape) -> Result<Rc<[String]>> {
-        let TreeShape { root, folders, leaves, data } = shape;
+        let TreeShape { root, directories, leaves, data } = shape;
         if let Some(paths) = self.trees.get(root) {
             return Ok(Rc::clone(paths));
         }
         // Both servers get the same names.
         let mut random = fastrand::Rng::with_seed(leaves as u64);
-        let folders: Vec<String> = (0..folders).map(|number| format!("{root}/{number}")).collect();
+        let directories: Vec<String> = (0..directories).map(|number| format!("{root}/{number}")).collect();
         let leaf = |_| {
-            let parent = random.choice(&folders).map_or(root, String::as_str);
+            let parent = random.choice(&directories).map_or(root, String::as_str);
             format!("{parent}/{:016x}", random.u64(..))
         };
         let paths: Rc<[String]> = (0..leaves).map(leaf).collect();
-        let parents = [root].into_iter().chain(folders.iter().map(String::as_str));
+        let parents = [root].into_iter().chain(directories.iter().map(String::as_str));
         let creates = parents.map(|path| Op::create(path, b"", PERSISTENT));
         self.create(creates.chain(paths.iter().map(|path| Op::create(path, data, PERSISTENT))))
             .with_context(|| format!("create {root}"))?;
@@ -129,7 +129,8 @@ impl Testbed {
     ) -> Result<Costs> {
         let leader = self.leader();
         Counters::read_when_idle(&self.ensemble)?;
-        let bystanders = surroundings.bystander_at.map_or(Ok(Vec::new()), |at| self.start_bystanders(at))?;
+        let probe_clients =
+            surroundings.probe_client_at.map_or(Ok(Vec::new()), |at| self.start_probe_clients(at))?;
         let before = Counters::read(&self.ensemble)?;
         let started = Instant::now();
         let operations = load()? as f64;
@@ -142,8 +143,8 @@ impl Testbed {
         });
 
         let mut figures = BTreeMap::new();
-        for (cost, bystander) in bystanders {
-            figures.insert(cost, bystander.stop()?.as_secs_f64());
+        for (cost, probe_client) in probe_clients {
+            figures.insert(cost, probe_client.stop()?.as_secs_f64());
         }
         let after = Counters::read_when_idle(&self.ensemble)?;
         figures.extend([
@@ -154,11 +155,11 @@ impl Testbed {
         Ok(Costs { figures, leader_changed: self.leader() != leader })
     }
 
-    fn start_bystanders(&self, member: SocketAddr) -> Result<Vec<(Cost, Bystander)>> {
+    fn start_probe_clients(&self, member: SocketAddr) -> Result<Vec<(Cost, ProbeClient)>> {
         let other = self.servers().into_iter().find(|it| *it != member).context("only one member runs")?;
         Ok(vec![
-            (Cost::LongestRead, Bystander::start(member, Op::get_data(BYSTANDER_PATH, false))?),
-            (Cost::LongestWrite, Bystander::start(other, Op::set_data(BYSTANDER_PATH, VALUE, -1))?),
+            (Cost::LongestRead, ProbeClient::start(member, Op::get_data(PROBE_PATH, false))?),
+            (Cost::LongestWrite, ProbeClient::start(other, Op::set_data(PROBE_PATH, VALUE, -1))?),
         ])
     }
 

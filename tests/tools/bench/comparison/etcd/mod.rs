@@ -23,7 +23,7 @@ pub(crate) use client::Mix;
 struct Cluster {
     members: Vec<Child>,
     urls: Vec<String>,
-    folder: TempDir,
+    directory: TempDir,
     ports: PortRange,
 }
 
@@ -40,15 +40,15 @@ pub(crate) fn measure(mix: Mix, load: LoadOptions, environment: &mut Environment
     let processes = (1..).zip(&cluster.members).map(|(id, it)| Process { id, leads: false, pid: it.id() });
     let members = cluster.urls.iter().cloned().zip(processes).collect();
     client::run(mix, load, members).with_context(|| {
-        let log = std::fs::read_to_string(cluster.folder.path().join("0.log")).unwrap_or_default();
+        let log = std::fs::read_to_string(cluster.directory.path().join("0.log")).unwrap_or_default();
         format!("the log of the first member ends with {:?}", log.lines().last().unwrap_or_default())
     })
 }
 
 impl Cluster {
     fn start(binary: &str) -> Result<Self> {
-        let (folder, ports) = (tempfile::tempdir_in(harness::scratch_directory())?, PortRange::reserve()?);
-        let mut cluster = Self { members: Vec::new(), urls: Vec::new(), folder, ports };
+        let (directory, ports) = (tempfile::tempdir_in(harness::scratch_directory())?, PortRange::reserve()?);
+        let mut cluster = Self { members: Vec::new(), urls: Vec::new(), directory, ports };
         let mut three_urls = || -> Result<Vec<String>> {
             (0..3).map(|_| Ok(format!("http://127.0.0.1:{}", cluster.ports.take()?))).collect()
         };
@@ -61,8 +61,8 @@ impl Cluster {
             command.args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]);
             command.args(["--listen-client-urls", client, "--advertise-client-urls", client]);
             // By default it logs each request that takes over 100 ms, which is common under load.
-            command.args(["--log-level", "error"]).current_dir(cluster.folder.path());
-            command.stderr(File::create(cluster.folder.path().join(format!("{id}.log")))?);
+            command.args(["--log-level", "error"]).current_dir(cluster.directory.path());
+            command.stderr(File::create(cluster.directory.path().join(format!("{id}.log")))?);
             cluster.members.push(command.spawn().context("start etcd")?);
         }
         cluster.urls = client_urls;

@@ -7,7 +7,7 @@ use node_core::client::connect_in_memory;
 use node_explain::answer::{Answer, Block, Conclusion, Link, Tone};
 use node_explain::{Inquiry, Parameters, Rejection, Viewer, session_id};
 use node_remote::{RemoteConnection, explain_error};
-use node_security::audit::Order;
+use node_security::audit::AdminCommand;
 use proto::op::flags::PERSISTENT;
 use proto::{Code, Op, SessionId};
 use std::sync::Arc;
@@ -34,7 +34,8 @@ pub(super) async fn perform(
         ("znode", _) => change_znode(console, given, request, caller, viewer).await?,
         (_, Some(id)) if method == Method::DELETE => {
             let id = session_id(id)?;
-            let identities = admit(&console.context, Order::EndSession(id), request.headers(), caller)?;
+            let identities =
+                admit(&console.context, AdminCommand::EndSession(id), request.headers(), caller)?;
             if let Some(audit) = &console.context.audit {
                 audit.operator_ends(id, &caller.address.to_string().into(), &identities);
             }

@@ -11,25 +11,25 @@ use futures_util::future::join_all;
 use machine::Machine;
 use openraft::async_runtime::WatchReceiver;
 use proto::ClusterId;
-use proto::limits::RECOVERY_SURVEY_TIMEOUT;
+use proto::limits::LOG_STATE_QUERY_TIMEOUT;
 use proto::peer::RecallRequest;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
-use super::{last_commit, recall};
+use super::{last_commit, log_state_query};
 use crate::log::LogStore;
 use crate::membership::incarnations::Incarnation;
 use crate::membership::logged_nodes::has_server_lines;
 use crate::node::RaftNode;
 use crate::peer::Peers;
-use crate::peer::recall::describe;
+use crate::peer::log_state_reply::describe;
 use crate::raft::types::StoredMembership;
 use crate::recovery::Disk;
-use crate::recovery::Standing;
+use crate::recovery::Readiness;
 use crate::recovery::decision::{Decision, Situation, Step, decide};
 use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::{clock, watch_channel};
-use crate::{Config, Hindrance, Restart};
+use crate::{Config, NotReadyReason, Restart};
 
 /// Pause between two rounds while this member counts for no quorum, or is one by itself.
 const URGENT_PAUSE: Duration = Duration::from_millis(50);
@@ -41,15 +41,15 @@ const PAUSE: Duration = Duration::from_millis(500);
 const REPORT_AFTER: Duration = Duration::from_secs(5);
 
 /// The task that runs the rounds.
-pub(crate) struct Admission {
+pub(crate) struct JoinTask {
     pub(crate) config: Config,
     pub(crate) node: Arc<RaftNode>,
     pub(crate) peers: Peers,
     pub(crate) log: LogStore,
-    pub(crate) standing: watch_channel::Sender<Standing>,
+    pub(crate) readiness: watch_channel::Sender<Readiness>,
 }
 
-impl Admission {
+impl JoinTask {
     /// Runs until this member stops, or must start again. Before its first step, the member neither
     /// stands for election nor serves.
     pub(crate) async fn run(self) -> Option<()> {
@@ -94,17 +94,17 @@ impl Admission {
             }
             ensemble = situation.ensemble();
 
-            let (step, hindrance) = &decision;
+            let (step, not_ready_reason) = &decision;
             // Answers from different moments of a new ensemble's start can look like a loss.
-            let is_doubtful = !is_repeated && *hindrance == Some(Hindrance::MajorityLost);
+            let is_doubtful = !is_repeated && *not_ready_reason == Some(NotReadyReason::MajorityLost);
             if !self.keeps_refusing(&situation, has_leader) && !is_doubtful {
                 self.publish(&decision);
             }
             let report_after = if *step == Step::Refuse { 2 * PAUSE } else { REPORT_AFTER };
             if decided_at.elapsed() >= report_after
-                && let Some(hindrance) = hindrance
+                && let Some(not_ready_reason) = not_ready_reason
             {
-                report(hindrance, &log_limiter);
+                report(not_ready_reason, &log_limiter);
             }
             self.take(*step, &situation).await?;
 
@@ -118,9 +118,9 @@ impl Admission {
 
     /// The silence of all peers undoes neither a removal nor a rival.
     fn keeps_refusing(&self, situation: &Situation, has_leader: bool) -> bool {
-        let was_refused = match self.standing.borrow().hindrance {
-            Some(Hindrance::Removed) => !has_leader,
-            Some(Hindrance::OtherEnsemble(_)) => situation.is_excluded && situation.must_ask_first(),
+        let was_refused = match self.readiness.borrow().not_ready_reason {
+            Some(NotReadyReason::Removed) => !has_leader,
+            Some(NotReadyReason::OtherEnsemble(_)) => situation.is_excluded && situation.must_ask_first(),
             _ => false,
         };
         was_refused && situation.answers.is_empty()
@@ -136,7 +136,7 @@ impl Admission {
             file = self.config.members.keys().copied().collect();
         }
 
-        let (mut disk, membership) = recall::decode(describe(raft, log, peers, &file).await?);
+        let (mut disk, membership) = log_state_query::decode(describe(raft, log, peers, &file).await?);
         disk.incarnations.insert(self.config.member, log.incarnations().of(self.config.member));
         // After the first reconfig, the log overrules the file.
         if has_server_lines(membership.membership()) {
@@ -150,12 +150,12 @@ impl Admission {
         Some(Situation {
             id,
             is_single,
-            voter_ahead: election.commit_survey.voter_ahead_of(log.last()),
+            voter_ahead: election.commit_probe.voter_ahead_of(log.last()),
             is_written: !(disk.is_alone(id) && is_applied() && replica.read(Machine::is_unwritten)),
             answers: BTreeMap::new(),
             callers: peers.identity().processes.recent_callers(),
             has_leader: self.node.status.borrow().leader.is_some(),
-            is_excluded: self.standing.borrow().excluded,
+            is_excluded: self.readiness.borrow().excluded,
             may_promise: election.voter_recovery.may_promise(),
             old_votes_expired: election.voter_recovery.old_votes_expired(),
             file,
@@ -178,9 +178,10 @@ impl Admission {
 
         let must_ask_first = own.must_ask_first() && !own.has_leader;
         let calls = addresses.other_members(*member).into_iter().map(|peer| async move {
-            let limit = RECOVERY_SURVEY_TIMEOUT.max(peers.timeouts().for_member(peer).election_min);
-            let (disk, membership) =
-                recall::decode(recall::ask(peers.recovery_client(peer)?, request, limit).await?);
+            let limit = LOG_STATE_QUERY_TIMEOUT.max(peers.timeouts().for_member(peer).election_min);
+            let (disk, membership) = log_state_query::decode(
+                log_state_query::ask(peers.recovery_client(peer)?, request, limit).await?,
+            );
             if must_ask_first {
                 // The only voter of its log stands right after this round, and asks for no votes.
                 timeout(limit, last_commit::ask(peers, peer)).await.ok()??;
@@ -240,7 +241,7 @@ impl Admission {
         }
 
         match step {
-            Step::Found => {
+            Step::Bootstrap => {
                 // Every member writes the same first entry. Raft refuses if a peer has been faster.
                 let nodes =
                     self.config.members.iter().map(|(id, address)| (*id, openraft::BasicNode::new(address)));
@@ -259,15 +260,20 @@ impl Admission {
         Some(())
     }
 
-    fn publish(&self, (step, hindrance): &Decision) {
+    fn publish(&self, (step, not_ready_reason): &Decision) {
         let restart = match step {
             Step::BeginEmpty => Some(Restart::Empty),
             Step::Refill => Some(Restart::Refill),
             _ => None,
         };
-        let excluded = *step == Step::Refuse || restart.is_some() || *hindrance == Some(Hindrance::NotAdded);
+        let excluded =
+            *step == Step::Refuse || restart.is_some() || *not_ready_reason == Some(NotReadyReason::NotAdded);
 
-        let before = self.standing.send_replace(Standing { excluded, hindrance: hindrance.clone(), restart });
+        let before = self.readiness.send_replace(Readiness {
+            excluded,
+            not_ready_reason: not_ready_reason.clone(),
+            restart,
+        });
         if before.excluded != excluded {
             self.node.election.eligibility.set_excluded(excluded);
         }
@@ -275,14 +281,14 @@ impl Admission {
 }
 
 /// Logs a hindrance with its remedy, once a minute.
-pub(crate) fn report(hindrance: &Hindrance, log_limiter: &LogLimiter<Hindrance>) {
-    if !log_limiter.allows(hindrance) {
+pub(crate) fn report(not_ready_reason: &NotReadyReason, log_limiter: &LogLimiter<NotReadyReason>) {
+    if !log_limiter.allows(not_ready_reason) {
         return;
     }
-    match hindrance {
-        Hindrance::MajorityLost | Hindrance::OtherEnsemble(_) => {
-            error!("{hindrance}. {}", hindrance.remedy());
+    match not_ready_reason {
+        NotReadyReason::MajorityLost | NotReadyReason::OtherEnsemble(_) => {
+            error!("{not_ready_reason}. {}", not_ready_reason.remedy());
         }
-        _ => warn!("{hindrance}. {}", hindrance.remedy()),
+        _ => warn!("{not_ready_reason}. {}", not_ready_reason.remedy()),
     }
 }

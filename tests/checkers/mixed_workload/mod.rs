@@ -40,12 +40,12 @@ use tokio::time::Instant;
 const TIMEOUTS_MAX: u32 = 40;
 
 /// A stream to a member.
-pub trait CrowdStream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub trait WorkloadStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> CrowdStream for S {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> WorkloadStream for S {}
 
 /// An attempt to open a stream.
-pub type Dialing<'a> = Pin<Box<dyn Future<Output = Option<Box<dyn CrowdStream>>> + Send + 'a>>;
+pub type Dialing<'a> = Pin<Box<dyn Future<Output = Option<Box<dyn WorkloadStream>>> + Send + 'a>>;
 
 /// Connects the clients to the members, which are numbered from 0.
 pub trait Network: Send + Sync {
@@ -55,7 +55,7 @@ pub trait Network: Send + Sync {
 
 /// The size of a crowd.
 #[derive(Clone, Debug)]
-pub struct CrowdSettings {
+pub struct WorkloadSettings {
     /// The number of members.
     pub members: usize,
     /// The member at which most clients begin.
@@ -80,7 +80,7 @@ pub struct CrowdSettings {
 
 /// What the clients of a crowd have seen together.
 #[derive(Clone, Debug, Default)]
-pub struct CrowdReport {
+pub struct WorkloadReport {
     /// The broken promises.
     pub violations: Vec<String>,
     /// The events that were checked.
@@ -93,14 +93,14 @@ pub struct CrowdReport {
 
 /// What the clients share.
 struct Scene {
-    settings: CrowdSettings,
+    settings: WorkloadSettings,
     network: Box<dyn Network>,
     board: Mutex<Board>,
 }
 
 #[derive(Default)]
 struct Board {
-    report: CrowdReport,
+    report: WorkloadReport,
     /// The number of clients that have their lock and their watches.
     ready: usize,
     /// The clients that have not finished, by their numbers.
@@ -122,10 +122,10 @@ impl Scene {
 /// Runs a crowd on an empty tree. `faults` begins together with the load.
 pub async fn run(
     seed: u64,
-    settings: CrowdSettings,
+    settings: WorkloadSettings,
     network: Box<dyn Network>,
     faults: impl Future<Output = ()>,
-) -> CrowdReport {
+) -> WorkloadReport {
     let time_max = settings.timeout * TIMEOUTS_MAX;
     let scene = Arc::new(Scene { settings, network, board: Mutex::default() });
     let outcome = tokio::time::timeout(time_max, direct(seed, &scene, faults)).await;
@@ -194,7 +194,7 @@ fn create(path: &str) -> Op {
     Op::create(path, b"", PERSISTENT)
 }
 
-fn initial_znodes(settings: &CrowdSettings) -> Vec<Op> {
+fn initial_znodes(settings: &WorkloadSettings) -> Vec<Op> {
     let parents = ["/locks", "/changed", "/awaited", "/values"].map(create);
     let changed = (0..CHANGES_PER_WRITE).map(|index| create(&changed_path(index)));
     let value = vec![7; settings.value_bytes];
@@ -203,7 +203,7 @@ fn initial_znodes(settings: &CrowdSettings) -> Vec<Op> {
 }
 
 /// The versions make each write take effect once, however often a reconnect repeats it.
-fn burst(settings: &CrowdSettings) -> Vec<Op> {
+fn burst(settings: &WorkloadSettings) -> Vec<Op> {
     let change = |number| {
         let version = i32::try_from(number / CHANGES_PER_WRITE).expect("a burst is short");
         Op::set_data(&changed_path(number % CHANGES_PER_WRITE), b"", version)

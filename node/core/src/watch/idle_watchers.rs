@@ -8,18 +8,18 @@ use std::collections::BTreeMap;
 
 use consensus::{Consensus, Proposal};
 use parking_lot::Mutex;
-use proto::limits::{IDLE_LISTENER_INTERVAL, IDLE_LISTENERS_PER_TRANSACTION_MAX};
+use proto::limits::{IDLE_WATCHER_INTERVAL, IDLE_WATCHERS_PER_TRANSACTION_MAX};
 use proto::{SessionId, Zxid};
 use tokio::sync::Notify;
 
 /// The progress that this member has not proposed yet.
 #[derive(Debug, Default)]
-pub(crate) struct IdleListeners {
+pub(crate) struct IdleWatchers {
     received: Mutex<BTreeMap<SessionId, Zxid>>,
     added: Notify,
 }
 
-impl IdleListeners {
+impl IdleWatchers {
     /// Records that a client has received all events up to `zxid`.
     pub(crate) fn add(&self, session: SessionId, zxid: Zxid) {
         self.received.lock().insert(session, zxid);
@@ -37,11 +37,10 @@ impl IdleListeners {
             while self.received.lock().is_empty() {
                 self.added.notified().await;
             }
-            tokio::time::sleep(IDLE_LISTENER_INTERVAL).await;
+            tokio::time::sleep(IDLE_WATCHER_INTERVAL).await;
 
             let mut waiting = self.received.lock();
-            let received =
-                std::iter::from_fn(|| waiting.pop_first()).take(IDLE_LISTENERS_PER_TRANSACTION_MAX);
+            let received = std::iter::from_fn(|| waiting.pop_first()).take(IDLE_WATCHERS_PER_TRANSACTION_MAX);
             consensus.propose(Proposal::ConfirmEvents {
                 id: boot.wrapping_add(round),
                 received: received.collect(),

@@ -30,7 +30,7 @@ pub(super) struct Seen {
 
 /// What the leader of one term knows about the processes that have sessions.
 #[derive(Debug)]
-pub(super) struct Absences {
+pub(super) struct LastSeenTracker {
     own: MemberId,
     /// The present voters.
     pub(super) voters: VoterSets,
@@ -42,7 +42,7 @@ pub(super) struct Absences {
     claims: BTreeMap<MemberId, BTreeMap<Process, Instant>>,
 }
 
-impl Absences {
+impl LastSeenTracker {
     pub(super) fn new(own: MemberId, voters: VoterSets, elected_at: Instant) -> Self {
         Self { own, voters, elected_at, last_seen: [].into(), inherited: [].into(), claims: [].into() }
     }
@@ -147,9 +147,9 @@ mod tests {
     const ABSENT: Process = (MemberId::new(5), 77);
 
     /// Member 1 leads five voters. The first members claim an absence of these milliseconds.
-    fn elected(claims: &[Option<u32>], connection: u64) -> (Absences, Instant) {
+    fn elected(claims: &[Option<u32>], connection: u64) -> (LastSeenTracker, Instant) {
         let (voters, now) = (VoterSets::from_ids(&[&[1, 2, 3, 4, 5]]), Instant::now());
-        let mut absences = Absences::new(MemberId::new(1), voters, now);
+        let mut absences = LastSeenTracker::new(MemberId::new(1), voters, now);
         absences.last_seen.insert(ABSENT, Seen { at: now, connection: 7 });
         for (member, claim) in (1..).zip(claims) {
             let claim =

@@ -9,7 +9,7 @@ use proto::peer::{LastCommitReply, LastCommitRequest, RecallReply};
 use super::Peers;
 use super::identity::MemberIdentity;
 use crate::apply::Raft;
-use crate::lineage::Landmark;
+use crate::lineage::HashedLogId;
 use crate::log::LogStore;
 use crate::raft::convert;
 use crate::recovery::had_leader;
@@ -59,8 +59,8 @@ pub(crate) async fn describe(
 /// Answers a member of this ensemble. If both have commits that the other lacks, one side must lose
 /// them, and the majority decides.
 pub(super) fn last_commit(peers: &Peers, request: LastCommitRequest) -> LastCommitReply {
-    let lineage = &peers.history().lineage;
-    let callers_commit = request.committed.and_then(Landmark::decode);
+    let lineage = &peers.divergence_check().lineage;
+    let callers_commit = request.committed.and_then(HashedLogId::decode);
     let continues_history = callers_commit.is_none_or(|commit| !lineage.lacks(commit));
     // The caller would wait for ever for a member that cannot be elected.
     let is_voter = peers.election().voters().ids().any(|voter| voter == peers.identity().member);

@@ -1,4 +1,4 @@
-//! Names the backups in a folder by their time, and finds the old ones.
+//! Names the backups in a directory by their time, and finds the old ones.
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -6,14 +6,14 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::Context as _;
 
-/// A folder with files such as `corral-2027-01-31T09.00.00Z.backup`. Other files are left alone.
-pub(super) struct BackupFolder<'a> {
+/// A directory with files such as `corral-2027-01-31T09.00.00Z.backup`. Other files are left alone.
+pub(super) struct BackupDirectory<'a> {
     path: &'a Path,
     _lock: File,
 }
 
-impl<'a> BackupFolder<'a> {
-    /// Creates the folder, and excludes other backups from it until the result is dropped.
+impl<'a> BackupDirectory<'a> {
+    /// Creates the directory, and excludes other backups from it until the result is dropped.
     pub(super) fn lock(path: &'a Path) -> anyhow::Result<Self> {
         let lock = fs::create_dir_all(path).and_then(|()| File::open(path));
         let lock = lock.with_context(|| format!("cannot use {} as a directory", path.display()))?;
@@ -95,37 +95,38 @@ mod tests {
         SystemTime::UNIX_EPOCH + Duration::from_hours(number)
     }
 
-    fn with_three_backups(path: &Path) -> BackupFolder<'_> {
-        let folder = BackupFolder::lock(path).unwrap();
-        let backups = [1, 2, 3].map(|number| folder.file_at(hour(number)));
-        for file in backups.into_iter().chain([folder.draft(), path.join("corral-before-upgrade.backup")]) {
+    fn with_three_backups(path: &Path) -> BackupDirectory<'_> {
+        let directory = BackupDirectory::lock(path).unwrap();
+        let backups = [1, 2, 3].map(|number| directory.file_at(hour(number)));
+        for file in backups.into_iter().chain([directory.draft(), path.join("corral-before-upgrade.backup")])
+        {
             fs::write(file, "").unwrap();
         }
-        folder
+        directory
     }
 
     #[test]
     fn other_backups_are_listed_newest_first() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = with_three_backups(dir.path());
-        let file = |number| folder.file_at(hour(number));
+        let directory = with_three_backups(dir.path());
+        let file = |number| directory.file_at(hour(number));
         assert_eq!(file(1), dir.path().join("corral-1970-01-01T01.00.00Z.backup"));
-        assert_eq!(folder.others(&file(3)).unwrap(), [2, 1].map(file));
-        assert_eq!(folder.others(&file(1)).unwrap(), [3, 2].map(file), "the clock went back");
+        assert_eq!(directory.others(&file(3)).unwrap(), [2, 1].map(file));
+        assert_eq!(directory.others(&file(1)).unwrap(), [3, 2].map(file), "the clock went back");
     }
 
     #[test]
     fn schedule_continues_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = with_three_backups(dir.path());
-        let due = |now| folder.time_until_due(Duration::from_hours(4), hour(now)).unwrap();
+        let directory = with_three_backups(dir.path());
+        let due = |now| directory.time_until_due(Duration::from_hours(4), hour(now)).unwrap();
         assert_eq!([0, 4, 9].map(due), [0, 3, 0].map(Duration::from_hours));
     }
 
     #[test]
-    fn folder_takes_one_backup_at_a_time() {
+    fn directory_takes_one_backup_at_a_time() {
         let dir = tempfile::tempdir().unwrap();
-        let _first = BackupFolder::lock(dir.path()).unwrap();
-        assert!(BackupFolder::lock(dir.path()).is_err());
+        let _first = BackupDirectory::lock(dir.path()).unwrap();
+        assert!(BackupDirectory::lock(dir.path()).is_err());
     }
 }

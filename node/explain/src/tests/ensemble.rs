@@ -14,7 +14,7 @@ use node_telemetry::recorder::connections::{
     path_hash,
 };
 use node_telemetry::recorder::series::{MemberEvent, MemberEventKind, Second};
-use node_telemetry::recorder::testimony::Occasion;
+use node_telemetry::recorder::session_report::Occasion;
 use node_telemetry::recorder::{Moment, Recorder};
 use proto::request::{Create, Write};
 use proto::{
@@ -22,8 +22,8 @@ use proto::{
     Zxid,
 };
 
-use crate::session::Story;
-use crate::session::story::LiveSession;
+use crate::session::Timeline;
+use crate::session::timeline::LiveSession;
 use crate::tree::KnownAuthors;
 
 /// The paths that the session watches, and that others change.
@@ -55,7 +55,7 @@ pub(super) struct Event {
     is_readable: bool,
 }
 
-pub(super) struct World {
+pub(super) struct ModelEnsemble {
     pub(super) machine: Machine,
     pub(super) is_current: bool,
     pub(super) events: Vec<Event>,
@@ -121,33 +121,33 @@ impl Losses {
     }
 }
 
-impl World {
+impl ModelEnsemble {
     pub(super) fn run(seed: u64, losses: &Losses) -> Self {
-        let mut world = Self::new(seed, losses);
-        let steps = world.random.usize(5..80);
-        let end = world.random.usize(..2 * steps);
+        let mut ensemble = Self::new(seed, losses);
+        let steps = ensemble.random.usize(5..80);
+        let end = ensemble.random.usize(..2 * steps);
         for step in 0..steps {
-            match world.random.u8(..20) {
-                _ if step == end => world.end_session(),
-                0..8 => world.change(),
-                8..12 => world.set_watch(),
-                12 => world.remove_watch(),
-                13..16 => world.move_session(),
-                _ => world.make_noise(),
+            match ensemble.random.u8(..20) {
+                _ if step == end => ensemble.end_session(),
+                0..8 => ensemble.change(),
+                8..12 => ensemble.set_watch(),
+                12 => ensemble.remove_watch(),
+                13..16 => ensemble.move_session(),
+                _ => ensemble.make_noise(),
             }
-            let pause = world.random.choice([1, 1, 50, 600]).unwrap();
-            world.pass(pause);
+            let pause = ensemble.random.choice([1, 1, 50, 600]).unwrap();
+            ensemble.pass(pause);
         }
-        world.lose(losses);
-        world
+        ensemble.lose(losses);
+        ensemble
     }
 
     pub(super) fn was_sent(&self, path: &ZnodePath, zxid: Zxid) -> bool {
         self.sent.iter().any(|it| it.path == *path && it.zxid == zxid)
     }
 
-    pub(super) fn story(&self, path: Option<&ZnodePath>) -> Story {
-        let testimonies = self.members.iter().map(|(member, (recorder, boot))| {
+    pub(super) fn timeline(&self, path: Option<&ZnodePath>) -> Timeline {
+        let session_reports = self.members.iter().map(|(member, (recorder, boot))| {
             let open = self.connection.iter().filter(|(at, _)| at == member && recorder.is_on());
             let occasion = Occasion { boot: *boot, applied: self.applied, now: self.now };
             (
@@ -157,7 +157,7 @@ impl World {
         });
         let (live, now) =
             (LiveSession::of(&self.machine, self.session), self.is_current.then_some(self.applied));
-        Story::join(self.session, live, now, (0..3).map(id_of).collect(), testimonies.collect())
+        Timeline::join(self.session, live, now, (0..3).map(id_of).collect(), session_reports.collect())
     }
 
     pub(super) fn authors(&self, zxids: &[Zxid], path: Option<&ZnodePath>) -> KnownAuthors {
@@ -165,7 +165,7 @@ impl World {
     }
 
     fn new(seed: u64, losses: &Losses) -> Self {
-        let mut world = Self {
+        let mut ensemble = Self {
             machine: Machine::new(),
             is_current: true,
             events: Vec::new(),
@@ -191,14 +191,14 @@ impl World {
             withheld: None,
             sent: Vec::new(),
         };
-        world.machine.set_history_limits(losses.history);
-        (0..3).for_each(|member| world.start(member));
-        world.writer.0 = world.open(0, "10.0.0.2");
-        (0..world.random.usize(..4)).for_each(|_| world.change());
-        let member = world.random.usize(..3);
-        world.session = world.open(member, ADDRESS);
-        world.connect(member);
-        world
+        ensemble.machine.set_history_limits(losses.history);
+        (0..3).for_each(|member| ensemble.start(member));
+        ensemble.writer.0 = ensemble.open(0, "10.0.0.2");
+        (0..ensemble.random.usize(..4)).for_each(|_| ensemble.change());
+        let member = ensemble.random.usize(..3);
+        ensemble.session = ensemble.open(member, ADDRESS);
+        ensemble.connect(member);
+        ensemble
     }
 
     fn start(&mut self, member: usize) {

@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 use tracing::error;
 
 use super::message;
-use crate::lineage::{AnnouncedCommit, Differences, Landmark, Lineage};
+use crate::lineage::{AnnouncedCommit, Differences, HashedLogId, Lineage};
 use crate::log::{LogStore, LogView};
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
@@ -17,7 +17,7 @@ use crate::state::AppliedPosition;
 
 /// Compares this member's history with those of its peers. Clones share what it has found.
 #[derive(Clone, Debug)]
-pub(crate) struct HistoryCheck {
+pub(crate) struct DivergenceCheck {
     pub(crate) lineage: Lineage,
     pub(crate) differences: Differences,
     announced: AnnouncedCommit,
@@ -25,7 +25,7 @@ pub(crate) struct HistoryCheck {
 }
 
 /// The side of a leader or a candidate.
-impl HistoryCheck {
+impl DivergenceCheck {
     pub(super) fn new(log: &LogStore) -> Self {
         Self {
             differences: Differences::default(),
@@ -37,11 +37,11 @@ impl HistoryCheck {
 
     /// Adds this member's landmarks to its request.
     pub(super) fn sign(&self, request: peer::AppendRequest) -> peer::AppendRequest {
-        let landmark = |position| self.lineage.landmark(convert::decode_log_id(position));
-        let committed = request.committed.map(landmark).or_else(|| self.lineage.committed());
+        let hashed_log_id = |position| self.lineage.hashed_log_id(convert::decode_log_id(position));
+        let committed = request.committed.map(hashed_log_id).or_else(|| self.lineage.committed());
         peer::AppendRequest {
-            previous_landmark: request.previous.map(landmark).map(Landmark::encode),
-            committed_landmark: committed.map(Landmark::encode),
+            previous_landmark: request.previous.map(hashed_log_id).map(HashedLogId::encode),
+            committed_landmark: committed.map(HashedLogId::encode),
             ..request
         }
     }
@@ -83,18 +83,18 @@ impl HistoryCheck {
         committed: Option<peer::Landmark>,
         must_have: impl FnOnce(LogId) -> bool,
     ) -> Result<(), Status> {
-        let Some(landmark) = committed.and_then(Landmark::decode) else { return Ok(()) };
+        let Some(hashed_log_id) = committed.and_then(HashedLogId::decode) else { return Ok(()) };
         if !is_checked() {
             return Ok(());
         }
 
-        let differs = if must_have(landmark.at) {
-            self.lineage.lacks(landmark)
+        let differs = if must_have(hashed_log_id.at) {
+            self.lineage.lacks(hashed_log_id)
         } else {
-            self.lineage.excludes(landmark)
+            self.lineage.excludes(hashed_log_id)
         };
         if differs {
-            self.differences.record(peer, Some(landmark));
+            self.differences.record(peer, Some(hashed_log_id));
             return Err(Status::aborted(format!("the log of member {peer} has diverged")));
         }
         Ok(())
@@ -102,10 +102,10 @@ impl HistoryCheck {
 }
 
 /// The side of a follower or a voter.
-impl HistoryCheck {
+impl DivergenceCheck {
     /// The landmark for a reply. It must be taken before the term or the log is compared.
     pub(crate) fn committed(&self) -> Option<peer::Landmark> {
-        self.lineage.committed().map(Landmark::encode)
+        self.lineage.committed().map(HashedLogId::encode)
     }
 
     /// Decodes an append request or a heartbeat, unless its leader has another history.
@@ -113,13 +113,13 @@ impl HistoryCheck {
         &self,
         request: peer::AppendRequest,
     ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
-        let previous = request.previous_landmark.and_then(Landmark::decode);
-        let committed = request.committed_landmark.and_then(Landmark::decode);
+        let previous = request.previous_landmark.and_then(HashedLogId::decode);
+        let committed = request.committed_landmark.and_then(HashedLogId::decode);
         let request = message::decode_append(request)?;
 
         // Without landmarks, as from an older build, only terms and indexes can be compared.
-        let previous = previous.or(request.prev_log_id.map(Landmark::bare));
-        let committed = committed.or(request.leader_commit.map(Landmark::bare));
+        let previous = previous.or(request.prev_log_id.map(HashedLogId::bare));
+        let committed = committed.or(request.leader_commit.map(HashedLogId::bare));
 
         if let Some(own) = self.lineage.committed() {
             self.announced.forget_before(own.at);
@@ -154,7 +154,7 @@ impl HistoryCheck {
         &self,
         vote: Vote,
         commits_otherwise: bool,
-        previous: Option<Landmark>,
+        previous: Option<HashedLogId>,
         entries: &[Entry],
     ) -> Result<(), Status> {
         let leader = vote.leader_id.voted_for;
@@ -178,7 +178,7 @@ impl HistoryCheck {
     /// Obeys a leader that has a majority. The request may be late, so the difference must still
     /// be there.
     pub(super) fn set_aside(&self, leader: MemberId, request: &peer::SetAsideRequest) {
-        let lacking = request.lacking.and_then(Landmark::decode);
+        let lacking = request.lacking.and_then(HashedLogId::decode);
         let still_differs = self.differences.rejects_leader(leader, request.term)
             || lacking.is_some_and(|lacking| self.lineage.committed() == Some(lacking));
 

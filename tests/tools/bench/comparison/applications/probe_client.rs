@@ -15,13 +15,13 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 /// A client that repeats one request until it is stopped or dropped.
 #[derive(Debug)]
-pub(super) struct Bystander {
+pub(super) struct ProbeClient {
     /// The thread ends when this is dropped.
     running: Sender<()>,
     thread: JoinHandle<Result<Duration>>,
 }
 
-impl Bystander {
+impl ProbeClient {
     /// Opens a session and begins.
     pub(super) fn start(server: SocketAddr, request: Op) -> Result<Self> {
         let mut client = Client::open(server)?;

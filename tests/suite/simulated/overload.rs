@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use checkers::crowd::{self, CrowdSettings, CrowdStream, Dialing, Network};
+use checkers::mixed_workload::{self, Dialing, Network, WorkloadSettings, WorkloadStream};
 use consensus::simulation::{
     Configuration, Controls, SimContext, SimResult, SimRng, run_directed, run_seed, run_seeds,
 };
@@ -26,8 +26,8 @@ const VALUE_BYTES: usize = 50_000;
 const REVEALING_SEED: u64 = 12;
 
 #[test]
-fn no_crowd_costs_a_healthy_client_its_session_or_an_event() {
-    let target = "simulate-sessions SIMULATION=no_crowd";
+fn overload_costs_no_healthy_client_its_session_or_an_event() {
+    let target = "simulate-sessions SIMULATION=overload_costs";
     run_seeds(SEEDS / 4, &|seed| run_seed(seed, target, |verbose| run(seed, false, verbose)));
 }
 
@@ -66,7 +66,7 @@ async fn simulate(sim: SimContext, controls: Controls, members: Arc<Members>) {
 
     let crowded = rng.in_range(1..sim.size() + 1);
     let has_faults = rng.chance(500);
-    let settings = CrowdSettings {
+    let settings = WorkloadSettings {
         members: sim.size() as usize,
         crowded_member: crowded as usize - 1,
         clients: draw(12..32),
@@ -83,7 +83,8 @@ async fn simulate(sim: SimContext, controls: Controls, members: Arc<Members>) {
             inject_fault(&controls, &rng, crowded).await;
         }
     };
-    let report = crowd::run(rng.next_u64(), settings, Box::new(Streams(members.clone())), faults).await;
+    let report =
+        mixed_workload::run(rng.next_u64(), settings, Box::new(Streams(members.clone())), faults).await;
 
     sim.record("crowds", &[report.events as u64, report.disconnects as u64, report.ended_sessions as u64]);
 
@@ -116,6 +117,6 @@ impl Network for Streams {
     fn dial(&self, member: usize, is_narrow: bool) -> Dialing<'_> {
         let bytes = if is_narrow { 16 << 10 } else { 1 << 20 };
         let stream = self.0.dial_with_buffer(member as u64 + 1, bytes);
-        Box::pin(async { Some(Box::new(stream?) as Box<dyn CrowdStream>) })
+        Box::pin(async { Some(Box::new(stream?) as Box<dyn WorkloadStream>) })
     }
 }

@@ -18,14 +18,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
 
 use super::profile::Pace;
-use super::{CrowdStream, Scene};
+use super::{Scene, WorkloadStream};
 
 /// A thousand clients may share one thread, and each waits for a read of all others.
 const FAST_READ_BYTES: usize = 64 << 10;
 
 /// One connection.
 pub(super) struct Link {
-    stream: Box<dyn CrowdStream>,
+    stream: Box<dyn WorkloadStream>,
     pace: Pace,
     timeout: Duration,
     received: BytesMut,

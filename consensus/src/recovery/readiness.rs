@@ -5,27 +5,27 @@ use proto::MemberId;
 
 /// The part of the status that follows from the disks of the peers.
 #[derive(Clone, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct Readiness {
     pub(crate) excluded: bool,
-    pub(crate) hindrance: Option<Hindrance>,
+    pub(crate) not_ready_reason: Option<NotReadyReason>,
     pub(crate) restart: Option<Restart>,
 }
 
-impl Standing {
+impl Readiness {
     pub(crate) const AT_START: Self =
-        Self { excluded: true, hindrance: Some(Hindrance::Asking), restart: None };
+        Self { excluded: true, not_ready_reason: Some(NotReadyReason::Asking), restart: None };
 }
 
 /// What keeps a member from its full part in the ensemble. The text is the cause, in which "it" is
 /// the member. The numbers are ids of members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-pub enum Hindrance {
+pub enum NotReadyReason {
     /// Its file names voters that its log lacks, and its first questions are under way.
     #[error("it is checking whether the new voters in its configuration have different data")]
     Asking,
     /// No member that answers has data, and these voters are silent.
     #[error("all voters must be up for the first start, and {} not responded", have(.0))]
-    Founders(Vec<MemberId>),
+    InitialVoters(Vec<MemberId>),
     /// This voter would found an ensemble of these other voters.
     #[error(
         "the server lines differ: server.{0} lists the voters {1:?}, and all must agree for the first start"
@@ -63,12 +63,12 @@ pub enum Hindrance {
     NoMajority(Vec<MemberId>),
 }
 
-impl Hindrance {
+impl NotReadyReason {
     /// What the operator can do, in whole sentences.
     pub const fn remedy(&self) -> &'static str {
         match self {
             Self::Asking => "Wait a few seconds.",
-            Self::Founders(_) => {
+            Self::InitialVoters(_) => {
                 "Start all voters. If they are running, check their addresses and peer ports."
             }
             Self::OtherVoters(..) => "Give all members the same server lines, and restart them.",

@@ -10,8 +10,8 @@ use proto::Zxid;
 use crate::log::LogEnd;
 use crate::{Mirror, log, snapshot};
 
-/// The name of ZooKeeper's folder in `dataDir` and `dataLogDir`.
-pub const FOLDER: &str = "version-2";
+/// The name of ZooKeeper's directory in `dataDir` and `dataLogDir`.
+pub const DIRECTORY: &str = "version-2";
 
 /// The first zxids of a single server and of an ensemble.
 const FIRST_ZXIDS: [Zxid; 2] = [Zxid::new(1), Zxid::new((1 << 32) + 1)];
@@ -25,7 +25,7 @@ pub struct ServerData {
     pub current_epoch: u64,
     /// The highest epoch that it knows.
     pub accepted_epoch: u64,
-    /// Whether there is no log at all. The newest writes may then be in another folder.
+    /// Whether there is no log at all. The newest writes may then be in another directory.
     pub lacks_log: bool,
     /// The newest log, if it seems to be a partial copy.
     pub truncated_log: Option<PathBuf>,
@@ -42,7 +42,7 @@ pub fn load<R: Read>(
     log_dir: &Path,
     observe: impl Fn(&Path, File) -> R,
 ) -> Result<ServerData> {
-    let (data_dir, log_dir) = (data_dir.join(FOLDER), log_dir.join(FOLDER));
+    let (data_dir, log_dir) = (data_dir.join(DIRECTORY), log_dir.join(DIRECTORY));
     let (snapshots, logs) = (list(&data_dir, "snapshot.")?, list(&log_dir, "log.")?);
     let open = |file: &Path| anyhow::Ok(observe(file, File::open(file)?));
     let (mut notes, mut truncated_log) = (Vec::new(), None);
@@ -62,13 +62,13 @@ pub fn load<R: Read>(
             let mut unseen =
                 known.filter(|zxid| *zxid > mirror.last_zxid() && zxid.get() as u32 != 0).collect();
             truncated_log = replay(&mut mirror, &logs, open, &mut unseen, &mut notes)?;
-            let (folder, last) = (log_dir.display(), mirror.last_zxid());
+            let (directory, last) = (log_dir.display(), mirror.last_zxid());
             match unseen.last() {
                 None => Ok(mirror),
                 Some(needed) if *needed > last => {
-                    bail!("the logs in {folder} end at {last}, but a snapshot reaches {needed}")
+                    bail!("the logs in {directory} end at {last}, but a snapshot reaches {needed}")
                 }
-                Some(needed) => bail!("the logs in {folder} lack {needed}, which a snapshot has reached"),
+                Some(needed) => bail!("the logs in {directory} lack {needed}, which a snapshot has reached"),
             }
         },
     );
@@ -113,8 +113,8 @@ fn replay<R: Read>(
 }
 
 /// The files with this prefix and a zxid in their name, oldest first.
-pub(crate) fn list(folder: &Path, prefix: &str) -> Result<Vec<(Zxid, PathBuf)>> {
-    let entries = fs::read_dir(folder).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+pub(crate) fn list(directory: &Path, prefix: &str) -> Result<Vec<(Zxid, PathBuf)>> {
+    let entries = fs::read_dir(directory).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let numbered = |file: PathBuf| {
         let digits = file
             .file_name()?
@@ -124,7 +124,7 @@ pub(crate) fn list(folder: &Path, prefix: &str) -> Result<Vec<(Zxid, PathBuf)>> 
             .trim_end_matches(".snappy");
         Some((Zxid::from_wire(i64::from_str_radix(digits, 16).ok()?), file))
     };
-    let entries = entries.with_context(|| format!("cannot list {}", folder.display()))?;
+    let entries = entries.with_context(|| format!("cannot list {}", directory.display()))?;
     let mut files: Vec<_> = entries.iter().filter_map(|entry| numbered(entry.path())).collect();
     files.sort();
     Ok(files)

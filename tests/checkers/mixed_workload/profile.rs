@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::CrowdSettings;
+use super::WorkloadSettings;
 
 /// How a client uses its socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub(super) struct Profile {
 
 impl Profile {
     /// The client that writes the burst.
-    pub(super) fn writer(settings: &CrowdSettings) -> Self {
+    pub(super) fn writer(settings: &WorkloadSettings) -> Self {
         Self {
             first_member: (settings.crowded_member + 1) % settings.members,
             pace: Pace::Fast,
@@ -67,7 +67,7 @@ impl Profile {
         }
     }
 
-    pub(super) fn draw(random: &mut Rng, number: usize, settings: &CrowdSettings) -> Self {
+    pub(super) fn draw(random: &mut Rng, number: usize, settings: &WorkloadSettings) -> Self {
         let slow = random.usize(settings.slow_bytes_per_second.clone());
         let pace = match random.u8(..8) {
             0 | 1 => Pace::Limited { bytes: slow / 20, interval: Duration::from_millis(50) },

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::election::leadership::Leadership;
 use crate::forward::read_index::ReadIndex;
-use crate::lineage::Landmark;
+use crate::lineage::HashedLogId;
 use crate::peer::Peers;
 use crate::runtime::watch_channel;
 
@@ -23,7 +23,7 @@ pub(crate) async fn outvote(
     read_index: ReadIndex,
     mut leadership: watch_channel::Receiver<Leadership>,
 ) {
-    let history = peers.history();
+    let history = peers.divergence_check();
     loop {
         history.differences.wait_for_peer().await;
         let Ok(leading) = leadership.wait_for(|now| now.is_self).await.map(|now| *now) else { return };
@@ -32,8 +32,9 @@ pub(crate) async fn outvote(
         // A read index proves that a majority has this leader's entries, and follows it now.
         // Without that, one member from an old copy could make all others give up their data.
         if read_index.wait().await.is_ok() && *leadership.borrow() == leading {
-            let still_differs =
-                |lacking: &Option<Landmark>| lacking.is_none_or(|landmark| history.lineage.lacks(landmark));
+            let still_differs = |lacking: &Option<HashedLogId>| {
+                lacking.is_none_or(|hashed_log_id| history.lineage.lacks(hashed_log_id))
+            };
             let members = differing.into_iter().filter(|(_, lacking)| still_differs(lacking));
             join_all(members.map(|(member, lacking)| ask(&peers, member, leading.term, lacking))).await;
         }
@@ -42,13 +43,13 @@ pub(crate) async fn outvote(
     }
 }
 
-async fn ask(peers: &Peers, member: MemberId, term: u64, lacking: Option<Landmark>) {
+async fn ask(peers: &Peers, member: MemberId, term: u64, lacking: Option<HashedLogId>) {
     let Some(mut peer) = peers.urgent_client(member) else { return };
     let followers = peers.election().quorum(term).members();
     let request = SetAsideRequest {
         term,
         followers: followers.into_iter().map(MemberId::get).collect(),
-        lacking: lacking.map(Landmark::encode),
+        lacking: lacking.map(HashedLogId::encode),
     };
 
     // The next heartbeat shows whether it has worked.

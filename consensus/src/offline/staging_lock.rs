@@ -12,21 +12,21 @@ use crate::Fault;
 use crate::runtime::create_private_dir;
 
 /// The lock on the directory of a draft. Nobody deletes the draft until it is dropped.
-pub(super) struct DraftLock(File);
+pub(super) struct StagingLock(File);
 
-impl DraftLock {
+impl StagingLock {
     /// Creates an empty directory in place of any abandoned draft, and locks it.
     pub(super) fn create(draft: &Path) -> Result<Self, Fault> {
         delete_abandoned(draft)?;
 
         create_private_dir(draft).map_err(|error| io_fault("create", draft, error))?;
-        let folder = File::open(draft).map_err(|error| io_fault("open", draft, error))?;
-        Self::take(folder, draft)
+        let directory = File::open(draft).map_err(|error| io_fault("open", draft, error))?;
+        Self::take(directory, draft)
     }
 
-    fn take(folder: File, draft: &Path) -> Result<Self, Fault> {
-        match folder.try_lock() {
-            Ok(()) => Ok(Self(folder)),
+    fn take(directory: File, draft: &Path) -> Result<Self, Fault> {
+        match directory.try_lock() {
+            Ok(()) => Ok(Self(directory)),
             Err(TryLockError::WouldBlock) => Err(Fault::Other(format!(
                 "another process is writing {}: the member is following ZooKeeper, or another command is \
                  still running. Wait for that process, or stop it",
@@ -37,7 +37,7 @@ impl DraftLock {
     }
 }
 
-impl Drop for DraftLock {
+impl Drop for StagingLock {
     fn drop(&mut self) {
         // Closing is not enough, because a child process shares the file until its `exec`.
         let _unlocked = self.0.unlock();
@@ -46,18 +46,18 @@ impl Drop for DraftLock {
 
 /// Refuses if a process is writing this draft.
 pub(super) fn check_abandoned(draft: &Path) -> Result<(), Fault> {
-    let folder = File::open(draft).map_err(|error| io_fault("open", draft, error))?;
-    DraftLock::take(folder, draft).map(drop)
+    let directory = File::open(draft).map_err(|error| io_fault("open", draft, error))?;
+    StagingLock::take(directory, draft).map(drop)
 }
 
 /// Deletes a draft, if it exists. Refuses if a process is writing it.
 pub(super) fn delete_abandoned(draft: &Path) -> Result<(), Fault> {
-    let folder = match File::open(draft) {
-        Ok(folder) => folder,
+    let directory = match File::open(draft) {
+        Ok(directory) => directory,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(io_fault("open", draft, error)),
     };
 
-    let _lock = DraftLock::take(folder, draft)?;
+    let _lock = StagingLock::take(directory, draft)?;
     delete(draft)
 }

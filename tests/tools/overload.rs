@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use checkers::crowd::{self, CrowdSettings, CrowdStream, Dialing, Network};
+use checkers::mixed_workload::{self, Dialing, Network, WorkloadSettings, WorkloadStream};
 use fastrand::Rng;
 use harness::certificates::Certificates;
 use harness::faults::{FaultKind, inject_faults};
@@ -32,7 +32,7 @@ pub(crate) fn run(seed: u64) -> bool {
     let certificates = (seed.is_multiple_of(3) && !is_apache()).then(Certificates::new);
     let mut ensemble = Ensemble::start(&options(certificates.as_ref()));
 
-    let settings = CrowdSettings {
+    let settings = WorkloadSettings {
         members: 3,
         crowded_member: random.usize(..3),
         clients: random.usize(100..1_000),
@@ -58,7 +58,7 @@ pub(crate) fn run(seed: u64) -> bool {
     let report = std::thread::scope(|scope| {
         let crowd = scope.spawn(|| {
             let runtime = tokio::runtime::Runtime::new().expect("a runtime starts");
-            runtime.block_on(crowd::run(seed, settings, Box::new(sockets), faults))
+            runtime.block_on(mixed_workload::run(seed, settings, Box::new(sockets), faults))
         });
         if has_begun.recv().is_ok() && has_faults {
             inject_faults(&mut ensemble, &FAULTS, &mut random, TIMEOUT / 2, |_| {});
@@ -128,7 +128,7 @@ impl Network for Sockets {
             let stream = socket.connect(address).await.ok()?;
             Some(match &self.tls {
                 Some(tls) => Box::new(tls.connect(address.ip().into(), stream).await.ok()?),
-                None => Box::new(stream) as Box<dyn CrowdStream>,
+                None => Box::new(stream) as Box<dyn WorkloadStream>,
             })
         })
     }

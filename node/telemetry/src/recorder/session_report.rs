@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::ops::Range;
 
 use machine::Millis;
-use proto::limits::{ARCHIVE_INTERVAL, PAGE_ROWS_MAX, STALL_MIN, TESTIMONY_RECORDS_MAX};
+use proto::limits::{ARCHIVE_INTERVAL, PAGE_ROWS_MAX, SESSION_REPORT_RECORDS_MAX, STALL_MIN};
 use proto::path::ancestors;
 use proto::{MemberId, SessionId, ZnodePath};
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ const ARCHIVED_MAX: usize = 4;
 /// What one run of a member knows about a session.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Testimony {
+pub struct SessionReport {
     /// Tells the runs of the member apart.
     pub boot: u64,
     /// The last command that it had applied; `None` from older releases.
@@ -69,7 +69,7 @@ pub struct Testimony {
     /// On the leader: the members that do not respond, each with the time since when.
     pub silent_members: Vec<(MemberId, Millis)>,
     /// What the archive has, mostly from earlier runs.
-    pub archived: Vec<Testimony>,
+    pub archived: Vec<SessionReport>,
 }
 
 /// When, and in which run, a member testifies.
@@ -93,22 +93,26 @@ impl Recorder {
         path: Option<&ZnodePath>,
         open: Vec<ConnectionRecord>,
         occasion: Occasion,
-    ) -> Testimony {
-        let mut testimony = self.testify_from_rings(id, path, open, occasion);
+    ) -> SessionReport {
+        let mut session_report = self.testify_from_rings(id, path, open, occasion);
         // A snapshot skips commands, and the archive lacks what they would have added.
         let mut is_continuous = true;
-        for (archived, is_continuous) in self.archive.search(TESTIMONY_RECORDS_MAX, |record| match record {
-            Record::Expiry(it) if it.end.session == id => Some((it.testimony.clone(), is_continuous)),
-            Record::Member(MemberEvent { kind: MemberEventKind::SnapshotInstalled, .. }) => {
-                is_continuous = false;
-                None
-            }
-            _ => None,
-        }) {
-            testimony.knows_returns |= archived.knows_returns && is_continuous;
-            testimony.archived.push(Testimony { knows_returns: false, ..archived });
+        for (archived, is_continuous) in
+            self.archive.search(SESSION_REPORT_RECORDS_MAX, |record| match record {
+                Record::Expiry(it) if it.end.session == id => {
+                    Some((it.session_report.clone(), is_continuous))
+                }
+                Record::Member(MemberEvent { kind: MemberEventKind::SnapshotInstalled, .. }) => {
+                    is_continuous = false;
+                    None
+                }
+                _ => None,
+            })
+        {
+            session_report.knows_returns |= archived.knows_returns && is_continuous;
+            session_report.archived.push(SessionReport { knows_returns: false, ..archived });
         }
-        testimony
+        session_report
     }
 
     /// Takes the rejected attaches that wait for the archive, and the oldest expiries up to a
@@ -121,10 +125,10 @@ impl Recorder {
     /// connections of these sessions have ended. It blocks.
     pub fn archive_sessions(&self, events: Vec<SessionEvent>, occasion: Occasion) {
         let (ends, returns): (Vec<_>, Vec<_>) = events.into_iter().partition(|it| it.end().is_some());
-        let expiry = |end, testimony| Record::Expiry(Box::new(Expiry { end, testimony }));
+        let expiry = |end, session_report| Record::Expiry(Box::new(Expiry { end, session_report }));
         let records = ends.into_iter().map(|end| {
-            let testimony = self.testify_from_rings(end.session, None, Vec::new(), occasion);
-            expiry(end.clone(), testimony.shortened(end))
+            let session_report = self.testify_from_rings(end.session, None, Vec::new(), occasion);
+            expiry(end.clone(), session_report.shortened(end))
         });
         self.archive.settle(records.collect(), occasion.now);
         if returns.is_empty() {
@@ -136,11 +140,11 @@ impl Recorder {
             let Record::Expiry(known) = record else { return None };
             let first = returns.remove(&known.end.session)?;
             let is_new =
-                known.testimony.events.iter().all(|it| !it.is_rejected_attach() || it.at < known.end.at);
+                known.session_report.events.iter().all(|it| !it.is_rejected_attach() || it.at < known.end.at);
             let events = vec![known.end.clone(), first];
-            let testimony =
-                Testimony { events, connections_since: Some(Millis::MAX), ..Testimony::default() };
-            is_new.then(|| expiry(known.end.clone(), testimony))
+            let session_report =
+                SessionReport { events, connections_since: Some(Millis::MAX), ..SessionReport::default() };
+            is_new.then(|| expiry(known.end.clone(), session_report))
         });
         self.archive.settle(records, occasion.now);
     }
@@ -151,35 +155,35 @@ impl Recorder {
         path: Option<&ZnodePath>,
         open: Vec<ConnectionRecord>,
         occasion: Occasion,
-    ) -> Testimony {
+    ) -> SessionReport {
         let Occasion { boot, applied, now } = occasion;
-        let mut testimony = Testimony {
+        let mut session_report = SessionReport {
             boot,
             applied: Some(applied),
             is_off: !self.is_on,
             connections: open,
             silent_members: self.silent_members(),
-            ..Testimony::default()
+            ..SessionReport::default()
         };
-        testimony.add_applied(self, id, path, applied);
-        testimony.add_connections(self, id);
-        let end = testimony.events.iter().find_map(|event| Some((event.at, event.end()?.clone())));
+        session_report.add_applied(self, id, path, applied);
+        session_report.add_connections(self, id);
+        let end = session_report.events.iter().find_map(|event| Some((event.at, event.end()?.clone())));
         if let Some((at, end)) = end {
-            testimony.knows_returns = testimony.events_since.is_some_and(|since| since <= at);
-            testimony.add_refusals(self, at, &end);
-            testimony.add_outages(self, at, &end, now);
+            session_report.knows_returns = session_report.events_since.is_some_and(|since| since <= at);
+            session_report.add_refusals(self, at, &end);
+            session_report.add_outages(self, at, &end, now);
         }
-        testimony
+        session_report
     }
 }
 
-impl Testimony {
+impl SessionReport {
     fn add_applied(&mut self, recorder: &Recorder, id: SessionId, path: Option<&ZnodePath>, applied: Moment) {
         let records = recorder.applied_records();
         let (events, requests) = (&records.sessions.events, &records.sessions.watch_requests);
         let own = events.iter().filter(|it| it.session == id);
-        self.events = own.clone().rev().take(TESTIMONY_RECORDS_MAX).cloned().collect();
-        let cut = self.events.get(TESTIMONY_RECORDS_MAX - 1).map(|oldest| oldest.at);
+        self.events = own.clone().rev().take(SESSION_REPORT_RECORDS_MAX).cloned().collect();
+        let cut = self.events.get(SESSION_REPORT_RECORDS_MAX - 1).map(|oldest| oldest.at);
         self.events_since = records.complete_after(cut.or(events.cut_at(|it| it.at, applied)));
         // A client that keeps naming its expired session must not push out its beginning or end.
         self.events.extend(own.clone().take(1).chain(own.filter(|it| it.end().is_some())).cloned());
@@ -198,9 +202,10 @@ impl Testimony {
         let records = recorder.connections();
         let ended_at = |it: &ConnectionRecord| it.end.as_ref().map_or(Millis::MAX, |end| end.time);
         for ring in [&records.finished, &records.broken] {
-            let own = ring.iter().rev().filter(|it| it.session == id).take(TESTIMONY_RECORDS_MAX);
+            let own = ring.iter().rev().filter(|it| it.session == id).take(SESSION_REPORT_RECORDS_MAX);
             let own: Vec<_> = own.cloned().collect();
-            let cut = own.get(TESTIMONY_RECORDS_MAX - 1).map(ended_at).or(ring.cut_at(ended_at, Millis::MAX));
+            let cut =
+                own.get(SESSION_REPORT_RECORDS_MAX - 1).map(ended_at).or(ring.cut_at(ended_at, Millis::MAX));
             self.connections_since = self.connections_since.max(cut);
             self.connections.extend(own);
         }

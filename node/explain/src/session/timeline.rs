@@ -5,9 +5,9 @@ use machine::{Machine, Millis};
 use node_core::context::ServerContext;
 use node_telemetry::recorder::Moment;
 use node_telemetry::recorder::connections::{ConnectionRecord, Notice};
+use node_telemetry::recorder::session_report::{Occasion, SessionReport};
 use node_telemetry::recorder::sessions::{Attach, SessionEnd, SessionEvent, WatchRequest};
-use node_telemetry::recorder::testimony::{Occasion, Testimony};
-use proto::limits::TESTIMONY_RECORDS_MAX;
+use proto::limits::SESSION_REPORT_RECORDS_MAX;
 use proto::{Attachment, MemberId, SessionId, ZnodePath, Zxid};
 
 use crate::Inquiry;
@@ -25,7 +25,7 @@ pub(crate) struct LiveSession {
 
 /// What all members that answer know about a session. Lists are in order of time.
 #[derive(Debug)]
-pub(crate) struct Story {
+pub(crate) struct Timeline {
     pub(crate) id: SessionId,
     /// Whether `live` is about the present.
     pub(crate) is_current: bool,
@@ -43,17 +43,17 @@ pub(crate) struct Story {
     /// All members, also those that give no answer.
     pub(super) members: BTreeSet<MemberId>,
     /// The rest of each testimony. The first of a member is that of its present run.
-    pub(crate) witnesses: Vec<(MemberId, Testimony)>,
+    pub(crate) witnesses: Vec<(MemberId, SessionReport)>,
 }
 
 /// This member's testimony.
-pub(crate) fn testify(context: &ServerContext, id: SessionId, path: Option<&ZnodePath>) -> Testimony {
+pub(crate) fn testify(context: &ServerContext, id: SessionId, path: Option<&ZnodePath>) -> SessionReport {
     let occasion = occasion(context);
-    let open = context.stats.open_records(|it| it.session == id, TESTIMONY_RECORDS_MAX);
+    let open = context.stats.open_records(|it| it.session == id, SESSION_REPORT_RECORDS_MAX);
     let deadline =
         context.consensus.session_deadlines().into_iter().flatten().find(|(_, other)| *other == id);
     let expires_in = deadline.map(|(left, _)| left.as_millis() as Millis);
-    Testimony { expires_in, ..context.recorder.testify(id, path, open, occasion) }
+    SessionReport { expires_in, ..context.recorder.testify(id, path, open, occasion) }
 }
 
 /// The occasion of a testimony that this member gives now.
@@ -75,12 +75,18 @@ impl LiveSession {
     }
 }
 
-impl Story {
+impl Timeline {
     /// Asks all members.
     pub(crate) fn gather(ask: &mut Inquiry<'_>, id: SessionId, path: Option<&ZnodePath>) -> Self {
         let (live, now) = ask.read(|machine| (LiveSession::of(machine, id), Moment::of(machine)));
-        let testimonies = ask.gather(&Question::Session { id, path: path.cloned() });
-        Self::join(id, live, ask.is_current.then_some(now), ask.members().into_keys().collect(), testimonies)
+        let session_reports = ask.gather(&Question::Session { id, path: path.cloned() });
+        Self::join(
+            id,
+            live,
+            ask.is_current.then_some(now),
+            ask.members().into_keys().collect(),
+            session_reports,
+        )
     }
 
     /// Joins testimonies. `live` is from the state at `now`, which is `None` if that state may be
@@ -90,53 +96,59 @@ impl Story {
         live: Option<LiveSession>,
         now: Option<Moment>,
         members: BTreeSet<MemberId>,
-        testimonies: BTreeMap<MemberId, Testimony>,
+        session_reports: BTreeMap<MemberId, SessionReport>,
     ) -> Self {
-        let mut story = Self {
+        let mut timeline = Self {
             id,
             is_current: now.is_some(),
             live: None,
             events: Vec::new(),
-            events_since: now.and_then(|now| complete_since(testimonies.values(), now, |it| it.events_since)),
+            events_since: now
+                .and_then(|now| complete_since(session_reports.values(), now, |it| it.events_since)),
             knows_returns: now.is_some()
-                && testimonies.values().any(|it| it.knows_returns && it.applied >= now),
+                && session_reports.values().any(|it| it.knows_returns && it.applied >= now),
             watch_requests: Vec::new(),
             watches_since: now
-                .and_then(|now| complete_since(testimonies.values(), now, |it| it.watches_since)),
+                .and_then(|now| complete_since(session_reports.values(), now, |it| it.watches_since)),
             connections: Vec::new(),
             notices: Vec::new(),
             members,
             witnesses: Vec::new(),
         };
-        for (member, mut testimony) in testimonies {
-            let archived = std::mem::take(&mut testimony.archived);
-            [testimony].into_iter().chain(archived).for_each(|testimony| story.add(member, testimony));
+        for (member, mut session_report) in session_reports {
+            let archived = std::mem::take(&mut session_report.archived);
+            [session_report]
+                .into_iter()
+                .chain(archived)
+                .for_each(|session_report| timeline.add(member, session_report));
         }
         // Of the copies of an end, the leader's has the most.
-        story
+        timeline
             .events
             .sort_by_key(|event| (event.order(), event.end().is_some_and(|end| end.decision.is_none())));
-        story.events.dedup_by_key(|event| event.order());
+        timeline.events.dedup_by_key(|event| event.order());
         // A request before a hole is worse than none, because its removal may be in the hole.
-        story.watch_requests.retain(|request| story.watches_since.is_some_and(|since| since <= request.at));
-        story.watch_requests.sort_by_key(|request| request.order);
-        story.watch_requests.dedup_by_key(|request| request.order);
-        story.connections.sort_by_key(|(_, it)| (it.attachment, it.end.is_none(), it.dropped_until));
-        story.connections.dedup_by_key(|(_, it)| it.attachment);
-        story.notices.sort_by_key(|(member, notice)| (notice.time, *member));
-        story.live = live.filter(|_| story.end().is_none());
-        story
+        timeline
+            .watch_requests
+            .retain(|request| timeline.watches_since.is_some_and(|since| since <= request.at));
+        timeline.watch_requests.sort_by_key(|request| request.order);
+        timeline.watch_requests.dedup_by_key(|request| request.order);
+        timeline.connections.sort_by_key(|(_, it)| (it.attachment, it.end.is_none(), it.dropped_until));
+        timeline.connections.dedup_by_key(|(_, it)| it.attachment);
+        timeline.notices.sort_by_key(|(member, notice)| (notice.time, *member));
+        timeline.live = live.filter(|_| timeline.end().is_none());
+        timeline
     }
 
-    fn add(&mut self, member: MemberId, mut testimony: Testimony) {
-        self.events.append(&mut testimony.events);
-        self.watch_requests.append(&mut testimony.watch_requests);
-        self.connections.extend(testimony.connections.drain(..).map(|it| (member, it)));
+    fn add(&mut self, member: MemberId, mut session_report: SessionReport) {
+        self.events.append(&mut session_report.events);
+        self.watch_requests.append(&mut session_report.watch_requests);
+        self.connections.extend(session_report.connections.drain(..).map(|it| (member, it)));
         let known = self.notices.len();
-        for notice in testimony.notices.drain(..).map(|it| (member, it)) {
+        for notice in session_report.notices.drain(..).map(|it| (member, it)) {
             self.notices.extend((!self.notices[..known].contains(&notice)).then_some(notice));
         }
-        self.witnesses.push((member, testimony));
+        self.witnesses.push((member, session_report));
     }
 
     /// The end of the session, if it is recorded.
@@ -165,24 +177,27 @@ impl Story {
     }
 
     /// The testimonies of a member, that of its present run first. None if it gives no answer.
-    pub(crate) fn testimonies_of(&self, member: MemberId) -> impl Iterator<Item = &Testimony> + Clone {
-        self.witnesses.iter().filter(move |(id, _)| *id == member).map(|(_, testimony)| testimony)
+    pub(crate) fn session_reports_of(
+        &self,
+        member: MemberId,
+    ) -> impl Iterator<Item = &SessionReport> + Clone {
+        self.witnesses.iter().filter(move |(id, _)| *id == member).map(|(_, session_report)| session_report)
     }
 
     /// Milliseconds until the session expires if its client stays silent.
     pub(super) fn expires_in(&self) -> Option<Millis> {
-        self.witnesses.iter().find_map(|(_, testimony)| testimony.expires_in)
+        self.witnesses.iter().find_map(|(_, session_report)| session_report.expires_in)
     }
 }
 
 /// The moment since which the members together have all records of a kind, without a hole up to
 /// `now`. A member that is behind extends the range only if it reaches into it.
 fn complete_since<'a>(
-    testimonies: impl Iterator<Item = &'a Testimony>,
+    session_reports: impl Iterator<Item = &'a SessionReport>,
     now: Moment,
-    since: fn(&Testimony) -> Option<Moment>,
+    since: fn(&SessionReport) -> Option<Moment>,
 ) -> Option<Moment> {
-    let mut ranges: Vec<_> = testimonies.filter_map(|it| Some((it.applied?, since(it)?))).collect();
+    let mut ranges: Vec<_> = session_reports.filter_map(|it| Some((it.applied?, since(it)?))).collect();
     ranges.sort_unstable();
     ranges.into_iter().rev().fold(None, |known: Option<Moment>, (until, since)| {
         if until >= known.unwrap_or(now) {

@@ -1,4 +1,4 @@
-//! Starts members with data folders that are foreign, exchanged, missing or not writable.
+//! Starts members with data directories that are foreign, exchanged, missing or not writable.
 
 use std::fs;
 use std::io::Write as _;
@@ -172,7 +172,7 @@ fn restore_leaves_a_member_alone_that_has_started_meanwhile() {
 }
 
 #[test]
-fn restore_replaces_no_member_that_has_started_in_an_empty_folder() {
+fn restore_replaces_no_member_that_has_started_in_an_empty_directory() {
     let ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
     shell(&ensemble, "mkdir -p data/log");
 
@@ -324,12 +324,12 @@ fn logs_that_all_voters_had_lost_can_be_restored() {
     let mut ensemble = Ensemble::start_three();
     create(&ensemble, 1, "/only-in-the-logs");
     ensemble.kill_all();
-    let folders: Vec<_> = ensemble.ids().map(|id| ensemble.directory(id)).collect();
-    folders.iter().for_each(|dir| fs::rename(dir.join("data/log"), dir.join("unmounted")).unwrap());
+    let directories: Vec<_> = ensemble.ids().map(|id| ensemble.directory(id)).collect();
+    directories.iter().for_each(|dir| fs::rename(dir.join("data/log"), dir.join("unmounted")).unwrap());
     ensemble.ids().for_each(|id| ensemble.start_member(id));
     ensemble.ids().for_each(|id| ensemble.wait_for_line(id, &["delete each `state/LOG_ID`"]));
     ensemble.stop_all();
-    for (id, dir) in (1..).zip(folders) {
+    for (id, dir) in (1..).zip(directories) {
         remove_log(&ensemble, id);
         fs::rename(dir.join("unmounted"), dir.join("data/log")).unwrap();
         fs::remove_file(dir.join("data/state/LOG_ID")).unwrap();
@@ -338,7 +338,7 @@ fn logs_that_all_voters_had_lost_can_be_restored() {
 }
 
 #[test]
-fn unwritable_folder_is_reported_with_the_command_that_helps() {
+fn unwritable_directory_is_reported_with_the_command_that_helps() {
     let ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
     let data = ensemble.directory(1).join("data");
     fs::set_permissions(&data, fs::Permissions::from_mode(0o555)).unwrap();

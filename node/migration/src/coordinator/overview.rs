@@ -12,11 +12,11 @@ use crate::report::{Phase, Report};
 
 /// The reports of the members that have answered.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Survey {
+pub(crate) struct Overview {
     pub(crate) reports: BTreeMap<MemberId, Report>,
 }
 
-impl Survey {
+impl Overview {
     /// The voters that any member names.
     pub(super) fn voters(&self) -> BTreeSet<MemberId> {
         self.reports.values().flat_map(|report| &report.voters).copied().collect()

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use proto::limits::COMMIT_SURVEY_TIMEOUT;
+use proto::limits::COMMIT_PROBE_TIMEOUT;
 use tokio::time::Instant;
 
 use crate::raft::quorum::VoterSets;
@@ -27,7 +27,7 @@ use crate::timeouts::AdaptiveTimeouts;
 
 /// What the peers have answered since this member's start. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct CommitSurvey {
+pub(crate) struct CommitProbe {
     own: MemberId,
     timeouts: AdaptiveTimeouts,
     /// `None` once this member has caught up.
@@ -42,7 +42,7 @@ struct RecentPeers {
     answers: BTreeMap<MemberId, (Instant, Option<LogId>)>,
 }
 
-impl CommitSurvey {
+impl CommitProbe {
     pub(crate) fn new(own: MemberId, timeouts: AdaptiveTimeouts) -> Self {
         let recent = Some(RecentPeers::default());
         // Other bugs lose commits too. The oracles must find them without this rule.
@@ -79,7 +79,7 @@ impl CommitSurvey {
     pub(crate) fn allows(&self, voters: &VoterSets, peer: MemberId, log_end: Option<LogId>) -> bool {
         let allows = |recent: &mut RecentPeers, now| {
             // The others may be starting too, or a partition may have ended for all of them.
-            let wait = COMMIT_SURVEY_TIMEOUT + self.timeouts.round_trips().to_farthest_voter();
+            let wait = COMMIT_PROBE_TIMEOUT + self.timeouts.round_trips().to_farthest_voter();
             let has_waited = recent.record_contact(peer, now) >= wait;
             let has_all = voters.ids().all(|voter| voter == self.own || recent.answers.contains_key(&voter));
 
@@ -94,7 +94,7 @@ impl CommitSurvey {
         let recent = recent.as_mut()?;
 
         // A contact must outlast the pause between two requests of a candidate.
-        let silence_max = self.timeouts.patience() + self.timeouts.quorum_silence_max();
+        let silence_max = self.timeouts.sync_limit() + self.timeouts.quorum_silence_max();
         let now = Instant::now();
         recent.contacts.retain(|_, contact| now - contact.end < silence_max);
         recent.answers.retain(|_, (at, _)| now - *at < silence_max);
@@ -135,12 +135,12 @@ mod tests {
     const SYNC_LIMIT: Duration = Duration::from_secs(10);
 
     /// The survey of member 1 of three.
-    fn survey() -> CommitSurvey {
-        CommitSurvey::new(MemberId::new(1), AdaptiveTimeouts::new(ElectionTimeouts::default(), SYNC_LIMIT))
+    fn probe() -> CommitProbe {
+        CommitProbe::new(MemberId::new(1), AdaptiveTimeouts::new(ElectionTimeouts::default(), SYNC_LIMIT))
     }
 
-    fn supports_member_2(survey: &CommitSurvey, last_index: u64) -> bool {
-        survey.allows(
+    fn supports_member_2(probe: &CommitProbe, last_index: u64) -> bool {
+        probe.allows(
             &VoterSets::from_ids(&[&[1, 2, 3]]),
             MemberId::new(2),
             Some(LogId::new_term_index(4, last_index)),
@@ -149,24 +149,24 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn wait_for_a_silent_voter_begins_with_the_first_contact() {
-        let survey = survey();
+        let probe = probe();
         advance(SYNC_LIMIT).await;
-        assert!(!supports_member_2(&survey, 7));
+        assert!(!supports_member_2(&probe, 7));
 
-        advance(COMMIT_SURVEY_TIMEOUT).await;
-        assert!(supports_member_2(&survey, 7));
+        advance(COMMIT_PROBE_TIMEOUT).await;
+        assert!(supports_member_2(&probe, 7));
     }
 
     #[tokio::test(start_paused = true)]
     async fn commit_of_a_voter_counts_until_that_voter_has_been_silent_for_long() {
-        let survey = survey();
-        survey.record(MemberId::new(2), None);
-        survey.record(MemberId::new(3), Some(LogId::new_term_index(4, 8)));
-        assert_eq!([7, 8].map(|index| supports_member_2(&survey, index)), [false, true]);
+        let probe = probe();
+        probe.record(MemberId::new(2), None);
+        probe.record(MemberId::new(3), Some(LogId::new_term_index(4, 8)));
+        assert_eq!([7, 8].map(|index| supports_member_2(&probe, index)), [false, true]);
 
         for is_supported in [false, true] {
             advance(SYNC_LIMIT).await;
-            assert_eq!(supports_member_2(&survey, 7), is_supported);
+            assert_eq!(supports_member_2(&probe, 7), is_supported);
         }
     }
 }

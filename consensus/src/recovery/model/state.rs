@@ -17,7 +17,7 @@ pub(super) enum Log {
     #[default]
     Empty,
     /// Only the first entry.
-    Founded,
+    Bootstrapped,
     /// Of a server that has run without server lines.
     Single,
     /// Of the only member, for example after a forced new ensemble.
@@ -91,7 +91,7 @@ impl Volume {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct World {
+pub(super) struct ModelState {
     size: u8,
     /// An old rule: a member asks nobody for newer data.
     pub(super) trusts_disks: bool,
@@ -100,7 +100,7 @@ pub(super) struct World {
 
 impl Member {
     pub(super) fn has_data(self) -> bool {
-        self.log > Log::Founded
+        self.log > Log::Bootstrapped
     }
 
     /// The end of its log, by which members of one ensemble compare their writes.
@@ -133,7 +133,7 @@ impl Member {
     }
 }
 
-impl World {
+impl ModelState {
     /// Stopped members with these disks. The main ensemble has the cluster id 1, and the second 2.
     pub(super) fn new(volumes: &[Volume]) -> Self {
         let mut world = Self { size: volumes.len() as u8, trusts_disks: false, members: Default::default() };
@@ -252,7 +252,8 @@ impl World {
 
 impl Log {
     pub(super) fn end(self) -> Option<LogId> {
-        (self > Self::Empty).then(|| LogId::new_term_index((self > Self::Founded).into(), self as u64 - 1))
+        (self > Self::Empty)
+            .then(|| LogId::new_term_index((self > Self::Bootstrapped).into(), self as u64 - 1))
     }
 }
 

@@ -10,13 +10,13 @@ use crate::tree::RESERVED;
 /// A state without history and watches, which is complete only in the end. Unlike
 /// [`Machine::restore`], that end takes no time that grows with the state.
 #[derive(Default)]
-pub struct MachineDraft {
+pub struct MachineBuilder {
     machine: Machine,
     /// The first change that did not fit.
     error: Option<RestoreError>,
 }
 
-impl MachineDraft {
+impl MachineBuilder {
     /// Writes and removes znodes, sessions and the global values. A parent must come before its
     /// children. Removing a znode removes its descendants, and the reserved znodes stay.
     pub fn write(&mut self, changes: Vec<(RecordKey, Option<Record>)>) {

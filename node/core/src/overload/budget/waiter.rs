@@ -34,7 +34,7 @@ struct Ticket {
 /// that waits for something else, such as its client, holds up nobody. It keeps its ticket, and
 /// returns to the same place.
 #[derive(Debug)]
-pub(super) struct Turn {
+pub(super) struct Waiter {
     pool: Arc<Pool>,
     ticket: Option<Ticket>,
     is_waiting: bool,
@@ -42,7 +42,7 @@ pub(super) struct Turn {
     has_asked: bool,
 }
 
-impl Turn {
+impl Waiter {
     pub(super) fn new(pool: &Arc<Pool>) -> Self {
         Self { pool: pool.clone(), ticket: None, is_waiting: false, has_asked: false }
     }
@@ -92,7 +92,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for Waiter {
     fn drop(&mut self) {
         self.leave_queue();
     }
