@@ -467,8 +467,10 @@ mod tests {
                 is_set: n % 2 == 0,
             })
             .collect();
-        let (session, attachment) = (SessionId::from_wire(-1), Attachment::new(2));
-        let (number, seen) = (3, Zxid::new(4));
+        let session = SessionId::from_wire(-1);
+        let attachment = Attachment::new(2);
+        let number = 3;
+        let seen = Zxid::new(4);
         let command = round_trip(Proposal::UpdateWatches {
             session,
             attachment,
@@ -500,7 +502,9 @@ mod tests {
 
     #[test]
     fn reconfig_result_survives_a_round_trip() {
-        let (session, attachment, seq) = (SessionId::from_wire(-5), Attachment::new(2), Seq::new(3));
+        let session = SessionId::from_wire(-5);
+        let attachment = Attachment::new(2);
+        let seq = Seq::new(3);
         let request = Reconfiguration { session, attachment, seq, lines: Vec::new() };
         for error in [None, Some(Code::NewConfigNoQuorum)] {
             let batch = encode_batch(1, FLAGS, vec![encode_reconfig_result(&request, error.is_some())]);

@@ -387,7 +387,8 @@ mod tests {
         let replica = Arc::new(Replica::new(Machine::new(), Vec::new(), Arc::new(SlowApply::default())));
 
         let apply = replica.read_blocking(|_| {
-            let (writer, begun) = (replica.clone(), signal.clone());
+            let writer = replica.clone();
+            let begun = signal.clone();
             let apply = runtime.spawn(async move {
                 begun.send(()).unwrap();
                 writer.apply(&[large_multi()], &mut Vec::new());

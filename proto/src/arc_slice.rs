@@ -114,7 +114,8 @@ mod tests {
     #[test]
     fn clones_share_the_slice() {
         let one = ArcSlice::from(b"abc".as_slice());
-        let (same, alike) = (one.clone(), ArcSlice::from(vec![b'a', b'b', b'c']));
+        let same = one.clone();
+        let alike = ArcSlice::from(vec![b'a', b'b', b'c']);
         assert!(one.ptr_eq(&same) && !one.ptr_eq(&alike) && one == alike);
         assert_eq!((one.strong_count(), alike.strong_count(), &*alike), (2, 1, b"abc".as_slice()));
         assert!(ArcSlice::<u8>::from([]).is_empty());

@@ -78,7 +78,8 @@ pub fn docker_log(container: &str) -> String {
 #[track_caller]
 pub fn run_successfully(command: &mut Command) -> String {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let (printed, errors) = (text(&output.stdout), text(&output.stderr));
+    let printed = text(&output.stdout);
+    let errors = text(&output.stderr);
     assert!(output.status.success(), "{command:?}: {}\n{errors}\n{printed}", output.status);
     printed
 }

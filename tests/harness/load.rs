@@ -342,7 +342,8 @@ impl LoadWriter {
             let count = counter(record);
             match outcome {
                 CallOutcome::Reply(reply) if reply.err == 0 => {
-                    let (last_version, version) = (count.version, reply.stat().version);
+                    let last_version = count.version;
+                    let version = reply.stat().version;
                     count.acknowledged += 1;
                     count.version = version;
                     if version <= last_version {

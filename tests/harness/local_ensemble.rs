@@ -82,7 +82,8 @@ impl Drop for LocalEnsemble {
 /// Reserves enough ports in a row, and returns the first.
 pub fn reserve_ports() -> (u16, PortRange) {
     let mut range = PortRange::reserve().expect("reserve ports");
-    let (mut first, mut count) = (0, 0);
+    let mut first = 0;
+    let mut count = 0;
     while count < PORTS {
         let port = range.take().expect("a free port");
         // They come in descending order.

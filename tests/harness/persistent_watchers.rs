@@ -78,7 +78,8 @@ impl PersistentWatchers {
             let (mut connection, _) = Connection::open(members[number % members.len()], timeout_ms);
             assert_eq!(connection.call(&Op::add_watch(path, RECURSIVE)).err, 0);
 
-            let (stream, progress) = (connection.into_stream(), clients[number].clone());
+            let stream = connection.into_stream();
+            let progress = clients[number].clone();
             runtime.spawn(async move {
                 let _ended = receive(stream, timeout, &progress).await;
                 lock(&progress).is_disconnected = true;
@@ -131,7 +132,8 @@ async fn receive(
     let stream = TcpStream::from_std(stream)?;
     let ping = encode_request(PING_XID, &Op::ping());
     let mut incomplete = Vec::new();
-    let (mut heard_at, mut pinged_at) = (Instant::now(), Instant::now());
+    let mut heard_at = Instant::now();
+    let mut pinged_at = Instant::now();
 
     loop {
         tokio::select! {

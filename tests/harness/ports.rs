@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn port_ranges_do_not_overlap() {
-        let (one, two) = (PortRange::reserve().unwrap(), PortRange::reserve().unwrap());
+        let one = PortRange::reserve().unwrap();
+        let two = PortRange::reserve().unwrap();
         assert!(!one.free.is_empty());
         assert!(one.free.iter().all(|port| !two.free.contains(port)));
     }

@@ -96,7 +96,8 @@ impl Realm {
     /// Adds a principal with one key of this encryption type, and appends the key to a keytab.
     /// Tickets for the principal and their session keys have this type.
     pub fn add_with_type(&self, principal: &str, keytab: &str, encryption_type: &str) {
-        let (realm, keys) = (self.realm_of(principal), format!("{encryption_type}:normal"));
+        let realm = self.realm_of(principal);
+        let keys = format!("{encryption_type}:normal");
         self.admin(realm, &["addprinc", "-nokey", principal]);
         self.admin(realm, &["ktadd", "-k", keytab, "-e", &keys, principal]);
         self.admin(realm, &["setstr", principal, "session_enctypes", encryption_type]);
@@ -128,7 +129,8 @@ impl Realm {
 
     /// A section of a JAAS file, such as `Server` or `Client`, that logs in with a keytab.
     pub fn jaas_section(&self, section: &str, principal: &str, keytab: &str) -> String {
-        let (principal, keytab) = (principal.replace('\\', r"\\"), self.file(keytab));
+        let principal = principal.replace('\\', r"\\");
+        let keytab = self.file(keytab);
         format!(
             "{section} {{\n  com.sun.security.auth.module.Krb5LoginModule required\n  \
              useKeyTab=true storeKey=true useTicketCache=false\n  \

@@ -39,7 +39,8 @@ fn main() -> anyhow::Result<ExitCode> {
     let mut ensemble = Ensemble::start(&EnsembleOptions { server, ..EnsembleOptions::members(3) });
     let faults = if arguments.faults.is_empty() { Fault::value_variants() } else { &arguments.faults };
 
-    let (started, mut audit) = (Instant::now(), Audit::start(&mut ensemble, seed)?);
+    let started = Instant::now();
+    let mut audit = Audit::start(&mut ensemble, seed)?;
     for (round, fault) in (1..).zip(faults.iter().cycle()) {
         let stale = audit.run_round(*fault)?;
         let due = audit.report().due();

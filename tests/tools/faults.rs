@@ -96,7 +96,8 @@ fn main() -> ExitCode {
 
     println!("seed {seed}; to repeat: {}", repeat_command(&arguments, seed, arguments.first_ensemble));
     let kinds = if arguments.kinds.is_empty() { FaultKind::ALL.to_vec() } else { arguments.kinds.clone() };
-    let (started, time) = (Instant::now(), Duration::from_secs(arguments.minutes * 60));
+    let started = Instant::now();
+    let time = Duration::from_secs(arguments.minutes * 60);
     let mut summary = Summary::default();
     let mut ensemble_number = arguments.first_ensemble;
     let mut is_clean = true;

@@ -110,8 +110,10 @@ fn main() -> ExitCode {
         if arguments.habits.is_empty() { ReconnectBehavior::ALL.to_vec() } else { arguments.habits };
 
     let started = Instant::now();
-    let (mut counts, mut kills, mut other_faults, mut left_to_print) =
-        (EventCounts::default(), 0, 0, arguments.words);
+    let mut counts = EventCounts::default();
+    let mut kills = 0;
+    let mut other_faults = 0;
+    let mut left_to_print = arguments.words;
     for number in 0.. {
         if started.elapsed() >= Duration::from_secs(arguments.seconds) && kills >= arguments.kills {
             break;

@@ -108,7 +108,8 @@ fn delete_znodes(applies: &mut Applies, count: usize) {
     applies.start();
     let mut client = Client::open(&mut applies.machine, 2);
     for number in 0..count {
-        let (path, version) = (path(number).into(), Version::ANY);
+        let path = path(number).into();
+        let version = Version::ANY;
         applies.apply(&client.write(Write::Delete { path, version }));
     }
 }

@@ -68,7 +68,8 @@ fn fire_1000_watches(bencher: Bencher) {
 #[divan::bench(sample_size = 1)]
 fn take_changes_of_100(bencher: Bencher) {
     let (machine, mut client) = sample_state(ZNODES);
-    let (machine, mut numbers) = (RefCell::new(machine), 0..);
+    let machine = RefCell::new(machine);
+    let mut numbers = 0..;
     let mut write = |number| drop(apply(&mut machine.borrow_mut(), &client.write(set_at(&path(number)))));
     bencher
         .with_inputs(|| numbers.by_ref().take(100).for_each(&mut write))
@@ -106,7 +107,8 @@ fn restore_100000(bencher: Bencher) {
 /// Measures apply for commands that `command` creates from the state, a client and a number.
 fn measure(bencher: Bencher, mut command: impl FnMut(&mut Machine, &mut Client, usize) -> Command) {
     let (machine, mut client) = sample_state(ZNODES);
-    let (machine, mut numbers) = (RefCell::new(machine), 0..);
+    let machine = RefCell::new(machine);
+    let mut numbers = 0..;
     bencher
         .with_inputs(|| command(&mut machine.borrow_mut(), &mut client, numbers.next().unwrap_or_default()))
         .bench_local_refs(|command| apply(&mut machine.borrow_mut(), command));

@@ -80,7 +80,8 @@ mod tests {
             sleep(after).await;
             ballot.count(&voters, voter, term, Instant::now()).await
         };
-        let (early, late) = (VOTE_TIMEOUT_MAX / 10, 2 * VOTE_TIMEOUT_MAX);
+        let early = VOTE_TIMEOUT_MAX / 10;
+        let late = 2 * VOTE_TIMEOUT_MAX;
         assert_eq!(
             tokio::join!(vote(MemberId::new(2), 7, early), vote(MemberId::new(3), 7, late)),
             (false, false)

@@ -208,8 +208,10 @@ mod tests {
 
     #[test]
     fn healed_partition_is_no_one_way_link() {
-        let (step, silence_max) = (Duration::from_millis(250), Duration::from_millis(400));
-        let (contact, start) = (LeaderContact::default(), Instant::now());
+        let step = Duration::from_millis(250);
+        let silence_max = Duration::from_millis(400);
+        let contact = LeaderContact::default();
+        let start = Instant::now();
         // In each step a call stays unanswered, and `h` is a heartbeat at its end.
         let steps = "hhh....hhh".chars().zip(1..).map(|(event, steps)| {
             contact.record_wait(3, step);

@@ -370,7 +370,8 @@ mod tests {
 
     #[test]
     fn newest_touch_is_reported_once() {
-        let (touches, now) = (SessionTouches::new(MemberId::new(1), 1), Instant::now());
+        let touches = SessionTouches::new(MemberId::new(1), 1);
+        let now = Instant::now();
         touches.touch(SESSION, now + SECOND);
         touches.touch(SESSION, now);
         assert!(matches!(touches.take(1, now)[..], [(SESSION, touch)] if touch.at == now + SECOND));
@@ -379,8 +380,10 @@ mod tests {
 
     #[test]
     fn silence_reaches_the_timeout_only_when_the_connection_has_ended() {
-        let (touches, at) = (SessionTouches::new(MemberId::new(1), 1), Instant::now());
-        let (attachment, timeout) = (Attachment::new(1), 10 * SECOND);
+        let touches = SessionTouches::new(MemberId::new(1), 1);
+        let at = Instant::now();
+        let attachment = Attachment::new(1);
+        let timeout = 10 * SECOND;
         let attached = Some(LocalAttachment { attachment, timeout });
         touches.shard(SESSION).lock().insert(SESSION, Touch::new(at, attached));
         let reported_at = |second| touches.take(1, at + second * SECOND).first().map(|(_, touch)| touch.at);
@@ -398,7 +401,8 @@ mod tests {
 
     #[test]
     fn each_leader_learns_of_a_client_that_has_missed_a_ping() {
-        let (touches, at) = (SessionTouches::new(MemberId::new(1), 1), Instant::now());
+        let touches = SessionTouches::new(MemberId::new(1), 1);
+        let at = Instant::now();
         let attached = Some(LocalAttachment { attachment: Attachment::new(1), timeout: 10 * SECOND });
         touches.shard(SESSION).lock().insert(SESSION, Touch::new(at, attached));
         for (term, second, reported) in [(1, 0, 1), (1, 1, 0), (2, 4, 0), (2, 5, 1), (2, 6, 0), (3, 7, 1)] {

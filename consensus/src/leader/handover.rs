@@ -134,7 +134,8 @@ mod tests {
 
     #[test]
     fn hand_overs_in_a_row_slow_down_and_a_later_one_is_prompt() {
-        let (mut backoff, start) = (Backoff::default(), Instant::now());
+        let mut backoff = Backoff::default();
+        let start = Instant::now();
         let wishes = (0..200).chain(400..403);
         let begun =
             Vec::from_iter(wishes.filter(|second| backoff.allows(start + Duration::from_secs(*second))));

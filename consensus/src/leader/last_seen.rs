@@ -148,7 +148,8 @@ mod tests {
 
     /// Member 1 leads five voters. The first members claim an absence of these milliseconds.
     fn elected(claims: &[Option<u32>], connection: u64) -> (LastSeenTracker, Instant) {
-        let (voters, now) = (VoterSets::from_ids(&[&[1, 2, 3, 4, 5]]), Instant::now());
+        let voters = VoterSets::from_ids(&[&[1, 2, 3, 4, 5]]);
+        let now = Instant::now();
         let mut absences = LastSeenTracker::new(MemberId::new(1), voters, now);
         absences.last_seen.insert(ABSENT, Seen { at: now, connection: 7 });
         for (member, claim) in (1..).zip(claims) {

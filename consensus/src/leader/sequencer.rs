@@ -502,7 +502,8 @@ mod tests {
         leadership: Leadership,
         memory_limit: Arc<MemoryLimit>,
     ) -> (Sequencer, MockLog, watch_channel::Sender<Leadership>, Tasks) {
-        let (log, tasks) = (MockLog::default(), Tasks::default());
+        let log = MockLog::default();
+        let tasks = Tasks::default();
         let (sender, receiver) = watch_channel::channel(leadership);
         let flags = EntryFlags::QUOTA_ENFORCED;
         let disk_limit = Arc::new(DiskLimit::new(Arc::default(), Duration::from_secs(1)));
@@ -606,7 +607,8 @@ mod tests {
         log.complete(2, Ok(()));
         run_ready_tasks().await;
         assert_eq!(log.entries()[3..], [(3, vec![4])]);
-        let (own, full) = (EntryFlags::QUOTA_ENFORCED, EntryFlags::QUOTA_ENFORCED | EntryFlags::MEMORY_FULL);
+        let own = EntryFlags::QUOTA_ENFORCED;
+        let full = EntryFlags::QUOTA_ENFORCED | EntryFlags::MEMORY_FULL;
         assert_eq!(log.flags(), [own, own, full, full]);
     }
 

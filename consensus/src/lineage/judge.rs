@@ -108,7 +108,8 @@ impl Lineage {
 
     /// The first known entry of a received snapshot in whose place this log has another one.
     pub(crate) fn first_conflict_in(&self, snapshot: &Self) -> Option<LogId> {
-        let (history, snapshot) = (self.0.lock(), snapshot.0.lock());
+        let history = self.0.lock();
+        let snapshot = snapshot.0.lock();
         let last_committed = history.committed.map_or(history.log.start(), |committed| committed.index());
 
         (last_committed + 1..history.log.end())

@@ -22,7 +22,8 @@ fn entries(history: &str) -> Vec<Entry> {
 }
 
 fn state_after(entries: &[Entry]) -> AppliedLineage {
-    let (mut state, mut previous) = (AppliedLineage::default(), None);
+    let mut state = AppliedLineage::default();
+    let mut previous = None;
     for entry in entries {
         state.advance(previous.replace(entry.log_id), entry);
     }
@@ -64,7 +65,8 @@ fn committed_entry_of_a_peer_is_judged_against_the_own_history() {
         ("1 1a 1b 1c", "1 1a 1b 1d", true, true),
     ];
     for (own, peer, is_excluded, is_lacking) in rows {
-        let (lineage, hashed_log_id) = (member(own), member(peer).committed().unwrap());
+        let lineage = member(own);
+        let hashed_log_id = member(peer).committed().unwrap();
         let verdict = (lineage.excludes(hashed_log_id), lineage.lacks(hashed_log_id));
         assert_eq!(verdict, (is_excluded, is_lacking), "{own} judges {peer}");
     }
@@ -124,7 +126,8 @@ fn members_with_one_history_never_differ_whatever_they_have_kept() {
         let position = |from: usize| usize::try_from(rng.in_range(from as u64..all.len() as u64)).unwrap();
         let draw = || {
             let purged = position(0);
-            let (applied, upgraded) = (position(purged), position(0));
+            let applied = position(purged);
+            let upgraded = position(0);
             let mut log = EntryFingerprints::after(Some(all[purged].log_id));
             all[purged + 1..=position(purged)].iter().for_each(|entry| log.push(entry));
             let mut state = AppliedLineage::default();
@@ -133,7 +136,8 @@ fn members_with_one_history_never_differ_whatever_they_have_kept() {
             lineage.set_applied(Some(all[applied].log_id), &state);
             lineage
         };
-        let (one, other) = (draw(), draw());
+        let one = draw();
+        let other = draw();
         for (at, entry) in all.iter().enumerate() {
             assert!(
                 !one.excludes_any(Some(other.hashed_log_id(entry.log_id)), &all[at + 1..]),

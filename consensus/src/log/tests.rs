@@ -344,7 +344,8 @@ fn flipped_bit_in_an_entry_is_refused() {
 
 #[test]
 fn damage_of_the_last_entry_is_detected_after_a_pause() {
-    let (dir, killed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let killed = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     block_on(append(&mut log.store(), [entry(1, 0)]));
     let needle = b"entry 0 of term 1";

@@ -172,7 +172,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn restarted_member_is_admitted_despite_a_late_answer_of_its_predecessor() {
-        let (processes, asked_at) = (Processes::new(1), Instant::now());
+        let processes = Processes::new(1);
+        let asked_at = Instant::now();
         sleep(MOMENT).await;
         assert!(processes.admits(PEER, SECOND));
         processes.record_answer(PEER, Some(FIRST), asked_at);

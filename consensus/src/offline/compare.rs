@@ -88,7 +88,8 @@ pub fn compare(all: &[MemberData]) -> Result<Comparison, Fault> {
     let committed = |opened: &OpenedMember<'_>| opened.log.as_ref().and_then(|(_, log)| log.committed);
     let target = opened.iter().map(|opened| opened.applied.max(committed(opened))).max().flatten();
     let mut reference: Option<(usize, Machine, u64)> = None;
-    let (mut members, mut difference) = (Vec::new(), None);
+    let mut members = Vec::new();
+    let mut difference = None;
     for (number, member) in opened.iter().enumerate() {
         let (mut machine, _) = state::read(&member.data.state)?.unwrap_or_default();
         let mut compared = ComparedMember {

@@ -17,7 +17,8 @@ pub struct Difference {
 
 /// Finds the first difference: znodes first, then sessions, watches and the rest.
 pub(super) fn first_difference(one: &Machine, other: &Machine) -> Option<Difference> {
-    let (mut ones, mut others) = (sorted(one).into_iter().peekable(), sorted(other).into_iter().peekable());
+    let mut ones = sorted(one).into_iter().peekable();
+    let mut others = sorted(other).into_iter().peekable();
     let mut first = None;
     let mut records = 0;
     loop {
@@ -176,7 +177,8 @@ mod tests {
 
     #[test]
     fn different_feature_levels_are_named() {
-        let (mut raised, to) = (Machine::new(), FeatureLevel::FIRST.next().unwrap());
+        let mut raised = Machine::new();
+        let to = FeatureLevel::FIRST.next().unwrap();
         raised.apply(&Command {
             time: 0,
             flags: EntryFlags::default(),

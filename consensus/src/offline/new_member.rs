@@ -82,7 +82,8 @@ impl NewMember {
         dirs.check_vacant()?;
         draft.finish()?;
 
-        let (new_log, vote) = (DataDirs::new_sibling(&dirs.log)?, Vote::new(TERM, dirs.member));
+        let new_log = DataDirs::new_sibling(&dirs.log)?;
+        let vote = Vote::new(TERM, dirs.member);
         log::create(
             &new_log,
             &InitialLog { member: dirs.member, cluster, after: Some((position(), Some(vote))) },

@@ -34,7 +34,8 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     crate::runtime::create_private_dir(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        let (kind, target) = (entry.file_type()?, to.join(entry.file_name()));
+        let kind = entry.file_type()?;
+        let target = to.join(entry.file_name());
         if kind.is_dir() {
             copy(&entry.path(), &target)?;
         } else if kind.is_file() && !NOT_COPIED.iter().any(|name| entry.file_name() == *name) {

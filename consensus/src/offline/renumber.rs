@@ -27,7 +27,8 @@ impl UnnumberedServer {
         if !is_new_voter || OfflineLog::open(&dirs.log).ok()?.member().ok()? != Some(UNNUMBERED) {
             return None;
         }
-        let (locks, loaded) = (dirs.lock().ok()?, load(&dirs).ok()?);
+        let locks = dirs.lock().ok()?;
+        let loaded = load(&dirs).ok()?;
         // An interrupted run may have replaced the state already.
         let is_single = [[UNNUMBERED], [config.member]].iter().any(|only| loaded.survivor.voters == only);
         is_single.then_some(Self { loaded, _locks: locks })
@@ -56,7 +57,8 @@ impl UnnumberedServer {
         let cluster = survivor.cluster.ok_or_else(|| {
             Fault::Other("this server has never served: empty its `dataDir` before it gets an id".to_owned())
         })?;
-        let (dirs, membership) = (DataDirs::of(config), single_member(config)?);
+        let dirs = DataDirs::of(config);
+        let membership = single_member(config)?;
         replace_data(&dirs, dirs.begin_replacement()?, membership, machine, (*last, *term), cluster)
     }
 }

@@ -208,7 +208,9 @@ pub fn read_backup(path: &Path, mut each: impl FnMut(Record)) -> Result<BackupDe
             FeatureLevel::NEWEST
         )));
     }
-    let (mut checksum, mut digest, mut records) = (Checksum::default(), Digest::default(), 0);
+    let mut checksum = Checksum::default();
+    let mut digest = Digest::default();
+    let mut records = 0;
     let mut unknown_content = None;
     let tail = loop {
         match file.next()? {

@@ -92,8 +92,10 @@ mod tests {
     async fn log_is_held_during_a_snapshot_and_shortly_after() {
         let holds = LogHolds::default();
         assert_eq!(holds.lowest_index(), None);
-        let (two, three) = (MemberId::new(2), MemberId::new(3));
-        let (one, other) = (holds.add(two, 70), holds.add(three, 50));
+        let two = MemberId::new(2);
+        let three = MemberId::new(3);
+        let one = holds.add(two, 70);
+        let other = holds.add(three, 50);
         assert_eq!(holds.lowest_index(), Some(50));
         tokio::time::advance(HOLD_AFTER_SNAPSHOT * 2).await;
         holds.replication_started(three);

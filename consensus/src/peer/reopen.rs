@@ -98,10 +98,8 @@ impl ObservedConnection {
         let is_silent =
             calls.unanswered_since.is_some_and(|since| since.elapsed() >= PEER_KEEP_ALIVE_TIMEOUT);
         #[cfg(any(test, feature = "simulation"))]
-        let (is_rejected, is_silent) = (
-            is_rejected && !is_injected(Bug::WrongPartyKept),
-            is_silent && !is_injected(Bug::SilentConnectionKept),
-        );
+        let is_rejected = is_rejected && !is_injected(Bug::WrongPartyKept);
+        let is_silent = is_silent && !is_injected(Bug::SilentConnectionKept);
 
         is_rejected || is_silent
     }

@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn repeated_lines_are_limited_per_subject() {
-        let (limiter, start) = (LogLimiter::default(), Instant::now());
+        let limiter = LogLimiter::default();
+        let start = Instant::now();
         assert!(limiter.allows_at(start, &"one"));
         assert!(limiter.allows_at(start, &"other"));
         assert!(!limiter.allows_at(start + INTERVAL / 2, &"one"));
@@ -61,7 +62,8 @@ mod tests {
 
     #[test]
     fn memory_for_subjects_is_limited() {
-        let (limiter, start) = (LogLimiter::default(), Instant::now());
+        let limiter = LogLimiter::default();
+        let start = Instant::now();
         let logged = (0..10_000).filter(|subject| limiter.allows_at(start, subject)).count();
         assert_eq!(logged, LOG_LIMITER_SUBJECTS_MAX);
         let later: Vec<_> =

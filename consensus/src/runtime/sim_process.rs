@@ -109,7 +109,8 @@ impl SimProcess {
             tasks: Vec::new(),
             prune_at: 64,
         };
-        let (rng, wakeups) = (SimRng::new(seed), AtomicU64::new(0));
+        let rng = SimRng::new(seed);
+        let wakeups = AtomicU64::new(0);
         Arc::new(Self { member, checker, rng, bug, has_tiny_stores, wakeups, inner: Mutex::new(inner) })
     }
 

@@ -157,16 +157,19 @@ impl SimCluster {
         let listener = self.workload.member_starts(MemberId::new(member), boot);
         let recorder = ApplyRecorder::new(member, self.checker.clone(), listener);
         let starting = {
-            let (config, network, process) =
-                (self.config(member, boot), self.network.transport_of(member), process.clone());
-            let (recorder, checker) = (recorder.clone(), self.checker.clone());
+            let config = self.config(member, boot);
+            let network = self.network.transport_of(member);
+            let process = process.clone();
+            let recorder = recorder.clone();
+            let checker = self.checker.clone();
             async move {
                 let own = Arc::new(OnceLock::new());
                 let checksum_listener = state_check(member, own.clone(), checker);
                 let (log, close_log) = log.open(&process, config.overlaps_syncs)?;
                 let (store, machine, progress) = state.open(&process, checksum_listener)?;
                 crate::membership::cluster_id::check_same_cluster(log.known_cluster_id(), &machine)?;
-                let (store_to_close, disk_space) = (store.clone(), Arc::default());
+                let store_to_close = store.clone();
+                let disk_space = Arc::default();
                 let close = resources::close_future(async move {
                     close_log.await;
                     store_to_close.close();
@@ -200,8 +203,8 @@ impl SimCluster {
         if let Some(raft) = running.consensus.member.raft() {
             drop(running.process.spawn(check_leaders(member, raft, self.checker.clone())));
         }
-        let (handle, consensus) =
-            (MemberHandle::new(running.process.clone(), running.boot), running.consensus.clone());
+        let handle = MemberHandle::new(running.process.clone(), running.boot);
+        let consensus = running.consensus.clone();
         sim_member.running = Some(running);
         drop(sim_members);
         self.workload.member_joined(handle, consensus);
@@ -357,8 +360,8 @@ impl SimCluster {
         let Some(running) = self.running(member) else { return };
         self.checker.record_fault("shutdowns", &[member]);
         self.sim_members.lock().get_mut(&member).expect("the member exists").running = None;
-        let (consensus, clients) =
-            (running.consensus.clone(), self.workload.member_leaves(MemberId::new(member)));
+        let consensus = running.consensus.clone();
+        let clients = self.workload.member_leaves(MemberId::new(member));
         let leaving = async move {
             consensus.transfer_leadership().await;
             clients.await;

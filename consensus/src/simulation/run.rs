@@ -80,8 +80,9 @@ pub(super) fn record_run(verbose: bool, simulation: impl AsyncFnOnce(Arc<Invaria
     });
     let (faults, mut counts) = checker.counts();
     counts.insert("terms", checker.term_count());
-    let (violation, trace_hash, event_count) =
-        (checker.violation(), checker.trace_hash(), checker.event_count());
+    let violation = checker.violation();
+    let trace_hash = checker.trace_hash();
+    let event_count = checker.event_count();
     SimResult { violation, trace_hash, millis, event_count, faults, counts }
 }
 
@@ -205,7 +206,8 @@ async fn wait_until_recovered(cluster: &SimCluster, clients: &[Arc<ClientHistory
 fn raft_view(running: &RunningMember) -> Option<String> {
     let raft = running.consensus.member.raft()?;
     let metrics = raft.metrics().borrow_watched().clone();
-    let (own, members) = (metrics.id, metrics.membership_config);
+    let own = metrics.id;
+    let members = metrics.membership_config;
     Some(format!("{own} ({:?}): {members}, replicated up to {:?}", metrics.state, metrics.replication))
 }
 

@@ -66,12 +66,15 @@ pub fn run_seeds(seeds: u64, attempt: &(dyn Fn(u64) -> Result<SimResult, String>
     let failures = env_number("CORRAL_FAILURES").unwrap_or(1);
     let time_limit = env_number("CORRAL_SECONDS").map_or(Duration::MAX, Duration::from_secs);
     let started = Instant::now();
-    let (next, totals) = (AtomicU64::new(first), Mutex::new(Totals::default()));
+    let next = AtomicU64::new(first);
+    let totals = Mutex::new(Totals::default());
     let (running, (alive, end)) = (RunningSeeds::default(), mpsc::channel());
     std::thread::scope(|scope| {
         for _ in 0..env_number("CORRAL_THREADS").unwrap_or(2) {
             let alive = alive.clone();
-            let (next, totals, running) = (&next, &totals, &running);
+            let next = &next;
+            let totals = &totals;
+            let running = &running;
             scope.spawn(move || {
                 let _alive = alive;
                 // Tests of real members may run beside this one, and they have timeouts.

@@ -16,7 +16,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// have applied everything that was acknowledged before the question.
 pub(super) fn check_read_index(cluster: &Arc<SimCluster>, member: u64) {
     let Some(RunningMember { process, consensus, .. }) = cluster.running(member) else { return };
-    let (acknowledged, checker) = (cluster.acknowledged(), cluster.checker.clone());
+    let acknowledged = cluster.acknowledged();
+    let checker = cluster.checker.clone();
     let baseline = checker.baseline();
     drop(process.spawn(async move {
         if consensus.wait_for_read_index().await.is_err() {

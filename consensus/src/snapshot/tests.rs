@@ -28,7 +28,8 @@ async fn read_chunks(handle: &SnapshotHandle) -> Vec<Bytes> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_contains_no_later_changes() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     let (store, mut source) = state_with_znodes(dir.path(), 200).await;
     let expected = (source.machine.digest(), source.progress.clone());
     let handle = SnapshotHandle::open(&store).await.unwrap();
@@ -41,7 +42,8 @@ async fn snapshot_contains_no_later_changes() {
     assert!(chunks.len() >= 3, "2 MB travel in {} pieces", chunks.len());
     let (target, _) = state_with_znodes(other.path(), 3).await;
     let install = {
-        let (target, meta) = (target.clone(), handle.meta().clone());
+        let target = target.clone();
+        let meta = handle.meta().clone();
         move || {
             let mut checksum = Checksum::default();
             let mut receiver = SnapshotReceiver::new(&target, meta).unwrap();
@@ -71,7 +73,8 @@ async fn snapshot_contains_no_later_changes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn truncated_or_damaged_snapshot_is_discarded() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     let (store, _) = state_with_znodes(dir.path(), 200).await;
     let handle = SnapshotHandle::open(&store).await.unwrap();
     let chunks = read_chunks(&handle).await;
@@ -81,7 +84,8 @@ async fn truncated_or_damaged_snapshot_is_discarded() {
     let (target, machine, _) = StateStore::open(other.path(), Default::default()).unwrap();
     let before = machine.digest();
 
-    let (receiving_store, meta) = (target.clone(), handle.meta().clone());
+    let receiving_store = target.clone();
+    let meta = handle.meta().clone();
     let refused = tokio::task::spawn_blocking(move || {
         let mut receiver = SnapshotReceiver::new(&receiving_store, meta.clone()).unwrap();
         for chunk in &chunks[1..] {

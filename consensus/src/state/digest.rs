@@ -231,7 +231,8 @@ mod tests {
             state.create(&store, &format!("/n{number}"), &Bytes::from(vec![7; 4_000])).await;
         }
         let digests = MarkerDigests::new(0);
-        let (digest, zxid) = (state.machine.digest(), state.machine.last_zxid());
+        let digest = state.machine.digest();
+        let zxid = state.machine.last_zxid();
         let records = state.machine.records().count() as u64;
         let index = state.progress.applied.unwrap().index();
         digests.marker_applied(marker(1), index, &store).await.unwrap();

@@ -131,7 +131,8 @@ mod tests {
 
     #[test]
     fn long_acl_is_encoded_once() {
-        let (long, short) = (acl(10_000), acl(1));
+        let long = acl(10_000);
+        let short = acl(1);
         let changes = (0..1_000).map(|_| change_with_acls(long.clone(), short.clone())).chain([
             change_with_acls(acl(1), acl(10_000)),
             HistoryChange { acls: None, ..change_with_acls(acl(0), acl(0)) },

@@ -313,7 +313,8 @@ async fn table_files_have_the_released_format_and_newer_ones_are_not_damage() {
 /// By default, RocksDB keeps 1,000 of these files, and never ends one while it runs.
 #[test]
 fn diagnostic_log_of_rocksdb_is_limited_to_four_files_of_a_mebibyte() {
-    let (dir, guard) = (tempfile::tempdir().unwrap(), Default::default());
+    let dir = tempfile::tempdir().unwrap();
+    let guard = Default::default();
     drop(Database::create(dir.path(), Default::default()).unwrap());
     // Each start begins a new file.
     for _ in 0..5 {

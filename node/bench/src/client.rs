@@ -215,7 +215,8 @@ impl Client {
         chunk: &mut [u8],
         measurements: &mut Measurements,
     ) -> io::Result<(u64, u64)> {
-        let (mut replies, mut events) = (0, 0);
+        let mut replies = 0;
+        let mut events = 0;
         loop {
             let count = match self.stream.read(chunk) {
                 Ok(0) => return Err(connection::closed(&self.stream)),

@@ -111,7 +111,8 @@ fn open_session(server: SocketAddr, timeout: Duration) -> io::Result<TcpStream> 
 
 /// A [`Call`] on a connection that has no watches yet.
 fn call_for_body(stream: &mut TcpStream, request: &Op) -> io::Result<Result<Bytes, i32>> {
-    let (mut out, mut received) = (BytesMut::new(), BytesMut::new());
+    let mut out = BytesMut::new();
+    let mut received = BytesMut::new();
     request.put(&mut out, 1);
     stream.write_all(&out)?;
     loop {
@@ -125,7 +126,8 @@ fn call_for_body(stream: &mut TcpStream, request: &Op) -> io::Result<Result<Byte
 
 /// Sends a request and returns the error code of its reply. The socket must be in blocking mode.
 pub(crate) fn call(stream: &mut TcpStream, request: &Op) -> io::Result<i32> {
-    let (mut out, mut received) = (BytesMut::new(), BytesMut::new());
+    let mut out = BytesMut::new();
+    let mut received = BytesMut::new();
     request.put(&mut out, 1);
     stream.write_all(&out)?;
     loop {
@@ -167,7 +169,8 @@ pub(crate) fn exchange(
     progress: &ProgressBar,
 ) -> io::Result<()> {
     let mut requests = requests.peekable();
-    let (mut out, mut received) = (BytesMut::new(), BytesMut::new());
+    let mut out = BytesMut::new();
+    let mut received = BytesMut::new();
     while requests.peek().is_some() {
         out.clear();
         let mut unanswered = 0;

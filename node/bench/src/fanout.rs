@@ -31,10 +31,12 @@ pub(crate) fn run(
     let mut watchers = ClientGroup::new(watchers)?;
     let mut writer = ClientGroup::new(vec![Client::open(options.connections(), servers[0], settings.seed)?])?;
     let path = settings.znodes.znode(0);
-    let (read, write) = (Op::get_data(&path, true), Op::set_data(&path, &settings.data, -1));
+    let read = Op::get_data(&path, true);
+    let write = Op::set_data(&path, &settings.data, -1);
 
     let start = Instant::now() + options.warmup;
-    let (mut measurements, mut unreported) = (Measurements::new(start), Measurements::new(start));
+    let mut measurements = Measurements::new(start);
+    let mut unreported = Measurements::new(start);
     while Instant::now() < start + options.seconds {
         watchers.send(SampleKind::Get, &read)?;
         watchers.wait(&mut unreported, |replies, _| replies == u64::from(options.connections()), |_| {})?;
@@ -89,7 +91,8 @@ impl ClientGroup {
         mut on_events: impl FnMut(u64),
     ) -> io::Result<()> {
         let end = Instant::now() + EVENT_TIMEOUT;
-        let (mut replies, mut events) = (0, 0);
+        let mut replies = 0;
+        let mut events = 0;
         let mut ready = Vec::with_capacity(self.clients.len());
         while !done(replies, events) {
             if Instant::now() >= end {

@@ -127,7 +127,8 @@ mod tests {
     fn replies_are_recorded_by_kind_and_time() {
         let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
-        let (mut one, mut other) = (Measurements::new(start), Measurements::new(start));
+        let mut one = Measurements::new(start);
+        let mut other = Measurements::new(start);
         one.record_reply(SampleKind::Get, at(10), at(20), 0);
         one.record_reply(SampleKind::Set, at(100), at(250), -101);
         other.record_reply(SampleKind::Get, at(200), at(230), 0);

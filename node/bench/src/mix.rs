@@ -164,8 +164,8 @@ mod tests {
 
     #[test]
     fn request_frequency_follows_the_weights() {
-        let (mix, mut rng) =
-            (Mix::new(&[(SampleKind::Get, 3), (SampleKind::Set, 1)]), SmallRng::seed_from_u64(1));
+        let mix = Mix::new(&[(SampleKind::Get, 3), (SampleKind::Set, 1)]);
+        let mut rng = SmallRng::seed_from_u64(1);
         let gets = (0..10_000).filter(|_| mix.draw(&mut rng) == SampleKind::Get).count();
         assert!((7_300..7_700).contains(&gets), "{gets}");
     }

@@ -87,7 +87,8 @@ mod tests {
 
         drop(collect_with_pings(opened, slow_clock).unwrap());
 
-        let (mut received, mut ping) = (Vec::new(), BytesMut::new());
+        let mut received = Vec::new();
+        let mut ping = BytesMut::new();
         listener.accept().unwrap().0.read_to_end(&mut received).unwrap();
         Op::ping().put(&mut ping, Xid::PING.get());
         assert_eq!(received, ping.repeat(3));

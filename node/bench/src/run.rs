@@ -137,7 +137,8 @@ fn measure(
             (measurements, rows, Vec::new())
         }
         Workload::Ladder => {
-            let (mut all, mut last) = (Vec::new(), None::<Measurements>);
+            let mut all = Vec::new();
+            let mut last = None::<Measurements>;
             for clients in ladder_steps(options.connections()) {
                 let parameters = LoadParameters::of(options, clients);
                 let mut outcome =
@@ -178,7 +179,8 @@ fn with_progress<T: Send>(options: &BenchOptions, done: &AtomicU64, work: impl F
     let finished = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            let (started, mut before) = (Instant::now(), done.load(Ordering::Relaxed));
+            let started = Instant::now();
+            let mut before = done.load(Ordering::Relaxed);
             while !finished.load(Ordering::SeqCst) {
                 std::thread::park_timeout(PROGRESS_INTERVAL);
                 let now = done.load(Ordering::Relaxed);

@@ -52,7 +52,8 @@ impl JavaFlags {
     pub(super) fn read(zoo_cfg: &Path, host: &dyn HostEnvironment) -> Result<Self, ConfigError> {
         let directory =
             zoo_cfg.parent().filter(|directory| *directory != Path::new("")).unwrap_or(Path::new("."));
-        let (mut flags, mut variables) = (Self::default(), host.variables());
+        let mut flags = Self::default();
+        let mut variables = host.variables();
         let named =
             variables.entry("ZOOCFGDIR".to_owned()).or_insert_with(|| directory.display().to_string());
         for file in scripts(directory, Path::new(named)) {

@@ -85,7 +85,9 @@ fn split_as_script(flags: &str) -> Vec<String> {
 
 /// Java knows both kinds of quotes, but no backslash.
 fn split_as_java(flags: &str) -> Vec<String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut quote = None;
     for c in flags.chars() {
         match quote {
             Some(open) if c == open => quote = None,
@@ -100,7 +102,9 @@ fn split_as_java(flags: &str) -> Vec<String> {
 
 /// Replaces passwords and password digests by `***`, and comments that may contain one.
 pub(super) fn redact_passwords(text: &str) -> String {
-    let (mut redacted, mut is_secret, mut is_continued) = (String::new(), false, false);
+    let mut redacted = String::new();
+    let mut is_secret = false;
+    let mut is_continued = false;
     // For the parser, a carriage return alone ends a line too.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     for line in text.split_inclusive('\n') {
@@ -109,7 +113,8 @@ pub(super) fn redact_passwords(text: &str) -> String {
         if !is_continued {
             let key =
                 content.trim_start().split(|c: char| c.is_whitespace() || matches!(c, '=' | ':')).next();
-            let (key, whole_line) = (key.unwrap_or_default(), content.to_lowercase());
+            let key = key.unwrap_or_default();
+            let whole_line = content.to_lowercase();
             is_secret = ["password", "superdigest"].iter().any(|name| {
                 if is_comment { whole_line.contains(name) } else { key.to_lowercase().ends_with(name) }
             });

@@ -52,7 +52,8 @@ pub fn java_flags(file: &Path, host: &dyn HostEnvironment) -> Result<Vec<(String
 pub fn replace_file(file: &Path, text: &str) -> io::Result<()> {
     let file = fs::canonicalize(file)?;
     let mut old = File::options().write(true).open(&file)?;
-    let (before, draft) = (old.metadata()?, file.with_added_extension(format!("{}.new", std::process::id())));
+    let before = old.metadata()?;
+    let draft = file.with_added_extension(format!("{}.new", std::process::id()));
     let replace = || {
         let mut new = File::options().write(true).create_new(true).mode(0o600).open(&draft)?;
         new.write_all(text.as_bytes())?;
@@ -102,7 +103,8 @@ mod tests {
     #[test]
     fn replaced_file_keeps_its_link_and_its_permissions() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, link) = (directory.path().join("file"), directory.path().join("link"));
+        let file = directory.path().join("file");
+        let link = directory.path().join("link");
         fs::write(&file, "a long text").unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
         symlink(&file, &link).unwrap();

@@ -203,7 +203,8 @@ impl Settings {
         {
             let reason = format!("ZooKeeper takes `{text}` for `{}`", !is_on);
             self.warn(key, &format!("it counts as `{is_on}`, although {reason}"));
-            let (value, reason) = (Secret(is_on.to_string()), format!("{}{reason}", self.location(key)));
+            let value = Secret(is_on.to_string());
+            let reason = format!("{}{reason}", self.location(key));
             self.lenient.borrow_mut().push(LenientSetting { key: key.to_owned(), value, reason });
         }
         Ok(is_on)

@@ -38,7 +38,8 @@ pub(super) fn apply(
     let script = script.replace("\r\n", "\n");
     let mut lexer =
         Lexer { chars: script.chars().peekable(), line: 1, text: String::new(), expanded_bytes: 0 };
-    let (mut statements, mut depth) = (Vec::new(), 0_usize);
+    let mut statements = Vec::new();
+    let mut depth = 0_usize;
     while lexer.chars.peek().is_some() {
         let line = lexer.line;
         let words = lexer.statement(variables).map_err(|reason| (line, reason))?;
@@ -104,7 +105,9 @@ impl Lexer<'_> {
 
     /// Reads the words up to the end of a statement.
     fn statement(&mut self, variables: &Variables) -> Result<Vec<String>, &'static str> {
-        let (mut words, mut word, mut is_quoted) = (Vec::new(), String::new(), false);
+        let mut words = Vec::new();
+        let mut word = String::new();
+        let mut is_quoted = false;
         while let Some(c) = self.next() {
             match c {
                 '"' => is_quoted = !is_quoted,
@@ -167,7 +170,8 @@ impl Lexer<'_> {
 
     /// Reads up to the `close` that matches an `open` which was just read.
     fn until(&mut self, open: char, close: char) -> Result<String, &'static str> {
-        let (mut text, mut depth) = (String::new(), 0_usize);
+        let mut text = String::new();
+        let mut depth = 0_usize;
         loop {
             let c = self.next().ok_or("unterminated quote or bracket")?;
             if c == close && depth == 0 {

@@ -65,7 +65,8 @@ fn accept(
             key,
             format!("{location}accepted, although ZooKeeper ignores it: {fault}"),
         ));
-        let (key, value) = (keys::unprefixed(key).to_owned(), Secret(value.clone()));
+        let key = keys::unprefixed(key).to_owned();
+        let value = Secret(value.clone());
         misspelt.push(LenientSetting { key, value, reason: format!("{location}{fault}") });
     }
 }

@@ -249,7 +249,8 @@ fn session(settings: &Settings, tick_ms: u64) -> Result<SessionConfig, ConfigErr
     let timeout_min = or_default("minSessionTimeout", 2)?;
     let timeout_max = or_default("maxSessionTimeout", 20)?;
     if timeout_min > timeout_max {
-        let (min, max) = (timeout_min.as_millis(), timeout_max.as_millis());
+        let min = timeout_min.as_millis();
+        let max = timeout_max.as_millis();
         let key = if settings.text("minSessionTimeout").is_some() {
             "minSessionTimeout"
         } else {
@@ -407,7 +408,9 @@ fn election_timeouts(settings: &Settings) -> Result<ElectionTimeouts, ConfigErro
     let heartbeat = millis("corral.heartbeatMs", defaults.heartbeat.min(fitting))?;
 
     if heartbeat >= election_min || election_min >= election_max {
-        let (beat, min, max) = (heartbeat.as_millis(), election_min.as_millis(), election_max.as_millis());
+        let beat = heartbeat.as_millis();
+        let min = election_min.as_millis();
+        let max = election_max.as_millis();
         return Err(ConfigError::general(format!(
             "corral.heartbeatMs ({beat}) must be less than corral.electionTimeoutMinMs ({min}), and that less than \
              corral.electionTimeoutMaxMs ({max})"

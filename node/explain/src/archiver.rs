@@ -22,8 +22,8 @@ pub async fn run(context: Arc<ServerContext>) {
         return;
     }
     let ((wake, woken), (done, is_done)) = (mpsc::sync_channel(1), oneshot::channel::<()>());
-    let (recorder, file) =
-        (context.recorder.clone(), ArchiveFile::of(&DataDirs::of(&context.config.consensus)));
+    let recorder = context.recorder.clone();
+    let file = ArchiveFile::of(&DataDirs::of(&context.config.consensus));
     // No thread of the runtime, because the process would wait for that one if the disk hangs.
     let started = std::thread::Builder::new().name("archive".to_owned()).spawn(move || {
         keep_file(file, &recorder.archive, &woken);

@@ -113,7 +113,8 @@ impl<'a> Inquiry<'a> {
 
     /// Asks all members at once, and returns the answers of those that give one.
     pub(super) fn gather<T: DeserializeOwned>(&mut self, question: &Question) -> BTreeMap<MemberId, T> {
-        let (context, own) = (self.context, self.context.config.member);
+        let context = self.context;
+        let own = self.context.config.member;
         let request = question.encode();
         // A member of another release may know this question, although it did not know the last
         // one.

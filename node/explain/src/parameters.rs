@@ -76,7 +76,8 @@ impl Parameters {
 
     /// A whole number within a range.
     pub fn number(&self, name: &str, range: RangeInclusive<i64>) -> Result<Option<i64>, Rejection> {
-        let (min, max) = (*range.start(), *range.end());
+        let min = *range.start();
+        let max = *range.end();
         let parse = |text: &str| text.parse().ok().filter(|number| range.contains(number));
         let invalid = || Rejection::invalid(format!("`{name}` must be a whole number from {min} to {max}."));
         self.get(name).map(|text| parse(text).ok_or_else(invalid)).transpose()

@@ -37,7 +37,8 @@ fn preview(ask: &mut Inquiry<'_>, title: &str, deleted: &[ZnodePath], target: Li
     ask.is_partial |= watchers.len() == PAGE_ROWS;
 
     let sessions = BTreeSet::from_iter(watchers.iter().map(|(id, _)| id)).len();
-    let (znodes, sessions) = (format::counted(deleted.len(), "znode"), format::counted(sessions, "session"));
+    let znodes = format::counted(deleted.len(), "znode");
+    let sessions = format::counted(sessions, "session");
     let holders =
         parents.iter().flat_map(|parent| tree::next_holders(ask, parent, |path, _| deleted.contains(path)));
     let text = format!("This deletes {znodes}, and notifies {sessions}.");

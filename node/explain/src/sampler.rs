@@ -46,7 +46,9 @@ async fn sample_seconds(context: &ServerContext) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_sample = ticks.tick().await;
-    let (mut rejected_before, mut was_rejecting, mut was_low) = (0, false, false);
+    let mut rejected_before = 0;
+    let mut was_rejecting = false;
+    let mut was_low = false;
     loop {
         let delay = ticks.tick().await.elapsed();
         let seconds = std::mem::replace(&mut last_sample, Instant::now()).elapsed().as_secs_f32();
@@ -61,7 +63,8 @@ async fn sample_seconds(context: &ServerContext) {
             ..context.stats.take_second(seconds)
         };
 
-        let (is_rejecting, is_low) = (rejected > 0, context.consensus.disk_status().is_low);
+        let is_rejecting = rejected > 0;
+        let is_low = context.consensus.disk_status().is_low;
         for (has_happened, event) in [
             (delay >= STALL_MIN, MemberEventKind::Stalled { millis: delay.as_millis() as i64 }),
             (is_rejecting && !was_rejecting, MemberEventKind::RejectsWrites),
@@ -104,7 +107,8 @@ async fn copy_seconds_of(context: &ServerContext, peer: MemberId) -> Option<()> 
 }
 
 async fn record_leaders(context: &ServerContext) {
-    let (mut status, mut known) = (context.consensus.status(), None);
+    let mut status = context.consensus.status();
+    let mut known = None;
     let leader_of = |status: &consensus::Status| status.leader.map(|leader| (leader, status.term));
     while let Ok(current) = status.wait_for(|now| leader_of(now) != known).await.map(|now| leader_of(&now)) {
         known = current;
@@ -116,7 +120,8 @@ async fn record_leaders(context: &ServerContext) {
 }
 
 async fn record_silent_members(context: &ServerContext) {
-    let (mut status, mut known) = (context.consensus.status(), None);
+    let mut status = context.consensus.status();
+    let mut known = None;
     let silent_of = |status: &consensus::Status| (status.role == Role::Leader).then(|| status.silent.clone());
     while let Ok(current) = status.wait_for(|now| silent_of(now) != known).await.map(|now| silent_of(&now)) {
         known = current;
@@ -129,7 +134,9 @@ async fn record_stale_clients(context: &Arc<ServerContext>) {
     let mut checked_until = due();
     loop {
         tokio::time::sleep(Duration::from_secs(STALE_CLIENT_CHECK_SECONDS)).await;
-        let (since, until, context) = (checked_until, due(), context.clone());
+        let since = checked_until;
+        let until = due();
+        let context = context.clone();
         checked_until = until;
         // It fails only while the runtime shuts down.
         let _ = tokio::task::spawn_blocking(move || {

@@ -76,7 +76,8 @@ fn matches(ask: &mut Inquiry<'_>, text: &str) -> Result<Answer, Rejection> {
 }
 
 fn znodes(ask: &mut Inquiry<'_>, text: &str) -> Vec<Vec<Cell>> {
-    let (wanted, mut rows) = (text.trim_matches('/').to_lowercase(), Vec::new());
+    let wanted = text.trim_matches('/').to_lowercase();
+    let mut rows = Vec::new();
     let names = wanted.split('/').count();
     tree::walk(ask, &ZnodePath::root(), |path, stat| {
         if !wanted.is_empty() && last_names(path, names).to_lowercase().contains(&wanted) {

@@ -144,7 +144,8 @@ fn changed_paths(ask: &mut Inquiry<'_>, since: Millis, depth: usize) -> Vec<(Str
     let Some(first) = ask.context.recorder.applied_records().authors.first_after(since) else {
         return Vec::new();
     };
-    let (mut paths, mut oldest) = (Vec::new(), Zxid::ZERO);
+    let mut paths = Vec::new();
+    let mut oldest = Zxid::ZERO;
     search_history(ask, "/", None, |change| {
         let is_wanted = change.zxid >= first.zxid && paths.len() < TOP_CHANGES_MAX;
         if is_wanted {

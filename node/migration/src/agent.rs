@@ -171,7 +171,8 @@ fn install(
     mut input: impl BufRead,
 ) -> Result<InstallReply> {
     let server = ZooKeeperConfig::load(zoo_cfg, &LocalHost)?;
-    let (id, installed) = (old_servers::id_of(&server), export::installed(&server));
+    let id = old_servers::id_of(&server);
+    let installed = export::installed(&server);
     match installation {
         Installation::Look => {}
         Installation::Check { epoch, has_ttl_znodes, reads_refusal } => {
@@ -197,7 +198,8 @@ fn install(
 
 /// Also asks the `known` addresses, because the server may run in another container.
 async fn ensure_stopped(server: &ZooKeeperConfig, known: Option<&OldServer>) -> Result<()> {
-    let (addresses, start) = (known.map_or(&[][..], |known| &known.addresses), Instant::now());
+    let addresses = known.map_or(&[][..], |known| &known.addresses);
+    let start = Instant::now();
     loop {
         let answers = matches!(
             ServerState::at_any(addresses).await,

@@ -132,7 +132,8 @@ impl Control {
     /// Sends a request to the process, and returns its report afterwards.
     pub(super) fn request(&self, request: &Request) -> Result<Report> {
         ensure!(self.report()?.phase != Phase::Stopped, "no `corral migrate --from` runs for this member");
-        let (file, start) = (self.directory.join(REQUEST), Instant::now());
+        let file = self.directory.join(REQUEST);
+        let start = Instant::now();
         let draft = self.write_staged(&format!("{REQUEST}.{}", std::process::id()), request);
         let draft = draft.with_context(|| format!("cannot write to {}", self.directory.display()))?;
         let is_answered = || {

@@ -52,7 +52,8 @@ pub fn run(config: &Config, parent: &Path, print: Print) -> Result<()> {
 /// Writes the snapshot of a retired member.
 pub(super) fn write_own(config: &Config, control: &Control, cluster: Option<u64>) -> Result<Export> {
     let (machine, LogPosition { term, index }) = offline::last_state(&config.consensus)?;
-    let (mut snapshot, directory) = (Vec::new(), control.directory.join(OWN_SNAPSHOT));
+    let mut snapshot = Vec::new();
+    let directory = control.directory.join(OWN_SNAPSHOT);
     write_snapshot(&machine, &mut snapshot)?;
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
     fs::write(directory.join("snapshot"), &snapshot)?;
@@ -149,7 +150,8 @@ fn write_staged(
     description: Option<&str>,
     write: impl FnOnce(&File) -> io::Result<()>,
 ) -> io::Result<PathBuf> {
-    let (draft, zxid) = (parent.join(format!("{DIRECTORY}.{}.part", std::process::id())), zxid.get());
+    let draft = parent.join(format!("{DIRECTORY}.{}.part", std::process::id()));
+    let zxid = zxid.get();
     fs::create_dir_all(parent)?;
     DirBuilder::new().mode(0o700).create(&draft)?;
     let snapshot = File::create(draft.join(format!("snapshot.{zxid:x}")))?;

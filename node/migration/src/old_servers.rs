@@ -118,7 +118,8 @@ pub(super) fn client_addresses(
     port: Option<u16>,
     bound_host: Option<&str>,
 ) -> Vec<String> {
-    let (client, host) = (line.client.as_ref().or(line.secure.as_ref()), &line.address().host);
+    let client = line.client.as_ref().or(line.secure.as_ref());
+    let host = &line.address().host;
     let port = client.map(|client| client.port).or(port).unwrap_or(2181);
     let own_host = client.map(|client| &client.host);
     let bound_host = own_host.map(String::as_str).into_iter().chain(bound_host).find(|it| !is_wildcard(it));

@@ -90,7 +90,8 @@ pub fn prepare(
     let old = from.filter(|_| will_follow).map(load).transpose()?;
     let lock = control.lock()?;
     let serve = |in_memory: Option<Machine>| {
-        let (control, report) = (Control::of(config), Report::new(config, Phase::Starting));
+        let control = Control::of(config);
+        let report = Report::new(config, Phase::Starting);
         let supervision =
             Supervision { record: control.record()?, control, report, _lock: lock.try_clone()? };
         Ok(Prepared::Serve { supervision: Some(Box::new(supervision)), in_memory: in_memory.map(Box::new) })

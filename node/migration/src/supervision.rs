@@ -70,8 +70,8 @@ impl Supervision {
     ) -> bool {
         while self.control.directory.exists() {
             let phase = if server.serves() { Phase::Serving } else { Phase::Starting };
-            let (epoch, zookeeper_serves_at) =
-                (server.serves().then(|| server.epoch()), serves_at.borrow().clone());
+            let epoch = server.serves().then(|| server.epoch());
+            let zookeeper_serves_at = serves_at.borrow().clone();
             let has_ttl_znodes = server.has_ttl_znodes();
             let report = Report { phase, epoch, has_ttl_znodes, zookeeper_serves_at, ..self.report.clone() };
             if report != self.report {

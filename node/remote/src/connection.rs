@@ -89,7 +89,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
     /// # Errors
     /// The connection has failed.
     pub async fn call_all(&mut self, requests: &[Op]) -> Result<Vec<Result<Bytes, i32>>> {
-        let (mut xids, mut replies, mut out) = (Vec::new(), Vec::new(), BytesMut::new());
+        let mut xids = Vec::new();
+        let mut replies = Vec::new();
+        let mut out = BytesMut::new();
         for request in requests {
             let xid = self.next_xid(request);
             request.put(&mut out, xid.get());
@@ -157,7 +159,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
     async fn receive(&mut self) -> Result<(Xid, i32, Bytes)> {
         let granted = Duration::from_millis(self.resume.timeout_ms.unsigned_abs().into());
         let third = granted.min(SESSION_TIMEOUT) / 3;
-        let (deadline, mut has_pinged) = (Instant::now() + self.patience, false);
+        let deadline = Instant::now() + self.patience;
+        let mut has_pinged = false;
         let frame = loop {
             if let Ok(frame) = timeout(third, self.frame()).await {
                 break frame?;

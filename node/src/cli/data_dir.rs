@@ -29,7 +29,8 @@ pub(super) fn check_writable(dirs: &[impl AsRef<Path>]) -> Result<(), String> {
         return Ok(());
     }
 
-    let (user, group) = (getuid().as_raw(), getgid().as_raw());
+    let user = getuid().as_raw();
+    let group = getgid().as_raw();
     let list = shlex::try_join(closed.iter().map(String::as_str)).unwrap_or_default();
     let remedy = match is_in_image() {
         true => format!(

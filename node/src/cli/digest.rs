@@ -163,7 +163,8 @@ fn describe_stopped(comparison: &Comparison, lines: &mut Vec<String>) -> DigestR
         }
     }
     if let Some((one, other, found)) = difference {
-        let (one, other) = (&members[*one].name, &members[*other].name);
+        let one = &members[*one].name;
+        let other = &members[*other].name;
         lines.push(format!("MISMATCH in {} records. The first: {}", found.records, found.record));
         lines.push(format!("  {one}: {}", found.first));
         lines.push(format!("  {other}: {}", found.second));
@@ -183,7 +184,8 @@ fn describe_stopped(comparison: &Comparison, lines: &mut Vec<String>) -> DigestR
 
 /// Returns the comparison of the first server that answers.
 async fn request_digests(options: &DigestOptions) -> anyhow::Result<Value> {
-    let (path, authorization) = (format!("{}/digest", options.url), authorization(None)?);
+    let path = format!("{}/digest", options.url);
+    let authorization = authorization(None)?;
     let servers = Some(options.server.join(",")).filter(|_| !options.server.is_empty());
     first_admin_server(servers.as_deref(), async |address| {
         let answer = async { read_json(get(address, &path, &authorization).await?).await };
@@ -205,7 +207,8 @@ fn describe_running(answer: &Value, lines: &mut Vec<String>) -> anyhow::Result<D
         }
         let text = |key: &str| member[key].as_str().unwrap_or_default().to_owned();
         let number = |key: &str| member[key].as_u64().unwrap_or_default();
-        let (index, digest) = (number("index"), text("digest"));
+        let index = number("index");
+        let digest = text("digest");
         lines.push(format!(
             "member {id}: entry {index} of term {}, zxid {}, digest {digest}, {} records",
             number("term"),

@@ -59,7 +59,8 @@ async fn with_ticket(call: &mut impl AsyncFnMut(&Op) -> Reply, service: &str, ad
             "no Kerberos login at {principal}: run `kinit`, or name the server with --auth kerberos:PRINCIPAL"
         ))
     };
-    let (mut login, mut answer) = (TicketLogin::start(&principal)?, None::<Vec<u8>>);
+    let mut login = TicketLogin::start(&principal)?;
+    let mut answer = None::<Vec<u8>>;
     for _ in 0..CLIENT_TOKENS {
         ensure!(answer.as_ref().is_none_or(|token| !token.is_empty()), Reason::NoAuth.with(REFUSED));
         let token = login.next_token(answer.as_ref()).with_context(failed)?;

@@ -391,7 +391,8 @@ variables can also be [set in a file](security.md#credentials-for-commands):
 
     /// The help of a command and of all below it, as sections of a page.
     fn reference(command: &mut clap::Command, name: &str) -> String {
-        let (mut shared, mut help) = (Vec::new(), String::new());
+        let mut shared = Vec::new();
+        let mut help = String::new();
         for line in command.render_help().to_string().lines() {
             let option = line.split_whitespace().take(2).find(|word| word.starts_with("--"));
             match option.filter(|_| line.trim_start().starts_with('-')) {

@@ -188,7 +188,9 @@ async fn serve(
         return print_failure("cannot install signal handlers");
     };
 
-    let (member, consensus, ensemble) = (config.member, config.consensus.clone(), config.ensemble.clone());
+    let member = config.member;
+    let consensus = config.consensus.clone();
+    let ensemble = config.ensemble.clone();
     let reloader = server_lines::Reloader::new(&config, zoo_cfg);
     let pid_file = config.pid_file.clone();
     // A start can take long, for example while a disk or a name lookup is slow. A signal ends it

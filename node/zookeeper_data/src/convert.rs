@@ -43,7 +43,9 @@ impl Mirror {
     /// Names a znode that cannot be converted.
     pub fn review(&self, requirements: Requirements) -> Result<Vec<String>> {
         ensure!(self.znodes.contains_key("/"), "the state has no root");
-        let (mut schemes, mut large, mut orphans) = (BTreeSet::new(), Vec::new(), Vec::new());
+        let mut schemes = BTreeSet::new();
+        let mut large = Vec::new();
+        let mut orphans = Vec::new();
         for (path, znode) in self.znodes.iter().filter(|(path, _)| path.as_str() != CONFIG) {
             let acl = znode.acl.as_deref().with_context(|| format!("the ACL of {path} is missing"))?;
             schemes.extend(
@@ -196,7 +198,9 @@ impl Mirror {
             aversion,
             owner,
         } = self.znodes.get(path).filter(|_| path.as_str() != CONFIG)?.clone();
-        let (path, acl, kind) = (path.clone(), acl?, self.kind_of(owner)?);
+        let path = path.clone();
+        let acl = acl?;
+        let kind = self.kind_of(owner)?;
         Some(Record::Znode(ZnodeRecord {
             path,
             data,
@@ -271,8 +275,10 @@ mod tests {
     #[test]
     fn draft_from_changes_in_any_portions_is_the_state_on_disk() {
         for seed in 0..300 {
-            let (mut rng, mut mirror) = (Rng::with_seed(seed), Mirror::initial());
-            let (mut draft, mut disk) = (MachineBuilder::default(), BTreeMap::new());
+            let mut rng = Rng::with_seed(seed);
+            let mut mirror = Mirror::initial();
+            let mut draft = MachineBuilder::default();
+            let mut disk = BTreeMap::new();
             let mut write = |changes: Changes| {
                 disk.extend(changes.iter().cloned());
                 draft.write(changes);
@@ -319,7 +325,8 @@ mod tests {
 
     #[test]
     fn owner_decides_the_kind() {
-        let (mut mirror, of_server_255) = (Mirror::initial(), SessionId::from_wire(TTL_OWNER + 1));
+        let mut mirror = Mirror::initial();
+        let of_server_255 = SessionId::from_wire(TTL_OWNER + 1);
         mirror.open_session(of_server_255, 1);
         for (owner, kind) in [
             (TTL_OWNER + 1, Some(ZnodeKind::Ephemeral(of_server_255))),

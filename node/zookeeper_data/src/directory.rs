@@ -42,10 +42,13 @@ pub fn load<R: Read>(
     log_dir: &Path,
     observe: impl Fn(&Path, File) -> R,
 ) -> Result<ServerData> {
-    let (data_dir, log_dir) = (data_dir.join(DIRECTORY), log_dir.join(DIRECTORY));
-    let (snapshots, logs) = (list(&data_dir, "snapshot.")?, list(&log_dir, "log.")?);
+    let data_dir = data_dir.join(DIRECTORY);
+    let log_dir = log_dir.join(DIRECTORY);
+    let snapshots = list(&data_dir, "snapshot.")?;
+    let logs = list(&log_dir, "log.")?;
     let open = |file: &Path| anyhow::Ok(observe(file, File::open(file)?));
-    let (mut notes, mut truncated_log) = (Vec::new(), None);
+    let mut notes = Vec::new();
+    let mut truncated_log = None;
     // ZooKeeper does not sync snapshots, so a damaged newest one is normal after a crash.
     let newest = snapshots.iter().rev().find_map(|(zxid, file)| {
         let read = open(file).and_then(|source| snapshot::read(source, *zxid));
@@ -62,7 +65,8 @@ pub fn load<R: Read>(
             let mut unseen =
                 known.filter(|zxid| *zxid > mirror.last_zxid() && zxid.get() as u32 != 0).collect();
             truncated_log = replay(&mut mirror, &logs, open, &mut unseen, &mut notes)?;
-            let (directory, last) = (log_dir.display(), mirror.last_zxid());
+            let directory = log_dir.display();
+            let last = mirror.last_zxid();
             match unseen.last() {
                 None => Ok(mirror),
                 Some(needed) if *needed > last => {

@@ -32,7 +32,8 @@ pub fn write_snapshot(machine: &Machine, mut file: impl Write) -> io::Result<()>
         acl_keys.entry(&znode.acl).or_insert(next);
     }
 
-    let (mut out, mut checksum) = (BytesMut::from(&HEADER[..]), Adler32::new());
+    let mut out = BytesMut::from(&HEADER[..]);
+    let mut checksum = Adler32::new();
     put_tables(&mut out, machine, &acl_keys);
     for znode in &znodes {
         put_znode(&mut out, znode, acl_keys[&*znode.acl]);

@@ -92,7 +92,8 @@ impl<R: Read, S: FnMut(Bytes)> Learner<R, S> {
     /// Errors of the source, and violations of the protocol.
     pub fn receive(&mut self) -> Result<LeaderMessage> {
         loop {
-            let (kind, zxid) = (self.input.int()?, self.input.zxid()?);
+            let kind = self.input.int()?;
+            let zxid = self.input.zxid()?;
             let data = self.input.buffer()?.unwrap_or_default();
             self.input.vector(Input::id)?;
             match kind {

@@ -67,7 +67,8 @@ struct LogRecord<'a> {
 impl<'a> LogRecord<'a> {
     /// `None` if the bytes end within the record.
     fn split_off(rest: &mut &'a [u8]) -> Option<Self> {
-        let (checksum, length) = (rest.try_get_u64().ok()?, rest.try_get_u32().ok()?);
+        let checksum = rest.try_get_u64().ok()?;
+        let length = rest.try_get_u32().ok()?;
         Some(Self { checksum, txn: rest.split_off(..length as usize)?, end: rest.try_get_u8().ok()? })
     }
 

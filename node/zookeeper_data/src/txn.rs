@@ -75,8 +75,10 @@ pub(crate) enum Effect {
 impl Txn {
     pub(crate) fn decode(entry: &[u8]) -> Result<Self> {
         let input = &mut Input::new(entry);
-        let (session, _xid) = (SessionId::from_wire(input.long()?), input.int()?);
-        let (zxid, time) = (input.zxid()?, input.long()?);
+        let session = SessionId::from_wire(input.long()?);
+        let _xid = input.int()?;
+        let zxid = input.zxid()?;
+        let time = input.long()?;
         let kind = input.int()?;
         let effects = match kind {
             MULTI => multi(input, session)?,
@@ -123,7 +125,9 @@ fn effect(kind: i32, input: &mut Input<&[u8]>, session: SessionId) -> Result<Opt
         SET_DATA => Effect::SetData { path: input.path()?, data: input.data()?, version: input.int()? },
         SET_ACL => Effect::SetAcl { path: input.path()?, acl: input.acl()?, version: input.int()? },
         RECONFIG => {
-            let (_path, lines, _version) = (input.path()?, input.text()?, input.int()?);
+            let _path = input.path()?;
+            let lines = input.text()?;
+            let _version = input.int()?;
             Effect::Reconfig(lines)
         }
         CREATE_SESSION => Effect::OpenSession { timeout_ms: input.int()? },
@@ -138,7 +142,9 @@ fn effect(kind: i32, input: &mut Input<&[u8]>, session: SessionId) -> Result<Opt
 }
 
 fn create(kind: i32, input: &mut Input<&[u8]>, session: SessionId) -> Result<Effect> {
-    let (path, data, acl) = (input.path()?, input.data()?, input.acl()?);
+    let path = input.path()?;
+    let data = input.data()?;
+    let acl = input.acl()?;
     let is_ephemeral = matches!(kind, CREATE | CREATE2) && input.array()? != [0];
     let siblings_created = input.int()?;
     let owner = match kind {

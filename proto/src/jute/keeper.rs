@@ -55,7 +55,8 @@ impl Dialect {
 }
 
 fn read_list(op: OpCode, r: &mut Reader) -> Result<Read, Malformed> {
-    let (path, watch) = (r.text()?, r.boolean()?);
+    let path = r.text()?;
+    let watch = r.boolean()?;
     let ephemeral = *[None, Some(false), Some(true)].get(usize::from(r.byte()?)).ok_or(Malformed)?;
     let details = match op {
         OpCode::ListWithDetails => Some(Details { stats: r.boolean()?, data: r.boolean()? }),

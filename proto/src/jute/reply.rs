@@ -185,7 +185,8 @@ pub fn read_identities(body: Bytes) -> Result<Vec<Id>, Malformed> {
 /// # Errors
 /// [`Malformed`] if the body cannot be parsed.
 pub fn read_multi_failure(body: Bytes) -> Result<Option<(usize, i32)>, Malformed> {
-    let (mut reader, mut index) = (Reader::new(body), 0);
+    let mut reader = Reader::new(body);
+    let mut index = 0;
     // All results of a failed multi are errors, which have the code 0 before the failed operation.
     while let (-1, false, _) = (reader.int()?, reader.boolean()?, reader.int()?) {
         match reader.int()? {

@@ -83,7 +83,8 @@ fn stat_bytes() -> Vec<u8> {
 /// Returns each kind of request that is decoded on arrival, with its bytes.
 fn requests() -> Vec<(OpCode, Vec<u8>, Request)> {
     let watched = concat([text("/a"), byte(1)]);
-    let (a, watch) = (Text::from_static("/a"), true);
+    let a = Text::from_static("/a");
+    let watch = true;
     let lists = concat([long(7), int(1), text("/d"), int(2), text("/e"), text("/f"), int(0)]);
     let one_shot = SetWatches {
         relative_zxid: Zxid::new(7),
@@ -177,7 +178,8 @@ fn writes() -> Vec<(OpCode, Vec<u8>, Write)> {
     let with_stat = Create { with_stat: true, ..create.clone() };
     let container = Create { container: true, ..with_stat.clone() };
     let ttl = Create { flags: 5, ttl: Some(60_000), ..with_stat.clone() };
-    let (a, version) = (Text::from_static("/a"), Version::new(7));
+    let a = Text::from_static("/a");
+    let version = Version::new(7);
     let delete = Write::Delete { path: a.clone(), version };
     let acl = Acl { permissions: Permissions::READ, id: Id::new("digest", "alice:hash") };
     let operations = vec![

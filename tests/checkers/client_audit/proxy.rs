@@ -42,7 +42,8 @@ impl Proxy {
     pub(super) fn to(member: SocketAddr, seed: u64) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let proxy = Self { address: listener.local_addr()?, shared: Arc::default() };
-        let (shared, mut rng) = (proxy.shared.clone(), fastrand::Rng::with_seed(seed));
+        let shared = proxy.shared.clone();
+        let mut rng = fastrand::Rng::with_seed(seed);
         spawn(move || {
             for client in
                 listener.incoming().map_while(Result::ok).take_while(|_| !shared.is_closed.load(SeqCst))
@@ -54,7 +55,8 @@ impl Proxy {
                 shared.links.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&link));
                 let pause = (rng.usize(..2), rng.usize(..HANDSHAKE_FRAMES));
                 for direction in 0..2 {
-                    let (link, frame) = (link.clone(), (pause.0 == direction).then_some(pause.1));
+                    let link = link.clone();
+                    let frame = (pause.0 == direction).then_some(pause.1);
                     spawn(move || link.pass(direction, frame).inspect_err(|_| link.cut()));
                 }
             }
@@ -96,7 +98,8 @@ impl Link {
     fn pass(&self, direction: usize, paused: Option<usize>) -> io::Result<()> {
         let sink = &self.sources[1 - direction];
         sink.set_nodelay(true)?;
-        let (mut reader, mut writer) = (BufReader::new(&self.sources[direction]), BufWriter::new(sink));
+        let mut reader = BufReader::new(&self.sources[direction]);
+        let mut writer = BufWriter::new(sink);
         for number in 0.. {
             let frame = read_frame(&mut reader);
             if Some(number) == paused {

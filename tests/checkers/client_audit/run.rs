@@ -48,7 +48,8 @@ impl<'a> Audit<'a> {
         for directory in 0..DIRECTORIES {
             Writer::open(ensemble, directory, Rng::with_seed(seed))?;
         }
-        let (mut programs, logs) = (Vec::new(), ensemble.directory(1).with_file_name("clients"));
+        let mut programs = Vec::new();
+        let logs = ensemble.directory(1).with_file_name("clients");
         // In pairs, because ten JVMs that start together starve each other's sessions.
         for library in Library::ALL {
             for tree in Tree::BOTH {
@@ -143,7 +144,8 @@ impl<'a> Audit<'a> {
                 Err(error) => return Some(Err(error)),
             };
             let has_marker = |program: &Program| {
-                let (application, tree) = (program.application(), &trees[&program.tree]);
+                let application = program.application();
+                let tree = &trees[&program.tree];
                 application.failure.is_some()
                     || tree.values().all(|mzxid| application.newest_event() >= *mzxid)
             };

@@ -75,7 +75,8 @@ impl Writer {
 
     /// Creates, writes or deletes any leaf but the marker.
     pub(super) fn change_any(&mut self) -> Result<()> {
-        let (leaf, may_delete) = (self.rng.usize(1..LEAVES), self.rng.usize(..4) == 0);
+        let leaf = self.rng.usize(1..LEAVES);
+        let may_delete = self.rng.usize(..4) == 0;
         self.change(leaf, may_delete)
     }
 

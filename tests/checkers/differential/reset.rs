@@ -121,7 +121,8 @@ impl SuperUser {
 /// Raises the versions of the reserved znodes to the higher of both servers.
 pub(super) fn equalize_versions(super_users: &mut [SuperUser; 2]) {
     let [one, other] = super_users;
-    let (ones, others) = (one.stats(), other.stats());
+    let ones = one.stats();
+    let others = other.stats();
     for (at, (a, b)) in ones.iter().zip(&others).enumerate() {
         let lacks =
             [b.version - a.version, b.aversion - a.aversion, b.cversion - a.cversion].map(|lack| lack.max(0));

@@ -216,7 +216,9 @@ fn read_operations(
 ) -> Result<Fields, Malformed> {
     let mut fields = Fields::new();
     for number in 0.. {
-        let (op, done, err) = (reader.int()?, reader.boolean()?, reader.int()?);
+        let op = reader.int()?;
+        let done = reader.boolean()?;
+        let err = reader.int()?;
         let head = if done { "end".into() } else { format!("{number}") };
         fields.push((head, FieldValue::Text(if op == -1 { "error".into() } else { operation_name(op) })));
         if err != -1 {
@@ -259,7 +261,8 @@ pub fn read_fields(table: FieldTable, r: &mut Reader) -> Result<Fields, Malforme
             FieldType::Acl => {
                 let entries = r.vector(|r| {
                     let perms = r.int()?;
-                    let (scheme, id) = (r.nullable_text()?, r.nullable_text()?);
+                    let scheme = r.nullable_text()?;
+                    let id = r.nullable_text()?;
                     Ok(format!(
                         "{}:{} may {perms}",
                         format_nullable(scheme.as_deref()),
@@ -270,7 +273,8 @@ pub fn read_fields(table: FieldTable, r: &mut Reader) -> Result<Fields, Malforme
             }
             FieldType::Identities => {
                 let mut identities = r.vector(|r| {
-                    let (scheme, user) = (r.nullable_text()?, r.nullable_text()?);
+                    let scheme = r.nullable_text()?;
+                    let user = r.nullable_text()?;
                     Ok(format!("{}:{}", format_nullable(scheme.as_deref()), format_nullable(user.as_deref())))
                 })?;
                 identities.iter_mut().for_each(|identities| identities.sort());
@@ -287,8 +291,10 @@ pub fn read_fields(table: FieldTable, r: &mut Reader) -> Result<Fields, Malforme
 }
 
 fn read_stat(r: &mut Reader, fields: &mut Fields) -> Result<(), Malformed> {
-    let (created, modified) = (r.long()?, r.long()?);
-    let (ctime, mtime) = (r.long()?, r.long()?);
+    let created = r.long()?;
+    let modified = r.long()?;
+    let ctime = r.long()?;
+    let mtime = r.long()?;
     let plain = |value: i32| FieldValue::Number(value.into());
     let stat = [
         ("czxid", FieldValue::Zxid(created)),

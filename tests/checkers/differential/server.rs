@@ -203,7 +203,8 @@ impl ServerClients {
 
     /// Sends requests, and then the barrier request if there is one.
     pub(super) fn send(&mut self, client: usize, requests: &[Request], barrier: Option<&Request>) {
-        let (base, excluded) = (self.base.0, &self.excluded);
+        let base = self.base.0;
+        let excluded = &self.excluded;
         let state = &mut self.clients[client];
         let mut out = BytesMut::new();
         for request in requests.iter().chain(barrier) {
@@ -288,7 +289,9 @@ impl ServerClients {
         };
         if xid == -1 {
             let mut message = Message { kind: MessageKind::Event, fields: header(self.format_zxid(zxid)) };
-            let (kind, state, path) = (r.int(), r.int(), r.nullable_text());
+            let kind = r.int();
+            let state = r.int();
+            let path = r.nullable_text();
             let path = path.ok().flatten().map_or("malformed".into(), |path| path.to_string());
             message.fields.push(("type".into(), kind.unwrap_or(i32::MIN).to_string()));
             message.fields.push(("state".into(), state.unwrap_or(i32::MIN).to_string()));

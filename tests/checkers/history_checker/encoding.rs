@@ -70,9 +70,12 @@ fn decode_answer(request: &Request, r: &mut Reader) -> Result<Answer, Malformed>
 
 fn decode_multi(parts: &[Request], r: &mut Reader) -> Result<Answer, Malformed> {
     const FAILED: i32 = -1;
-    let (mut answers, mut codes) = (Vec::new(), Vec::new());
+    let mut answers = Vec::new();
+    let mut codes = Vec::new();
     for part in parts {
-        let (kind, done, err) = (r.int()?, r.boolean()?, r.int()?);
+        let kind = r.int()?;
+        let done = r.boolean()?;
+        let err = r.int()?;
         if done {
             return Err(Malformed);
         }

@@ -259,7 +259,8 @@ impl History {
 
     /// Describes an operation in one line, for reports of violations.
     pub fn describe(&self, id: OperationId) -> String {
-        let (session, op) = (&self.sessions[id.session], self.op(id));
+        let session = &self.sessions[id.session];
+        let op = self.op(id);
         let reply = match &op.reply {
             None => "no reply".to_owned(),
             Some(Reply { at, zxid, result: Ok(Answer::Children(names, stat)), .. }) if names.len() > 12 => {

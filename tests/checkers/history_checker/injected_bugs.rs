@@ -224,7 +224,9 @@ fn reorder(history: &mut History, id: OperationId) -> bool {
     let Some(next) = history.sessions[id.session].ops.get(id.op + 1) else { return false };
     let (op, other) = (history.op(id), OperationId { op: id.op + 1, ..id });
     let (Some(first), Some(second)) = (&op.reply, &next.reply) else { return false };
-    let (first, second, is_same_connection) = (first.place, second.place, op.connection == next.connection);
+    let first = first.place;
+    let second = second.place;
+    let is_same_connection = op.connection == next.connection;
     if is_same_connection {
         for (id, place) in [(id, second), (other, first)] {
             if let Some(reply) = &mut history.op_mut(id).reply {
@@ -237,7 +239,8 @@ fn reorder(history: &mut History, id: OperationId) -> bool {
 
 fn decrease_zxid(history: &mut History, id: OperationId) -> bool {
     let Some(before) = id.op.checked_sub(1).map(|op| OperationId { op, ..id }) else { return false };
-    let (op, earlier) = (history.op(id), history.op(before));
+    let op = history.op(id);
+    let earlier = history.op(before);
     let has_moved = op.member != earlier.member;
     match earlier.zxid() {
         Some(zxid) if has_moved && !op.request.is_write() => replace_zxid(history, id, zxid - 1),

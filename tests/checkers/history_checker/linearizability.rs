@@ -64,7 +64,8 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
 /// that have sequential names, or whose parent was missing.
 fn calls_by_path(history: &History) -> BTreeMap<String, Vec<Call>> {
     let mut calls: BTreeMap<String, Vec<Call>> = BTreeMap::new();
-    let (mut created, mut excluded) = (HashSet::new(), HashSet::new());
+    let mut created = HashSet::new();
+    let mut excluded = HashSet::new();
     for session in &history.sessions {
         for (position, op) in session.ops.iter().enumerate() {
             record_names(op, &mut created, &mut excluded);

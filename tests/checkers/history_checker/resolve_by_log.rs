@@ -169,7 +169,8 @@ impl SessionMatcher<'_> {
             .filter(|(_, op)| op.request.is_write())
             .filter_map(|(index, op)| Some((op.zxid()?, index)))
             .collect();
-        let (mut next, mut ended) = (0, None);
+        let mut next = 0;
+        let mut ended = None;
         let mut matched = vec![false; ops.len()];
         for transaction in transactions {
             let Transaction { zxid, action, .. } = *transaction;
@@ -295,10 +296,8 @@ impl SessionMatcher<'_> {
             let has_duplicate =
                 ops.iter().zip(matched).any(|(other, matched)| *matched && other.request == op.request);
             if !has_duplicate {
-                let (id, later) = (
-                    OperationId { session: self.session_index, op: index },
-                    OperationId { session: self.session_index, op: later },
-                );
+                let id = OperationId { session: self.session_index, op: index };
+                let later = OperationId { session: self.session_index, op: later };
                 let text = format!(
                     "missing in the log, although a later request was executed: {} and {}",
                     self.history.describe(id),

@@ -41,7 +41,8 @@ pub fn create_permanent_znodes(root: &str) -> Vec<Request> {
 impl Workload {
     /// `number` must be unique in the round.
     pub fn new(root: &str, number: u64) -> Self {
-        let (versions, own_sequential_znodes) = (Vec::new(), Vec::new());
+        let versions = Vec::new();
+        let own_sequential_znodes = Vec::new();
         Self {
             root: root.to_owned(),
             data_prefix: format!("s{number}"),
@@ -120,7 +121,8 @@ impl Workload {
     }
 
     fn random_create(&mut self, rng: &mut Rng) -> Request {
-        let (path, data) = (self.random_temporary_znode(rng), self.next_data(rng));
+        let path = self.random_temporary_znode(rng);
+        let data = self.next_data(rng);
         let lifetime = match path.rsplit_once('/') {
             Some((parent, _)) if parent.ends_with("/e") => Lifetime::Ephemeral,
             Some((parent, _)) if parent.ends_with("/k") => Lifetime::Container,
@@ -160,7 +162,8 @@ impl Workload {
 
     /// A znode that is created and deleted again and again.
     fn random_temporary_znode(&mut self, rng: &mut Rng) -> String {
-        let (root, number) = (&self.root, rng.usize(..ZNODES));
+        let root = &self.root;
+        let number = rng.usize(..ZNODES);
         match rng.u8(..8) {
             0..4 => format!("{root}/n/{number}"),
             4..6 => format!("{root}/e/{number}"),

@@ -136,7 +136,9 @@ impl<'a> SessionCheck<'a> {
                 }
                 None => {
                     by_path.entry(event.path).or_default().push(position);
-                    let (is_replaced, is_late, received_late) = (false, false, 0);
+                    let is_replaced = false;
+                    let is_late = false;
+                    let received_late = 0;
                     events.push(EventState {
                         expected: event,
                         count: 1,
@@ -219,12 +221,14 @@ impl<'a> SessionCheck<'a> {
     fn event_received(&mut self, zxid: i64, kind: EventKind, path: PathId, at: Millis) {
         self.counts.events += 1;
         self.connection_events += 1;
-        let (last_event, highest_zxid) = (self.last_event, self.highest_zxid);
+        let last_event = self.last_event;
+        let highest_zxid = self.highest_zxid;
         self.last_event = self.last_event.max(zxid);
         let Some(&position) = self.by_event.get(&(zxid, kind, path)) else {
             return self.unexpected_event(zxid, kind, path);
         };
-        let (connection, connect_zxid) = (self.connection, self.connect_zxid);
+        let connection = self.connection;
+        let connect_zxid = self.connect_zxid;
         let state = &mut self.events[position];
         let received_here = if state.received_on.0 == connection { state.received_on.1 + 1 } else { 1 };
         state.received_on = (connection, received_here);
@@ -238,7 +242,8 @@ impl<'a> SessionCheck<'a> {
         let is_new = received_here > state.received && received_here <= state.count;
         let requirement = state.expected.requirement;
         state.received = state.received.max(received_here).min(state.count);
-        let (late, disordered) = (is_new && zxid <= highest_zxid, zxid < last_event);
+        let late = is_new && zxid <= highest_zxid;
+        let disordered = zxid < last_event;
         if late || disordered {
             state.is_late = true;
         }
@@ -277,8 +282,9 @@ impl<'a> SessionCheck<'a> {
     /// as an older version. It counts as the first expected event of its type that it can be.
     fn event_received_without_zxid(&mut self, kind: EventKind, path: PathId) {
         self.counts.events += 1;
-        let (highest_zxid, connect_zxid, connection) =
-            (self.highest_zxid, self.connect_zxid, self.connection);
+        let highest_zxid = self.highest_zxid;
+        let connect_zxid = self.connect_zxid;
+        let connection = self.connection;
         let positions = self.by_path.get(&path).map_or(&[][..], Vec::as_slice);
         let fits = |state: &EventState| {
             state.expected.kind == kind && state.expected.zxid > highest_zxid && state.received < state.count

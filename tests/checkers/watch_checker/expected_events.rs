@@ -210,7 +210,8 @@ fn watch_periods(log: &SessionLog, faults: &[FaultRecord]) -> Vec<WatchPeriod> {
         pending: VecDeque::new(),
         connection: 0,
     };
-    let (mut current_member, mut connected_at) = (0, 0);
+    let mut current_member = 0;
+    let mut connected_at = 0;
     for observation in &log.observations {
         match *observation {
             Observation::Connected { member, at, .. } => {

@@ -47,7 +47,8 @@ pub fn explain(paths: &Paths, history: &History, violation: &Violation) -> Strin
     for observation in log.observations[until..].iter().filter(is_relevant).take(ZNODE_OBSERVATIONS) {
         let _written = writeln!(text, "    . {}", describe(paths, observation));
     }
-    let (began, ended) = (time_at(log, from), time_at(log, until.saturating_sub(1)));
+    let began = time_at(log, from);
+    let ended = time_at(log, until.saturating_sub(1));
     for fault in &history.faults {
         if fault.from <= ended.saturating_add(1_000) && fault.until.saturating_add(3_000) >= began {
             let _written = writeln!(text, "    ! {fault:?}");

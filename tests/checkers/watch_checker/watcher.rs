@@ -77,8 +77,11 @@ impl Watcher {
             }
             _ => (Watch::Recursive, targets.busy_subtrees[client.rng.usize(..targets.busy_subtrees.len())]),
         };
-        let (active, to_set, to_remove) = (HashMap::new(), vec![first], Vec::new());
-        let (to_set_later, sets_at_once) = (Vec::new(), client.rng.bool());
+        let active = HashMap::new();
+        let to_set = vec![first];
+        let to_remove = Vec::new();
+        let to_set_later = Vec::new();
+        let sets_at_once = client.rng.bool();
         Self {
             client,
             writes: TrackedWrites::new(own_znode),
@@ -222,7 +225,8 @@ impl Watcher {
         };
         // Events before the reply belong to an older watch.
         self.remove_fired_watches();
-        let (zxid, at) = (reply.zxid, self.client.context.now());
+        let zxid = reply.zxid;
+        let at = self.client.context.now();
         self.client.log.observations.push(Observation::WatchSet { watch, path, zxid, at });
         self.active.insert((path, watch.slot()), ActiveWatch { watch, zxid, at, is_replicated: false });
         Ok(())
@@ -245,7 +249,8 @@ impl Watcher {
         if ![0, NO_WATCHER].contains(&reply.err) {
             self.client.log.violations.push(format!("cannot remove watch {watch:?}: {reply:?}"));
         }
-        let (zxid, at) = (reply.zxid, self.client.context.now());
+        let zxid = reply.zxid;
+        let at = self.client.context.now();
         self.client.log.observations.push(Observation::WatchRemoved { watch, path, zxid, at });
         Ok(())
     }

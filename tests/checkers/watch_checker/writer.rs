@@ -60,7 +60,8 @@ impl Writer {
     }
 
     fn write_randomly(&mut self) -> Result<(), Disconnected> {
-        let (client, writes) = (&mut self.client, &mut self.writes);
+        let client = &mut self.client;
+        let writes = &mut self.writes;
         let rng = &mut client.rng;
         let &(path, ref children) = &self.znodes.znodes[rng.usize(..self.znodes.znodes.len())];
         let existing: Vec<PathId> = children.iter().copied().filter(|child| writes.exists(*child)).collect();

@@ -152,7 +152,9 @@ impl Reply {
         self.read(|r| {
             let mut errors = Vec::new();
             loop {
-                let (kind, done, err) = (r.int()?, r.boolean()?, r.int()?);
+                let kind = r.int()?;
+                let done = r.boolean()?;
+                let err = r.int()?;
                 if done {
                     return Ok(errors);
                 }
@@ -253,7 +255,9 @@ fn read_connect_response(frame: Bytes) -> Result<ConnectResponse, Malformed> {
 
 fn read_packet(frame: Bytes) -> Result<Packet, Malformed> {
     let mut r = Reader::new(frame);
-    let (xid, zxid, err) = (r.int()?, r.long()?, r.int()?);
+    let xid = r.int()?;
+    let zxid = r.long()?;
+    let err = r.int()?;
     if xid != -1 {
         return Ok(Packet::Reply(Reply { xid, zxid, err, body: r.rest() }));
     }

@@ -107,7 +107,8 @@ impl Ensemble {
         let mut ports = PortRange::reserve()?;
         let directory =
             tempfile::Builder::new().prefix("ensemble-").tempdir_in(options.parent_directory())?;
-        let (mut members, mut peer_ports) = (Vec::new(), Vec::new());
+        let mut members = Vec::new();
+        let mut peer_ports = Vec::new();
         for id in 1..=options.members + usize::from(options.has_reference_observer) {
             let client = SocketAddr::from((Ipv4Addr::LOCALHOST, ports.take()?));
             peer_ports.push((id, ports.take()?, ports.take()?));
@@ -169,7 +170,8 @@ impl Ensemble {
             }
             std::fs::write(member.directory.join("zoo.cfg"), cfg)?;
         }
-        let (server, flags) = (options.server, options.jvm_flags.clone());
+        let server = options.server;
+        let flags = options.jvm_flags.clone();
         let mut preload = Vec::new();
         if options.has_disk_faults {
             preload.push(preload::compile_library(disk_faults::SOURCE)?);
@@ -263,7 +265,8 @@ impl Ensemble {
     pub fn start_member(&mut self, id: usize) {
         let member = &mut self.members[id - 1];
         assert!(member.child.is_none(), "member {id} runs already");
-        let (zoo_cfg, log) = (member.directory.join("zoo.cfg"), member.directory.join("log"));
+        let zoo_cfg = member.directory.join("zoo.cfg");
+        let log = member.directory.join("log");
         let child = self.server.spawn(member.binary.as_deref(), &zoo_cfg, &log, &self.flags, &self.preload);
         member.child = Some(child.unwrap_or_else(|error| panic!("start member {id}: {error:#}")));
     }

@@ -87,7 +87,8 @@ fn next_frame(file: &[u8]) -> (u64, usize) {
     let number = |at: usize| {
         file.get(at..at + 8).map(|bytes| u64::from_le_bytes(bytes.try_into().expect("the slice has 8 bytes")))
     };
-    let (mut next, mut at) = (None, FIRST_FRAME_OFFSET);
+    let mut next = None;
+    let mut at = FIRST_FRAME_OFFSET;
     while let Some(found) = number(at).filter(|found| *found > 0 && next.is_none_or(|next| *found == next)) {
         let length = number(at + 8).and_then(|length| usize::try_from(length).ok()).unwrap_or_default();
         (next, at) = (Some(found + 1), (at + FRAME_HEADER_BYTES + length).next_multiple_of(8));

@@ -35,7 +35,9 @@ pub fn inject_faults(
     time: Duration,
     mut on_fault: impl FnMut(&InjectedFault),
 ) -> Vec<InjectedFault> {
-    let (began, mut faults, mut remaining) = (Instant::now(), Vec::new(), Vec::new());
+    let began = Instant::now();
+    let mut faults = Vec::new();
+    let mut remaining = Vec::new();
     while began.elapsed() < time {
         let pause = Duration::from_millis(rng.u64(50..1_500));
         std::thread::sleep(pause.min(time.saturating_sub(began.elapsed())));
@@ -45,7 +47,8 @@ pub fn inject_faults(
         }
         let Some(kind) = remaining.pop() else { continue };
         let mut inject_next = |kind, rng: &mut Rng| {
-            let (member, started_at) = (choose_member(ensemble, rng), began.elapsed());
+            let member = choose_member(ensemble, rng);
+            let started_at = began.elapsed();
             let description = inject(kind, member, ensemble, rng);
             InjectedFault { kind, member, description, started_at, recovery_time: Duration::ZERO }
         };

@@ -192,7 +192,8 @@ fn receive_records(relay: SocketAddr, certificates: &Certificates, requests: &[u
 
     let mut encrypted = Vec::new();
     socket.read_to_end(&mut encrypted).unwrap();
-    let (mut rest, mut records) = (&encrypted[..], Vec::new());
+    let mut rest = &encrypted[..];
+    let mut records = Vec::new();
     while let [_, _, _, high, low, ..] = *rest {
         let mut record = rest.split_off(..5 + usize::from(u16::from_be_bytes([high, low]))).unwrap();
         while !record.is_empty() {

@@ -57,7 +57,8 @@ fn no_verdict_is_false_under_faults_restarts_and_wrapped_rings() {
     let mut ensemble = Ensemble::start(
         &options.with_config_line("maxSessionTimeout=3600000").with_config_line("maxClientCnxns=0"),
     );
-    let (mut random, mut incidents) = (Rng::with_seed(test_seed()), Incidents::default());
+    let mut random = Rng::with_seed(test_seed());
+    let mut incidents = Incidents::default();
     let mut faults = [
         Fault::Kill,
         Fault::CutOff,
@@ -125,8 +126,8 @@ fn inject(ensemble: &mut Ensemble, fault: Fault, victim: usize) -> usize {
             }
         }
         Fault::WrapRings => {
-            let (mut client, paths) =
-                (ensemble.open(victim), Vec::from_iter((0..500).map(|number| format!("/busy-{number}"))));
+            let mut client = ensemble.open(victim);
+            let paths = Vec::from_iter((0..500).map(|number| format!("/busy-{number}")));
             let multis =
                 [create, Op::delete].map(|op| Op::multi(&Vec::from_iter(paths.iter().map(|path| op(path)))));
             for _ in 0..12 {
@@ -136,7 +137,8 @@ fn inject(ensemble: &mut Ensemble, fault: Fault, victim: usize) -> usize {
             }
         }
         Fault::WrapHistory => {
-            let (mut client, long) = (ensemble.open(victim), format!("/{}", "x".repeat(500_000)));
+            let mut client = ensemble.open(victim);
+            let long = format!("/{}", "x".repeat(500_000));
             run(&mut client, &[create(&long)]);
             (0..=proto::limits::HISTORY_BYTES_MAX / 500_000).for_each(|_| run(&mut client, &[set(&long)]));
             run(&mut client, &[Op::delete(&long)]);
@@ -231,7 +233,8 @@ impl Incidents {
 fn ask_all(questions: &[(SocketAddr, (&String, &Truth))], context: &str) -> Vec<(String, String)> {
     let check = |(member, (question, truth)): &(SocketAddr, (&String, &Truth))| {
         let answer = ask(*member, question);
-        let (verdict, text) = (answer["verdict"].as_str().unwrap_or("none"), answer["text"].to_string());
+        let verdict = answer["verdict"].as_str().unwrap_or("none");
+        let text = answer["text"].to_string();
         let has_right_name = !text.contains("ession 0x") || text.contains(&truth.names);
         let is_true = verdict == "unknown" || truth.verdicts.contains(&verdict) && has_right_name;
         assert!(is_true, "{context}: {question} at {member} should be {truth:?}: {answer:#}");

@@ -191,7 +191,9 @@ impl Pipeline {
         let thread = std::thread::spawn(move || {
             let mut created = Vec::new();
             let mut in_flight = VecDeque::new();
-            let (mut sent, mut zxid, mut longest_wait) = (0, 0, Duration::ZERO);
+            let mut sent = 0;
+            let mut zxid = 0;
+            let mut longest_wait = Duration::ZERO;
             for request in 0..REQUESTS {
                 while sent < REQUESTS.min(request + IN_FLIGHT) {
                     in_flight.push_back(connection.send(&request_at(number, sent)).unwrap());
@@ -247,7 +249,8 @@ fn abandoned_reconnect_does_not_take_the_session_from_its_connection() {
     let mut ensemble = Ensemble::start_three();
     let leader = ensemble.wait_for_leader();
     let others = ensemble.others(leader);
-    let (frozen, remaining) = (others[0], others[1]);
+    let frozen = others[0];
+    let remaining = others[1];
     let (mut client, response) = Connection::open(ensemble.address(frozen), TIMEOUT_MS);
     // The writes of this client follow the connect request on the same stream to the leader.
     let (mut witness, _) = Connection::open(ensemble.address(remaining), TIMEOUT_MS);
@@ -277,7 +280,8 @@ fn reads_continue_and_writes_wait_without_a_leader() {
     let mut ensemble = Ensemble::start_three();
     let leader = ensemble.wait_for_leader();
     let others = ensemble.others(leader);
-    let (remaining, frozen) = (others[0], others[1]);
+    let remaining = others[0];
+    let frozen = others[1];
     // A member without a leader disconnects its clients after a third of their timeout. An election
     // on a busy machine may take seconds.
     const LONG_TIMEOUT_MS: i32 = 40_000;

@@ -209,7 +209,8 @@ fn minority_disconnects_its_clients_although_its_old_leader_answers() {
 #[test]
 fn member_that_cannot_reach_its_leader_disconnects_its_clients() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_relays().with_slow_elections());
-    let (leader, member) = (ensemble.wait_for_leader(), ensemble.follower());
+    let leader = ensemble.wait_for_leader();
+    let member = ensemble.follower();
     let block_link = || ensemble.relay(member, leader).unwrap().block();
     check_client_moves(ensemble.address(member), ensemble.address(leader), block_link);
     // The member still receives heartbeats, so it starts no election, and serves again as soon as

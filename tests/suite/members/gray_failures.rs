@@ -57,7 +57,8 @@ fn start_with_pipes(options: &EnsembleOptions) -> (Ensemble, Vec<File>) {
     let mut ensemble = Ensemble::prepare(options);
     let mut pipes = Vec::new();
     for id in ensemble.ids() {
-        let (script, pipe) = (ensemble.directory(id).join("corral"), ensemble.directory(id).join("pipe"));
+        let script = ensemble.directory(id).join("corral");
+        let pipe = ensemble.directory(id).join("pipe");
         rustix::fs::mknodat(CWD, &pipe, FileType::Fifo, Mode::RWXU, 0).unwrap();
         pipes.push(rustix::fs::open(&pipe, OFlags::RDWR | OFlags::NONBLOCK, Mode::empty()).unwrap().into());
         let binary = corral_binary().unwrap();
@@ -195,7 +196,8 @@ fn client_with_a_long_timeout_leaves_an_isolated_member_and_keeps_its_session() 
 #[test]
 fn follower_that_cannot_forward_a_write_disconnects_its_clients_and_says_so() {
     let ensemble = Ensemble::start(&options().with_relays().with_quick_timers());
-    let (leader, follower) = (ensemble.wait_for_leader(), ensemble.follower());
+    let leader = ensemble.wait_for_leader();
+    let follower = ensemble.follower();
     let (mut client, _) = Connection::open(ensemble.address(follower), TIMEOUT_MS);
 
     let relay = ensemble.relay(follower, leader).unwrap();

@@ -69,7 +69,8 @@ fn first_client_of_a_new_ensemble_finds_all_flags_and_they_are_no_znodes() {
 fn writes_are_announced_and_accepted_only_once_their_level_is_in_force() {
     let ensemble = Ensemble::start(&options(1).with_config_line("corral.featureLevelMax=1"));
     ensemble.wait_for_metric(1, "corral_feature_level", 1);
-    let (mut early, mut refused) = (open_keeper(&ensemble, 1), open_keeper(&ensemble, 1));
+    let mut early = open_keeper(&ensemble, 1);
+    let mut refused = open_keeper(&ensemble, 1);
     assert_eq!(flags(&mut early), [0xc0, 0x22]);
     assert_eq!(early.call(&Op::multi(&[create_if_not_exists("/a")])).err, -5);
     assert_eq!(refused.call(&create_if_not_exists("/a")).err, -6);
@@ -85,7 +86,8 @@ fn writes_are_announced_and_accepted_only_once_their_level_is_in_force() {
 #[test]
 fn port_selects_the_dialect() {
     let ensemble = Ensemble::start(&options(1));
-    let (mut keeper, mut plain) = (open_keeper(&ensemble, 1), ensemble.open(1));
+    let mut keeper = open_keeper(&ensemble, 1);
+    let mut plain = ensemble.open(1);
     let missing = multi_read(&[Op::get_data("/none", false)]);
     assert_eq!(keeper.call(&missing).body, results(&[(4, -101, b"")]));
     assert_eq!(plain.call(&missing).body, results(&[(-1, -101, &(-101_i32).to_be_bytes())]));
@@ -166,7 +168,8 @@ fn only_a_multi_read_may_exceed_the_limits_of_the_client_port() {
 #[test]
 fn keepers_writes_survive_a_kill_and_their_missed_events_reach_a_client_of_the_ordinary_port() {
     let mut ensemble = Ensemble::start(&options(3));
-    let (leader, follower) = (ensemble.wait_for_leader(), ensemble.follower());
+    let leader = ensemble.wait_for_leader();
+    let follower = ensemble.follower();
     let (mut watcher, session) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
     assert_eq!(watcher.call(&Op::add_watch("/a", 1)).err, 0);
     let seen = watcher.call(&Op::create("/replicates-the-watch", b"", PERSISTENT)).zxid;
@@ -211,8 +214,8 @@ fn audit_log_and_explanations_name_keepers_writes() {
 #[test]
 fn each_port_has_its_own_error_at_the_memory_limit() {
     let ensemble = Ensemble::start(&options(1).with_config_line("corral.memoryMaxMiB=16"));
-    let (mut plain, large) =
-        (ensemble.open(1), Op::create("/n", &vec![0; 500_000], harness::op::flags::SEQUENTIAL));
+    let mut plain = ensemble.open(1);
+    let large = Op::create("/n", &vec![0; 500_000], harness::op::flags::SEQUENTIAL);
     assert_eq!(wait::until("a write failed", || Some(plain.call(&large).err).filter(|code| *code != 0)), -1);
     assert_eq!(open_keeper(&ensemble, 1).call(&large).err, -7);
 }

@@ -105,7 +105,8 @@ fn missing_events(records: &[WriteRecord], received: &[ReceivedEvent]) -> Vec<St
             record.fixed_names.iter().filter(|(_, acknowledged)| **acknowledged).map(|(path, _)| path);
         let created = named.chain(record.sequential.keys()).filter(|path| times(CREATED, path) != 1);
         missing.extend(created.map(|path| format!("creation of {path}")));
-        let (counter, count) = (format!("{}/counter", record.root()), record.counter_writes);
+        let counter = format!("{}/counter", record.root());
+        let count = record.counter_writes;
         let changes = times(DATA_CHANGED, &counter);
         if changes < count.acknowledged || changes > count.acknowledged + count.unknown {
             missing.push(format!("{counter}: {changes} change events for {count:?}"));
@@ -160,12 +161,15 @@ fn slow_member_does_not_make_the_logs_of_others_grow_without_limit() {
     ensemble.wait_until_serving();
     assert_eq!(ensemble.wait_for_leader(), leader);
 
-    let (stop, written) = (AtomicBool::new(false), AtomicU64::new(0));
+    let stop = AtomicBool::new(false);
+    let written = AtomicU64::new(0);
     let log = ensemble.directory(leader).join("data/log");
     let mut largest = 0;
     std::thread::scope(|scope| {
         for writer in 0..WRITERS {
-            let (address, stop, written) = (ensemble.address(leader), &stop, &written);
+            let address = ensemble.address(leader);
+            let stop = &stop;
+            let written = &written;
             scope.spawn(move || write_until_stopped(address, writer, stop, written));
         }
         // Write several times the limit, and until the slow member has needed a snapshot.
@@ -175,7 +179,8 @@ fn slow_member_does_not_make_the_logs_of_others_grow_without_limit() {
             (has_snapshot && written.load(Ordering::SeqCst) > 8 * (LOG_MIB << 20)).then_some(())
         });
         stop.store(true, Ordering::SeqCst);
-        let (written, largest) = (written.load(Ordering::SeqCst) >> 20, largest >> 20);
+        let written = written.load(Ordering::SeqCst) >> 20;
+        let largest = largest >> 20;
         eprintln!("wrote {written} MiB; the leader's log took up to {largest} MiB");
         assert!(done.is_some(), "the slow member received no snapshot:\n{}", ensemble.log(slow));
     });

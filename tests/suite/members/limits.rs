@@ -169,7 +169,8 @@ fn throttled_requests_wait_and_are_then_answered() {
         "corral.syncDelayMs=100",
     ];
     let Some(ensemble) = start_standalone(&lines) else { return };
-    let (mut one, mut other) = (ensemble.open(1), ensemble.open(1));
+    let mut one = ensemble.open(1);
+    let mut other = ensemble.open(1);
     let ops = |name: &str| (0..5).map(|number| create(&format!("/{name}-{number}"), 1)).collect::<Vec<_>>();
     send_at_once(&mut one, &ops("one"));
     send_at_once(&mut other, &ops("other"));
@@ -262,7 +263,8 @@ fn total_size_of_large_requests_is_limited() {
     greedy.expect_disconnect();
     ensemble.wait_for_metric(1, "large_requests_rejected", 1);
 
-    let (mut one, mut other) = (ensemble.open(1), ensemble.open(1));
+    let mut one = ensemble.open(1);
+    let mut other = ensemble.open(1);
     let large = || Op::set_data("/", &[7; 2_000], -1);
     let are_two_in_flight = || (ensemble.metric(1, "outstanding_requests") >= 2).then_some(());
     // The first two are in flight for only one sync. A stalled test misses that and tries again.
@@ -289,7 +291,8 @@ fn writes_of_a_busy_client_do_not_delay_other_clients() {
     let Some(ensemble) = start_standalone(&["corral.syncDelayMs=1000", "globalOutstandingLimit=150"]) else {
         return;
     };
-    let (mut greedy, mut modest) = (ensemble.open(1), ensemble.open(1));
+    let mut greedy = ensemble.open(1);
+    let mut modest = ensemble.open(1);
     assert_eq!(modest.call(&create("/modest", 1)).err, 0);
     let ops: Vec<Op> = (0..1_000).map(|number| create(&format!("/greedy-{number}"), 1)).collect();
     send_at_once(&mut greedy, &ops);

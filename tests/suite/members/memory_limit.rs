@@ -53,7 +53,8 @@ impl Writer {
         let mut members = members.to_vec();
         members.rotate_left(number);
         let session = Session::open(&members, TIMEOUT_MS).expect("a session");
-        let (existing, unknown) = (BTreeSet::new(), BTreeSet::new());
+        let existing = BTreeSet::new();
+        let unknown = BTreeSet::new();
         Self { session, number, next: 0, existing, unknown, unexpected: Vec::new() }
     }
 
@@ -158,7 +159,8 @@ fn check_requests_that_add_no_data(client: &mut Connection, writer: &mut Writer)
         reply => reply.err,
     };
     let name = writer.existing.pop_first().unwrap();
-    let (path, other) = (format!("{ROOT}/{name}"), format!("{ROOT}/{name}'"));
+    let path = format!("{ROOT}/{name}");
+    let other = format!("{ROOT}/{name}'");
     assert_eq!(err(&Op::get_data(&path, false)), 0);
     assert_eq!(err(&Op::create("/full/more", b"", PERSISTENT)), SYSTEM_ERROR);
     assert_eq!(err(&Op::create("/full/more", b"", EPHEMERAL)), SYSTEM_ERROR);
@@ -215,7 +217,8 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
     check(&ensemble, &writers);
 
     ensemble.wait_until_recovered();
-    let (stop, rejected) = (AtomicBool::new(false), AtomicU64::new(0));
+    let stop = AtomicBool::new(false);
+    let rejected = AtomicU64::new(0);
     let leader = ensemble.wait_for_leader();
     std::thread::scope(|scope| {
         for writer in &mut writers {

@@ -166,7 +166,8 @@ fn leader_that_moves_to_a_port_where_it_cannot_listen_hands_over() {
 
 /// Returns a new peer port for a member, and its server line with that port.
 fn line_with_new_ports(ensemble: &Ensemble, id: usize, ports: &mut PortRange) -> (u16, String) {
-    let (port, election_port) = (ports.take().unwrap(), ports.take().unwrap());
+    let port = ports.take().unwrap();
+    let election_port = ports.take().unwrap();
     (port, format!("server.{id}=127.0.0.1:{port}:{election_port}:participant;{}", ensemble.address(id)))
 }
 
@@ -174,7 +175,8 @@ fn line_with_new_ports(ensemble: &Ensemble, id: usize, ports: &mut PortRange) ->
 fn running_member_listens_on_the_port_that_a_reconfig_gives_it() {
     let mut ensemble = start_first(3, 3);
     ensemble.wait_until_recovered();
-    let (moved, mut ports) = (ensemble.follower(), PortRange::reserve().unwrap());
+    let moved = ensemble.follower();
+    let mut ports = PortRange::reserve().unwrap();
     let (port, line) = line_with_new_ports(&ensemble, moved, &mut ports);
     assert_eq!(open_as_super_user(&ensemble, ensemble.wait_for_leader()).call(&join(&line).to_op()).err, 0);
     harness::wait::until("it listened", || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
@@ -189,7 +191,8 @@ fn running_member_listens_on_the_port_that_a_reconfig_gives_it() {
 fn member_that_missed_the_reconfig_of_its_port_learns_it_from_its_peers() {
     let mut ensemble = start_first(3, 3);
     ensemble.wait_until_recovered();
-    let (moved, mut ports) = (ensemble.follower(), PortRange::reserve().unwrap());
+    let moved = ensemble.follower();
+    let mut ports = PortRange::reserve().unwrap();
     let (_, line) = line_with_new_ports(&ensemble, moved, &mut ports);
     ensemble.stop(moved);
     assert_eq!(open_as_super_user(&ensemble, ensemble.wait_for_leader()).call(&join(&line).to_op()).err, 0);
@@ -207,7 +210,8 @@ fn voter_that_a_quorum_needs_does_not_move_while_another_is_down() {
     ensemble.wait_until_recovered();
     ensemble.kill(ensemble.follower());
     ensemble.wait_until_serving();
-    let (leader, moved) = (ensemble.wait_for_leader(), ensemble.follower());
+    let leader = ensemble.wait_for_leader();
+    let moved = ensemble.follower();
     ensemble.wait_for_line(leader, &["follower is not responding"]);
     let mut client = open_as_super_user(&ensemble, leader);
     // The member answers under this name too, as a new host would.

@@ -192,12 +192,14 @@ struct WriteGaps {
 
 impl WriteGaps {
     fn start(load: &Load) -> Self {
-        let (now, acknowledged) = (Instant::now(), load.acknowledged());
+        let now = Instant::now();
+        let acknowledged = load.acknowledged();
         Self { start: now, acknowledged, last: (now, acknowledged), longest_gap: Duration::ZERO }
     }
 
     fn sample(&mut self, load: &Load) {
-        let (now, acknowledged) = (Instant::now(), load.acknowledged());
+        let now = Instant::now();
+        let acknowledged = load.acknowledged();
         if acknowledged > self.last.1 {
             self.longest_gap = self.longest_gap.max(now - self.last.0);
             self.last = (now, acknowledged);
@@ -271,7 +273,8 @@ fn frozen_standalone_server_expires_no_session() {
 
 /// Waits for this time. The passage of time is what is tested, so there is no event to wait for.
 fn pass_time(ms: i32, idle_sessions: &IdleSessions) {
-    let (start, time) = (Instant::now(), Duration::from_millis(u64::try_from(ms).unwrap()));
+    let start = Instant::now();
+    let time = Duration::from_millis(u64::try_from(ms).unwrap());
     wait::until("the time had passed", || {
         assert_eq!(idle_sessions.expired(), 0, "number of expired sessions");
         (start.elapsed() >= time).then_some(())

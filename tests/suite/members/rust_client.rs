@@ -145,7 +145,8 @@ async fn rust_client_receives_every_event_while_members_crash() {
     let session = client.session_id();
     let mut events = client.watch(ROOT, zk::AddWatchMode::PersistentRecursive).await.unwrap();
     let received = tokio::spawn(async move {
-        let (mut received, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut received = Vec::new();
+        let mut seen = BTreeSet::new();
         // A write to the root marks the end of the changes.
         loop {
             let event = events.changed().await;

@@ -121,7 +121,8 @@ fn append_unknown_change(dir: &Path) {
     let mut bytes = fs::read(&newest).unwrap();
     let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap());
     let salt = u32::from_le_bytes(bytes[8..12].try_into().unwrap());
-    let (mut at, mut last) = (16, 0);
+    let mut at = 16;
+    let mut last = 0;
     while number(at) > 0 {
         last = number(at);
         at = (at + 24 + usize::try_from(number(at + 8)).unwrap()).next_multiple_of(8);
@@ -131,7 +132,8 @@ fn append_unknown_change(dir: &Path) {
         crc.update(bytes);
         crc.finalize()
     };
-    let (header, change) = ([last + 1, 1].map(u64::to_le_bytes).concat(), [99]);
+    let header = [last + 1, 1].map(u64::to_le_bytes).concat();
+    let change = [99];
     let header_checksum = checksum(salt, &header);
     let frame = [
         &*header,

@@ -18,7 +18,9 @@ pub(crate) fn first_invented(
     let paths = applied.paths();
     let promised_from = applied.newest_level_from.get().copied().unwrap_or(i64::MAX);
 
-    let (mut seen, mut first_watch, mut one_shots) = (0, i64::MAX, BTreeMap::new());
+    let mut seen = 0;
+    let mut first_watch = i64::MAX;
+    let mut one_shots = BTreeMap::new();
     for observation in &log.observations {
         match *observation {
             Observation::Connected { last_zxid, .. } => seen = last_zxid,

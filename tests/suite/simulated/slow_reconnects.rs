@@ -148,7 +148,8 @@ fn attach_proves_nothing_after_a_third_of_the_timeout() {
 fn member_that_has_lagged_does_not_take_an_old_attach_for_a_recent_one() {
     check(async |client| {
         let leader = client.controls.leader().ok_or("no leader")?;
-        let (follower, request) = (if leader == 1 { 2 } else { 1 }, client.request());
+        let follower = if leader == 1 { 2 } else { 1 };
+        let request = client.request();
         client.controls.isolate(&[follower]);
         tokio::join!(client.connect(leader, &request), sleep(Duration::from_millis(1_500)));
         client.controls.isolate(&[]);

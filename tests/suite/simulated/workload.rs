@@ -77,7 +77,8 @@ impl SessionWorkload {
 
 impl Workload for SessionWorkload {
     fn member_starts(&self, member: MemberId, boot: u64) -> Arc<dyn ApplyListener> {
-        let (applied, listener) = (self.applied.clone(), self.members.prepare(member, boot));
+        let applied = self.applied.clone();
+        let listener = self.members.prepare(member, boot);
         Arc::new(Recorder { applied, listener, existing: Mutex::default() })
     }
 

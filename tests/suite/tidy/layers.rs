@@ -119,7 +119,8 @@ fn first_names(code: &str, prefix: &str) -> BTreeSet<String> {
         match rest.strip_prefix('{') {
             None => drop(names.insert(identifier(rest))),
             Some(group) => {
-                let (mut depth, mut expecting) = (0, true);
+                let mut depth = 0;
+                let mut expecting = true;
                 for (index, c) in group.char_indices() {
                     match c {
                         '{' => depth += 1,
@@ -146,7 +147,8 @@ fn identifier(text: &str) -> String {
 /// Whether the code uses this crate, in a path or in a `use` of its own.
 pub(crate) fn names_crate(code: &str, krate: &str) -> bool {
     code.match_indices(krate).any(|(start, _)| {
-        let (before, after) = (&code[..start], &code[start + krate.len()..]);
+        let before = &code[..start];
+        let after = &code[start + krate.len()..];
         let begins = !before.ends_with(|c: char| c.is_alphanumeric() || c == '_' || c == ':');
         let path = after.starts_with("::") || (before.ends_with("use ") && after.starts_with(';'));
         begins && path

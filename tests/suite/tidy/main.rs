@@ -123,7 +123,8 @@ fn sections_cited_in_comments_exist() {
         .filter(|line| line.starts_with('#'))
         .map(|line| line.trim_start_matches(|c: char| "#. ".contains(c) || c.is_ascii_digit()))
         .collect();
-    let (mut cited, mut violations) = (0, Vec::new());
+    let mut cited = 0;
+    let mut violations = Vec::new();
     for file in rust_files(&root()) {
         let text = fs::read_to_string(&file).unwrap();
         for section in sections(&text) {
@@ -167,7 +168,8 @@ fn make_commands_in_documents_exist() {
 
 #[test]
 fn links_lead_to_files_and_headings() {
-    let (mut checked, mut violations) = (0, Vec::new());
+    let mut checked = 0;
+    let mut violations = Vec::new();
     for file in files(&root(), &|path| path.extension().is_some_and(|extension| extension == "md")) {
         for link in links(&fs::read_to_string(&file).unwrap()) {
             let (path, anchor) = link.split_once('#').unwrap_or((link, ""));

@@ -128,7 +128,8 @@ impl TraceRunner {
         for word in ["has", "it", "from", "a", "snapshot"] {
             words.expect(word)?;
         }
-        let (home, previous) = (self.member("home")?, self.snapshots);
+        let home = self.member("home")?;
+        let previous = self.snapshots;
         let ensemble = self.ensemble()?;
         self.snapshots = wait::until("home received another snapshot", || {
             let count = ensemble.log(home).matches("the state was replaced by a snapshot").count();
@@ -171,7 +172,8 @@ impl TraceRunner {
         }
         match verb {
             "get" | "exists" | "ls" => {
-                let (path, watch) = (words.next()?, words.flag("watch"));
+                let path = words.next()?;
+                let watch = words.flag("watch");
                 let op = match verb {
                     "get" => Op::get_data(&path, watch),
                     "exists" => Op::exists(&path, watch),
@@ -212,7 +214,8 @@ impl TraceRunner {
             }
             "creates" => {
                 let flags = if words.flag("ephemeral") { EPHEMERAL } else { PERSISTENT };
-                let (path, data) = (words.next()?, words.next_or(""));
+                let path = words.next()?;
+                let data = words.next_or("");
                 let reply = client.call(&Op::create(&path, data.as_bytes(), flags))?;
                 client.record_write(&reply, describe(verb, &reply));
             }
@@ -289,7 +292,8 @@ impl TraceRunner {
         let times: i32 = words.number("times")?.ok_or("`times` is missing")?;
         let mut writing = self.clients.remove(&writer).ok_or("unknown writer")?;
         let client = self.clients.get_mut(name).ok_or("unknown reader")?;
-        let (read, set) = (Op::get_data(&path, true), Op::set_data(&path, b"", -1));
+        let read = Op::get_data(&path, true);
+        let set = Op::set_data(&path, b"", -1);
         let mut version = client.call(&read)?.data().1.version;
         client.watches.insert((Watch::Data, path.clone()));
         let last = version + times;
@@ -302,7 +306,8 @@ impl TraceRunner {
         });
 
         let mut in_flight = VecDeque::new();
-        let (mut replies, mut changes) = (0, 0);
+        let mut replies = 0;
+        let mut changes = 0;
         while version < last || !in_flight.is_empty() {
             while version < last && in_flight.len() < READS_IN_FLIGHT {
                 // The reply to a ping has a zxid too.

@@ -133,7 +133,8 @@ fn main() {
         ensemble.wait_until_serving();
         background.wait_for_progress(20);
         results.elections += usize::from(!is_leader(successor));
-        let (mut gaps, mut return_gaps) = (Vec::new(), Vec::new());
+        let mut gaps = Vec::new();
+        let mut return_gaps = Vec::new();
         for probe in probes {
             let (acknowledged, connections_lost) = probe.stop();
             results.broken_connections += connections_lost;
@@ -251,8 +252,10 @@ impl Probe {
     fn start(members: &[SocketAddr], timeout_ms: i32) -> Self {
         let mut session = Session::open(members, timeout_ms).expect("open a measuring session");
         let members = members.to_vec();
-        let (stop, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-        let (stopped, counted) = (Arc::clone(&stop), Arc::clone(&count));
+        let stop = Arc::new(AtomicBool::new(false));
+        let count = Arc::new(AtomicU64::new(0));
+        let stopped = Arc::clone(&stop);
+        let counted = Arc::clone(&count);
         let thread = std::thread::spawn(move || {
             let mut acknowledged = Vec::new();
             while !stopped.load(Ordering::SeqCst) {

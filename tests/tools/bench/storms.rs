@@ -90,7 +90,8 @@ fn main() -> ExitCode {
 }
 
 fn storms() -> [Storm; 12] {
-    let (list, write) = (Op::get_children2("/queue", false), Op::set_data("/small", b"x", -1));
+    let list = Op::get_children2("/queue", false);
+    let write = Op::set_data("/small", b"x", -1);
     let count = Op::raw(OpCode::GetAllChildrenNumber.to_wire(), |body| body.text("/queue"));
     [
         ("nothing", 0, vec![Op::ping()]),

@@ -163,7 +163,8 @@ impl Outcome {
         let WatchersReport { complete, disconnected, longest_ping_gap, .. } = self.watchers;
         let rates =
             self.write_rates.map_or("|".to_owned(), |(with, without)| format!("{with:.0} | {without:.0}"));
-        let (events, gap) = (self.events_per_second, longest_ping_gap.as_secs_f64());
+        let events = self.events_per_second;
+        let gap = longest_ping_gap.as_secs_f64();
         format!("{disconnected} | {complete} | {events:.0} | {rates} | {gap:.1} s")
     }
 }

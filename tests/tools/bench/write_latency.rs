@@ -136,7 +136,8 @@ fn write(client: &mut Connection) -> i64 {
 /// Repeats a step. Returns its mean time in milliseconds, and the share of its true results.
 fn repeat(mut step: impl FnMut() -> bool) -> (f64, f64) {
     let started_at = Instant::now();
-    let (mut steps, mut true_steps) = (0.0, 0.0);
+    let mut steps = 0.0;
+    let mut true_steps = 0.0;
     while started_at.elapsed() < MEASUREMENT {
         true_steps += f64::from(step());
         steps += 1.0;

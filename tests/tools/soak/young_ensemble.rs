@@ -16,7 +16,8 @@ pub(crate) struct YoungEnsemble {
 impl YoungEnsemble {
     pub(crate) fn start() -> Self {
         let options = EnsembleOptions { tick_ms: 2_000, ..EnsembleOptions::members(3) }.on_disk();
-        let (ensemble, mut workload) = (Ensemble::start(&options), Workload::default());
+        let ensemble = Ensemble::start(&options);
+        let mut workload = Workload::default();
         Client::open(&ensemble.addresses()).run(&workload.create());
         Self { ensemble, workload }
     }

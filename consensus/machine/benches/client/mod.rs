@@ -46,8 +46,11 @@ impl Client {
             Write::Multi(_) => OpCode::Multi,
             _ => OpCode::SetData,
         };
-        let (seq, operation) = (Seq::new(self.seq), Operation { op, write: Some(write) });
-        let (session, attachment, identities) = (self.session, Attachment::new(1), Vec::new());
+        let seq = Seq::new(self.seq);
+        let operation = Operation { op, write: Some(write) };
+        let session = self.session;
+        let attachment = Attachment::new(1);
+        let identities = Vec::new();
         command(Action::Write { session, attachment, seq, identities, operation })
     }
 
@@ -68,7 +71,9 @@ impl Client {
             let path = ZnodePath::parse(&path).expect("the path is legal");
             WatchChange { path, kind, zxid: seen, is_set: true }
         };
-        let (session, attachment, changes) = (self.session, Attachment::new(1), paths.map(watch).collect());
+        let session = self.session;
+        let attachment = Attachment::new(1);
+        let changes = paths.map(watch).collect();
         command(Action::UpdateWatches { session, attachment, number: self.updates, changes, seen })
     }
 }
@@ -76,7 +81,8 @@ impl Client {
 /// Opens a session on this connection.
 pub(crate) fn open(connection: u64) -> Command {
     let connection = ConnectionId { member: MemberId::new(1), boot: 1, number: connection };
-    let (password, address) = ([0; 16], Text::from_static("10.0.0.1"));
+    let password = [0; 16];
+    let address = Text::from_static("10.0.0.1");
     command(Action::Open { connection, password, timeout_ms: 4_000, address })
 }
 

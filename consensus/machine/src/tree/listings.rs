@@ -192,7 +192,8 @@ mod tests {
     use crate::znode::ZnodeKind;
 
     fn create(tree: &mut Tree, path: &str) {
-        let (path, acl) = (ZnodePath::parse(path).unwrap(), tree.intern_acl(&[Acl::open()]));
+        let path = ZnodePath::parse(path).unwrap();
+        let acl = tree.intern_acl(&[Acl::open()]);
         tree.create(Znode::new(path, None, acl, ZnodeKind::Persistent, Zxid::ZERO, 0));
     }
 
@@ -215,7 +216,8 @@ mod tests {
 
     #[test]
     fn list_is_right_while_it_grows_and_shrinks_at_random() {
-        let (mut tree, mut rng) = (Tree::new(), SmallRng::seed_from_u64(1));
+        let mut tree = Tree::new();
+        let mut rng = SmallRng::seed_from_u64(1);
         for share_of_creates in [0.9, 0.5, 0.0, 0.1, 0.7] {
             for _ in 0..60 {
                 for _ in 0..rng.random_range(1..500) {
@@ -233,7 +235,8 @@ mod tests {
 
     #[test]
     fn queue_keeps_few_runs_and_none_when_it_is_short() {
-        let (mut tree, item) = (Tree::new(), |number: usize| format!("/queue/{number:06}"));
+        let mut tree = Tree::new();
+        let item = |number: usize| format!("/queue/{number:06}");
         create(&mut tree, "/queue");
         (0..1_000).for_each(|number| create(&mut tree, &item(number)));
         for number in 0..10_000 {
@@ -258,7 +261,8 @@ mod tests {
 
     #[test]
     fn lists_that_were_not_read_for_longest_make_room() {
-        let (mut tree, name) = (Tree::new(), "n".repeat(LISTINGS_BYTES_MAX / RUN_NAMES * 2 / 5));
+        let mut tree = Tree::new();
+        let name = "n".repeat(LISTINGS_BYTES_MAX / RUN_NAMES * 2 / 5);
         for parent in ["/a", "/b", "/c"] {
             create(&mut tree, parent);
             (0..RUN_NAMES).for_each(|number| create(&mut tree, &format!("{parent}/{number}{name}")));

@@ -289,7 +289,8 @@ mod tests {
 
     #[test]
     fn ended_sessions_are_never_the_majority_and_keep_no_path_alive() {
-        let (mut watches, session) = (PathWatches::default(), SessionId::from_wire);
+        let mut watches = PathWatches::default();
+        let session = SessionId::from_wire;
         for (id, mode) in (0..1_000).flat_map(|id| MODES[..2].iter().map(move |mode| (id, mode))) {
             let watch =
                 ArmedWatch { kind: mode.kind(), set_at: Zxid::ZERO, fired: None, missed_deletion: None };
@@ -308,11 +309,13 @@ mod tests {
 
     #[test]
     fn watches_behave_like_a_sorted_map_and_no_chunk_grows_long() {
-        let (mut watches, mut model) = (PathWatches::default(), BTreeMap::new());
+        let mut watches = PathWatches::default();
+        let mut model = BTreeMap::new();
         let mut rng = SmallRng::seed_from_u64(1);
         for step in 0..20_000 {
             let session = SessionId::from_wire(rng.random_range(-200..200));
-            let (mode, zxid) = (MODES[rng.random_range(0..4)], Zxid::new(step));
+            let mode = MODES[rng.random_range(0..4)];
+            let zxid = Zxid::new(step);
             if rng.random_bool(if step % 10_000 < 2_000 { 0.8 } else { 0.01 }) {
                 let watch =
                     ArmedWatch { kind: mode.kind(), set_at: zxid, fired: None, missed_deletion: None };
@@ -322,7 +325,8 @@ mod tests {
                 model.remove(&(session, mode));
                 watches.remove(session, mode);
             } else {
-                let (event, mode) = (FiredEvent { zxid, kind: EventKind::Deleted }, MODES[step as usize % 2]);
+                let event = FiredEvent { zxid, kind: EventKind::Deleted };
+                let mode = MODES[step as usize % 2];
                 let waiting = model.iter_mut().filter(|(key, watch)| key.1 == mode && watch.fired.is_none());
                 let count = waiting.map(|(_, watch)| watch.fired = Some(event)).count();
                 assert_eq!(watches.fire(event, &[mode]).len(), count);

@@ -100,7 +100,8 @@ fn child_watches_make_a_write_bulk_and_persistent_ones_do_not() {
 /// Among many watchers, the watches of an ended session are removed later.
 #[test]
 fn crowd_that_leaves_is_gone_at_once_for_readers_and_on_disk() {
-    let (mut machine, paths) = (Machine::new(), || (0..20).map(|number| format!("/w{number}")));
+    let mut machine = Machine::new();
+    let paths = || (0..20).map(|number| format!("/w{number}"));
     let mut writer = Client::open(&mut machine, 1);
     let mut crowd: Vec<_> = (0..200).map(|number| Client::open(&mut machine, 100 + number)).collect();
     for watcher in &mut crowd {

@@ -130,7 +130,9 @@ fn unreadable_event_does_not_hide_an_equal_readable_one() {
 /// The history is tiny, and moves on between the steps of the replay.
 #[test]
 fn replay_invents_nothing_and_reports_each_loss() {
-    let (mut whole, mut lossy, mut inferred_deletions) = (0, 0, 0);
+    let mut whole = 0;
+    let mut lossy = 0;
+    let mut inferred_deletions = 0;
     for seed in 0..3_000 {
         let mut workload = RandomWorkload::new(seed);
         workload.machine.set_history_limits(HistoryLimits { changes: 8 << (seed % 4), ..HISTORY_LIMITS });
@@ -142,7 +144,8 @@ fn replay_invents_nothing_and_reports_each_loss() {
             });
         }
         (0..40).for_each(|_| workload.write());
-        let (path, since) = (workload.path(), workload.machine.last_zxid());
+        let path = workload.path();
+        let since = workload.machine.last_zxid();
         let kind = if workload.rng.random() { WatchKind::Persistent } else { WatchKind::Recursive };
         workload.unreported.push(WatchChange { path: path.clone(), kind, zxid: since, is_set: true });
         workload.update_watches();
@@ -156,7 +159,8 @@ fn replay_invents_nothing_and_reports_each_loss() {
         let mut delivered = DeliveredEvents::default();
         let mut search = EventSearch::new(&workload.machine, workload.recipient(), &mut delivered);
         search.add_replicated(&|_, _| Some(since));
-        let (mut replay, mut events) = (search.finish(), Vec::new());
+        let mut replay = search.finish();
+        let mut events = Vec::new();
         while !replay.is_finished() {
             events.extend(step(&mut replay, &workload.machine, 40));
             (0..seed % 3 * 8).for_each(|_| workload.write());
@@ -194,7 +198,8 @@ fn replay_invents_nothing_and_reports_each_loss() {
 /// The history covers the list's zxid in some seeds, and the watch is replicated in some.
 #[test]
 fn list_with_a_stale_zxid_invents_nothing_and_loses_no_more_than_zookeeper() {
-    let (mut fired, mut waiting) = (0, 0);
+    let mut fired = 0;
+    let mut waiting = 0;
     for seed in 0..4_000 {
         let mut workload = RandomWorkload::new(seed);
         workload.machine.set_history_limits(HistoryLimits { changes: 4 << (seed % 8), ..HISTORY_LIMITS });
@@ -264,7 +269,8 @@ impl RandomWorkload {
         else {
             panic!("the session was not opened");
         };
-        let (rng, seq) = (SmallRng::seed_from_u64(seed), Seq::new(1));
+        let rng = SmallRng::seed_from_u64(seed);
+        let seq = Seq::new(1);
         Self {
             rng,
             machine,
@@ -293,7 +299,9 @@ impl RandomWorkload {
 
     fn apply(&mut self, write: Write) {
         let operation = Operation { op: OpCode::Multi, write: Some(write) };
-        let (session, attachment, seq) = (self.session, Attachment::new(1), self.seq);
+        let session = self.session;
+        let attachment = Attachment::new(1);
+        let seq = self.seq;
         let action = Action::Write { session, attachment, seq, identities: Vec::new(), operation };
         let applied = self.machine.apply(&Command { time: 1, flags: EntryFlags::default(), action });
         self.seq = self.seq.next();
@@ -301,7 +309,8 @@ impl RandomWorkload {
     }
 
     fn single_write(&mut self) -> Write {
-        let (path, version) = (self.path().as_str().into(), Version::ANY);
+        let path = self.path().as_str().into();
+        let version = Version::ANY;
         match self.rng.random_range(0..5) {
             0..2 => create(path, Acl::open()),
             2..4 => Write::Delete { path, version },
@@ -353,7 +362,8 @@ impl RandomWorkload {
     /// Sets a watch as a read does. It is reported later, together with others, and sometimes
     /// twice.
     fn watch(&mut self) {
-        let (path, zxid) = (self.path(), self.machine.last_zxid());
+        let path = self.path();
+        let zxid = self.machine.last_zxid();
         let kind = match (self.existed(&path, zxid), self.rng.random()) {
             (false, _) => WatchKind::Exist,
             (true, true) => WatchKind::Data,
@@ -367,7 +377,8 @@ impl RandomWorkload {
     }
 
     fn update_watches(&mut self) {
-        let (session, attachment) = (self.session, Attachment::new(1));
+        let session = self.session;
+        let attachment = Attachment::new(1);
         let changes = std::mem::take(&mut self.unreported);
         self.updates += 1;
         let action =

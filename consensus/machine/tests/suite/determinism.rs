@@ -83,7 +83,8 @@ fn run(seed: u64) -> RunResult {
     for step in 0..700 {
         let expirable: Vec<_> = original.expirable_znodes(None).cloned().collect();
         let command = client.next(&expirable);
-        let (before, bytes_before) = (znodes(&original), original.state_bytes());
+        let before = znodes(&original);
+        let bytes_before = original.state_bytes();
         let applied = original.apply(&command);
         if command.flags.contains(EntryFlags::MEMORY_FULL) && matches!(command.action, Action::Write { .. }) {
             let grown = original.state_bytes() > bytes_before;
@@ -439,7 +440,9 @@ impl Client {
             _ if in_multi => (self.rng.random_range(1..4), None, false),
             _ => (self.rng.random_range(0..5), None, false),
         };
-        let (data, acl, with_stat) = (self.data(), Some(self.acl()), self.rng.random());
+        let data = self.data();
+        let acl = Some(self.acl());
+        let with_stat = self.rng.random();
         Write::Create(Create { path, data, acl, flags, ttl, container, with_stat })
     }
 
@@ -449,7 +452,8 @@ impl Client {
         let quota_path = QUOTAS[self.rng.random_range(0..QUOTAS.len())];
         let name = ["", "/zookeeper_limits", "/zookeeper_stats"][self.rng.random_range(0..3)];
         let path = Text::from(format!("/zookeeper/quota{quota_path}{name}"));
-        let (count, bytes) = (self.rng.random_range(-1..8), self.rng.random_range(-1..8));
+        let count = self.rng.random_range(-1..8);
+        let bytes = self.rng.random_range(-1..8);
         let quota_text = format!("count=-1,bytes=-1=;byteHardLimit={bytes};countHardLimit={count}");
         let data = Some(Bytes::from(quota_text));
         match self.rng.random_range(0..12) {

@@ -14,7 +14,8 @@ pub(crate) struct CatchUp {
 }
 
 pub(crate) fn recipient(session: SessionId, identities: Identities<'_>) -> Recipient {
-    let (address, identities) = (identities.address.clone(), identities.authenticated.into());
+    let address = identities.address.clone();
+    let identities = identities.authenticated.into();
     Recipient { session, address, identities, identities_before: None, imported: Arc::default() }
 }
 
@@ -22,7 +23,8 @@ pub(crate) fn recipient(session: SessionId, identities: Identities<'_>) -> Recip
 pub(crate) fn step(replay: &mut Replay, machine: &Machine, bytes: usize) -> Vec<Event> {
     let mut events = Vec::new();
     replay.step(machine, bytes, &mut |event| {
-        let (zxid, path) = (event.id.map(|id| id.zxid), ZnodePath::parse(event.path).expect("a legal path"));
+        let zxid = event.id.map(|id| id.zxid);
+        let path = ZnodePath::parse(event.path).expect("a legal path");
         events.extend((!event.is_withheld).then_some(Event { zxid, kind: event.kind, path }));
     });
     events
@@ -63,7 +65,8 @@ impl CatchUp {
 
     /// Also checks that the size of the steps does not matter.
     fn run(machine: &Machine, waiting: SetWatches, mut replay: Replay) -> Self {
-        let (at_once, mut events) = (step(&mut replay.clone(), machine, usize::MAX), Vec::new());
+        let at_once = step(&mut replay.clone(), machine, usize::MAX);
+        let mut events = Vec::new();
         while !replay.is_finished() {
             events.extend(step(&mut replay, machine, 1));
         }

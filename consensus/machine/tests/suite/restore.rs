@@ -30,7 +30,8 @@ fn sample_records() -> Vec<Record> {
         let create =
             Create { path: path.into(), data, acl, flags, ttl: None, container: false, with_stat: false };
         let operation = Operation { op: OpCode::Create, write: Some(Write::Create(create)) };
-        let (attachment, seq) = (Attachment::new(1), Seq::new(seq as u64 + 1));
+        let attachment = Attachment::new(1);
+        let seq = Seq::new(seq as u64 + 1);
         let action = Action::Write { session, attachment, seq, identities: Vec::new(), operation };
         machine.apply(&Command { time: 8, flags: EntryFlags::default(), action });
     }
@@ -46,7 +47,8 @@ fn sample_records() -> Vec<Record> {
     };
     machine.apply(&Command { time: 8, flags: EntryFlags::default(), action });
     // The session reconnects and removes two watches.
-    let (connection, address) = (ConnectionId { number: 2, ..connection }, Text::from_static("10.0.0.1"));
+    let connection = ConnectionId { number: 2, ..connection };
+    let address = Text::from_static("10.0.0.1");
     let password = vec![9; 16].into();
     let seen = Zxid::new(4);
     let action = Action::Attach { connection, session, password, timeout_ms: 1_000, seen, address };
@@ -408,7 +410,8 @@ fn written_data_does_not_keep_the_request_frame() {
     for (seq, write) in writes.into_iter().enumerate() {
         let identities = vec![Id { scheme: Text::from_static("digest"), id: text() }];
         let operation = Operation { op: OpCode::Create, write: Some(write) };
-        let (attachment, seq) = (Attachment::new(2), Seq::new(seq as u64 + 1));
+        let attachment = Attachment::new(2);
+        let seq = Seq::new(seq as u64 + 1);
         let action = Action::Write { session, attachment, seq, identities, operation };
         let applied = machine.apply(&Command { time: 8, flags: EntryFlags::default(), action });
         assert!(matches!(applied.outcome, Outcome::Answered { result: Ok(_), .. }), "{applied:?}");

@@ -443,7 +443,8 @@ impl Runner {
         let mut out = String::new();
         let zxid = applied.zxid;
         for change in &applied.changes {
-            let (path, kind) = (&change.path, change.kind.event());
+            let path = &change.path;
+            let kind = change.kind.event();
             let acls = match (format_acl(&change.acl), format_acl(&change.parent_acl)) {
                 (own, parent) if own == "world:anyone:cdrwa" && parent == own => String::new(),
                 (own, _) if change.kind == ChangeKind::DataChanged => format!(" (its acl {own})"),
@@ -525,7 +526,8 @@ impl Runner {
         };
         let quota = |it: Quota| {
             let QuotaLimits { count, bytes } = it.limits;
-            let (count_limit, bytes_limit) = (limit(count), limit(bytes));
+            let count_limit = limit(count);
+            let bytes_limit = limit(bytes);
             format!(
                 "{} in {}: {} znodes, {count_limit}; {} bytes, {bytes_limit}\n",
                 it.path,
@@ -639,8 +641,9 @@ fn write(verb: &str, words: &mut Words) -> Fallible<Write> {
         }
         "raise" => {
             let mut number = |name| words.number(name).map(Option::unwrap_or_default);
-            let (version, aversion, sequence) =
-                (number("dversion")?, number("aversion")?, number("sequence")?);
+            let version = number("dversion")?;
+            let aversion = number("aversion")?;
+            let sequence = number("sequence")?;
             let counters =
                 |path: &str| proto::request::ZnodeCounters { path: path.into(), version, aversion, sequence };
             Write::RaiseCounters(words.next()?.split(',').map(counters).collect())

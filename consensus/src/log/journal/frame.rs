@@ -262,7 +262,8 @@ mod tests {
         let payload = Payload::Normal(Batch("record".into()));
         batch.put_entries(&[Entry { log_id: LogId::new_term_index(1, 7), payload }]);
         batch.purge(3);
-        let (key, value) = (keys::MEMBER_KEY.to_vec(), vec![9]);
+        let key = keys::MEMBER_KEY.to_vec();
+        let value = vec![9];
         let mut out = b"what was here before".to_vec();
         let written = encode(SALT, number, [(&key, &value)], &batch, None, &mut out);
         assert_eq!(read(SALT, &out).unwrap().changes, &out[written]);

@@ -89,9 +89,11 @@ fn flipped_bit_before_the_last_write_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let (path, before, after) = journal_around_last_write(dir.path());
     let end = before.iter().rposition(|byte| *byte != 0).unwrap() + 1;
-    let (mut random, mut damaged) = (SmallRng::seed_from_u64(7), 0);
+    let mut random = SmallRng::seed_from_u64(7);
+    let mut damaged = 0;
     for _ in 0..500 {
-        let (at, bit) = (random.random_range(0..end), random.random_range(0..8));
+        let at = random.random_range(0..end);
+        let bit = random.random_range(0..8);
         let mut flipped = after.clone();
         flipped[at] ^= 1 << bit;
         fs::write(&path, flipped).unwrap();
@@ -209,7 +211,8 @@ struct Model {
 fn journal_matches_a_model_across_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let mut random = SmallRng::seed_from_u64(3);
-    let (mut model, mut writer) = (Model::default(), open(dir.path()).unwrap());
+    let mut model = Model::default();
+    let mut writer = open(dir.path()).unwrap();
     let mut files_max = 0;
     for round in 0..500_u64 {
         let mut batch = LogBatch::default();

@@ -40,7 +40,8 @@ impl SimLogDisk {
 
     /// Takes the content of another disk, including what is only cached. A crash must follow.
     pub(crate) fn copy_from(&self, other: &Self) {
-        let (mut disk, other) = (self.0.lock(), other.0.lock());
+        let mut disk = self.0.lock();
+        let other = other.0.lock();
         disk.durable.clone_from(&other.durable);
         disk.cached.clone_from(&other.cached);
     }

@@ -83,7 +83,9 @@ impl SimLogDisk {
     /// Creates an empty disk.
     pub(crate) fn new(ignores_sync: bool) -> Self {
         let image = LogImage::empty();
-        let (durable, cached, health) = (image.clone(), Vec::new(), LogDiskHealth::Healthy);
+        let durable = image.clone();
+        let cached = Vec::new();
+        let health = LogDiskHealth::Healthy;
         Self(Arc::new(Mutex::new(LogDiskContent {
             write_millis: 0..1,
             hangs: false,

@@ -115,7 +115,9 @@ fn build_from_before_feature_levels_is_admitted_at_level_0_only() {
 
 #[test]
 fn call_of_a_new_machine_locks_out_the_old_one_in_both_directions() {
-    let (old, new, peer) = (member(1, 7), member(1, 7), member(2, 7));
+    let old = member(1, 7);
+    let new = member(1, 7);
+    let peer = member(2, 7);
     new.incarnations.raise(new.member, Incarnation(5));
     let in_flight = check_at(&peer).fence(&call(&old, 2)).unwrap();
     assert!(in_flight.check().is_ok());

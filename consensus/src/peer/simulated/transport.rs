@@ -104,7 +104,8 @@ impl SimConnection {
 
 impl PeerConnection for SimConnection {
     fn send(&self, request: Request) -> BoxFuture<'static, Result<Response, StdError>> {
-        let (connection, limit) = (self.clone(), time_limit(&request));
+        let connection = self.clone();
+        let limit = time_limit(&request);
         let sending = async move {
             let answer = call(connection.get_or_open().await?, request).await;
             connection.was_answered.fetch_or(answer.is_ok(), Ordering::Relaxed);
@@ -145,7 +146,8 @@ async fn call(connection: OneWayConnection, request: Request) -> Result<Response
             *duplicate.uri_mut() = head.uri.clone();
             *duplicate.headers_mut() = head.headers.clone();
             *duplicate.method_mut() = head.method.clone();
-            let (connection, delay) = (connection.clone(), rng.millis(0..300));
+            let connection = connection.clone();
+            let delay = rng.millis(0..300);
             spawn_unowned(async move {
                 sleep_unless_zero(delay).await;
                 let _ = deliver(&connection, duplicate, CancellationToken::new()).await;

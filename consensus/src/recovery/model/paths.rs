@@ -13,7 +13,9 @@ pub(super) fn draw(seed: u64) -> String {
     let usual = rng.choose(&[Volume::Current, Volume::Current, Volume::Empty, Volume::Unused]);
     let volumes = [(); 3].map(|()| if rng.chance(500) { usual } else { rng.choose(&Volume::ALL) });
     let mut worlds = BTreeSet::from([ModelState::new(&volumes)]);
-    let (mut events, mut running, length) = (Vec::new(), [false; 3], rng.choose(&[3, 5, 7]));
+    let mut events = Vec::new();
+    let mut running = [false; 3];
+    let length = rng.choose(&[3, 5, 7]);
     while events.len() < length || running.contains(&false) {
         let id = rng.choose(&[0, 1, 2]);
         if running[id] && events.len() >= length {
@@ -38,7 +40,8 @@ pub(super) fn draw(seed: u64) -> String {
 
 /// The operator does not wait, so the members may have taken any number of steps.
 fn reachable(first: impl Iterator<Item = ModelState>) -> BTreeSet<ModelState> {
-    let (mut queue, mut worlds) = (Vec::from_iter(first), BTreeSet::new());
+    let mut queue = Vec::from_iter(first);
+    let mut worlds = BTreeSet::new();
     while let Some(world) = queue.pop() {
         if worlds.insert(world) {
             queue.extend(world.steps(decide));

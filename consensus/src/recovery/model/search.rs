@@ -79,7 +79,8 @@ fn accidents_of(world: ModelState) -> Vec<ModelState> {
 
 /// Returns the worlds after a round of each member.
 fn check_safety(world: ModelState, rules: Rules) -> Result<Vec<ModelState>, String> {
-    let (mut worlds, mut trees) = (Vec::new(), BTreeSet::new());
+    let mut worlds = Vec::new();
+    let mut trees = BTreeSet::new();
     for id in world.running() {
         let (it, (next, (step, not_ready_reason))) = (world.members[id], world.round(id, rules));
         let is_named = it.file == Some(File::AllLines);

@@ -60,7 +60,8 @@ impl ModelState {
 
     /// The world after one round of a member.
     pub(super) fn round(mut self, id: usize, rules: Rules) -> (Self, Decision) {
-        let (situation, mut it) = (self.situation(id), self.members[id]);
+        let situation = self.situation(id);
+        let mut it = self.members[id];
         if it.trust == Trust::Intact && situation.has_leader && !situation.must_ask_first() {
             return (self.set(id, Member { refuses: false, ..it }), (Step::Wait, None));
         }
@@ -120,7 +121,8 @@ impl ModelState {
     pub(super) fn after_calls(self) -> Self {
         let mut next = self;
         for (from, to) in self.running().flat_map(|from| self.running().map(move |to| (from, to))) {
-            let (caller, callee) = (self.members[from], &mut next.members[to]);
+            let caller = self.members[from];
+            let callee = &mut next.members[to];
             if self.calls(from, to) && [0, caller.cluster].contains(&callee.cluster) {
                 callee.incarnations[from] = callee.incarnations[from].max(caller.incarnations[from]);
             }
@@ -130,7 +132,8 @@ impl ModelState {
 
     /// Whether the calls of a leader or a candidate pass the checks of their receiver.
     fn accepts(&self, from: usize, to: usize) -> bool {
-        let (caller, callee) = (self.members[from], self.members[to]);
+        let caller = self.members[from];
+        let callee = self.members[to];
         callee.file.is_some()
             && caller.lists(to)
             && [0, caller.cluster].contains(&callee.cluster)

@@ -82,7 +82,8 @@ async fn messages_for_a_write(cluster: &SimCluster, leader: u64) -> u64 {
     let delivered = || cluster.checker.counts().1["messages delivered"];
     let mut connection = connect(cluster, leader).await;
 
-    let (started_at, at_start) = (Instant::now(), delivered());
+    let started_at = Instant::now();
+    let at_start = delivered();
     for number in 0..WRITES {
         create(&mut connection, &format!("/{number}")).await;
         // Otherwise the next entry would carry the commit index.

@@ -18,7 +18,8 @@ const RAISE_AFTER: Duration = Duration::from_secs(60);
 
 fn founding_leader_leaves_time_to_go_back_after_a_late_upgrade() {
     runtime().block_on(async {
-        let (cluster, all) = (three_members(None, |_| true), [1, 2, 3]);
+        let cluster = three_members(None, |_| true);
+        let all = [1, 2, 3];
         // Member 3 holds the level down until its restart.
         cluster.builds.set_raise_after(None);
         start(&cluster, [3]);

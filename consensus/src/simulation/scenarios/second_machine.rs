@@ -122,7 +122,8 @@ async fn simulate_two_machines(seed: u64, checker: Arc<InvariantChecker>) {
     supervise(cluster.clone());
     let clients = start_clients(&cluster);
     all_votes_recovered(&cluster).await;
-    let (replaced, spare) = (rng.in_range(1..cluster.voters + 1), cluster.size);
+    let replaced = rng.in_range(1..cluster.voters + 1);
+    let spare = cluster.size;
     members.retain(|member| *member != replaced);
     start_spare_as(&cluster, replaced);
     let faults = FaultSchedule::new(&rng, true).with_own_names();

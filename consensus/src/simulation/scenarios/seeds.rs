@@ -72,7 +72,8 @@ fn injected_bugs_are_found() {
     lower_priority();
     let known = fs::read_to_string(REVEALING_SEEDS).unwrap();
 
-    let (mut found, mut missed) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut missed = Vec::new();
     for (bug, seeds) in BUGS {
         let seeds = env_number("CORRAL_SEEDS").unwrap_or(seeds);
         let name = format!("{bug:?} ");

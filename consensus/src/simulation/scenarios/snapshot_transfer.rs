@@ -140,7 +140,8 @@ fn member_that_cannot_store_a_snapshot_receives_it_again() {
         let (cluster, _, absent) = purge_without_a_member(cluster, isolate).await;
         sleep(Duration::from_secs(3)).await;
 
-        let (disk, before) = (cluster.state(absent), snapshots_installed(&cluster));
+        let disk = cluster.state(absent);
+        let before = snapshots_installed(&cluster);
         disk.fail_next_write();
         cluster.network.partition([]);
         wait_for(&cluster, "its disk fails", || disk.has_failed().then_some(())).await;

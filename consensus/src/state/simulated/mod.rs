@@ -126,7 +126,8 @@ impl SimStateDisk {
 
     /// Takes the content of another disk, including what is not synced.
     pub(crate) fn copy_from(&self, other: &Self) {
-        let (mut disk, other) = (self.0.lock(), other.0.lock());
+        let mut disk = self.0.lock();
+        let other = other.0.lock();
         disk.durable.clone_from(&other.durable);
         disk.written.clone_from(&other.written);
     }

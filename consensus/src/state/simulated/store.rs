@@ -120,7 +120,8 @@ impl StateBackend for SimStateStore {
         changes: Vec<(RecordKey, Option<Record>)>,
         progress: AppliedPosition,
     ) -> BoxFuture<'_, Result<(), Fault>> {
-        let (mut checksums, mut encoded) = (self.checksums.lock(), Changes::new());
+        let mut checksums = self.checksums.lock();
+        let mut encoded = Changes::new();
         for (key, value) in &changes {
             let keys = match key {
                 RecordKey::WatchesOf(session) => checksums.keys_in(keys::watches_of(*session)),
@@ -132,7 +133,8 @@ impl StateBackend for SimStateStore {
                 encoded.push((key, value));
             }
         }
-        let (sum, mut changes) = (checksums.sum, encoded);
+        let sum = checksums.sum;
+        let mut changes = encoded;
         drop(checksums);
         // The state machine is exactly at this position, because no other task has run in between.
         progress.applied.into_iter().for_each(|applied| (self.listener)(applied, sum, true));

@@ -16,7 +16,8 @@ fn compile(pattern: &str) -> Result<Regex, String> {
 
 /// Replaces `\Q…\E`, and the escapes of punctuation: `\<` is not a word boundary in Java.
 fn translate(java: &str) -> String {
-    let (mut rest, mut translated) = (java, String::new());
+    let mut rest = java;
+    let mut translated = String::new();
     while let Some((before, after)) = rest.split_once('\\') {
         translated.push_str(before);
         let first = after.chars().next().map_or(0, char::len_utf8);
@@ -46,7 +47,8 @@ pub(super) struct Substitution {
 impl Substitution {
     pub(super) fn new(from: &str, to: &str, is_global: bool) -> Result<Self, String> {
         let from = compile(&translate(from))?;
-        let (mut rest, mut pieces) = (to, Vec::new());
+        let mut rest = to;
+        let mut pieces = Vec::new();
         while !rest.is_empty() {
             if take_prefix(&mut rest, "$") {
                 pieces.push(Piece::Parameter(
@@ -64,7 +66,9 @@ impl Substitution {
 
     /// Unlike `Regex::replace_all`, Java also replaces an empty match directly after another match.
     pub(super) fn apply(&self, text: &str) -> String {
-        let (mut result, mut copied, mut next) = (String::new(), 0, Some(0));
+        let mut result = String::new();
+        let mut copied = 0;
+        let mut next = Some(0);
         while let Some(groups) = next.and_then(|start| self.from.captures_at(text, start))
             && let Some(found) = groups.get(0)
         {

@@ -101,7 +101,8 @@ impl FromStr for AuthToLocal {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (mut rest, mut rules) = (text.trim_start(), Vec::new());
+        let mut rest = text.trim_start();
+        let mut rules = Vec::new();
         while !rest.is_empty() {
             let start = rest.split_whitespace().next().unwrap_or_default();
             rules.push(
@@ -127,7 +128,8 @@ fn take_rule(rest: &mut &str) -> Result<Rule, String> {
     let format = parse_format(take_until(rest, ']')?, components)?;
     let condition = take_prefix(rest, "(").then(|| whole_match(take_until(rest, ')')?)).transpose()?;
     let substitution = take_prefix(rest, "s/").then(|| {
-        let (from, to) = (take_until(rest, '/')?, take_until(rest, '/')?);
+        let from = take_until(rest, '/')?;
+        let to = take_until(rest, '/')?;
         Substitution::new(from, to, take_prefix(rest, "g"))
     });
     Ok(Rule::Custom { components, format, condition, substitution: substitution.transpose()? })

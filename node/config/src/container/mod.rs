@@ -56,7 +56,8 @@ pub fn load(host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
         return load_text(&text, &file, JavaFlags::read(&file, host)?, host);
     }
 
-    let (text, flags) = (zoo_cfg(&variables, host)?, JavaFlags::read(&own_file(&variables), host)?);
+    let text = zoo_cfg(&variables, host)?;
+    let flags = JavaFlags::read(&own_file(&variables), host)?;
     let mut loaded = load_text(&text, Path::new(GENERATED_FILE), flags, host)?;
     if let Some(name) = variables.unread_servers().filter(|_| loaded.config.standalone) {
         return Err(ConfigError::general(format!(

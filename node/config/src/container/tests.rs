@@ -159,7 +159,8 @@ fn data_is_kept_on_the_volume_of_any_image() {
 
 #[test]
 fn mounted_file_takes_precedence_over_the_variables() {
-    let (tick, text) = (("ZOO_TICK_TIME", "1000"), "tickTime=700\ndataDir=/data\nclientPort=2181");
+    let tick = ("ZOO_TICK_TIME", "1000");
+    let text = "tickTime=700\ndataDir=/data\nclientPort=2181";
     check(&[tick], &["tick: 1s"]);
     check(&[tick, ("/conf/zoo.cfg", text)], &["tick: 700ms"]);
     check(&[tick, (OTHER_FILES[0], text)], &["tick: 700ms"]);

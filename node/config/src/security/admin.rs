@@ -27,7 +27,8 @@ pub(crate) fn validate(
     host: &dyn HostEnvironment,
 ) -> Result<AdminSecurity, ConfigError> {
     let is_on = |key| settings.flag(key).map(Option::unwrap_or_default);
-    let (requires_tls, requires_certificate) = (is_on("admin.forceHttps")?, is_on("admin.needClientAuth")?);
+    let requires_tls = is_on("admin.forceHttps")?;
+    let requires_certificate = is_on("admin.needClientAuth")?;
     // ZooKeeper uses the stores of the members. A single server may have only those for clients.
     let prefix = ["ssl.quorum", "ssl"].into_iter().find(|prefix| tls::has_key_store(settings, prefix));
     let is_unified = is_on("admin.portUnification")?;

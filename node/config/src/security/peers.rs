@@ -82,7 +82,8 @@ fn secrets(
     settings: &Settings,
     host: &dyn HostEnvironment,
 ) -> Result<(RolloutStage, Vec<Secret>), ConfigError> {
-    let (file_key, mode_key) = ("corral.peerSecretFile", "corral.peerSecretMode");
+    let file_key = "corral.peerSecretFile";
+    let mode_key = "corral.peerSecretMode";
     let (file, stage) = match (settings.text(file_key), settings.text(mode_key)) {
         (None, None) => return Ok((RolloutStage::Off, Vec::new())),
         (None, Some(_)) => return Err(settings.invalid(mode_key, &format!("needs `{file_key}`"))),

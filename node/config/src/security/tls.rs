@@ -104,7 +104,8 @@ fn revocation_lists(settings: &Settings, switch: &str) -> Result<Vec<PathBuf>, C
 
 /// Whether TLS 1.2 and TLS 1.3 are enabled. The default is both. Older versions are not supported.
 fn protocols(settings: &Settings, prefix: &str) -> Result<(bool, bool), ConfigError> {
-    let (enabled, protocol) = (format!("{prefix}.enabledProtocols"), format!("{prefix}.protocol"));
+    let enabled = format!("{prefix}.enabledProtocols");
+    let protocol = format!("{prefix}.protocol");
     let names = split_list(settings.text(&enabled));
     if names.is_empty() {
         return match settings.text(&protocol) {
@@ -115,7 +116,8 @@ fn protocols(settings: &Settings, prefix: &str) -> Result<(bool, bool), ConfigEr
         };
     }
     let has = |name: &str| names.iter().any(|given| given == name);
-    let (tls12, tls13) = (has("TLSv1.2"), has("TLSv1.3"));
+    let tls12 = has("TLSv1.2");
+    let tls13 = has("TLSv1.3");
     if tls12 || tls13 {
         Ok((tls12, tls13))
     } else {

@@ -24,7 +24,8 @@ fn invalid_system_property_gives_a_warning_and_a_usable_value() {
         ("skipACL=maybe", "auth: \"\""),
         ("admin.enableServer=0", "AdminServer address: Some"),
     ] {
-        let (zoo_cfg, key) = (format!("{STANDALONE}{line}"), line.split('=').next().unwrap());
+        let zoo_cfg = format!("{STANDALONE}{line}");
+        let key = line.split('=').next().unwrap();
         check_with(&zoo_cfg, &[], effect);
         check_with(&zoo_cfg, &[], &format!("note on {key}: \"zoo.cfg:3: "));
     }
@@ -208,8 +209,8 @@ fn spelling_that_zookeeper_ignores_gives_a_warning() {
         ("", "-Djute.maxbuffer=\"77\"", true),
         ("", "-Djute.maxbuffer=77", false),
     ] {
-        let (file, flags) =
-            (format!("{STANDALONE}{line}"), format!("-Djava.security.auth.login.config=/jaas.conf {flag}"));
+        let file = format!("{STANDALONE}{line}");
+        let flags = format!("-Djava.security.auth.login.config=/jaas.conf {flag}");
         let loaded =
             load(Path::new("zoo.cfg"), &FakeHost(&[("zoo.cfg", &file), ("JVMFLAGS", &flags), jaas])).unwrap();
         let is_warned = loaded.notes.iter().any(|note| note.text.contains("although ZooKeeper"));

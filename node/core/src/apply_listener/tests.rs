@@ -83,13 +83,15 @@ fn open(connection: ConnectionId) -> Action {
 }
 
 fn attach(connection: ConnectionId, session: SessionId) -> Action {
-    let (password, address) = (bytes::Bytes::from_static(&[1; 16]), Text::from_static("10.0.0.1"));
+    let password = bytes::Bytes::from_static(&[1; 16]);
+    let address = Text::from_static("10.0.0.1");
     Action::Attach { connection, session, password, timeout_ms: 4_000, seen: Zxid::ZERO, address }
 }
 
 fn write_action(session: SessionId, seq: u64, write: Write) -> Action {
     let operation = Operation { op: OpCode::Create, write: Some(write) };
-    let (attachment, seq) = (Attachment::new(1), Seq::new(seq));
+    let attachment = Attachment::new(1);
+    let seq = Seq::new(seq);
     Action::Write { session, attachment, seq, identities: Vec::new(), operation }
 }
 
@@ -98,7 +100,8 @@ fn connection_of_another_member(connection: u64) -> ConnectionId {
 }
 
 fn create(path: &'static str) -> Write {
-    let (path, acl) = (Text::from_static(path), Some(vec![Acl::open()]));
+    let path = Text::from_static(path);
+    let acl = Some(vec![Acl::open()]);
     Write::Create(Create { path, data: None, acl, flags: 0, ttl: None, container: false, with_stat: false })
 }
 

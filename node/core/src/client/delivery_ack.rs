@@ -121,7 +121,8 @@ mod tests {
     fn confirmations(events: &[(u64, usize)]) -> Vec<(u64, Zxid)> {
         let start = Instant::now();
         let mut delivery_ack = DeliveryAck::new(start, Duration::from_secs(6), Zxid::ZERO);
-        let (mut last_zxid, mut confirmations) = (Zxid::ZERO, Vec::new());
+        let mut last_zxid = Zxid::ZERO;
+        let mut confirmations = Vec::new();
         for second in 0..200 {
             let now = start + Duration::from_secs(second);
             if let Some((_, bytes)) = events.iter().find(|(at, _)| *at == second) {

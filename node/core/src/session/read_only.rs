@@ -50,7 +50,8 @@ mod tests {
         let mut current = ReadOnlyPeriod::new(7, [1; PASSWORD_BYTES]);
         let not_opened = SessionId::read_only(7, 1);
         assert!(!current.authenticates(not_opened, &[1; PASSWORD_BYTES]));
-        let (first, second) = (current.open_session(), current.open_session());
+        let first = current.open_session();
+        let second = current.open_session();
         assert_ne!(first, second);
         assert!(
             current.authenticates(first, &[1; PASSWORD_BYTES])

@@ -68,7 +68,8 @@ mod tests {
     fn only_a_stream_of_updates_waits_and_all_wait_for_the_same_moment() {
         let started = Instant::now();
         let all = Mutex::new(UpdatePace::new(started));
-        let (mut pace, now) = (UpdatePace::new(started), started + WATCH_UPDATE_DELAY_MAX / 5);
+        let mut pace = UpdatePace::new(started);
+        let now = started + WATCH_UPDATE_DELAY_MAX / 5;
         assert!((0..PROMPT_WATCH_UPDATES_MAX).all(|_| pace.schedule(&all, now, started) == now));
         for now in [now, now + WATCH_UPDATE_DELAY_MAX / 2] {
             assert_eq!(pace.schedule(&all, now, started), started + WATCH_UPDATE_DELAY_MAX);

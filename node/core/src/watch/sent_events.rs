@@ -90,7 +90,8 @@ mod tests {
     #[test]
     fn only_the_first_events_are_remembered_and_only_if_needed() {
         for (is_needed, remembered) in [(true, SENT_EVENTS_REMEMBERED_MAX), (false, 0)] {
-            let (mut sent, memory) = (SentEvents::default(), SentEventsMemory::default());
+            let mut sent = SentEvents::default();
+            let memory = SentEventsMemory::default();
             sent.reset(is_needed, &memory);
             events().into_iter().for_each(|event| sent.record(event, &memory));
             assert_eq!(sent.to_vec(), events()[..remembered]);

@@ -276,7 +276,8 @@ impl std::fmt::Display for OldState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let member = self.member;
         let Some(time) = self.last_change else { return write!(f, "Member {member} has no state yet.") };
-        let (age, time) = (format::millis(self.now - time), format::time(time));
+        let age = format::millis(self.now - time);
+        let time = format::time(time);
         write!(
             f,
             "The data of member {member} may be stale: no leader has confirmed it, and its last update was {age} ago, at {time}."

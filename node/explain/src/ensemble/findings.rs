@@ -128,7 +128,8 @@ fn findings(state: &MemberState) -> Vec<Finding> {
             remedy: remedy.to_owned(),
         }));
     };
-    let (bad, warning) = (Tone::Bad, Tone::Warning);
+    let bad = Tone::Bad;
+    let warning = Tone::Warning;
     let free_space = "Delete znodes or other files, or enlarge the disk. No restart is needed.";
     let disk = "Check the disk of `dataLogDir`, and what else writes to it.";
     let memory_share = state.memory_max.map_or(0, |max| state.memory * 100 / max.max(1));
@@ -188,8 +189,8 @@ fn findings(state: &MemberState) -> Vec<Finding> {
         };
         check(true, health, tone, cause, remedy);
     }
-    let (text, remedy) =
-        ("is unknown to the other members", "Add it with `corral member add LINE`, or stop it.");
+    let text = "is unknown to the other members";
+    let remedy = "Add it with `corral member add LINE`, or stop it.";
     check(state.is_excluded && !state.receives_snapshot && !is_explained, EXCLUDED, bad, text, remedy);
     let remedy = match state.is_stuck() {
         true => "Repair the stalled members: an election needs a majority of working voters.",
@@ -254,8 +255,8 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     check(state.rejects_watches, "watches", warning, "has rejected watches for lack of memory", remedy);
     let text = format!("has a slow disk: an fsync takes {}", format::micros(sync));
     check(has_slow_disk(state), "slow disk", warning, &text, disk);
-    let (text, remedy) =
-        ("has faulty certificate files", "Correct the files before the next restart: see its log.");
+    let text = "has faulty certificate files";
+    let remedy = "Correct the files before the next restart: see its log.";
     check(state.has_faulty_certificates, "certificate", warning, text, remedy);
     let text = match certificate_left {
         ..=0 => "has an expired certificate".to_owned(),

@@ -87,7 +87,8 @@ impl MemberState {
     /// Collects the state. It lists no connections and no znodes, so it is cheap.
     pub(crate) fn of(context: &ServerContext) -> Self {
         let ServerContext { config, consensus, metrics, .. } = context;
-        let (status, disk) = (consensus.status().borrow().clone(), consensus.disk_status());
+        let status = consensus.status().borrow().clone();
+        let disk = consensus.disk_status();
         let (zxid, memory, level) =
             consensus.read(|it| (it.last_zxid(), it.state_bytes(), it.feature_level()));
         let certificates: Vec<_> = metrics.certificates.lock().values().copied().collect();

@@ -98,8 +98,8 @@ fn member_that_is_cut_off_does_not_speak_for_the_others() {
 
 #[test]
 fn troubles_of_clients_show_in_the_sentence_and_not_in_the_word() {
-    let (roster, troubles) =
-        (roster(1.0, 1.0, &[]), Troubles { clauses: vec!["a lock is stuck"], ..Troubles::default() });
+    let roster = roster(1.0, 1.0, &[]);
+    let troubles = Troubles { clauses: vec!["a lock is stuck"], ..Troubles::default() };
     let Conclusion { verdict, tone, text, .. } =
         verdict::describe(&roster, verdict::judge(&roster), troubles);
     assert_eq!((verdict, tone), ("healthy", Tone::Warning));

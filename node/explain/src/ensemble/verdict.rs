@@ -144,7 +144,8 @@ fn margin(roster: &Roster) -> String {
         Some(state) => state.is_fit.unwrap_or(state.serves_writes && !state.lacks_vote && !state.is_stuck()),
         None => roster.missing.get(id) == Some(&InspectError::OtherVersion),
     };
-    let (stuck, majority) = (stuck_voters(roster), roster.majority());
+    let stuck = stuck_voters(roster);
+    let majority = roster.majority();
     let working = voters.iter().filter(|id| is_up(id) || roster.states.contains_key(id)).count() - stuck;
     match voters.iter().filter(is_up).count().saturating_sub(majority) {
         _ if roster.members.len() == 1 => String::new(),
@@ -162,8 +163,11 @@ fn margin(roster: &Roster) -> String {
 
 /// Says why the voters that answer elect no leader.
 fn lack_of_voters(roster: &Roster) -> String {
-    let (voters, stuck, majority) = (roster.voters(), stuck_voters(roster), roster.majority());
-    let (all, answering) = (voters.len(), voters.iter().filter(|id| roster.states.contains_key(id)).count());
+    let voters = roster.voters();
+    let stuck = stuck_voters(roster);
+    let majority = roster.majority();
+    let all = voters.len();
+    let answering = voters.iter().filter(|id| roster.states.contains_key(id)).count();
     let but = match stuck {
         0 if roster.needs_operator() => ", but their logs are lost or differ".to_owned(),
         0 if voters.iter().filter_map(|id| roster.states.get(id)).any(|state| state.is_excluded) => {

@@ -21,7 +21,8 @@ const SESSIONS_MAX: usize = 10;
 /// and then the newest.
 pub(super) fn sessions_of(ask: &mut Inquiry<'_>, address: &str, path: &ZnodePath) -> Vec<SessionId> {
     let paths: Vec<&str> = [path.as_str()].into_iter().chain(ancestors(path)).collect();
-    let (mut ids, mut watching) = (Vec::new(), BTreeSet::new());
+    let mut ids = Vec::new();
+    let mut watching = BTreeSet::new();
     ask.read(|machine| ids.extend(machine.sessions().filter(|it| *it.address == *address).map(|it| it.id)));
     for &id in &ids {
         let watches_at =

@@ -72,7 +72,8 @@ impl PathHistory {
         let anybody = Identities { address: &proto::Text::new(), authenticated: &[] };
         let was_always_public = stat.is_some_and(|it| it.aversion == 0)
             && replica.with_state(|machine| machine.permits_all(path, anybody, Permissions::READ));
-        let (mut changes, mut deeper) = (Vec::new(), None);
+        let mut changes = Vec::new();
+        let mut deeper = None;
         search_history(replica, path, until, |change| {
             let (event, child) = match change.kind {
                 kind if change.path == *path => (kind.event(), None),
@@ -109,7 +110,8 @@ impl PathHistory {
     /// Adds the deletion of a missing znode, which only the archive still has.
     pub(super) fn add_deletion(&mut self, at: Moment) {
         if self.stat.is_none() && self.changes.is_empty() && self.until.is_none_or(|until| at.zxid <= until) {
-            let (zxid, time) = (at.zxid, Some(at.time));
+            let zxid = at.zxid;
+            let time = Some(at.time);
             self.changes.push(PathChange {
                 zxid,
                 time,
@@ -141,7 +143,8 @@ fn last_changes(stat: &Stat) -> impl Iterator<Item = PathChange> + use<> {
         (EventKind::DataChanged, stat.mzxid == last && stat.version != 0),
         (EventKind::ChildrenChanged, stat.pzxid == last && stat.cversion != 0),
     ];
-    let (zxid, time) = (Zxid::from_wire(last), Some(stat.mtime).filter(|_| stat.mzxid == last));
+    let zxid = Zxid::from_wire(last);
+    let time = Some(stat.mtime).filter(|_| stat.mzxid == last);
     let happened = events.into_iter().filter(move |(_, has_happened)| *has_happened && last > 0);
     happened.map(move |(event, _)| PathChange { zxid, time, event, child: None, is_restricted: true })
 }
@@ -149,7 +152,8 @@ fn last_changes(stat: &Stat) -> impl Iterator<Item = PathChange> + use<> {
 impl<'a> Facts<'a> {
     /// Adds the session's watches to its story.
     pub(crate) fn new(replica: &impl Replica, history: &'a PathHistory, timeline: Timeline) -> Self {
-        let (path, id) = (&history.path, timeline.id);
+        let path = &history.path;
+        let id = timeline.id;
         let (table, knows_table) = match timeline.end() {
             Some((_, end)) => (end.first_watches.clone(), end.first_watches.len() == end.watches),
             None => replica.with_state(|machine| {

@@ -51,7 +51,8 @@ pub(super) fn explain(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answe
         answer.blocks.push(other_questions());
         return Ok(answer);
     };
-    let (path, until) = (given.path()?, last_zxid(ask, given)?);
+    let path = given.path()?;
+    let until = last_zxid(ask, given)?;
     let ids = match session_id(client) {
         Ok(id) => vec![id],
         Err(_) => address::sessions_of(ask, &client_address(client)?, &path),
@@ -139,12 +140,14 @@ fn conclude(
 
 fn add_sessions(answer: &mut Answer, judged: &[(&Facts<'_>, EventVerdict<'_>)], explained: &Facts<'_>) {
     let rows = judged.iter().map(|(facts, verdict)| {
-        let (id, history) = (facts.timeline.id, facts.history);
+        let id = facts.timeline.id;
+        let history = facts.history;
         let link = Link::to("explain/event").with("path", &history.path).with("session", id);
         let link = history.until.into_iter().fold(link, |link, zxid| link.with("zxid", zxid));
         let yes = |is_so: bool| Cell::text(if is_so { "yes" } else { "no" });
         let port = facts.timeline.connections.last().map(|(_, it)| Cell::text(it.peer.port()));
-        let (watched, is_explained) = (yes(!facts.spans.is_empty()), yes(id == explained.timeline.id));
+        let watched = yes(!facts.spans.is_empty());
+        let is_explained = yes(id == explained.timeline.id);
         vec![Cell::Link(id.to_string(), link), port.into(), Cell::text(verdict.name()), watched, is_explained]
     });
     let columns = ["session", "port", "verdict", "watched_the_path", "explained_here"];

@@ -59,7 +59,8 @@ pub(super) fn rebuild(path: &ZnodePath, requests: &[WatchRequest], table: &[Know
             span.last_request = Some(request.order);
         } else {
             let WatchRequest { path, kind, zxid, at, order, is_late, .. } = request.clone();
-            let (time, last_request) = (Some(at.time), Some(order));
+            let time = Some(at.time);
+            let last_request = Some(order);
             spans.push(WatchSpan {
                 path,
                 kind,

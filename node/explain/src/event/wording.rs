@@ -27,7 +27,9 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
     let warns = |text| says(Tone::Warning, text);
     match *verdict {
         EventVerdict::Sent(member, connection, event) => {
-            let (kind, zxid, time) = (event.kind, event.zxid, format::time(event.time));
+let kind = event.kind;
+let zxid = event.zxid;
+let time = format::time(event.time);
             says(Tone::Good, format!("Member {member} sent the event {kind} for zxid {zxid} at {time}."))
                 .because(delivery(facts, member, connection, event))
                 .advise(match event.time > connection.last_packet && arrival(facts, zxid).is_none() {
@@ -236,7 +238,8 @@ fn wrong_watch(verdict: &EventVerdict<'_>, span: &WatchSpan, event: &str) -> Con
         WatchKind::Persistent => "the changes of that znode and of its list of children",
         WatchKind::Recursive => "each changed znode at its own path, and no children-changed",
     };
-    let (kind, path) = (watch_name(span.kind), &span.path);
+    let kind = watch_name(span.kind);
+    let path = &span.path;
     let text =
         format!("The event \"{event}\" was not due: the {kind} watch at {path} reports only {reports}.");
     Conclusion::new(verdict.name(), Tone::Warning, text)

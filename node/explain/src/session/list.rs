@@ -95,7 +95,8 @@ pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, 
     let address = given.get("address").map(client_address).transpose()?;
     let member = given.number("member", 0..=i64::MAX)?.map(|id| MemberId::new(id.cast_unsigned()));
     let only_expiries = given.flag("expired")?;
-    let (is_ended, limit) = (only_expiries || given.flag("ended")?, given.limit()?);
+    let is_ended = only_expiries || given.flag("ended")?;
+    let limit = given.limit()?;
     let mut answer = Answer::new("Sessions", &["sessions"]);
     for name in ["address", "member", "user"] {
         answer
@@ -182,13 +183,15 @@ pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, 
     ids.truncate(limit);
     let open = OpenConnections::gather(ask, ids.clone(), None);
     let row = |machine: &Machine, live: &machine::Session| {
-        let (connection, member) = (open.of_session(live.id), live.connection.member);
+        let connection = open.of_session(live.id);
+        let member = live.connection.member;
         let state = match open.is_connected(live.id, member).filter(|_| ask.is_current) {
             Some(true) => Cell::State("connected", Tone::Good),
             Some(false) => Cell::State("disconnected", Tone::Warning),
             None => Cell::State("unknown", Tone::Neutral),
         };
-        let (items, watches) = (machine.items_of_session(live.id), machine.watch_count_of(live.id));
+        let items = machine.items_of_session(live.id);
+        let watches = machine.watch_count_of(live.id);
         // The sum is cheap, but stops at a limit.
         let ephemerals =
             if items < ENDING_ITEMS_MAX { items - watches } else { machine.ephemerals_of(live.id).count() };

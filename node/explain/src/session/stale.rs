@@ -75,7 +75,8 @@ pub(crate) fn still_stale(context: &ServerContext) -> Vec<(SessionEvent, ZnodePa
 /// Some of the stale clients that any member knows, newest first.
 pub(crate) fn stale_clients(ask: &mut Inquiry<'_>, count: usize) -> Vec<Evidence> {
     let describe = |(event, changed): (SessionEvent, ZnodePath)| {
-        let (address, id) = (&event.end()?.address, event.session);
+        let address = &event.end()?.address;
+        let id = event.session;
         let text = format!(
             "The client at {address} probably keeps stale data: session {id} expired, {changed} has changed, and no later session watches it."
         );
@@ -99,8 +100,8 @@ pub(crate) fn successors(
     path: Option<&ZnodePath>,
 ) -> Option<Evidence> {
     let later = later_sessions(ask, at, end);
-    let (first, count) =
-        (*later.first().filter(|_| ask.is_current)?, format::counted(later.len(), "live session"));
+    let first = *later.first().filter(|_| ask.is_current)?;
+    let count = format::counted(later.len(), "live session");
     let lacking = |machine: &Machine| {
         let mut paths = path
             .map_or_else(|| Vec::from_iter(lasting_watches(machine, end).map(|it| &it.path)), |it| vec![it])
@@ -126,7 +127,8 @@ pub(crate) fn successors(
 /// The path of a lost watch whose znode has changed since its client was last heard.
 fn missed_change(context: &ServerContext, client: &mut StaleClient) -> Option<ZnodePath> {
     let lost = lost_watches(context, client);
-    let (at, end) = (client.end.at, client.end.end()?);
+    let at = client.end.at;
+    let end = client.end.end()?;
     let has_changed = |watch: &KnownWatch| {
         if let Some(fired) = watch.fired {
             return fired > end.received;
@@ -174,8 +176,8 @@ fn has_returned(ask: &mut Inquiry<'_>, event: &SessionEvent) -> bool {
     let Some(end) = event.end() else { return false };
     let mut later = later_sessions(ask, event.at, end);
     later.retain(|id| ask.read(|machine| is_bare_successor(machine, *id, end)));
-    let (timeline, open) =
-        (Timeline::gather(ask, event.session, None), OpenConnections::gather(ask, later.clone(), None));
+    let timeline = Timeline::gather(ask, event.session, None);
+    let open = OpenConnections::gather(ask, later.clone(), None);
     let mut logins = later.iter().filter_map(|id| open.of_session(*id)).map(|it| &it.users);
     // If the old member has died with its record, only a client without a login is recognized.
     logins.any(|users| users == timeline.connections.last().map_or("", |(_, old)| &old.users))

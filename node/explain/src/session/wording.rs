@@ -43,7 +43,8 @@ pub(super) fn describe(timeline: &Timeline, verdict: &SessionVerdict<'_>) -> Con
             says(Tone::Neutral, format!("{operator} ended the session at {}.", format::time(at.time)))
         }
         SessionVerdict::Expired(at, end, Ok(cause)) => {
-            let (time, timeout) = (format::time(at.time), format::millis(end.timeout_ms.into()));
+            let time = format::time(at.time);
+            let timeout = format::millis(end.timeout_ms.into());
             let (reason, advice) = describe_cause(end, cause);
             let text =
                 format!("The session expired at {time} with a timeout of {timeout}, because {reason}.");

@@ -155,8 +155,8 @@ impl ModelEnsemble {
                 recorder.testify(self.session, path, open.map(|(_, it)| it.clone()).collect(), occasion),
             )
         });
-        let (live, now) =
-            (LiveSession::of(&self.machine, self.session), self.is_current.then_some(self.applied));
+        let live = LiveSession::of(&self.machine, self.session);
+        let now = self.is_current.then_some(self.applied);
         Timeline::join(self.session, live, now, (0..3).map(id_of).collect(), session_reports.collect())
     }
 
@@ -266,7 +266,8 @@ impl ModelEnsemble {
     }
 
     fn open(&mut self, member: usize, address: &'static str) -> SessionId {
-        let (connection, address) = (self.connection_id(member), Text::from_static(address));
+        let connection = self.connection_id(member);
+        let address = Text::from_static(address);
         match self
             .apply(Action::Open { connection, password: [1; 16], timeout_ms: TIMEOUT as u32, address })
             .outcome
@@ -277,8 +278,11 @@ impl ModelEnsemble {
     }
 
     fn attach(&mut self, member: usize) {
-        let (connection, session, seen) = (self.connection_id(member), self.session, self.seen);
-        let (password, address) = (bytes::Bytes::from_static(&[1; 16]), Text::from_static(ADDRESS));
+        let connection = self.connection_id(member);
+        let session = self.session;
+        let seen = self.seen;
+        let password = bytes::Bytes::from_static(&[1; 16]);
+        let address = Text::from_static(ADDRESS);
         self.apply(Action::Attach {
             connection,
             session,
@@ -424,15 +428,18 @@ impl ModelEnsemble {
         self.note(format_args!("{kind:?} watch at {path}: {is_set}"));
         self.updates += 1;
         self.withheld = None;
-        let (session, attachment, number) = (self.session, self.attachment, self.updates);
+        let session = self.session;
+        let attachment = self.attachment;
+        let number = self.updates;
         let changes = vec![WatchChange { path, kind, zxid, is_set }];
         self.apply(Action::UpdateWatches { session, attachment, number, changes, seen: zxid });
     }
 
     fn write(&mut self, write: Write) -> Applied {
         self.writer.1 += 1;
-        let (session, seq, operation) =
-            (self.writer.0, Seq::new(self.writer.1), Operation { op: OpCode::Create, write: Some(write) });
+        let session = self.writer.0;
+        let seq = Seq::new(self.writer.1);
+        let operation = Operation { op: OpCode::Create, write: Some(write) };
         self.apply(Action::Write {
             session,
             attachment: Attachment::new(1),
@@ -448,7 +455,8 @@ impl ModelEnsemble {
     }
 
     fn change_at(&mut self, path: &'static str) {
-        let (path, version) = (Text::from_static(path), Version::ANY);
+        let path = Text::from_static(path);
+        let version = Version::ANY;
         let hidden = Acl { permissions: Permissions::from_bits(30), id: Id::anyone() };
         let write = match self.random.u8(..12) {
             _ if !self.machine.contains(&path) => create(path),
@@ -526,7 +534,8 @@ impl ModelEnsemble {
     fn make_noise(&mut self) {
         let member = self.random.usize(..3);
         let session = self.open(member, "10.0.0.3");
-        let (attachment, zxid) = (Attachment::new(1), self.applied.zxid);
+        let attachment = Attachment::new(1);
+        let zxid = self.applied.zxid;
         let watch = |number| WatchChange {
             path: ZnodePath::parse(&format!("/{number}")).unwrap(),
             kind: WatchKind::Exist,
@@ -550,8 +559,9 @@ impl ModelEnsemble {
         if self.connection.is_none() {
             self.move_session();
         }
-        let (session, attachment, member) =
-            (self.session, self.attachment, self.connection.as_ref().unwrap().0);
+        let session = self.session;
+        let attachment = self.attachment;
+        let member = self.connection.as_ref().unwrap().0;
         let fates = [
             "closed",
             "ended_by_operator",

@@ -64,14 +64,16 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
     let seeds = std::env::var("CORRAL_SEEDS").map_or(SEEDS, |it| SEEDS.max(it.parse().unwrap()));
     for seed in 0..seeds {
         let losses = Losses::random(seed);
-        let (whole, partial) = (ModelEnsemble::run(seed, &Losses::none()), ModelEnsemble::run(seed, &losses));
+        let whole = ModelEnsemble::run(seed, &Losses::none());
+        let partial = ModelEnsemble::run(seed, &losses);
         let paths = PATHS.map(|path| ZnodePath::parse(path).unwrap());
         let events = whole.events.iter().map(|event| Question::Event(event.path.clone(), Some(event.zxid)));
         let last = paths
             .iter()
             .flat_map(|path| [Question::Event(path.clone(), None), Question::Znode(path.clone())]);
         for question in events.chain(last).chain([Question::Session]) {
-            let (verdict, fewer) = (ask(&whole, &question), ask(&partial, &question));
+            let verdict = ask(&whole, &question);
+            let fewer = ask(&partial, &question);
             let is_true = match &question {
                 _ if verdict == "unknown" => true,
                 // A socket takes events even while its client is cut off.
@@ -122,7 +124,8 @@ fn verdict_about_a_lock_stays_or_becomes_unknown_when_facts_are_lost() {
             unwatching: Vec::from_iter(random.bool().then_some(SessionId::from_wire(9))),
             is_settled: Some(random.bool()),
         };
-        let (mut partial, mut is_kept) = (whole.clone(), || random.u8(..4) > 0);
+        let mut partial = whole.clone();
+        let mut is_kept = || random.u8(..4) > 0;
         (partial.is_current, partial.is_complete) = (is_kept(), is_kept());
         partial.is_settled = whole.is_settled.filter(|_| is_kept());
         partial
@@ -130,7 +133,8 @@ fn verdict_about_a_lock_stays_or_becomes_unknown_when_facts_are_lost() {
             .iter_mut()
             .for_each(|(_, is_connected)| *is_connected = is_connected.filter(|_| is_kept()));
         partial.holders.retain(|_| partial.is_current && partial.is_complete || is_kept());
-        let (verdict, fewer) = (lock::judge(&whole).name(), lock::judge(&partial).name());
+        let verdict = lock::judge(&whole).name();
+        let fewer = lock::judge(&partial).name();
         assert!(fewer == verdict || fewer == "unknown", "{whole:?} is {verdict}, but {partial:?} is {fewer}");
     }
 }

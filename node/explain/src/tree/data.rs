@@ -21,7 +21,8 @@ pub(super) fn panel(
     let Some(version) = version else { return Ok((!stored.is_empty()).then_some(panel)) };
     match editable(stored) {
         Some(text) if given.flag("edit")? => {
-            let (target, fields) = (page.clone().with("version", version), vec![("data", "New data", text)]);
+            let target = page.clone().with("version", version);
+            let fields = vec![("data", "New data", text)];
             panel.controls = vec![Block::Links(vec![("Cancel".to_owned(), page.clone())])];
             panel.blocks =
                 vec![Block::Form(Form { method: "PUT", target, fields, button: "Save".to_owned() })];
@@ -42,7 +43,8 @@ fn formatted(stored: &[u8], link: &Link, given: &Parameters) -> Result<Panel, Re
     if stored.is_empty() {
         return Ok(Panel { name: "data", controls: Vec::new(), blocks: Vec::new() });
     }
-    let (wanted, is_whole) = (given.choice("as", &["auto", "text", "json", "hex"])?, given.flag("whole")?);
+    let wanted = given.choice("as", &["auto", "text", "json", "hex"])?;
+    let is_whole = given.flag("whole")?;
     let unpacked = gunzip(stored).filter(|_| wanted != "hex");
     let data = unpacked.as_deref().unwrap_or(stored);
     let shown = if is_whole { data } else { &data[..data.len().min(DATA_SHOWN_BYTES)] };
@@ -56,7 +58,8 @@ fn formatted(stored: &[u8], link: &Link, given: &Parameters) -> Result<Panel, Re
     let formats = ["text", "json", "hex"].into_iter().filter(|name| is_json || *name != "json");
     let formats = formats.map(|name| (name.to_owned(), link.clone().with("as", name))).collect();
     let name = if unpacked.is_some() { "unpacked_data" } else { "data" };
-    let (mut blocks, present) = (vec![Block::Code { name, text }], link.clone().with("as", format));
+    let mut blocks = vec![Block::Code { name, text }];
+    let present = link.clone().with("as", format);
     if shown.len() < data.len() {
         let text = format!("Only {} are shown: show all", Cell::Bytes(shown.len() as u64));
         blocks.push(Block::Links(vec![(text, present.clone().with("whole", true))]));
@@ -79,7 +82,10 @@ fn gunzip(data: &[u8]) -> Option<Vec<u8>> {
 
 /// Indents JSON. A parser would reorder its keys, round its numbers, and refuse a text that is cut.
 fn indented(json: &str) -> String {
-    let (mut out, mut depth, mut is_in_string, mut is_escaped) = (String::new(), 0_usize, false, false);
+    let mut out = String::new();
+    let mut depth = 0_usize;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     let new_line = |depth: usize| format!("\n{}", "  ".repeat(depth.min(INDENT_MAX)));
     for c in json.chars() {
         match c {

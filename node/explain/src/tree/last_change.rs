@@ -79,7 +79,8 @@ impl ZnodeFacts {
         let (stat, parent, now) = replica.with_state(|it| {
             (it.stat_at(path), path.parent().and_then(|up| it.stat_at(up)), Machine::last_zxid(it))
         });
-        let (mut deletion, mut deletion_below) = (None, None);
+        let mut deletion = None;
+        let mut deletion_below = None;
         search_history(replica, path, Some(now), |change| {
             match change.kind {
                 ChangeKind::Deleted if change.path == *path => deletion = Some(change.zxid),
@@ -137,7 +138,8 @@ pub(crate) fn judge(facts: &ZnodeFacts, known: &KnownAuthors) -> ZnodeVerdict {
             is_last: facts.parent_changed == Some(zxid),
         }),
         (Some(stat), _) => {
-            let (created, zxid) = (Zxid::from_wire(stat.czxid), Zxid::from_wire(stat.mzxid));
+            let created = Zxid::from_wire(stat.czxid);
+            let zxid = Zxid::from_wire(stat.mzxid);
             // Earlier ones concern a znode that was deleted since.
             let acl_changes = BTreeSet::from_iter(recorded(false).filter(|it| *it > created));
             match acl_changes.last() {

@@ -161,7 +161,8 @@ pub(super) fn add_watcher_table(
         let address =
             ask.read(|machine| machine.session(*id).map(|live| Cell::Address(live.address.to_string())));
         let question = Link::to("explain/event").with("path", path).with("session", id);
-        let (kind, at) = (Cell::text(watch_name(watch.kind)), Cell::Path(watch.path.to_string()));
+        let kind = Cell::text(watch_name(watch.kind));
+        let at = Cell::Path(watch.path.to_string());
         vec![
             Cell::Session(*id),
             address.into(),
@@ -204,12 +205,14 @@ pub(super) fn summary(stat: Option<Stat>) -> [Cell; 3] {
 /// Counts the readable znodes of a subtree, and their data.
 fn usage(ask: &mut Inquiry<'_>, root: &ZnodePath) -> Result<Conclusion, Rejection> {
     require_readable(ask, root)?;
-    let (mut znodes, mut bytes) = (1, ask.read(|machine| machine.data_bytes_at(root)));
+    let mut znodes = 1;
+    let mut bytes = ask.read(|machine| machine.data_bytes_at(root));
     walk(ask, root, |_, stat| {
         (znodes, bytes) = (znodes + 1, bytes + stat.unwrap_or_default().data_length as usize);
         true
     });
-    let (znodes, bytes) = (super::format::counted(znodes, "znode"), Cell::Bytes(bytes as u64));
+    let znodes = super::format::counted(znodes, "znode");
+    let bytes = Cell::Bytes(bytes as u64);
     Ok(Conclusion::new(
         "measured",
         Tone::Neutral,

@@ -34,7 +34,8 @@ pub(crate) fn outline(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answe
         && let Some(parent) = pending.pop()
     {
         if let TreeRowKind::Znode { children, is_open: true } = parent.kind {
-            let (shown, level) = (shown_children(ask, &parent.path, &named), parent.level + 1);
+            let shown = shown_children(ask, &parent.path, &named);
+            let level = parent.level + 1;
             let omitted = children.unwrap_or_default().saturating_sub(shown.len());
             if omitted > 0 {
                 pending.push(TreeRow {

@@ -25,7 +25,8 @@ struct Selection<'a> {
 impl Gss {
     /// Reads the keys of a principal. They serve only Kerberos, and not SPNEGO for example.
     pub(crate) fn keys(&self, principal: &str) -> Result<Keys<'_>, Error> {
-        let (krb5, no) = (&self.0, null_mut());
+        let krb5 = &self.0;
+        let no = null_mut();
         let name = CString::new(principal).unwrap_or_default();
         let mut own = Selection { gss: self, context: no, principal: no, file: no, copy: no };
         let mut keys = Keys(self, no);
@@ -60,7 +61,9 @@ impl Selection<'_> {
     /// All handles must be live.
     unsafe fn copy_entries(&self) -> Result<usize, Error> {
         let Self { gss, context, principal, file, copy } = *self;
-        let (mut cursor, mut entry, mut count) = (null_mut(), KeytabEntry::default(), 0);
+        let mut cursor = null_mut();
+        let mut entry = KeytabEntry::default();
+        let mut count = 0;
         // SAFETY: Cursor and entry are used only after the calls that fill them, and freed once.
         unsafe {
             gss.check((gss.0.krb5_kt_start_seq_get)(context, file, &mut cursor))?;

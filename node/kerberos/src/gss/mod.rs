@@ -71,7 +71,8 @@ impl Gss {
 
     /// The default realm. Fails if `krb5.conf` cannot be parsed.
     pub(crate) fn default_realm(&self) -> Result<Option<String>, String> {
-        let (mut context, mut realm) = (null_mut(), null_mut());
+        let mut context = null_mut();
+        let mut realm = null_mut();
         // SAFETY: Context and realm are used only after the calls that set them have succeeded,
         // and are freed once.
         unsafe {
@@ -88,7 +89,8 @@ impl Gss {
 
     /// Parses a principal.
     pub(crate) fn principal(&self, text: &str) -> Result<Name<'_>, Error> {
-        let (raw, mut name) = (self.name(text)?, Name(self, null_mut()));
+        let raw = self.name(text)?;
+        let mut name = Name(self, null_mut());
         // SAFETY: See the invariant.
         self.call(|minor| unsafe {
             (self.0.gss_canonicalize_name)(minor, raw.1, &Oid::KERBEROS, &mut name.1)
@@ -97,7 +99,8 @@ impl Gss {
     }
 
     fn name(&self, text: &str) -> Result<Name<'_>, Error> {
-        let (text, mut name) = (Buffer::of(text.as_bytes()), Name(self, null_mut()));
+        let text = Buffer::of(text.as_bytes());
+        let mut name = Name(self, null_mut());
         // SAFETY: See the invariant. The library copies text and type.
         self.call(|minor| unsafe {
             (self.0.gss_import_name)(minor, &text, &Oid::PRINCIPAL_NAME, &mut name.1)
@@ -181,7 +184,8 @@ impl<'a> Keys<'a> {
     /// Checks the client's first token, and records it in the replay cache.
     pub(crate) fn accept(&self, token: &[u8]) -> Result<Established<'a>, Error> {
         let (Self(gss, keys), token, no) = (self, Buffer::of(token), null_mut());
-        let (mut context, mut client) = (Context(gss, null_mut()), Name(gss, null_mut()));
+        let mut context = Context(gss, null_mut());
+        let mut client = Name(gss, null_mut());
         let accept = gss.0.gss_accept_sec_context;
         // SAFETY: See the invariant.
         let reply = gss.call_for_bytes(|minor, reply| unsafe {
@@ -194,8 +198,11 @@ impl<'a> Keys<'a> {
 impl Context<'_> {
     /// Checks the token of a service, and returns the next one of the client.
     pub(crate) fn continue_login(&mut self, service: &Name<'_>, token: &[u8]) -> Result<Vec<u8>, Error> {
-        let (gss, token, no) = (self.0, Buffer::of(token), null_mut());
-        let (initiate, flags) = (gss.0.gss_init_sec_context, MUTUAL_WITH_INTEGRITY);
+        let gss = self.0;
+        let token = Buffer::of(token);
+        let no = null_mut();
+        let initiate = gss.0.gss_init_sec_context;
+        let flags = MUTUAL_WITH_INTEGRITY;
         // SAFETY: See the invariant.
         gss.call_for_bytes(|minor, next| unsafe {
             initiate(

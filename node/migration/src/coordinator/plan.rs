@@ -33,7 +33,8 @@ pub(crate) fn switch(overview: &Overview) -> Step {
     if let Some(step) = discard_outdated(overview) {
         return step;
     }
-    let (reports, zookeeper_serves) = (|| overview.reports.values(), overview.zookeeper_serves());
+    let reports = || overview.reports.values();
+    let zookeeper_serves = overview.zookeeper_serves();
     if reports().any(|report| report.has_data && report.record.is_retired) {
         return Step::Done;
     }

@@ -72,7 +72,8 @@ fn with_zookeeper(overview: &Overview) -> String {
     let at = zxid.map(|zxid| format!(", at zxid {zxid}")).unwrap_or_default();
     let holders = overview.members(|report| report.has_data);
     let follows = |report: &Report| matches!(report.phase, Phase::Following | Phase::Ready);
-    let (others, armed) = (overview.members_except(follows), overview.members(|it| it.phase == Phase::Ready));
+    let others = overview.members_except(follows);
+    let armed = overview.members(|it| it.phase == Phase::Ready);
     let todo = if !holders.is_empty() {
         format!("The members {holders:?} have data of an earlier attempt, which --switch and --back discard")
     } else if !armed.is_empty() {
@@ -90,8 +91,8 @@ fn with_zookeeper(overview: &Overview) -> String {
 }
 
 fn without_service(overview: &Overview) -> String {
-    let (holders, down) =
-        (overview.members(|it| overview.holds_data(it)), overview.members_except(Report::runs));
+    let holders = overview.members(|it| overview.holds_data(it));
+    let down = overview.members_except(Report::runs);
     let drained = overview.reports.values().find(|report| report.phase == Phase::Drained);
     if let Some(leader) = drained.and_then(|report| report.leader) {
         format!(

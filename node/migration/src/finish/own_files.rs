@@ -139,7 +139,8 @@ fn is_in_package(path: &Path) -> bool {
 
 /// Replaces a file or a link by a file that only its owner and its group can read.
 fn create_file(file: &Path, bytes: &[u8], (user, group): (u32, u32)) -> std::io::Result<()> {
-    let (draft, parent) = (file.with_added_extension("part"), file.parent().unwrap_or(file));
+    let draft = file.with_added_extension("part");
+    let parent = file.parent().unwrap_or(file);
     fs::create_dir_all(parent)?;
     ignore_missing(fs::remove_file, &draft)?;
     let mut new = File::options().write(true).create_new(true).mode(0o600).open(&draft)?;
@@ -172,7 +173,8 @@ mod tests {
         let expected = "dataDir=/var/lib/corral\ndataLogDir=/ssd\ncorral.zookeeperPasswords=accept\n\
                         dynamicConfigFile=/var/lib/corral/zoo.cfg.dynamic.1\n";
         assert_eq!((files.moves_anything(), &*files.zoo_cfg), (true, expected));
-        let (log, state) = ("/ssd/log".into(), "/var/lib/zookeeper/data/state".into());
+        let log = "/ssd/log".into();
+        let state = "/var/lib/zookeeper/data/state".into();
         let DataDirs { log, state, .. } =
             files.data_dirs(&DataDirs { member: proto::MemberId::new(1), log, state });
         assert_eq!([log, state], ["/ssd/log", "/var/lib/corral/state"].map(PathBuf::from));

@@ -115,7 +115,9 @@ impl Follower {
     }
 
     fn run(self) -> anyhow::Error {
-        let (mut failures, mut mismatches, log_limiter) = (0, 0, LogLimiter::default());
+        let mut failures = 0;
+        let mut mismatches = 0;
+        let log_limiter = LogLimiter::default();
         loop {
             let lines = self.progress.lock().lines.clone();
             for (id, voter) in lines.iter().filter(|(_, line)| !line.observer) {

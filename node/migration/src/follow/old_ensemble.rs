@@ -68,7 +68,8 @@ impl OldEnsemble {
     pub(super) fn server_lines(&self, lines: &str) -> Result<ServerLines> {
         let mut servers = ServerLines::new();
         for (id, text) in lines.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('=')) {
-            let (id, reported) = (id.parse()?, ServerLine::parse(text).map_err(anyhow::Error::msg)?);
+            let id = id.parse()?;
+            let reported = ServerLine::parse(text).map_err(anyhow::Error::msg)?;
             let mut line = self.config.servers.get(&id).unwrap_or(&reported).clone();
             (line.observer, line.client) = (reported.observer, line.client.take().or(reported.client));
             servers.insert(id, line);

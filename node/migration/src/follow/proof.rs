@@ -171,8 +171,8 @@ mod tests {
     /// The decision after events of the form `what@milliseconds`. Server 3 leads.
     fn decision(events: &str) -> Decision {
         let start = Instant::now();
-        let (mut proof, mut now) =
-            (Proof::new(MemberId::new(3), [1, 2].map(MemberId::new).into(), 3, start), start);
+        let mut proof = Proof::new(MemberId::new(3), [1, 2].map(MemberId::new).into(), 3, start);
+        let mut now = start;
         for (what, millis) in events.split(' ').filter_map(|event| event.split_once('@')) {
             now = start + Duration::from_millis(millis.parse().unwrap());
             let id = what.trim_start_matches(char::is_alphabetic).parse().unwrap_or_default();

@@ -43,8 +43,9 @@ async fn exchange(
         )
         .await?;
     stream.flush().await?;
-    let (magic, status, length) =
-        (stream.read_u64().await?, stream.read_i32().await?, stream.read_u32().await?);
+    let magic = stream.read_u64().await?;
+    let status = stream.read_i32().await?;
+    let length = stream.read_u32().await?;
     ensure!(
         (magic, status) == (MAGIC, expected) && length <= TOKEN_BYTES_MAX,
         "the leader rejected user or password"

@@ -56,7 +56,9 @@ impl QuorumWatch {
     ) -> Result<Self> {
         let voters: Vec<_> = servers.iter().filter(|(_, server)| server.is_voter).collect();
         let connections = join_all(voters.iter().map(|(_, server)| connect_and_ask(&server.addresses))).await;
-        let (mut owners, mut tasks, mut unreachable) = (BTreeMap::new(), JoinSet::new(), Vec::new());
+        let mut owners = BTreeMap::new();
+        let mut tasks = JoinSet::new();
+        let mut unreachable = Vec::new();
         let (sender, events) = mpsc::channel();
         let mut stray = None;
         for ((&id, server), connection) in voters.iter().copied().zip(connections) {
@@ -138,7 +140,8 @@ impl ServerWatch {
 
     /// Reports the server as down until a connection stays open. Returns whether it was down.
     async fn wait_for_return(&self) -> (bool, TcpStream) {
-        let (since, mut was_down) = (Instant::now(), false);
+        let since = Instant::now();
+        let mut was_down = false;
         loop {
             if let Some(mut stream) = connect(&self.address).await {
                 if timeout(RUNNING_AFTER, stream.read_u8()).await.is_err() {

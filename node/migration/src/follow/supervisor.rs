@@ -62,8 +62,10 @@ pub(crate) fn run(
 ) -> Result<Option<Machine>> {
     // After the switch, an unusable file would be an outage.
     let probe = Server::prepare(process.config)?;
-    let (mut member, mut draft) = (NewMember::create(&process.config.consensus)?, MachineBuilder::default());
-    let (old, shared) = (old.map(Arc::new), Arc::new(Mutex::new(Progress::default())));
+    let mut member = NewMember::create(&process.config.consensus)?;
+    let mut draft = MachineBuilder::default();
+    let old = old.map(Arc::new);
+    let shared = Arc::new(Mutex::new(Progress::default()));
     shared.lock().servers.clone_from(&process.record.old_servers);
     let follower = old.clone().map(|old| Follower::spawn(old, &process, shared.clone())).transpose()?;
     let search = process.runtime.spawn(takeover_search::run(probe, shared.clone()));
@@ -83,7 +85,8 @@ pub(crate) fn run(
         }
         let changes = progress.mirror.as_mut().map(|mirror| mirror.take_changes(RECORDS_PER_STEP));
         let changes = changes.unwrap_or_default();
-        let (is_copying, was_armed) = (changes.len() == RECORDS_PER_STEP, supervisor.attempt.is_some());
+        let is_copying = changes.len() == RECORDS_PER_STEP;
+        let was_armed = supervisor.attempt.is_some();
         if let Some(outcome) = supervisor.step(&mut progress, is_copying, &member)? {
             member.write(&changes)?;
             draft.write(changes);
@@ -250,7 +253,8 @@ impl Supervisor<'_> {
         mut draft: MachineBuilder,
     ) -> Result<Option<Machine>> {
         let now = UNIX_EPOCH + Duration::from_millis(consensus::wall().try_into().unwrap_or_default());
-        let (at, process) = (humantime::format_rfc3339_seconds(now).to_string(), &mut self.process);
+        let at = humantime::format_rfc3339_seconds(now).to_string();
+        let process = &mut self.process;
         progress.has_ended = true;
         // A member that joins may lack the last transactions, but its deletions are still true.
         if let Some(mirror) = &progress.mirror {
@@ -275,7 +279,8 @@ impl Supervisor<'_> {
             let (changes, globals) = mirror.finish(connection.epoch, feature_level(process.config))?;
             member.write(&changes)?;
             draft.write(changes);
-            let (cluster, zxid) = (globals.cluster.map_or(0, ClusterId::get), Some(mirror.last_zxid().get()));
+            let cluster = globals.cluster.map_or(0, ClusterId::get);
+            let zxid = Some(mirror.last_zxid().get());
             process.update(|record| record.set_origin(Origin { cluster, zxid, at }))?;
             // The leader's log may end with proposals that it has never committed.
             seen_data::record(&member.state_dir(), end_of_epoch(connection.epoch))?;

@@ -145,7 +145,9 @@ impl Import<'_> {
 
     /// The data that an election among these servers would choose, with the highest epoch of all.
     fn newest_server(&self, old: &ZooKeeperConfig) -> Result<ServerData> {
-        let (mut newest, mut accepted_epoch, mut ids) = (None::<ServerData>, 0, BTreeSet::new());
+        let mut newest = None::<ServerData>;
+        let mut accepted_epoch = 0;
+        let mut ids = BTreeSet::new();
         for source in self.from {
             let server = (!source.is_dir()).then(|| ZooKeeperConfig::load(source, &LocalHost)).transpose()?;
             let (data_dir, log_dir) =

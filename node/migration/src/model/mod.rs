@@ -41,7 +41,8 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let (mut rng, now) = (Rng::with_seed(seed), Instant::now());
+        let mut rng = Rng::with_seed(seed);
+        let now = Instant::now();
         let [servers, members] = [(); 2].map(|()| if rng.bool() { 3 } else { 5 });
         Self {
             zookeeper: ZooKeeper::new(servers, now),
@@ -101,9 +102,10 @@ impl World {
     }
 
     fn cause_accident(&mut self) {
-        let (now, server) = (self.now, self.rng.u64(1..=self.zookeeper.voters()));
-        let (id, until) =
-            (MemberId::new(self.rng.u64(1..=self.members.len() as u64)), now + STEP * self.rng.u32(1..300));
+        let now = self.now;
+        let server = self.rng.u64(1..=self.zookeeper.voters());
+        let id = MemberId::new(self.rng.u64(1..=self.members.len() as u64));
+        let until = now + STEP * self.rng.u32(1..300);
         let member = self.members.get_mut(&id).unwrap();
         match self.rng.u8(..13) {
             0 => member.crash(),
@@ -193,8 +195,8 @@ impl World {
             }
             if self.once_in(100) {
                 // As after a reboot, which may start `corral serve` without the key.
-                let (id, follows) =
-                    (MemberId::new(self.rng.u64(1..=self.members.len() as u64)), !self.once_in(4));
+                let id = MemberId::new(self.rng.u64(1..=self.members.len() as u64));
+                let follows = !self.once_in(4);
                 self.members.get_mut(&id).unwrap().start(follows);
             }
         }

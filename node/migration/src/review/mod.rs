@@ -121,7 +121,8 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
         findings
             .extend(differs.then(|| set(key, &bound, "returning clients may get other session timeouts")));
     }
-    let (per_address, own) = (number("maxClientCnxns").unwrap_or(60), new.clients.per_address as u128);
+    let per_address = number("maxClientCnxns").unwrap_or(60);
+    let own = new.clients.per_address as u128;
     if own != 0 && (per_address == 0 || per_address > own) {
         findings.push(set("maxClientCnxns", &per_address, "some clients may be turned away"));
     }
@@ -194,7 +195,8 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
 
 /// Compares the files of a server of ZooKeeper with those of a member: spellings and stores.
 pub(super) fn review_files(old: &ZooKeeperConfig, new: &Config) -> Vec<Finding> {
-    let (settings, shared) = (old.effective(), old.ignored_lines_in(new));
+    let settings = old.effective();
+    let shared = old.ignored_lines_in(new);
     let lenient = new.lenient.iter().chain(&shared).filter(|it| !it.key.starts_with("corral."));
     let ignored = lenient.filter(|it| settings.get(it.key.as_str()) != Some(&it.value.0.as_str()));
     let spellings = ignored.map(|LenientSetting { key, reason, .. }| {

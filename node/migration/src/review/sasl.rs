@@ -182,9 +182,10 @@ mod tests {
     fn differences_that_sasl_clients_would_notice_are_found() {
         let names =
             "kerberos.removeRealmFromPrincipal=true\nsecurity.auth_to_local=RULE:[1:$1] DEFAULT\nsuperUser=a";
-        let (other_service, other_host) = (KERBEROS.replace("zk/", "zoo/"), KERBEROS.replace("/a@", "/b@"));
-        let (mail, short) =
-            (PASSWORDS.replace("user_a", "\"user_a@R\""), "kerberos.removeRealmFromPrincipal=true");
+        let other_service = KERBEROS.replace("zk/", "zoo/");
+        let other_host = KERBEROS.replace("/a@", "/b@");
+        let mail = PASSWORDS.replace("user_a", "\"user_a@R\"");
+        let short = "kerberos.removeRealmFromPrincipal=true";
         let [own_realm, other_realm] = ["R", "S"].map(|it| format!("{short}\njava.security.krb5.realm={it}"));
         let no_realm = format!("{short}\njava.security.krb5.conf=/dev/null");
         for (old, new, expected) in [

@@ -62,8 +62,8 @@ fn compare_stores(old: &Settings, new: &ClientTlsConfig, host: &str) -> anyhow::
             password_file: value("passwordPath").map(Into::into),
         })
     };
-    let (keys, trusted) =
-        (store("keyStore").ok_or_else(|| anyhow::anyhow!("its file names none"))?, store("trustStore"));
+    let keys = store("keyStore").ok_or_else(|| anyhow::anyhow!("its file names none"))?;
+    let trusted = store("trustStore");
     let lost = trusted.as_ref().map(|old| lost_anchors(&new.tls, old)).transpose()?.unwrap_or_default();
     let mut findings: Vec<_> = lost
         .iter()
@@ -74,7 +74,8 @@ fn compare_stores(old: &Settings, new: &ClientTlsConfig, host: &str) -> anyhow::
             "the key store's issuer differs from ZooKeeper's: use the old one, or add --force if all clients trust both",
         ));
     }
-    let (before, after) = (host_names(&keys)?, host_names(&new.tls.key_store)?);
+    let before = host_names(&keys)?;
+    let after = host_names(&new.tls.key_store)?;
     if let Some(name) = before.difference(&after).next() {
         // A member on a new host has other names.
         let is_plausible = after.iter().any(|it| {

@@ -199,7 +199,8 @@ mod tests {
 
     #[test]
     fn claimed_user_cannot_hide_a_proven_one_or_inflate_the_line() {
-        let (address, alice) = (Id::new("ip", "10.0.0.7"), Id::new("sasl", "alice"));
+        let address = Id::new("ip", "10.0.0.7");
+        let alice = Id::new("sasl", "alice");
         let field =
             |claimed: String| user_field(&[address.clone(), Id::new("digest", claimed), alice.clone()]);
         assert_eq!(field("bob".to_owned()), "10.0.0.7,alice,bob");

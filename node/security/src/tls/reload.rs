@@ -55,8 +55,9 @@ impl ReloadingTls {
         let found = defects(&context, &audience, UnixTime::now());
         warn_of_expired_anchors(port, &context);
         warn_of_missing_lists(port, &context);
-        let (context, waiting, are_files_faulty) =
-            (Mutex::new(context), Mutex::default(), AtomicBool::default());
+        let context = Mutex::new(context);
+        let waiting = Mutex::default();
+        let are_files_faulty = AtomicBool::default();
         let tls =
             Self { port, config: config.clone(), audience, context, waiting, are_files_faulty, last_read };
         tls.report_loaded(&found);
@@ -86,9 +87,11 @@ impl ReloadingTls {
 
     #[expect(clippy::disallowed_methods, reason = "rustls checks certificates by the real clock")]
     fn report_expiry(&self, metrics: &Metrics) {
-        let (expiry, now) = (&mut self.context.lock().expiry, SystemTime::now());
+        let expiry = &mut self.context.lock().expiry;
+        let now = SystemTime::now();
         expiry.warn(self.port, now);
-        let (seconds_left, is_faulty) = (expiry.seconds_left(now), self.are_files_faulty.load(Relaxed));
+        let seconds_left = expiry.seconds_left(now);
+        let is_faulty = self.are_files_faulty.load(Relaxed);
         let status = seconds_left.map(|seconds_left| CertificateStatus { seconds_left, is_faulty });
         metrics.certificates.lock().extend(status.map(|status| (self.port, status)));
     }
@@ -109,7 +112,8 @@ impl ReloadingTls {
             *waiting = loaded.inspect_err(|error| self.report_unusable(&format!("{error:#}"))).ok();
         }
         let Some(next) = waiting.take() else { return };
-        let (mut present, now) = (self.context.lock(), UnixTime::now());
+        let mut present = self.context.lock();
+        let now = UnixTime::now();
         let [known, found] = [&*present, &next].map(|context| defects(context, &self.audience, now));
         // A defect of both must not block the renewal: with it, nothing gets worse.
         let new = found.iter().find(|new| known.iter().all(|old| old.check != new.check));
@@ -158,7 +162,8 @@ fn warn_of_expired_anchors(port: &str, context: &TlsContext) {
     let anchors = context.trust().into_iter().flat_map(|trust| &trust.anchors);
     let mut expired = anchors.filter(|anchor| check_dates(anchor, UnixTime::now()).is_err());
     if let Some(first) = expired.next() {
-        let (subject, count) = (name_of(first), expired.count() + 1);
+        let subject = name_of(first);
+        let count = expired.count() + 1;
         tracing::warn!(
             port,
             subject,
@@ -173,7 +178,8 @@ fn warn_of_missing_lists(port: &str, context: &TlsContext) {
     let Some(trust) = context.trust() else { return };
     let mut without_list = trust.anchors.iter().filter(|anchor| !trust.lists.covers(anchor));
     if let Some(first) = without_list.next() {
-        let (subject, count) = (name_of(first), without_list.count() + 1);
+        let subject = name_of(first);
+        let count = without_list.count() + 1;
         tracing::warn!(
             port,
             subject,

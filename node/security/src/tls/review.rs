@@ -24,7 +24,8 @@ pub fn weaknesses(config: &TlsConfig) -> Result<Vec<String>> {
     let Some(trust) = context.trust() else { return Ok(Vec::new()) };
     let mut found = Vec::new();
     for certificate in trust.anchors.iter().chain(&context.chain) {
-        let (name, key) = (name_of(certificate), certificate.public_key()?);
+        let name = name_of(certificate);
+        let key = certificate.public_key()?;
         let signature = certificate.signature_algorithm().object().nid().signature_algorithms();
         if !is_supported(&key) {
             found.push(format!(
@@ -62,7 +63,8 @@ pub fn keeps_issuer(
     old_keys: &KeyStoreConfig,
     old_trust: Option<&KeyStoreConfig>,
 ) -> Result<bool> {
-    let (new, old) = (key_store::identity(&config.key_store)?.chain, key_store::identity(old_keys)?.chain);
+    let new = key_store::identity(&config.key_store)?.chain;
+    let old = key_store::identity(old_keys)?.chain;
     let anchors = old_trust.map(key_store::certificates).transpose()?.unwrap_or_default();
     let trust = TrustStore::new([anchors, old[1..].to_vec()].concat(), RevocationLists::load(&[])?)?;
     let is_trusted = |chain| trust.validate(chain, None, UnixTime::now()).is_ok();

@@ -42,7 +42,8 @@ pub(super) enum Check {
 
 /// The defects of the files at this time.
 pub(super) fn defects(context: &TlsContext, audience: &Audience, now: UnixTime) -> Vec<Defect> {
-    let (own, trust) = (&context.chain[0], context.trust());
+    let own = &context.chain[0];
+    let trust = context.trust();
     let rejected = |result: Result<(), CertificateError>| {
         result.err().map(|error| format!("this member's certificate would be rejected: {}", explain(&error)))
     };
@@ -73,7 +74,8 @@ pub(super) fn defects(context: &TlsContext, audience: &Audience, now: UnixTime) 
 /// Names an authority that is still trusted but has lost its revocation list, so that all its
 /// certificates would be rejected. One that never had a list may just be unused.
 pub(super) fn lost_list(old: &TlsContext, new: &TlsContext) -> Option<String> {
-    let (before, after) = (old.trust()?, new.trust()?);
+    let before = old.trust()?;
+    let after = new.trust()?;
     let mut authorities = after.anchors.iter().chain(&new.chain[1..]);
     let lost = authorities.find(|it| before.lists.covers(it) && !after.lists.covers(it))?;
     Some(format!("the trusted authority {} no longer has a list in `corral.crlFiles`", name_of(lost)))

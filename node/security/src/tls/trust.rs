@@ -181,7 +181,8 @@ mod tests {
 
     #[test]
     fn certificate_is_valid_between_its_dates() {
-        let (start, end) = (1_800_000_000, 4_000_000_000);
+        let start = 1_800_000_000;
+        let end = 4_000_000_000;
         let mut certificate = X509::builder().unwrap();
         certificate.set_not_before(&Asn1Time::from_unix(start).unwrap()).unwrap();
         certificate.set_not_after(&Asn1Time::from_unix(end).unwrap()).unwrap();

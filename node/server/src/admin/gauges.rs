@@ -41,7 +41,8 @@ pub(super) fn zookeeper_gauges(report: &Report<'_>) -> Vec<Gauge> {
     let mut put =
         |name: &'static str, value: GaugeValue, help: &'static str| gauges.push(Gauge { name, help, value });
     let Latency { min, average, max } = report.latency;
-    let (stats, host) = (&report.state_stats, &report.host);
+    let stats = &report.state_stats;
+    let host = &report.host;
     put("avg_latency", GaugeValue::Float(average), "Mean request latency in milliseconds");
     put("max_latency", integer(max), "Largest request latency in milliseconds");
     put("min_latency", integer(min), "Smallest request latency in milliseconds");
@@ -94,7 +95,8 @@ pub(super) fn zookeeper_gauges(report: &Report<'_>) -> Vec<Gauge> {
 
 /// The gauges that ZooKeeper does not have.
 pub(super) fn corral_gauges(report: &Report<'_>) -> Vec<Gauge> {
-    let (state, status) = (&report.state_stats, &report.status);
+    let state = &report.state_stats;
+    let status = &report.status;
     let gauge = |name, value, help| Gauge { name, help, value };
     let mut gauges = vec![
         gauge(
@@ -153,7 +155,8 @@ pub(super) fn corral_gauges(report: &Report<'_>) -> Vec<Gauge> {
 
 /// The gauges that only Prometheus receives.
 pub(super) fn prometheus_gauges(report: &Report<'_>) -> Vec<Gauge> {
-    let (state, host) = (&report.state_stats, &report.host);
+    let state = &report.state_stats;
+    let host = &report.host;
     let gauge = |name, value, help| Gauge { name, help, value };
     vec![
         gauge("process_open_fds", integer(host.open_files), "Open files and sockets"),

@@ -63,7 +63,8 @@ impl HostStats {
             os_arch: java_arch(&system.machine().to_string_lossy()).to_owned(),
             os_version: system.release().to_string_lossy().into_owned(),
             user: variable("USER").unwrap_or_else(|| {
-                let (id, accounts) = (getuid().as_raw(), std::fs::read_to_string("/etc/passwd"));
+                let id = getuid().as_raw();
+                let accounts = std::fs::read_to_string("/etc/passwd");
                 user_name(id, &accounts.unwrap_or_default()).unwrap_or_else(|| id.to_string())
             }),
             home: variable("HOME").unwrap_or_default(),
@@ -94,7 +95,8 @@ fn directory_bytes(directory: &Path, depth: usize) -> u64 {
 fn user_name(id: u32, accounts: &str) -> Option<String> {
     let mut names = accounts.lines().filter_map(|line| {
         let mut fields = line.split(':');
-        let (name, number) = (fields.next()?, fields.nth(1)?);
+        let name = fields.next()?;
+        let number = fields.nth(1)?;
         (number.parse() == Ok(id)).then(|| name.to_owned())
     });
     names.next()

@@ -42,7 +42,8 @@ pub(super) async fn perform(
     let rate =
         given.number("rate", 1..=DRAIN_RATE_MAX.into())?.map_or(DRAIN_RATE_DEFAULT, |rate| rate as u32);
     let identities = admit(&context, admin_command, headers, caller)?;
-    let (address, operator) = (caller.address.to_string().into(), describe_operator(headers, caller));
+    let address = caller.address.to_string().into();
+    let operator = describe_operator(headers, caller);
     // In a task of its own, so that the result is recorded even if the caller disconnects.
     let recorded = tokio::spawn(async move {
         let record = |result: AuditResult| {

@@ -17,7 +17,8 @@ use super::report::{Latency, Report};
 /// A configuration with these additional lines. All files are read before the directory is deleted.
 pub(super) fn config(lines: &str) -> Config {
     let directory = tempfile::tempdir().expect("a directory");
-    let (file, data) = (directory.path().join("zoo.cfg"), directory.path().display());
+    let file = directory.path().join("zoo.cfg");
+    let data = directory.path().display();
     std::fs::write(directory.path().join("myid"), "2\n").expect("myid");
     std::fs::write(&file, format!("dataDir={data}\nclientPort=2182\ntickTime=2000\n{lines}"))
         .expect("zoo.cfg");

@@ -173,7 +173,8 @@ pub(super) fn own_progress(context: &ServerContext) -> DrainProgress {
     let ServerContext { consensus, drain, registry, .. } = context;
     // Counted first, so that a connection which closes meanwhile counts twice rather than never.
     let all_connections = registry.len();
-    let (mut moving, mut returned) = (0, 0);
+    let mut moving = 0;
+    let mut returned = 0;
     for (session, whereabouts) in drain.follow_sessions() {
         if !registry.is_attached(session) {
             moving += 1;

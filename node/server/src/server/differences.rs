@@ -18,7 +18,8 @@ pub(super) async fn report(context: Arc<ServerContext>) {
 }
 
 async fn follow_status(context: &ServerContext) {
-    let (mut status, metrics) = (context.consensus.status(), &context.metrics);
+    let mut status = context.consensus.status();
+    let metrics = &context.metrics;
     while status.wait_for(Status::members_differ).await.is_ok() {
         metrics.members_differ.set(1);
         metrics.counts.digest_mismatches_count.inc();

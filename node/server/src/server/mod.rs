@@ -96,7 +96,8 @@ impl Server {
                 .await?;
         let audit = builder.audit.clone();
         let (context, background_tasks) = builder.build(consensus);
-        let (tasks, shutdown) = (TaskTracker::new(), &context.shutdown);
+        let tasks = TaskTracker::new();
+        let shutdown = &context.shutdown;
         tasks.spawn(background_tasks);
         tasks.spawn(shutdown.clone().run_until_cancelled_owned(sampler::run(context.clone())));
         tasks.spawn(archiver::run(context.clone()));

@@ -12,7 +12,8 @@ use tokio::net::TcpStream;
 
 /// The configured handshake; `None` if there is no protection. Warns if the peer port is open.
 pub(super) fn configure(config: &Config, tls: Option<Arc<ReloadingTls>>) -> Option<Arc<dyn PeerHandshake>> {
-    let (address, security) = (config.consensus.listen.as_ref()?, config.peer_security.clone());
+    let address = config.consensus.listen.as_ref()?;
+    let security = config.peer_security.clone();
     let is_loopback = address.starts_with("localhost:")
         || address.parse().is_ok_and(|own: SocketAddr| own.ip().is_loopback());
     if security.is_open() && !is_loopback {

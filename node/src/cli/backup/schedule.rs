@@ -24,7 +24,8 @@ pub(super) fn parse_interval(text: &str) -> Result<Duration, &'static str> {
 /// Saves backups until SIGTERM or SIGINT. A failed one is reported and tried again.
 pub(super) async fn repeat(options: &BackupOptions, interval: Duration) -> anyhow::Result<()> {
     // The first process of a container ignores signals that it does not handle.
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     // Frequent restarts must not replace all backups with equal ones.
     let mut delay = BackupDirectory::lock(&options.path)?.time_until_due(interval, SystemTime::now())?;
     if !delay.is_zero() {

@@ -55,7 +55,8 @@ fn docker_run(container: &str, arguments: &str) -> String {
     // A value in a file of variables has only one line.
     let variables = r#"{{range .Config.Env}}{{println (join (split . "\n") " ")}}{{end}}"#;
     let image = "{{.Image}}";
-    let (user, group) = (getuid().as_raw(), getgid().as_raw());
+    let user = getuid().as_raw();
+    let group = getgid().as_raw();
     format!(
         "docker inspect -f '{variables}' {container} | docker run --rm --env-file /dev/stdin \
          --volumes-from {container} --user {user}:{group} $(docker inspect -f '{image}' {container}) {arguments}"

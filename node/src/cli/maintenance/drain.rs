@@ -83,7 +83,8 @@ pub(in crate::cli) fn run(options: &DrainOptions) -> ExitCode {
 
 /// Prints the progress to standard error meanwhile.
 async fn wait_until_drained(admin: &Admin<'_>, member: MemberId) -> Result<DrainProgress> {
-    let (mut advanced_at, mut reported) = (Instant::now(), None::<(DrainProgress, Instant)>);
+    let mut advanced_at = Instant::now();
+    let mut reported = None::<(DrainProgress, Instant)>;
     let mut replacement = None;
     loop {
         let answer =

@@ -86,7 +86,8 @@ async fn get(target: &Target) -> Result<()> {
 async fn get_subtree(target: &Target) -> Result<()> {
     let mut acls = Vec::new();
     let unreadable = with_client(target.options.servers()?, async |client| {
-        let (root, parts) = (client.full_path(&target.path), Parts { data: false, acl: true });
+        let root = client.full_path(&target.path);
+        let parts = Parts { data: false, acl: true };
         let visit = |path, znode: walk::RemoteZnode| acls.push((path, entries(&znode.acl)));
         let unreadable = walk::walk(client, &root, usize::MAX, parts, visit).await?;
         for (path, _) in &mut acls {

@@ -44,7 +44,8 @@ impl FromStr for AclText {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (mut acl, mut start) = (Vec::new(), 0);
+        let mut acl = Vec::new();
+        let mut start = 0;
         for end in text.match_indices(',').map(|(at, _)| at).chain([text.len()]) {
             let entry = text[start..end].trim();
             match parse_entry(entry) {

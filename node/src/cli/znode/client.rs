@@ -99,7 +99,8 @@ impl Client {
 
     /// The same for many requests, which do not wait for each other's replies.
     pub(super) async fn call_all(&mut self, requests: impl IntoIterator<Item = Op>) -> Result<Vec<Reply>> {
-        let (mut requests, mut replies) = (requests.into_iter().peekable(), Vec::new());
+        let mut requests = requests.into_iter().peekable();
+        let mut replies = Vec::new();
         while let Some(window) = next_batch(&mut requests, WINDOW_BYTES_MAX) {
             replies.extend(self.call_window(&window).await?);
         }
@@ -170,7 +171,8 @@ impl Client {
     /// applied, or never will be.
     async fn reconnect(&mut self) -> Result<()> {
         self.losses += 1;
-        let (resume, deadline) = (self.session.connection.resume_request(), Instant::now() + RECONNECT_WAIT);
+        let resume = self.session.connection.resume_request();
+        let deadline = Instant::now() + RECONNECT_WAIT;
         let mut is_reported = false;
         loop {
             let attempt = async {

@@ -34,7 +34,8 @@ pub(super) async fn list(
     permission: Permissions,
     is_wanted: impl Fn(&str) -> bool,
 ) -> Result<Listing> {
-    let (mut paths, mut samples) = (Vec::new(), BTreeMap::new());
+    let mut paths = Vec::new();
+    let mut samples = BTreeMap::new();
     let visit = |path: String, znode: walk::RemoteZnode| {
         let is_open =
             znode.acl.iter().any(|it| it.id == Id::anyone() && it.permissions.intersects(permission));

@@ -251,7 +251,8 @@ pub(super) async fn room_around(client: &mut Client, root: &str) -> Result<BTree
 
 /// The paths in a subtree that have a quota, each with its limits.
 async fn find_below(client: &mut Client, root: &str) -> Result<Vec<(String, Numbers)>> {
-    let (directory, mut quotas) = (join(QUOTAS, root), Vec::new());
+    let directory = join(QUOTAS, root);
+    let mut quotas = Vec::new();
     if client.call(&Op::exists(&directory, false)).await? == Err(Code::NoNode.to_wire()) {
         return Ok(quotas);
     }

@@ -99,7 +99,8 @@ pub(super) async fn get(target: &Target) -> Result<()> {
     .await?;
     let data = data.unwrap_or_default();
     if target.options.json {
-        let (text, base64) = (str::from_utf8(&data).ok(), BASE64_STANDARD.encode(&data));
+        let text = str::from_utf8(&data).ok();
+        let base64 = BASE64_STANDARD.encode(&data);
         print_json(&json!({"data": text, "data_base64": base64, "version": stat.version}));
     } else if stdout().is_terminal() {
         print(visible_lines(String::from_utf8_lossy(&data).trim_end_matches('\n')));

@@ -78,8 +78,10 @@ pub(super) fn print_changed(paths: &[String], change: &str, is_dry_run: bool, is
 
 /// Deletes znodes that are listed with their parents first. Those that are gone already count.
 async fn delete_all(client: &mut Client, paths: &[String]) -> Result<()> {
-    let (bytes_max, progress) = (client.batch_bytes().await?, progress("deleting", Some(paths.len() as u64)));
-    let (mut requests, mut left) = (paths.iter().rev().map(|path| Op::delete(path)).peekable(), paths);
+    let bytes_max = client.batch_bytes().await?;
+    let progress = progress("deleting", Some(paths.len() as u64));
+    let mut requests = paths.iter().rev().map(|path| Op::delete(path)).peekable();
+    let mut left = paths;
     client.unfinished = paths.first().map(|root| format!("{root} may be partly deleted"));
     while let Some(batch) = next_batch(&mut requests, bytes_max) {
         let (rest, own) = left.split_at(left.len() - batch.len());

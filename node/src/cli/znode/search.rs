@@ -71,8 +71,10 @@ async fn print_matches(options: &TreeOptions, pattern: &str, text: Option<Finder
     let TreeOptions { target, depth } = options;
     let has_name = |path: &str| is_match(pattern, path.rsplit('/').next().unwrap_or_default());
     let (mut paths, unreadable) = with_client(target.options.servers()?, async |client| {
-        let (root, mut paths) = (client.full_path(&target.path), Vec::new());
-        let (depth, parts) = (depth.unwrap_or(usize::MAX), Parts { data: text.is_some(), acl: false });
+        let root = client.full_path(&target.path);
+        let mut paths = Vec::new();
+        let depth = depth.unwrap_or(usize::MAX);
+        let parts = Parts { data: text.is_some(), acl: false };
         let mut unreadable = walk(client, &root, depth, parts, |path, znode| {
             let data = znode.data.unwrap_or_default();
             if has_name(&path) && text.as_ref().is_none_or(|text| text.find(&data).is_some()) {
@@ -97,7 +99,8 @@ async fn print_matches(options: &TreeOptions, pattern: &str, text: Option<Finder
 
 /// Whether a name matches a pattern with `*` and `?`.
 fn is_match(pattern: &str, name: &str) -> bool {
-    let (mut pattern, mut name) = (pattern.chars(), name.chars());
+    let mut pattern = pattern.chars();
+    let mut name = name.chars();
     // Only the last star ever has to take more characters, so the time is at most quadratic.
     let mut last_star = None;
     loop {

@@ -66,7 +66,8 @@ pub(super) async fn walk(
     parts: Parts,
     mut visit: impl FnMut(String, RemoteZnode),
 ) -> Result<Unreadable> {
-    let (mut open, mut unreadable) = (vec![(root.to_owned(), depth)], Unreadable::default());
+    let mut open = vec![(root.to_owned(), depth)];
+    let mut unreadable = Unreadable::default();
     let progress = progress("reading znodes", None);
     while !open.is_empty() {
         let (paths, depths): (Vec<_>, Vec<_>) =

@@ -62,7 +62,9 @@ async fn watch(servers: &Servers, session: &mut Session, options: &WatchOptions)
         );
     }
     // The events of the last transaction. After a reconnect, Corral sends them again.
-    let (mut last, mut printed, mut repeated) = (Zxid::ZERO, 0, 0);
+    let mut last = Zxid::ZERO;
+    let mut printed = 0;
+    let mut repeated = 0;
     let mut left = count.unwrap_or(u64::MAX);
     while left > 0 {
         let (zxid, kind, at) = match session.connection.next_event().await {

@@ -54,7 +54,8 @@ pub(crate) struct CreateOptions {
 
 /// Replaces the data.
 pub(super) async fn set(SetOptions { target, data, version }: &SetOptions) -> Result<()> {
-    let (servers, data) = (target.servers()?, read_argument(data)?);
+    let servers = target.servers()?;
+    let data = read_argument(data)?;
     with_client(servers, async |client| {
         let path = client.full_path(&target.path);
         client.session.call(&path, &Op::set_data(&path, &data, version.unwrap_or(-1))).await.map(drop)

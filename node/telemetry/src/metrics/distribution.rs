@@ -160,7 +160,8 @@ mod tests {
 
     #[test]
     fn quantiles_match_the_recorded_amounts() {
-        let (mut measured, now) = (WindowedDistribution::default(), Instant::now());
+        let mut measured = WindowedDistribution::default();
+        let now = Instant::now();
         assert_eq!(measured.get(now), (Distribution::default(), Quantiles::default()));
         (1..=1_000).for_each(|amount| measured.add(amount, 1, now));
         let (all, quantiles) = measured.get(now);
@@ -175,7 +176,8 @@ mod tests {
 
     #[test]
     fn quantiles_forget_old_amounts_and_sums_do_not() {
-        let (mut measured, start) = (WindowedDistribution::default(), Instant::now());
+        let mut measured = WindowedDistribution::default();
+        let start = Instant::now();
         measured.add(7_000, 10, start);
         measured.add(3, 1, start + WINDOW);
         assert_eq!(measured.get(start + WINDOW).1.p50, 7_000);
@@ -186,7 +188,8 @@ mod tests {
 
     #[test]
     fn histogram_size_is_bounded() {
-        let (mut measured, now) = (WindowedDistribution::default(), Instant::now());
+        let mut measured = WindowedDistribution::default();
+        let now = Instant::now();
         measured.add(u64::MAX, 2, now);
         measured.add(0, 1, now);
         assert!(measured.current.distinct_values() < 4_096, "{} cells", measured.current.distinct_values());

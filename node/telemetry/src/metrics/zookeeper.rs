@@ -221,7 +221,8 @@ mod tests {
 
     #[test]
     fn counters_keep_their_value_until_reset() {
-        let (counts, levels) = (Counts::default(), Levels::default());
+        let counts = Counts::default();
+        let levels = Levels::default();
         counts.connection_rejected.inc();
         levels.auth_failed_count.inc_by(2);
         let sample = |name: &str| {

@@ -90,7 +90,8 @@ mod tests {
     fn ring_keeps_the_newest_records_without_a_hole_and_within_its_bytes() {
         let mut random = fastrand::Rng::with_seed(7);
         for bytes in [0, 100, 1_000, 10_000] {
-            let (mut ring, mut all) = (Ring::new(bytes), Vec::new());
+            let mut ring = Ring::new(bytes);
+            let mut all = Vec::new();
             for _ in 0..2_000 {
                 let length = if random.u8(..) == 0 { 2_000 } else { random.usize(..40) };
                 all.push("x".repeat(length));

@@ -180,7 +180,8 @@ impl Recorder {
 impl SessionReport {
     fn add_applied(&mut self, recorder: &Recorder, id: SessionId, path: Option<&ZnodePath>, applied: Moment) {
         let records = recorder.applied_records();
-        let (events, requests) = (&records.sessions.events, &records.sessions.watch_requests);
+        let events = &records.sessions.events;
+        let requests = &records.sessions.watch_requests;
         let own = events.iter().filter(|it| it.session == id);
         self.events = own.clone().rev().take(SESSION_REPORT_RECORDS_MAX).cloned().collect();
         let cut = self.events.get(SESSION_REPORT_RECORDS_MAX - 1).map(|oldest| oldest.at);

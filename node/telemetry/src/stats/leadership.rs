@@ -79,8 +79,9 @@ mod tests {
 
     #[test]
     fn each_leader_search_is_recorded_once() {
-        let (leadership, metrics, mut search) =
-            (LeadershipMetrics::default(), Metrics::default(), LeaderSearch::default());
+        let leadership = LeadershipMetrics::default();
+        let metrics = Metrics::default();
+        let mut search = LeaderSearch::default();
         let status = |role, leader: Option<u64>| Status {
             role,
             leader: leader.map(MemberId::new),

@@ -179,9 +179,12 @@ impl Stats {
     /// words report themselves.
     pub fn samples(&self) -> Vec<Sample> {
         let now = Instant::now();
-        let (mut reads, mut updates) = (WindowedDistribution::default(), WindowedDistribution::default());
+        let mut reads = WindowedDistribution::default();
+        let mut updates = WindowedDistribution::default();
         let mut namespaces: Vec<Distribution> = Vec::new();
-        let (mut received, mut events, mut replies) = (0, 0, 0);
+        let mut received = 0;
+        let mut events = 0;
+        let mut replies = 0;
         for part in self.all_parts() {
             let totals = part.0.lock();
             reads.merge(&totals.reads, now);
@@ -193,7 +196,8 @@ impl Stats {
         }
         let count = |name, help, count| Sample { name, help, value: Value::Count(count) };
         let summary = |name, help, measured: &WindowedDistribution| {
-            let (unit, detail) = (Unit::Micros, Detail::Advanced);
+            let unit = Unit::Micros;
+            let detail = Detail::Advanced;
             Sample { name, help, value: Value::Summary { unit, detail, distribution: measured.get(now) } }
         };
         let keyed = |name, help, distributions| Sample {

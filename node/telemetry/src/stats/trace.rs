@@ -43,7 +43,8 @@ impl Trace {
         }
         let count = |kind| traffic.runs.iter().filter(|run| run.kind == kind).map(|run| run.times).sum();
         let bytes = traffic.bytes_received + traffic.reply_bytes + traffic.event_bytes;
-        let (errors, events) = (traffic.errors, traffic.events.len() as u64);
+        let errors = traffic.errors;
+        let events = traffic.events.len() as u64;
         let load = Load { reads: count(Kind::Read), writes: count(Kind::Update), errors, events, bytes };
         if now - self.load_recorded_at >= 1_000 {
             self.record_load(recorder);

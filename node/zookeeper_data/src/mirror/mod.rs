@@ -100,7 +100,8 @@ impl Mirror {
     /// # Errors
     /// Transactions before this one are missing.
     pub fn apply(&mut self, txn: &Txn) -> Result<()> {
-        let (zxid, last) = (txn.zxid, self.last_zxid);
+        let zxid = txn.zxid;
+        let last = self.last_zxid;
         if zxid < last {
             return Ok(());
         }

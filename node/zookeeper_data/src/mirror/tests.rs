@@ -23,7 +23,8 @@ fn paths() -> Vec<ZnodePath> {
 pub(crate) fn random_effect(server: &Mirror, rng: &mut Rng) -> Option<Effect> {
     let path = rng.choice(&paths()[1..])?.clone();
     let acl = [Acl { permissions: Permissions::from_bits(rng.i32(..)), ..Acl::open() }].into();
-    let (data, parent) = (Some([rng.u8(..)].into()), server.znodes.get(path.parent()?)?);
+    let data = Some([rng.u8(..)].into());
+    let parent = server.znodes.get(path.parent()?)?;
     Some(match (server.znodes.get(&path), rng.u8(..6)) {
         (None, choice) if parent.owner == 0 => {
             let owner = if choice == 0 { SESSION.to_wire() } else { 0 };
@@ -39,9 +40,12 @@ pub(crate) fn random_effect(server: &Mirror, rng: &mut Rng) -> Option<Effect> {
 #[test]
 fn replay_over_a_fuzzy_snapshot_gives_the_exact_state() {
     for seed in 0..500 {
-        let (mut rng, mut server, mut log) = (Rng::with_seed(seed), Mirror::initial(), Vec::new());
+        let mut rng = Rng::with_seed(seed);
+        let mut server = Mirror::initial();
+        let mut log = Vec::new();
         server.remove_subtree(&ZnodePath::parse("/zookeeper").unwrap());
-        let (mut copy, mut known_acls) = (Mirror::default(), HashSet::new());
+        let mut copy = Mirror::default();
+        let mut known_acls = HashSet::new();
         // The snapshot begins in the middle of the first multi, and copies one znode in each.
         for path in paths() {
             let mut multi = next_txn(&server, Vec::new());
@@ -116,7 +120,8 @@ fn sequence_counter_ends_as_in_the_version_of_zookeeper() {
         let mut mirror = Mirror::initial();
         mirror.update("/", |root| root.children_created = i32::MAX - 1);
         for (name, siblings_created) in [("/last", i32::MAX), ("/beyond", i32::MIN)] {
-            let (path, acl) = (ZnodePath::parse(name).unwrap(), [Acl::open()].into());
+            let path = ZnodePath::parse(name).unwrap();
+            let acl = [Acl::open()].into();
             let create = Effect::Create { path, data: None, acl, owner: 0, siblings_created };
             mirror.apply(&Txn { digest, ..next_txn(&mirror, vec![create]) }).unwrap();
         }

@@ -61,8 +61,8 @@ pub(super) fn quota_path(rng: &mut Rng) -> &'static str {
 pub(super) fn request(rng: &mut Rng, quota_paths: &[&'static str]) -> Request {
     let path = pick(rng, quota_paths);
     let directory = format!("/zookeeper/quota{path}");
-    let (limits_node, stats) =
-        (format!("{directory}/zookeeper_limits"), format!("{directory}/zookeeper_stats"));
+    let limits_node = format!("{directory}/zookeeper_limits");
+    let stats = format!("{directory}/zookeeper_stats");
     match rng.u32(..20) {
         0..6 => RequestBuilder::default().string(Some(&stats)).byte(u8::from(chance(rng, 30))).request(4),
         6..8 => {

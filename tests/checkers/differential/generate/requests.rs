@@ -162,7 +162,9 @@ fn reconfig(rng: &mut Rng) -> Request {
         let texts = [None, None, Some(""), Some("2"), Some("x"), Some(line)];
         texts[rng.usize(..texts.len())]
     };
-    let (joining, leaving, members) = (text(), text(), text());
+    let joining = text();
+    let leaving = text();
+    let members = text();
     let config = *pick(rng, &[&-1, &0, &5]);
     RequestBuilder::default().string(joining).string(leaving).string(members).long(config).request(16)
 }

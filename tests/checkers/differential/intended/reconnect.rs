@@ -141,7 +141,8 @@ pub(super) fn first_one_shot_event(exchange: &mut Exchange) -> Option<Repair> {
         let original = exchange.messages[1][events.ours.clone()].to_vec();
         for at in extra {
             let ours = &original[at - first];
-            let (path, kind) = (ours.field("path"), ours.field("type"));
+            let path = ours.field("path");
+            let kind = ours.field("type");
             // A znode created after the client's last zxid has been deleted, even if the time of
             // the deletion is no longer known.
             let has_zxid = ours.field("zxid").starts_with('+') || kind == "2";
@@ -290,7 +291,8 @@ pub(super) fn zxids_and_order(exchange: &mut Exchange) -> Option<Repair> {
             continue;
         }
         let [theirs, ours] = &mut exchange.messages;
-        let (theirs, ours) = (&theirs[events.theirs.clone()], &mut ours[events.ours.clone()]);
+        let theirs = &theirs[events.theirs.clone()];
+        let ours = &mut ours[events.ours.clone()];
         let without_zxid = theirs.iter().all(|message| message.field("zxid") == "-1");
         if without_zxid && theirs != ours && is_zxid_order(ours) {
             ours.clone_from_slice(theirs);

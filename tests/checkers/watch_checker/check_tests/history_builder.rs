@@ -79,7 +79,8 @@ impl HistoryBuilder {
     }
 
     pub(super) fn set_watch(self, zxid: i64, watch: Watch, path: &str) -> Self {
-        let (path, at) = (self.path(path), self.now);
+        let path = self.path(path);
+        let at = self.now;
         self.observe(Observation::SettingWatch(watch, path)).reply(zxid).observe(Observation::WatchSet {
             watch,
             path,
@@ -89,7 +90,8 @@ impl HistoryBuilder {
     }
 
     pub(super) fn remove_watch(self, zxid: i64, watch: Watch, path: &str) -> Self {
-        let (path, at) = (self.path(path), self.now);
+        let path = self.path(path);
+        let at = self.now;
         self.observe(Observation::RemovingWatch(watch, path)).reply(zxid).observe(Observation::WatchRemoved {
             watch,
             path,

@@ -76,7 +76,8 @@ fn each_documented_metric_exists() {
 fn long_names_do_not_inflate_the_metrics() {
     let ensemble =
         Ensemble::start(&EnsembleOptions::members(1).with_admin().with_config_line("enforceQuota=true"));
-    let (mut client, name) = (ensemble.open(1), "n".repeat(200_000));
+    let mut client = ensemble.open(1);
+    let name = "n".repeat(200_000);
     for (path, data) in [
         (format!("/{name}"), ""),
         (format!("/zookeeper/quota/{name}"), ""),

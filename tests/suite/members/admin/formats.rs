@@ -146,7 +146,8 @@ fn output_forms_match_zookeeper() {
         std::fs::write(golden, forms).unwrap();
         return;
     }
-    let (expected, actual) = (sections(&std::fs::read_to_string(golden).unwrap()), sections(&forms));
+    let expected = sections(&std::fs::read_to_string(golden).unwrap());
+    let actual = sections(&forms);
     assert_eq!(expected.keys().collect::<Vec<_>>(), actual.keys().collect::<Vec<_>>());
     for (name, expected) in &expected {
         if name.ends_with(" mntr") {

@@ -131,7 +131,8 @@ fn every_member_lists_all_watches_and_their_home_members() {
 
     // The top byte of a session id is the member that created it, so the first session is listed
     // first.
-    let (a, b) = (first.session, second.session);
+    let a = first.session;
+    let b = second.session;
     cluster.wait_for_word("wchc", &format!("{a:#x}\n\t/made\n\t/missing\n\t/tree\n{b:#x}\n\t/\n\t/made\n\n"));
     cluster.wait_for_word(
         "wchp",
@@ -142,7 +143,8 @@ fn every_member_lists_all_watches_and_their_home_members() {
         "2 connections watching 4 paths\nTotal watches:5\n\
          Member 1: 1 connections, 3 watches\nMember 2: 1 connections, 2 watches\n",
     );
-    let (a_text, b_text) = (a.to_string(), b.to_string());
+    let a_text = a.to_string();
+    let b_text = b.to_string();
     for id in cluster.ensemble.ids() {
         let homes = json!({ &a_text: 1, &b_text: 2 });
         assert_eq!(

@@ -36,7 +36,8 @@ fn quiet_hours_with_a_full_history_take_no_memory() {
 fn members_with_a_short_log() -> (Ensemble, usize, usize) {
     let options = chart_members(3).with_slow_elections().with_admin().with_config_line("corral.logMaxMiB=8");
     let ensemble = Ensemble::start(&options.with_config_line("corral.recorderMiB=0"));
-    let (leader, follower) = (ensemble.wait_for_leader(), ensemble.follower());
+    let leader = ensemble.wait_for_leader();
+    let follower = ensemble.follower();
     create(&mut open(&ensemble, leader), "/large", b"");
     (ensemble, leader, follower)
 }

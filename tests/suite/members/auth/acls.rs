@@ -151,7 +151,8 @@ fn ip_acls_match_addresses_and_prefixes() {
 #[test]
 fn unreadable_znode_is_hidden_from_every_operation() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1));
-    let (mut anna, mut stranger) = (ensemble.open(1), ensemble.open(1));
+    let mut anna = ensemble.open(1);
+    let mut stranger = ensemble.open(1);
     assert_eq!(anna.call(&Op::auth("digest", b"anna:secret")).err, 0);
     assert_eq!(anna.call(&Op::create_with_acl("/hidden", ALL, "auth", "")).err, 0);
     for op in [

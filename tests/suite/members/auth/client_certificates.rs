@@ -39,7 +39,8 @@ fn publish(certificates: &Certificates, certificate: &str, key: &str) {
 #[test]
 fn renewal_keeps_connections_and_survives_unusable_files() {
     let certificates = Certificates::new();
-    let (alice, store) = (certificates.issue("alice", "/CN=alice"), certificates.file("tls.crt"));
+    let alice = certificates.issue("alice", "/CN=alice");
+    let store = certificates.file("tls.crt");
     certificates.issue_for("next", "/CN=server", "IP:127.0.0.1", 20);
     certificates.issue_for("other", "/CN=server", "DNS:other.example", 90);
     publish(&certificates, "server.crt", "server.key");
@@ -96,7 +97,8 @@ fn revocation_takes_effect_without_a_restart() {
     let certificates = Certificates::new();
     let [alice, bob] = ["alice", "bob"].map(|name| certificates.issue(name, &format!("/CN={name}")));
     // An older list of the same authority must not hide the newer one, also within a second.
-    let (list, older) = (certificates.revoke(&[]), certificates.file("older.crl"));
+    let list = certificates.revoke(&[]);
+    let older = certificates.file("older.crl");
     fs::copy(&list, &older).unwrap();
     let lines = format!("ssl.crl=true\ncorral.crlFiles={},{}", list.display(), older.display());
     let ensemble = Ensemble::start(&unified_port_options(1, &certificates).with_config_line(&lines));
@@ -110,8 +112,10 @@ fn revocation_takes_effect_without_a_restart() {
 
 #[test]
 fn list_of_an_unknown_authority_locks_no_client_out() {
-    let (certificates, others) = (Certificates::new(), Certificates::new());
-    let (alice, list) = (certificates.issue("alice", "/CN=alice"), certificates.revoke(&[]));
+    let certificates = Certificates::new();
+    let others = Certificates::new();
+    let alice = certificates.issue("alice", "/CN=alice");
+    let list = certificates.revoke(&[]);
     let line = format!("corral.crlFiles={}", list.display());
     let ensemble = Ensemble::start(&unified_port_options(1, &certificates).with_config_line(&line));
     others.openssl("req -new -x509 -key authority.key -subj /CN=stranger -out authority.pem");
@@ -122,7 +126,8 @@ fn list_of_an_unknown_authority_locks_no_client_out() {
 
 #[test]
 fn trusted_authority_keeps_its_list_until_it_is_retired() {
-    let (old, new) = (Certificates::new(), Certificates::new());
+    let old = Certificates::new();
+    let new = Certificates::new();
     new.openssl("req -new -x509 -key authority.key -subj /CN=successor -out authority.pem");
     let text = |file: &Path| fs::read_to_string(file).unwrap();
     let alice = old.issue("alice", "/CN=alice");

@@ -77,7 +77,8 @@ impl Response {
         if let Some(authzid) = &self.authzid {
             a1.extend(format!(":{authzid}").bytes());
         }
-        let (a1, a2) = (hex(&a1), hex(format!("{a2_prefix}{uri}").as_bytes()));
+        let a1 = hex(&a1);
+        let a2 = hex(format!("{a2_prefix}{uri}").as_bytes());
         hex(format!("{a1}:{nonce}:{count}:{CNONCE}:{qop}:{a2}").as_bytes())
     }
 }

@@ -84,7 +84,8 @@ fn secret_is_introduced_changed_and_replaced_by_tls_under_load() {
 
 #[test]
 fn wrong_certificates_are_rejected_in_both_directions_until_they_are_renewed() {
-    let (certificates, others) = (Certificates::new(), Certificates::new());
+    let certificates = Certificates::new();
+    let others = Certificates::new();
     let rows = [
         (certificates.issue_for("web", "/CN=127.0.0.1", "DNS:web.example", 2), "names `web.example`"),
         (certificates.issue_for("old", "/CN=old", "IP:127.0.0.1", -1), "Expired"),
@@ -109,8 +110,10 @@ fn wrong_certificates_are_rejected_in_both_directions_until_they_are_renewed() {
 
 #[test]
 fn renewal_that_peers_would_reject_is_not_used() {
-    let (certificates, others) = (Certificates::new(), Certificates::new());
-    let (store, list) = (certificates.file("server.pem"), certificates.file("current.crl"));
+    let certificates = Certificates::new();
+    let others = Certificates::new();
+    let store = certificates.file("server.pem");
+    let list = certificates.file("current.crl");
     let stolen = certificates.issue("stolen", "/CN=stolen");
     fs::copy(certificates.revoke(&["stolen"]), &list).unwrap();
     let lines = format!("sslQuorum=true\ncorral.crlFiles={}", list.display());

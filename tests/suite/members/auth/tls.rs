@@ -104,7 +104,8 @@ fn certificate_identity_applies_on_every_member() {
 
 #[test]
 fn client_auth_setting_decides_about_missing_and_untrusted_certificates() {
-    let (certificates, others) = (Certificates::new(), Certificates::new());
+    let certificates = Certificates::new();
+    let others = Certificates::new();
     let stranger = others.issue("stranger", "/CN=stranger");
     let good = certificates.issue("good", "/CN=good");
     for (client_auth, accepts_none, accepts_untrusted) in
@@ -139,8 +140,10 @@ fn client_auth_setting_decides_about_missing_and_untrusted_certificates() {
 
 #[test]
 fn self_signed_certificate_is_accepted_if_trusted() {
-    let (certificates, others) = (Certificates::new(), Certificates::new());
-    let (own, foreign) = (certificates.issue_self_signed("own"), others.issue_self_signed("strange"));
+    let certificates = Certificates::new();
+    let others = Certificates::new();
+    let own = certificates.issue_self_signed("own");
+    let foreign = others.issue_self_signed("strange");
     let ensemble = Ensemble::start(&unified_port_options(1, &certificates));
     let trusted = tunnel_to(&ensemble, 1, &certificates, Some(&own));
     assert_eq!(open_at(trusted.address).call(&Op::who_am_i()).identities(), ["ip:127.0.0.1", "x509:CN=own"]);

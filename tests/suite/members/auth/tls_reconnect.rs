@@ -61,7 +61,8 @@ fn clients_that_return_together_shake_hands_once() {
     let mut ensemble = Ensemble::start(&options);
     let config = Arc::new(tunnel::config(&certificates.file("authority.pem"), Some(&identity)));
 
-    let (runtime, counts) = (Runtime::new().unwrap(), Arc::new(Counts::default()));
+    let runtime = Runtime::new().unwrap();
+    let counts = Arc::new(Counts::default());
     for _ in 0..count {
         let client = Client { connector: config.clone().into(), counts: counts.clone(), session: None };
         runtime.spawn(client.run(ensemble.address(1), connect_timeout));

@@ -162,7 +162,8 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
         return;
     }
     let scratch = tempfile::tempdir().unwrap();
-    let (file, damaged) = (scratch.path().join("backup"), scratch.path().join("damaged"));
+    let file = scratch.path().join("backup");
+    let damaged = scratch.path().join("damaged");
     let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
     cluster.ensemble.start_all();
     let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
@@ -249,7 +250,8 @@ fn member_without_a_leader_gives_only_backups_marked_as_stale() {
         return;
     }
     let scratch = tempfile::tempdir().unwrap();
-    let (file, stale) = (scratch.path().join("backup"), scratch.path().join("stale"));
+    let file = scratch.path().join("backup");
+    let stale = scratch.path().join("stale");
     let mut cluster = AdminEnsemble::prepare(
         &EnsembleOptions::members(3).with_relays().with_config_line("admin.rateLimiterIntervalInMS=0"),
     );
@@ -366,8 +368,8 @@ fn backup_needs_all_permissions_on_the_root() {
 #[test]
 fn schedule_keeps_the_newest_backups_and_outlasts_an_outage() {
     let mut member = AdminEnsemble::prepare(&EnsembleOptions::members(1));
-    let (directory, log) =
-        (member.ensemble.directory(1).join("backups"), member.ensemble.directory(1).join("schedule"));
+    let directory = member.ensemble.directory(1).join("backups");
+    let log = member.ensemble.directory(1).join("schedule");
     let output = fs::File::create(&log).unwrap();
     let mut command = Command::new(corral_binary().unwrap());
     command.args(["backup", "--every", "1s", "--keep", "2", "--server", &member.admin[0]]).arg(&directory);

@@ -54,7 +54,8 @@ fn idle_watchers_share_their_entries_and_cost_none_without_changes() {
     let mut ping_all = || clients.iter_mut().for_each(|client| assert_eq!(client.ping(), NONE));
     churn(&ensemble, "/busy", 70);
 
-    let (before, start) = (ensemble.metric(1, ENTRIES), Instant::now());
+    let before = ensemble.metric(1, ENTRIES);
+    let start = Instant::now();
     wait::until("the listeners caused an entry, and then none", || {
         let entries = ensemble.metric(1, ENTRIES);
         ping_all();

@@ -63,7 +63,8 @@ fn pings_are_answered_while_a_read_waits_for_the_end_of_a_large_session() {
         (0..200_000).map(|number| Op::create(&format!("/{number}"), b"", EPHEMERAL)).collect();
     assert!(creates.chunks(2_000).all(|some| owner.call(&Op::multi(some)).multi_errors()[0] == 0));
 
-    let (pings, is_done) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let pings = AtomicUsize::new(0);
+    let is_done = AtomicBool::new(false);
     let pings_beside_last_read = std::thread::scope(|scope| {
         let _done = wait::StopOnDrop(&is_done);
         scope.spawn(|| {
@@ -141,7 +142,8 @@ fn login_and_write_take_effect_behind_unread_events() {
     let ensemble = start_small();
     let mut client = Client::watching(&ensemble, TIMEOUT_MS, &BUSY);
     client.call(&Op::create("/lock", b"", EPHEMERAL));
-    let (mut owner, login) = (ensemble.open(1), Op::auth("digest", b"alice:secret"));
+    let mut owner = ensemble.open(1);
+    let login = Op::auth("digest", b"alice:secret");
     owner.call(&login);
     assert_eq!(owner.call(&Op::set_acl("/busy", 31, "auth", "")).err, 0);
     create(&ensemble, &["/open"]);

@@ -110,7 +110,8 @@ fn client_that_pings_and_does_not_read_loses_no_event() {
     // The slowest path needs ten seconds for ten of these events, and no time for `/one`.
     let long: Vec<String> = (0..30).map(|number| format!("/{number:0>1000}")).collect();
     let paths: Vec<&str> = ["/one"].into_iter().chain(long.iter().map(String::as_str)).collect();
-    let (end, mut to_create) = (Instant::now() + SHORT_TIMEOUT * 5 / 2, paths.chunks(10));
+    let end = Instant::now() + SHORT_TIMEOUT * 5 / 2;
+    let mut to_create = paths.chunks(10);
     while Instant::now() < end || to_create.len() > 0 {
         if let Some(next) = to_create.next() {
             create(&ensemble, next);

@@ -42,7 +42,8 @@ fn events_of_list(ensemble: &Ensemble, root: &str, lister: Lister, zxid_of: usiz
     let mut client = Client::watching(ensemble, TIMEOUT_MS, &[]);
     let of_other_session = write(ensemble, &[Op::set_data(root, b"", -1)]);
     write(ensemble, &WATCHED.map(new));
-    let (watched, awaited) = (WATCHED.map(path), AWAITED.map(path));
+    let watched = WATCHED.map(path);
+    let awaited = AWAITED.map(path);
     for path in &watched {
         client.call(&Watch::Data.set_request(path));
         client.call(&Watch::Child.set_request(path));
@@ -64,7 +65,8 @@ fn events_of_list(ensemble: &Ensemble, root: &str, lister: Lister, zxid_of: usiz
         [Op::set_data(&path("written"), b"", -1), new("parent/child"), Op::delete(&path("deleted"))];
     write(ensemble, &[&changes[..], &[new("created")]].concat());
 
-    let (watched, awaited) = (watched.each_ref().map(String::as_str), awaited.each_ref().map(String::as_str));
+    let watched = watched.each_ref().map(String::as_str);
+    let awaited = awaited.each_ref().map(String::as_str);
     let list =
         Op::set_watches([0, before_session, of_other_session][zxid_of], [&watched, &awaited, &watched]);
     let (mut events, _) = client.connection.call_with_events(&list);

@@ -98,7 +98,8 @@ fn list_in_several_requests_replaces_the_watches_as_a_whole() {
         let mut requests = [list(&client, &awaited(&many)), list(&client, &short)];
         requests.rotate_left(usize::from(is_short_first));
         client.reconnect(&ensemble);
-        let (missed, zxid) = ([first.as_str(), &many[0], &last], client.last_zxid);
+        let missed = [first.as_str(), &many[0], &last];
+        let zxid = client.last_zxid;
         create(&ensemble, &missed);
 
         assert_eq!(client.call(&requests[0]), missed, "{library}: all events have one order");
@@ -116,7 +117,8 @@ fn list_in_several_requests_replaces_the_watches_as_a_whole() {
 fn rest_of_a_list_does_not_fire_a_watch_that_was_set_again() {
     let ensemble = start("");
     create(&ensemble, &["/missed", "/live"]);
-    let (many, short) = (full_request("never"), [(Watch::Data, "/missed"), (Watch::Data, "/live")]);
+    let many = full_request("never");
+    let short = [(Watch::Data, "/missed"), (Watch::Data, "/live")];
     let mut client = Client::watching(&ensemble, TIMEOUT_MS, &[&awaited(&many), &short[..]].concat());
     let requests = [list(&client, &awaited(&many)), list(&client, &short)];
     client.reconnect(&ensemble);

@@ -44,7 +44,8 @@ fn server_lines(ensemble: &Ensemble, id: usize) -> Vec<String> {
 
 /// Stops an ensemble that has had a reconfig, and copies its disks to one with other addresses.
 fn original_and_copy() -> (Ensemble, Ensemble) {
-    let (mut original, copied) = (start(), prepare());
+    let mut original = start();
+    let copied = prepare();
     create(&original, 1, "/kept");
     change_members(&original, &["demote", "3"]);
     change_members(&original, &["promote", "3"]);
@@ -89,9 +90,11 @@ fn copied_disks_leave_the_original_alone() {
 
 #[test]
 fn clone_of_a_running_member_is_rejected_and_told_why() {
-    let (mut original, mut clone) = (start(), prepare());
+    let mut original = start();
+    let mut clone = prepare();
     copy(&take_snapshot(&mut original, 3, "snapshot"), &data_dir(&clone, 3));
-    let (own, peers) = (server_lines(&clone, 3), server_lines(&original, 3));
+    let own = server_lines(&clone, 3);
+    let peers = server_lines(&original, 3);
     clone.set_config(3, &clone.config(3).replace(&own[0], &peers[0]).replace(&own[1], &peers[1]));
     clone.start_member(3);
     clone.wait_for_line(3, &["another process answers at the address of member 3"]);

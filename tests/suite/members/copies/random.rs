@@ -78,7 +78,8 @@ fn start_clone(original: &Ensemble, id: usize, snapshot: &std::path::Path) -> En
     let mut clone = Ensemble::prepare(&EnsembleOptions::members(3));
     copy(snapshot, &data_dir(&clone, id));
     let is_peer = |line: &&str| line.starts_with("server.") && !line.starts_with(&format!("server.{id}="));
-    let (own, peers) = (clone.config(id), original.config(id));
+    let own = clone.config(id);
+    let peers = original.config(id);
     let lines: Vec<&str> =
         own.lines().filter(|line| !is_peer(line)).chain(peers.lines().filter(is_peer)).collect();
     clone.set_config(id, &lines.join("\n"));
@@ -108,7 +109,8 @@ fn restore_at_random(seed: u64) -> Vec<&'static str> {
             run.restart_leader();
         }
         run.ensemble.kill_all();
-        let (first, log_starts) = (run.rng.usize(..3), run.log_ends());
+        let first = run.rng.usize(..3);
+        let log_starts = run.log_ends();
         for (id, snapshot) in snapshots.iter().cycle().skip(first).take(run.rng.usize(1..=3)) {
             copy(snapshot, &data_dir(&run.ensemble, *id));
         }

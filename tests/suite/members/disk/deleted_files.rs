@@ -32,7 +32,8 @@ fn holds_state(file: &Path) -> bool {
 /// Deletes each file of a stopped server in turn. It must serve all znodes, or name a file that
 /// `holds_data`.
 fn check_each_file(mut server: Ensemble, holds_data: fn(&Path) -> bool) {
-    let (data, original) = (data_dir(&server, 1), server.directory(1).join("original"));
+    let data = data_dir(&server, 1);
+    let original = server.directory(1).join("original");
     copy(&data, &original);
 
     for file in files_in(&data) {

@@ -40,7 +40,8 @@ fn state_bytes(ensemble: &Ensemble) -> usize {
 fn large_value_is_written_once_to_the_log_and_once_to_the_state() {
     let (ensemble, mut client) = start();
     let written = || ensemble.process_figure(1, "io", "wchar") as usize;
-    let (before, count) = (written(), 500);
+    let before = written();
+    let count = 500;
     (0..count).for_each(|number| drop(create(&mut client, number)));
     wait::until("the state had the values", || {
         (state_bytes(&ensemble) > count * VALUE_BYTES * 9 / 10).then_some(())

@@ -227,7 +227,8 @@ fn lost_data_directory_is_restored_from_the_other_members() {
 fn log_of_another_member_is_rejected() {
     let (mut ensemble, _) = start_with_znodes(EnsembleOptions::members(3), 5);
     ensemble.stop_all();
-    let (one, other) = (log_dir(&ensemble, 1), log_dir(&ensemble, 2));
+    let one = log_dir(&ensemble, 1);
+    let other = log_dir(&ensemble, 2);
     fs::remove_dir_all(&one).unwrap();
     fs::rename(&other, &one).unwrap();
     let last = start_error(&mut ensemble, 1);
@@ -244,7 +245,8 @@ fn check_disk_failure(fault: DiskFault, part_of_path: &str, expected: &str) {
         .with_config_line("corral.logKeep=20");
     let (mut ensemble, _) = start_with_znodes(options, 30);
     // The leader may have changed during these writes.
-    let (leader, failing) = (ensemble.wait_for_leader(), ensemble.follower());
+    let leader = ensemble.wait_for_leader();
+    let failing = ensemble.follower();
     ensemble.set_disk_fault(failing, Some((fault, part_of_path)));
     create_znodes(&ensemble, leader, 30..130);
     let status = ensemble.wait_for_exit(failing);
@@ -277,7 +279,8 @@ fn member_waits_while_its_disk_is_full_also_at_a_restart() {
         let options =
             EnsembleOptions::members(3).with_disk_faults().with_config_line("corral.snapshotEvery=20");
         let (mut ensemble, _) = start_with_znodes(options, 30);
-        let (leader, full) = (ensemble.wait_for_leader(), ensemble.follower());
+        let leader = ensemble.wait_for_leader();
+        let full = ensemble.follower();
         for (numbers, is_stopped) in [(30..130, false), (130..230, true)] {
             ensemble.set_disk_fault(full, Some((DiskFault::NoSpace, part_of_path)));
             create_znodes(&ensemble, leader, numbers.clone());

@@ -134,7 +134,8 @@ fn status_names_a_stuck_master_and_names_with_a_time_are_no_queue() {
 #[test]
 fn top_lists_paths_that_are_read_in_turn() {
     let ensemble = start(1, &[]);
-    let (mut client, paths) = (ensemble.open(1), ["/first", "/second", "/third", "/fourth"]);
+    let mut client = ensemble.open(1);
+    let paths = ["/first", "/second", "/third", "/fourth"];
     succeed(&mut client, &paths.map(create));
     wait::until("all paths were listed", || {
         pipeline(&mut client, &Vec::from_iter((0..4_096).map(|it| Op::get_data(paths[it % 4], false))))

@@ -66,7 +66,8 @@ fn member_that_is_cut_off_gives_no_verdict_about_the_present_and_commands_prefer
     }
     succeed(&mut client, &[Op::close_session()]);
 
-    let (all, cut_off) = (ensemble.connect_string(), ensemble.address(1).to_string());
+    let all = ensemble.connect_string();
+    let cut_off = ensemble.address(1).to_string();
     let run = |question: &[&str], rest: &[&str]| output_text(&run_corral(&[question, rest].concat()));
     for (question, verdict) in [
         (&["explain", "lock", "/job"][..], "held"),
@@ -77,8 +78,8 @@ fn member_that_is_cut_off_gives_no_verdict_about_the_present_and_commands_prefer
         (&["status"], "degraded"),
     ] {
         assert_eq!(ensemble.ask(1, question)["verdict"], "unknown", "{question:?}");
-        let (alone, preferred) =
-            (run(question, &["--server", &cut_off]), run(question, &["--json", "--server", &all]));
+        let alone = run(question, &["--server", &cut_off]);
+        let preferred = run(question, &["--json", "--server", &all]);
         // Only the status has a line before that warning: the cause.
         let warning = alone.lines().nth(if question == ["status"] { 2 } else { 0 }).unwrap();
         assert!(warning.starts_with("The data of member 1 may be stale"), "{alone}");
@@ -90,7 +91,8 @@ fn member_that_is_cut_off_gives_no_verdict_about_the_present_and_commands_prefer
 #[test]
 fn election_is_listed_although_its_winner_is_down() {
     let mut ensemble = start(3, &[]);
-    let (first, other) = (ensemble.wait_for_leader(), ensemble.follower());
+    let first = ensemble.wait_for_leader();
+    let other = ensemble.follower();
     ensemble.kill(first);
     let events =
         ensemble.wait_for_verdict(other, &["explain", "elections"], "listed")["member_events"].clone();
@@ -112,7 +114,8 @@ fn slow_disk_is_blamed_only_if_the_quorum_needs_it() {
 fn distance_between_members_is_named() {
     let ensemble =
         Ensemble::start(&EnsembleOptions::members(3).with_admin().with_relays().with_slow_elections());
-    let (distant, round_trip) = (ensemble.follower(), Duration::from_millis(100));
+    let distant = ensemble.follower();
+    let round_trip = Duration::from_millis(100);
     let near = ensemble.others(distant);
     near.iter().for_each(|other| ensemble.set_round_trip(distant, *other, round_trip));
     assert_says(&write_until(&ensemble, distant, b"", "slow_follower"), &[&format!("member {distant}")]);
@@ -164,7 +167,8 @@ fn member_that_gets_no_cpu_is_named() {
     let mut client = open(&ensemble, starved, TIMEOUT_MS).0;
     succeed(&mut client, &[create("/a")]);
     let burst = encode_request(1, &set("/a")).repeat(2_000);
-    let (cause, mut last) = (format!("member {starved} is starved of CPU"), serde_json::Value::Null);
+    let cause = format!("member {starved} is starved of CPU");
+    let mut last = serde_json::Value::Null;
     wait::within(wait::TIMEOUT / 2, || {
         client.write(&burst).unwrap();
         assert_eq!(client.expect_reply().err, 0);

@@ -56,7 +56,8 @@ fn client_whose_bytes_the_member_has_not_read_is_not_called_silent() {
 #[test]
 fn expiry_names_the_member_that_died_or_stalled() {
     let mut ensemble = start(3, &[]);
-    let (failing, other) = (ensemble.follower(), ensemble.wait_for_leader());
+    let failing = ensemble.follower();
+    let other = ensemble.wait_for_leader();
     let (_client, id, _) = open(&ensemble, failing, SHORT_MS);
     let question = ["explain", "session", &id];
     ensemble.pause(failing);
@@ -74,7 +75,8 @@ fn expiry_names_the_member_that_died_or_stalled() {
 #[test]
 fn failure_of_a_member_after_an_expiry_is_not_its_cause() {
     let mut ensemble = start(3, &[]);
-    let (failing, other) = (ensemble.follower(), ensemble.wait_for_leader());
+    let failing = ensemble.follower();
+    let other = ensemble.wait_for_leader();
     let (_paused, id, _) = open(&ensemble, failing, SHORT_MS);
     let question = ["explain", "session", &id];
     ensemble.wait_for_verdict(other, &question, "silent");

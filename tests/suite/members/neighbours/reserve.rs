@@ -48,7 +48,8 @@ fn lock(parent: &str) -> Op {
 #[test]
 fn others_take_locks_for_ever_and_the_leak_stays_stopped_in_a_new_session_and_under_a_new_leader() {
     let mut ensemble = start_full(3);
-    let (leader, id) = (ensemble.wait_for_leader(), ensemble.follower());
+    let leader = ensemble.wait_for_leader();
+    let id = ensemble.follower();
     // Together they are several shares, but each returns with its session.
     for _ in 0..50 {
         succeed(&mut open_from(&ensemble, id, 3), [lock("/apps/good"), Op::close_session()]);
@@ -74,7 +75,8 @@ fn new_session_at_a_distant_follower_uses_the_reserve_at_once() {
     leak(&mut open_from(&ensemble, 1, 2), "/leaky");
 
     // The follower's next write overtakes the acknowledgements of its session.
-    let (leader, follower) = (ensemble.wait_for_leader(), ensemble.follower());
+    let leader = ensemble.wait_for_leader();
+    let follower = ensemble.follower();
     for other in ensemble.others(leader) {
         ensemble.relay(leader, other).unwrap().set_round_trip(Duration::from_millis(40));
     }

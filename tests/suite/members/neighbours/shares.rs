@@ -71,7 +71,8 @@ fn slow_uploads_delay_no_fast_one() {
     std::thread::scope(|scope| {
         let _done = wait::StopOnDrop(&is_done);
         for writer in &mut writers {
-            let (frame, is_done) = (&frame, &is_done);
+            let frame = &frame;
+            let is_done = &is_done;
             scope.spawn(move || {
                 for part in frame.chunks(5_000) {
                     writer.write_all(part).expect("a steady writer keeps its connection");
@@ -99,7 +100,8 @@ fn clients_with_one_thread_read_and_write_many_large_values() {
 
     std::thread::scope(|scope| {
         for _ in 0..8 {
-            let (mut client, requests) = (ensemble.open(1), &requests);
+            let mut client = ensemble.open(1);
+            let requests = &requests;
             scope.spawn(move || {
                 assert!(requests.iter().all(|request| client.send(request).is_ok()));
                 assert!((0..2 * VALUES).all(|_| client.expect_reply().err == 0));

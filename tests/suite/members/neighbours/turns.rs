@@ -34,8 +34,8 @@ fn large_write_gets_its_turn_beside_a_client_that_has_written_alone() {
 fn small_write_overtakes_large_ones_which_all_succeed_in_their_order() {
     const WRITERS: usize = 100;
     let ensemble = start(1, "maxClientCnxns=0");
-    let (mut probe_client, mut writers) =
-        (ensemble.open(1), Vec::from_iter((0..WRITERS).map(|_| ensemble.open(1))));
+    let mut probe_client = ensemble.open(1);
+    let mut writers = Vec::from_iter((0..WRITERS).map(|_| ensemble.open(1)));
     succeed(&mut probe_client, [create("/a")]);
     let multi = Op::multi(&vec![Op::set_data("/a", b"", -1); 5_000]);
     writers.iter_mut().for_each(|writer| drop(writer.send(&multi)));

@@ -183,7 +183,8 @@ fn restore_replaces_no_member_that_has_started_in_an_empty_directory() {
 /// Starts the member while the command reads its backup, and checks that it keeps its data.
 /// Returns the command's output.
 fn restore_across_a_start(mut ensemble: Ensemble, arguments: &[&str]) -> String {
-    let (pipe, config) = (ensemble.directory(1).join("backup"), ensemble.directory(1).join("zoo.cfg"));
+    let pipe = ensemble.directory(1).join("backup");
+    let config = ensemble.directory(1).join("zoo.cfg");
     let backup = fs::read(BACKUP).unwrap();
     shell(&ensemble, "mkfifo backup");
     let mut command = corral_command(arguments);

@@ -24,7 +24,8 @@ fn offline_commands_of_root_leave_only_files_of_the_service_user() {
     let backup = directory.join("backup").display().to_string();
     assert!(run_corral(&["backup", "--server", &ensemble.address(1).to_string(), &backup]).status.success());
     ensemble.stop_all();
-    let (data, log_dir) = (directory.join("data"), directory.join("new-log-disk"));
+    let data = directory.join("data");
+    let log_dir = directory.join("new-log-disk");
     let tester = fs::metadata(&directory).unwrap().uid();
     let give_to = |user: u32, path| {
         run_successfully(as_root("chown").args(["-R", &format!("{user}:{user}")]).arg(path))

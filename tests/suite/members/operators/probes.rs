@@ -15,7 +15,8 @@ use super::TIMEOUT_MS;
 fn scripts_find_the_start_line_and_the_process_id() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(1));
     ensemble.wait_for_line(1, &[&format!("binding to port 127.0.0.1/{}", ensemble.address(1))]);
-    let (file, pid) = (ensemble.directory(1).join("data/zookeeper_server.pid"), ensemble.pid(1).unwrap());
+    let file = ensemble.directory(1).join("data/zookeeper_server.pid");
+    let pid = ensemble.pid(1).unwrap();
     wait::until("the file had the process id", || {
         (fs::read_to_string(&file).ok()? == pid.to_string()).then_some(())
     });
@@ -31,7 +32,8 @@ fn script_beside_the_file_places_the_audit_log_and_the_process_id() {
     let script = format!("export ZOO_LOG_DIR={}/logs\nZOOPIDFILE=\"$ZOO_LOG_DIR/zk.pid\"\n", dir.display());
     fs::write(dir.join("zookeeper-env.sh"), script).unwrap();
     ensemble.start_member(1);
-    let (read, pid) = (|name| fs::read_to_string(dir.join("logs").join(name)).ok(), ensemble.pid(1).unwrap());
+    let read = |name| fs::read_to_string(dir.join("logs").join(name)).ok();
+    let pid = ensemble.pid(1).unwrap();
     wait::until("the file had the process id", || (read("zk.pid")? == pid.to_string()).then_some(()));
     ensemble.stop(1);
     assert!(read("zookeeper_audit.log").unwrap().contains("serverStop"));
@@ -119,7 +121,8 @@ fn member_says_the_version_of_its_build_everywhere() {
 fn admin_server_answers_other_hosts_only_their_probes_by_default() {
     for (line, remote_status) in [("", 403), ("admin.serverAddress=0.0.0.0", 200)] {
         let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin().with_config_line(line));
-        let (localhost, own_host) = (Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2));
+        let localhost = Ipv4Addr::LOCALHOST;
+        let own_host = Ipv4Addr::new(127, 0, 0, 2);
         for (source, host, path, status) in [
             (localhost, localhost, "/commands/dump", 200),
             (own_host, own_host, "/commands/monitor", 200),
@@ -216,10 +219,12 @@ fn readiness_of_a_rollout_needs_all_voters_to_reach_each_other() {
 
 #[test]
 fn check_of_a_configuration_starts_nothing_and_rejects_what_would_be_ignored() {
-    let (ensemble, certificates) = (Ensemble::prepare(&EnsembleOptions::members(3)), Certificates::new());
+    let ensemble = Ensemble::prepare(&EnsembleOptions::members(3));
+    let certificates = Certificates::new();
     let expired = certificates.issue_for("expired", "/CN=server", "IP:127.0.0.1", -1);
     let expired = format!("sslQuorum=true\n{}", certificates.quorum_lines(&expired));
-    let (file, valid) = (ensemble.directory(1).join("zoo.cfg"), ensemble.config(1));
+    let file = ensemble.directory(1).join("zoo.cfg");
+    let valid = ensemble.config(1);
     let logs = ensemble.directory(1).join("audit");
     let audit =
         |dir: &std::path::Path| format!("audit.enable=true\ncorral.auditFile={}/a.log", dir.display());

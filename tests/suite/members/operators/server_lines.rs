@@ -88,7 +88,8 @@ fn five_members_become_three() {
 
 #[test]
 fn five_members_become_three_by_way_of_observers() {
-    let (all, kept) = ([1, 2, 3, 4, 5], [1, 2, 3]);
+    let all = [1, 2, 3, 4, 5];
+    let kept = [1, 2, 3];
     let mut ensemble = start_some(5, &all);
     for id in all.into_iter().rev() {
         let file = ensemble.directory(id).join("zoo.cfg");
@@ -120,7 +121,8 @@ fn edited_lines_change_the_members_without_a_restart_if_they_are_reloaded() {
     let mut ensemble = Ensemble::prepare(&options.with_config_line("corral.reloadServerLines=true"));
     start_with(&mut ensemble, 1, &[1]);
     wait_for_members(&mut ensemble, &[1]);
-    let (addresses, mut running) = ([ensemble.address(1)], 1);
+    let addresses = [ensemble.address(1)];
+    let mut running = 1;
     let load = Load::start(&addresses, 3);
     for members in [&[1, 2, 3][..], &[1, 2, 3, 4, 5], &[1, 2, 3]] {
         (running + 1..=members.len()).for_each(|id| start_with(&mut ensemble, id, members));
@@ -292,7 +294,8 @@ fn tls_admits_new_members_and_a_leader_that_joined_during_an_absence() {
     let certificates = Certificates::new();
     let lines = certificates.quorum_lines(&certificates.file("server.pem")) + "sslQuorum=true";
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(5).with_config_line(&lines));
-    let (old, new) = ([1, 2, 3], [1, 2, 3, 4, 5]);
+    let old = [1, 2, 3];
+    let new = [1, 2, 3, 4, 5];
     old.iter().for_each(|id| start_with(&mut ensemble, *id, &old));
     wait_for_members(&mut ensemble, &old);
 

@@ -33,7 +33,8 @@ fn writes_share_fsyncs_whatever_stands_between_them() {
     let with_root = |opcode| Op { opcode, ..Op::get_acl("/") };
     let multi_read =
         Op { opcode: 22, ..Op::multi(&[Op::get_data("/", false), Op::get_children("/", false)]) };
-    let (add_watch, remove_watches) = (Op::add_watch("/other", 0), Op::remove_watches("/other", 3));
+    let add_watch = Op::add_watch("/other", 0);
+    let remove_watches = Op::remove_watches("/other", 3);
     let check_watches = Op { opcode: 17, ..remove_watches.clone() };
     let rows = [
         ("exists", vec![Op::exists("/", false)]),
@@ -95,13 +96,15 @@ fn new_watches_of_many_sessions_share_fsyncs() {
     let ensemble = Ensemble::start(&three_members());
     let follower = ensemble.follower();
     let mut clients: Vec<_> = (0..50).map(|_| ensemble.open(follower)).collect();
-    let (began, before) = (Instant::now(), ensemble.metric(follower, FSYNCS));
+    let began = Instant::now();
+    let before = ensemble.metric(follower, FSYNCS);
     for number in 0..600 {
         assert_eq!(clients[number % 50].call(&Op::exists(&format!("/{number}"), true)).err, NO_NODE);
         std::thread::sleep(Duration::from_millis(2));
     }
     ensemble.wait_for_metric(follower, "corral_watch_notes_waiting", 0);
-    let (fsyncs, millis) = (ensemble.metric(follower, FSYNCS) - before, began.elapsed().as_millis());
+    let fsyncs = ensemble.metric(follower, FSYNCS) - before;
+    let millis = began.elapsed().as_millis();
     println!("{fsyncs} fsyncs in {millis} ms");
     assert!(fsyncs <= 20 + i64::try_from(millis / 10).unwrap(), "{fsyncs} fsyncs in {millis} ms");
 }

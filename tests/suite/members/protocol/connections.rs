@@ -132,7 +132,9 @@ fn pipelined_requests_are_answered_in_order_on_every_member() {
                 expected.push((connection.send(&op).unwrap(), err));
             }
         }
-        let (mut zxid, mut reads_done, mut created) = (0, 0, Vec::new());
+        let mut zxid = 0;
+        let mut reads_done = 0;
+        let mut created = Vec::new();
         for (index, (xid, err)) in expected.into_iter().enumerate() {
             let reply = connection.expect_reply();
             assert_eq!((reply.xid, reply.err), (xid, err), "reply {index} on member {member}");

@@ -85,7 +85,8 @@ fn new_watch_is_found_by_the_next_pipelined_request() {
 #[test]
 fn persistent_watch_reports_every_change() {
     let ensemble = start_standalone();
-    let (mut watcher, mut writer) = (ensemble.open(1), ensemble.open(1));
+    let mut watcher = ensemble.open(1);
+    let mut writer = ensemble.open(1);
     for (path, mode) in [("/p", 0), ("/r", 1)] {
         let reply = watcher.call(&Op::add_watch(path, mode));
         assert_eq!(

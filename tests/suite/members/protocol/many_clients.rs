@@ -81,8 +81,10 @@ fn long_list_shows_exactly_the_writes_before_it() {
         assert_eq!(client.call(&Op::multi(&creates)).err, 0);
     }
     for round in 0..20 {
-        let (new, old) = (format!("{round}-new"), expected.pop_first().unwrap());
-        let (list, delete) = (Op::get_children("/queue", false), Op::delete(&format!("/queue/{old}")));
+        let new = format!("{round}-new");
+        let old = expected.pop_first().unwrap();
+        let list = Op::get_children("/queue", false);
+        let delete = Op::delete(&format!("/queue/{old}"));
         send_at_once(&mut client, [delete, list.clone(), create_child(&new), list].into_iter());
         for added in [None, Some(new)] {
             assert_eq!(client.expect_reply().err, 0);

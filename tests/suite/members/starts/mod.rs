@@ -103,7 +103,8 @@ fn emptied_ensemble_begins_again_although_a_new_member_has_met_an_old_one() {
 #[test]
 fn member_returns_to_its_own_volume_again_and_again() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
-    let (data, volume) = (data_dir(&ensemble, 3), ensemble.directory(3).join("volume"));
+    let data = data_dir(&ensemble, 3);
+    let volume = ensemble.directory(3).join("volume");
     for round in 1..=2 {
         ensemble.stop(3);
         copy(&data, &volume);

@@ -108,7 +108,8 @@ fn subtrees_are_searched_and_measured() {
 #[test]
 fn one_connect_string_serves_all_commands_over_tls() {
     let certificates = Certificates::new();
-    let (operator, store) = (certificates.issue("operator", "/CN=operator"), certificates.file("server.pem"));
+    let operator = certificates.issue("operator", "/CN=operator");
+    let store = certificates.file("server.pem");
     let mut ports = PortRange::reserve().unwrap();
     let port = ports.take().unwrap();
     let own = format!(
@@ -128,7 +129,8 @@ fn one_connect_string_serves_all_commands_over_tls() {
         let output = command.env_remove(unset).output().unwrap();
         (output.status.success(), output_text(&output))
     };
-    let (health, word) = (format!("health --in-sync {server}"), format!("word ruok {server}"));
+    let health = format!("health --in-sync {server}");
+    let word = format!("word ruok {server}");
     for line in ["sessions", "level", "digest", "backup file", "create /a", "copy /a /b", &health, &word] {
         let (is_success, text) = run(line, "NOTHING");
         assert!(is_success, "{line}: {text}");

@@ -31,7 +31,8 @@ fn run_with_faults(
     let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
     proxy.set_nonblocking(true).unwrap();
     command.env("CORRAL_SERVER", format!("{},{others}", proxy.local_addr().unwrap()));
-    let (mut child, mut writes) = (command.spawn().unwrap(), 0);
+    let mut child = command.spawn().unwrap();
+    let mut writes = 0;
     wait::until("the command ended", || {
         if let Ok((client, _)) = proxy.accept() {
             // It ends with an error when either side closes its connection.
@@ -110,7 +111,8 @@ fn load_is_completed_after_a_fault_at_any_write() {
     expect(&ensemble, &format!("dump /app file {AS_SUPER}"), 0, "");
     for fault in [Fault::RequestLost, Fault::ReplyLost, Fault::Killed] {
         for number in 1..=WRITES {
-            let (root, mut has_happened) = (format!("/{fault:?}-{number}"), false);
+            let root = format!("/{fault:?}-{number}");
+            let mut has_happened = false;
             succeed(&mut client, [Op::create(&root, b"other", PERSISTENT)]);
             let line = format!("load file --to {root} --existing overwrite");
             let mut output = run_through_proxy(&ensemble, &line, |write| {
@@ -177,9 +179,11 @@ fn deletion_passes_over_lost_replies_and_znodes_that_are_gone() {
 #[test]
 fn copy_continues_when_the_leader_dies() {
     let mut ensemble = start(3, "");
-    let (leader, follower) = (ensemble.wait_for_leader(), ensemble.follower());
+    let leader = ensemble.wait_for_leader();
+    let follower = ensemble.follower();
     create_many(&mut ensemble.open(leader), "/a", 3_500);
-    let (copy, servers) = (command(&ensemble, "copy /a /b"), ensemble.connect_string());
+    let copy = command(&ensemble, "copy /a /b");
+    let servers = ensemble.connect_string();
     let output = run_with_faults(copy, (ensemble.address(leader), &servers), |number| {
         if number == 2 {
             ensemble.kill(leader);

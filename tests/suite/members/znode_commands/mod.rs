@@ -112,7 +112,8 @@ fn create_application(client: &mut Connection) {
 /// Data and ACL of each persistent znode, by its path below `root`.
 fn contents(client: &mut Connection, root: &str) -> BTreeMap<String, (Option<Bytes>, Vec<String>)> {
     succeed(client, [Op::sync("/")]);
-    let (mut found, mut open) = (BTreeMap::new(), vec![String::new()]);
+    let mut found = BTreeMap::new();
+    let mut open = vec![String::new()];
     while let Some(suffix) = open.pop() {
         let path = format!("{root}{suffix}");
         let (data, stat) = client.call(&Op::get_data(&path, false)).data();

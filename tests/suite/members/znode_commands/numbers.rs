@@ -35,7 +35,8 @@ fn server_without_the_operation_says_what_will_differ_before_it_writes() {
     assert!(report.contains("missing /queue\ncounter_behind /queue\nversion_behind /queue\n"), "{report}");
 
     // An older member could not read it in the log.
-    let (mut client, mut other) = (ensemble.open(1), ensemble.open(1));
+    let mut client = ensemble.open(1);
+    let mut other = ensemble.open(1);
     let before = other.call(&Op::sync("/")).zxid;
     let raise = Op::raise_counters(&ZnodeCounters { path: "/".into(), ..ZnodeCounters::default() });
     assert_eq!(client.call(&raise).err, proto::Code::Unimplemented.to_wire());

@@ -99,7 +99,8 @@ fn health_names_each_of_several_members() {
 #[test]
 fn writes_of_a_compacted_log_are_listed() {
     let ensemble = start(1, "corral.snapshotEvery=20\ncorral.logKeep=20");
-    let (mut client, mut number) = (ensemble.open(1), 0);
+    let mut client = ensemble.open(1);
+    let mut number = 0;
     let listed = wait::until("the log was compacted", || {
         number += 1;
         create_many(&mut client, &format!("/parent-{number}"), 1);

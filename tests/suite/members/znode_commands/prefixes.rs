@@ -54,8 +54,9 @@ fn one_forbidden_write_refuses_the_whole_overwrite() {
 fn load_killed_at_each_of_fifty_writes_shows_no_secret_and_ends_with_the_same_tree() {
     // The small limit makes many batches.
     let ensemble = start(1, "jute.maxbuffer=2000");
-    let (mut client, mut stranger, mut alice) =
-        (open_as_super(&ensemble, 1), ensemble.open(1), ensemble.open(1));
+    let mut client = open_as_super(&ensemble, 1);
+    let mut stranger = ensemble.open(1);
+    let mut alice = ensemble.open(1);
     succeed(&mut alice, [Op::auth("digest", b"alice:secret")]);
     let mut secrets = Vec::from(["/was-open", "/was-open/child", "/was-closed"].map(str::to_owned));
     secrets.extend((0..14).flat_map(|it| [format!("/{it}"), format!("/{it}/leaf")]));

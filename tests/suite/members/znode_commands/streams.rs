@@ -8,7 +8,8 @@ use super::{command, expect, start, write_dump};
 
 /// Runs a command that must succeed, and returns the most MiB that it was seen to take.
 fn peak_mib(ensemble: &Ensemble, line: &str) -> u64 {
-    let (mut child, mut peak) = (command(ensemble, line).spawn().unwrap(), 0);
+    let mut child = command(ensemble, line).spawn().unwrap();
+    let mut peak = 0;
     while child.try_wait().unwrap().is_none() {
         peak = peak.max(harness::process::figure(child.id(), "status", "RssAnon").unwrap_or(0));
         std::thread::sleep(std::time::Duration::from_millis(5));

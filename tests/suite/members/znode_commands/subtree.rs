@@ -70,7 +70,8 @@ fn files_of_format_1_are_loaded() {
 
 #[test]
 fn dump_and_copy_keep_data_and_acls() {
-    let (ensemble, other) = (start(1, ""), start(1, ""));
+    let ensemble = start(1, "");
+    let other = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
     create_application(&mut client);
     let before = contents(&mut client, "/app");
@@ -164,7 +165,8 @@ fn check_choices_of_counters(line: &str) {
 
 #[test]
 fn damaged_file_and_oversized_value_are_refused_before_any_write() {
-    let (ensemble, small) = (start(1, ""), start(1, "jute.maxbuffer=5000"));
+    let ensemble = start(1, "");
+    let small = start(1, "jute.maxbuffer=5000");
     let mut client = open_as_super(&ensemble, 1);
     create_many(&mut client, "/a", 500);
     succeed(&mut client, [Op::create("/a/large", &[b'x'; 5_000], PERSISTENT)]);

@@ -97,7 +97,8 @@ impl Client {
     }
 
     fn check_reply(&mut self, request: &Request, reply: &Reply) {
-        let (context, events) = (self.context.clone(), self.events.clone());
+        let context = self.context.clone();
+        let events = self.events.clone();
         let paths = context.applied.paths();
         let answer = request.decode_reply(paths, reply);
         if let Err(reason) =

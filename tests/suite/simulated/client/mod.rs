@@ -262,7 +262,8 @@ impl Client {
         self.response = Some(ConnectResponse { timeout_ms, ..response });
         self.connection = Some(connection);
         self.member = member;
-        let (last_zxid, at) = (self.last_zxid, self.now());
+        let last_zxid = self.last_zxid;
+        let at = self.now();
         self.log.observations.push(Observation::Connected {
             member: usize::try_from(member).unwrap(),
             last_zxid,
@@ -306,7 +307,8 @@ impl Client {
                     self.log.violations.push(format!("received a reply to {} instead of {xid}", reply.xid));
                 }
                 if has_long_ended {
-                    let (member, session) = (self.member, self.log.session);
+                    let member = self.member;
+                    let session = self.log.session;
                     let text = format!("member {member} answers for session {session:#x}, which has ended");
                     self.context.sim.report_violation(&text);
                 }
@@ -489,7 +491,8 @@ impl Client {
         };
         // Events before the reply belong to an earlier watch.
         self.remove_fired_watches();
-        let (zxid, at) = (reply.zxid, self.now());
+        let zxid = reply.zxid;
+        let at = self.now();
         self.log.observations.push(Observation::WatchSet { watch, path, zxid, at });
         self.watches.insert((path, watch.slot()), (watch, zxid));
     }
@@ -521,7 +524,8 @@ impl Client {
         if ![0, NO_WATCHER].contains(&reply.err) {
             self.log.violations.push(format!("removing a watch ({watch:?}) failed: {reply:?}"));
         }
-        let (zxid, at) = (reply.zxid, self.now());
+        let zxid = reply.zxid;
+        let at = self.now();
         self.log.observations.push(Observation::WatchRemoved { watch, path, zxid, at });
     }
 

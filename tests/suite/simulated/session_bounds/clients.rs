@@ -43,7 +43,8 @@ impl Clients {
         let heard_at = Instant::now();
         connection.send(&Op::ping(), heard_at + timeout).await.unwrap();
         connection.receive(heard_at + timeout).await.unwrap();
-        let (session, _connection) = (response.session, (!closes).then_some(connection));
+        let session = response.session;
+        let _connection = (!closes).then_some(connection);
         DeadClient {
             session,
             timeout,
@@ -101,7 +102,8 @@ impl Clients {
         timeout: Duration,
         has_backlog: bool,
     ) -> Result<Infallible, ConnectionLost> {
-        let (mut sent_at, mut received_at) = (Instant::now(), Instant::now());
+        let mut sent_at = Instant::now();
+        let mut received_at = Instant::now();
         for _ in 0..if has_backlog { BACKLOG_WRITES } else { 0 } {
             connection.send(&Op::set_data("/", b"", -1), sent_at + timeout).await?;
             connection.send(&Op::auth("ip", b""), sent_at + timeout).await?;

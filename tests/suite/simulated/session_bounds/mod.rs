@@ -52,7 +52,8 @@ fn injected_bug_of_each_bound_is_found() {
 /// A member has one report under way at a time, so a distant one reports only once in a round trip.
 #[test]
 fn last_ping_at_a_distant_member_counts_whenever_that_member_dies() {
-    let (seed, distant_member) = (445, 4);
+    let seed = 445;
+    let distant_member = 4;
 
     for delay in (0..260).step_by(20).map(Duration::from_millis) {
         let workload = Arc::new(SessionWorkload::new(seed, false, false));

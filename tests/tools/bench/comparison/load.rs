@@ -70,7 +70,8 @@ struct BenchOutput {
 /// Runs a load to its end.
 pub(crate) fn run(load: LoadOptions, servers: &[SocketAddr], processes: &[Process]) -> Result<LoadResults> {
     let directory = tempfile::tempdir().context("create a directory for the results")?;
-    let (json, stderr) = (directory.path().join("results.json"), directory.path().join("stderr"));
+    let json = directory.path().join("results.json");
+    let stderr = directory.path().join("stderr");
     let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
     let mut command = Command::new(corral_binary()?);
     command.args(["bench", load.workload, "--servers", &servers.join(",")]);

@@ -211,7 +211,8 @@ fn measure_workload(
     let outcome =
         load::run(load, &ensemble::client_addresses(ensemble), &ensemble::member_processes(ensemble))?;
     let syncs = ensemble::log_syncs(ensemble)?.since(before);
-    let (cpu, stats) = (total_cpu_s(&outcome.members), outcome.operation(reported)?);
+    let cpu = total_cpu_s(&outcome.members);
+    let stats = outcome.operation(reported)?;
     let mut figures = BTreeMap::from([
         (Figure::Cpus, cpu / load.seconds.as_secs_f64()),
         (Figure::LoadCpus, outcome.load_cpus),

@@ -43,8 +43,8 @@ pub(crate) fn measure(connections: u32, depth: u32, znodes: u32, scale: Scale) -
         wait::until("the log was compacted", || (ensemble.metric(id, COMPACTED_METRIC) > 0).then_some(()));
     }
     let joining = ensemble.follower();
-    let (mut servers, mut processes) =
-        (ensemble::client_addresses(&ensemble), ensemble::member_processes(&ensemble));
+    let mut servers = ensemble::client_addresses(&ensemble);
+    let mut processes = ensemble::member_processes(&ensemble);
     servers.retain(|server| *server != ensemble.address(joining));
     processes.retain(|member| member.id != joining);
     let load = scale.load("write", connections, depth);
@@ -82,7 +82,8 @@ pub(crate) fn relative_figures(
     with: LoadResults,
     syncs: LogSyncs,
 ) -> Result<Measured> {
-    let (baseline, disturbed) = (without.operation("set")?, with.operation("set")?);
+    let baseline = without.operation("set")?;
+    let disturbed = with.operation("set")?;
     let cpu = total_cpu_s(&with.members);
     let figures = BTreeMap::from([
         (Figure::RateKept, disturbed.rate / baseline.rate),

@@ -16,8 +16,8 @@ use crate::results::Measured;
 pub(crate) fn measure(connections: u32, depth: u32, delay_ms: u32, scale: Scale) -> Result<Measured> {
     let mut ensemble = Ensemble::start(&ensemble::ensemble_options(ServerKind::Corral, 3, Duration::ZERO));
     let slow = ensemble.follower();
-    let (mut servers, mut processes) =
-        (ensemble::client_addresses(&ensemble), ensemble::member_processes(&ensemble));
+    let mut servers = ensemble::client_addresses(&ensemble);
+    let mut processes = ensemble::member_processes(&ensemble);
     servers.retain(|server| *server != ensemble.address(slow));
     processes.retain(|member| member.id != slow);
     let load = scale.load("write", connections, depth);

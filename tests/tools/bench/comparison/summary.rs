@@ -17,8 +17,10 @@ impl Spread {
     /// Returns `None` if there are no values.
     pub(crate) fn of(mut values: Vec<f64>) -> Option<Self> {
         values.sort_by(f64::total_cmp);
-        let (min, max) = (*values.first()?, *values.last()?);
-        let (half, is_even) = (values.len() / 2, values.len().is_multiple_of(2));
+        let min = *values.first()?;
+        let max = *values.last()?;
+        let half = values.len() / 2;
+        let is_even = values.len().is_multiple_of(2);
         let median = if is_even { f64::midpoint(values[half - 1], values[half]) } else { values[half] };
         Some(Self { median, min, max })
     }
@@ -35,7 +37,8 @@ pub(crate) struct FigureSummary {
 impl FigureSummary {
     /// Returns Corral's median divided by that of `other`.
     pub(crate) fn ratio(&self, other: Side) -> Option<f64> {
-        let (corral, other) = (self.of_server(Side::Corral)?.median, self.of_server(other)?.median);
+        let corral = self.of_server(Side::Corral)?.median;
+        let other = self.of_server(other)?.median;
         (other > 0.0).then(|| corral / other)
     }
 

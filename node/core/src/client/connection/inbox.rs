@@ -184,7 +184,8 @@ impl Inbox {
 
     /// Returns whether the buffer has room for more of an incomplete frame.
     fn make_room_for(&mut self, frame: ArrivingFrame, waker: Option<&Waker>, now: Instant) -> bool {
-        let (len, capacity) = (self.buffer.len(), self.buffer.capacity());
+        let len = self.buffer.len();
+        let capacity = self.buffer.capacity();
         if capacity >= frame.bytes || (capacity >= SOCKET_READ_BYTES_MAX && capacity > len) {
             return true;
         }
@@ -339,7 +340,8 @@ mod tests {
     #[test]
     fn slow_uploads_wait_for_each_other_and_a_fast_one_for_none() {
         const BYTES: usize = 900_000;
-        let (budget, start) = (ClientBudget::with_pool_bytes(16 << 20), Instant::now());
+        let budget = ClientBudget::with_pool_bytes(16 << 20);
+        let start = Instant::now();
         let later = start + FAST_UPLOAD_TIMEOUT;
         let mut slow: Vec<_> = (0..100).map(|_| Inbox::new(&budget, &[])).collect();
         assert!(slow.iter_mut().all(|inbox| upload(inbox, BYTES, 10_000, start) == Next::Incomplete));

@@ -53,7 +53,8 @@ impl Connection<'_> {
             missed.replay.skip(client.watcher.sent_events());
         }
 
-        let (mut count, mut sent_bytes) = (0, 0);
+        let mut count = 0;
+        let mut sent_bytes = 0;
         missed.replay.step(machine, bytes.min(outbox.space()), &mut |event: MissedEvent<'_>| {
             let zxid = event.id.map_or(Zxid::ZERO, |id| id.zxid);
             if event.is_withheld {

@@ -21,7 +21,8 @@ fn run(script: &str) -> String {
 }
 
 fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
-    let (mut xid, mut lines) = (0, Vec::new());
+    let mut xid = 0;
+    let mut lines = Vec::new();
     for word in script.split_whitespace() {
         let request = match word {
             "w" => Some(Ok(Request::Write(OpCode::SetData, Bytes::new()))),
@@ -36,7 +37,8 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
             "p" => Some(Ok(Request::Ping)),
             "a" => Some(Ok(Request::Auth(Auth { scheme: "ip".into(), credentials: Bytes::new() }))),
             "u" => {
-                let (path, kind) = ("/".into(), WatcherType::Any);
+                let path = "/".into();
+                let kind = WatcherType::Any;
                 Some(Ok(Request::FindWatches { path, kind, remove: true }))
             }
             "i" => Some(Ok(Request::Internal)),

@@ -143,7 +143,8 @@ fn shared_value_counts_once_and_until_its_last_reply_is_sent() {
 #[test]
 fn pinned_value_counts_once_and_only_after_a_write_has_replaced_it() {
     let budget = ClientBudget::default();
-    let (values, path) = (&budget.pinned_values, "/value".into());
+    let values = &budget.pinned_values;
+    let path = "/value".into();
     let old: Vec<_> = (0..1_000).map(|_| values.pin(&path, MIB)).collect();
     values.count_replaced(["/other"].into_iter());
     assert_eq!(budget.used(), 0);

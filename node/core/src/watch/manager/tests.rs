@@ -91,7 +91,8 @@ impl Fixture {
 
 /// The events of one transaction, from the mailbox and from the queues.
 fn receive(mailbox: &Mailbox, reader: &mut EventReader) -> Vec<Arc<Event>> {
-    let (mut taken, mut events) = (VecDeque::new(), Vec::new());
+    let mut taken = VecDeque::new();
+    let mut events = Vec::new();
     mailbox.take(&mut taken);
     for delivery in taken {
         match delivery {
@@ -400,7 +401,9 @@ fn watches_stay_within_the_memory_limit() {
             |n: &usize| watcher.register(&mut vec![(path(watcher, *n).as_str().into(), WatchKind::Data)]);
         (1..100).find(|n| !set(n))
     };
-    let (first, second, third) = (add_watcher(), add_watcher(), add_watcher());
+    let first = add_watcher();
+    let second = add_watcher();
+    let third = add_watcher();
     assert_eq!(fill(&first), Some(29), "half of the limit");
     let admits = |watcher: &Watcher, n| watcher.admit(&path(watcher, n), WatchKind::Data);
     assert!(!watches.rejects_watches());

@@ -119,7 +119,8 @@ pub(super) fn judge(roster: &Roster) -> WritesVerdict<'_> {
     let Some((&id, worst)) = slowest.filter(|(_, state)| state.recent.write_mean > 0.0) else {
         return WritesVerdict::Idle;
     };
-    let (latency, usual) = (worst.recent.write_mean, worst.usual.write_mean);
+    let latency = worst.recent.write_mean;
+    let usual = worst.usual.write_mean;
     let is_unusual = latency >= NOTICEABLE_MICROS && usual > 0.0 && latency >= UNUSUAL * usual;
     match latency >= SLOW_MICROS || is_unusual {
         true => WritesVerdict::Slow((id, worst), find_cause(roster, leader, (id, worst))),
@@ -132,14 +133,16 @@ fn find_cause<'a>(
     (leader_id, leader): Reporter<'a>,
     (id, worst): Reporter<'a>,
 ) -> Cause<'a> {
-    let (latency, apply) = (worst.recent.write_mean, leader.stage(Apply));
+    let latency = worst.recent.write_mean;
+    let apply = leader.stage(Apply);
     // A member applies a committed entry without waiting for its own fsync.
     let own_delay = worst.stage(Apply).max(worst.round_trip(leader_id).unwrap_or(0.0));
     if id != leader_id && own_delay > 2.0 * leader.stage(Commit) && own_delay > latency * FOLLOWER_SHARE_MIN {
         return Cause::Follower;
     }
     let needed = last_of_quorum(roster, leader_id, leader);
-    let (sync, round_trip) = (needed.1.stage(Sync), needed.1.round_trip(leader_id).unwrap_or(0.0));
+    let sync = needed.1.stage(Sync);
+    let round_trip = needed.1.round_trip(leader_id).unwrap_or(0.0);
     let starved = [(leader_id, leader), (id, worst)].into_iter().find(|(_, it)| was_paused(it));
     let starved = starved.or_else(|| paused_in_quorum(roster));
     // Beside a pause, a stage is the cause only if it alone makes writes slow.

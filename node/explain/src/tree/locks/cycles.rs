@@ -27,7 +27,8 @@ impl<'a> Waits<'a> {
     /// The shortest cycle through a lock: each session with the lock that it waits for. The first
     /// holds this lock, each other one holds the lock before it, and the last waits for this one.
     pub(super) fn cycle(&self, lock: &'a Lock) -> Option<Vec<(SessionId, &'a ZnodePath)>> {
-        let (mut seen, mut open) = (BTreeSet::new(), VecDeque::from([(lock, None)]));
+        let mut seen = BTreeSet::new();
+        let mut open = VecDeque::from([(lock, None)]);
         // Each wait that the search has followed, with the place of the wait before it.
         let mut steps: Vec<(SessionId, &ZnodePath, Option<usize>)> = Vec::new();
         while let Some((held, before)) = open.pop_front() {

@@ -33,7 +33,8 @@ pub(crate) fn locks(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer,
     let waits_since = |lock: &Lock| lock.waiters().next().and_then(|it| it.since);
     survey.locks.sort_by_key(|lock| waits_since(lock).unwrap_or(Millis::MAX));
     let skipped = given.number("after", 0..=i64::from(i32::MAX))?.unwrap_or(0) as usize;
-    let (all, end) = (&survey.locks, skipped + given.limit()?);
+    let all = &survey.locks;
+    let end = skipped + given.limit()?;
     let shown = &all[skipped.min(all.len())..end.min(all.len())];
     let mut answer = Answer::new("Locks", &["locks"]);
     answer.next = (all.len() > end).then(|| Link::to("locks").with("after", end));
@@ -90,7 +91,9 @@ pub(crate) fn stuck_locks(ask: &mut Inquiry<'_>) -> Vec<Evidence> {
 impl Survey {
     /// Finds all queues, and perhaps the single znodes that others watch. Each has a holder.
     pub(super) fn of(ask: &mut Inquiry<'_>, has_singles: bool) -> Self {
-        let (mut survey, mut paths, mut left) = (Self::default(), BTreeSet::new(), EPHEMERALS_MAX);
+        let mut survey = Self::default();
+        let mut paths = BTreeSet::new();
+        let mut left = EPHEMERALS_MAX;
         for id in ask.read(|machine| Vec::from_iter(machine.ephemeral_owners())) {
             let owned: Vec<_> =
                 ask.read(|it| it.ephemerals_of(id).take(left.min(LOCK_CHILDREN_MAX)).cloned().collect());

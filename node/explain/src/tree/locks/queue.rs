@@ -163,7 +163,9 @@ pub(super) fn is_queued(machine: &Machine, path: &ZnodePath) -> bool {
 
 /// The ephemeral children of a queue, and whether all children were read.
 fn read_contenders(ask: &Inquiry<'_>, parent: &ZnodePath) -> (Vec<Contender>, bool) {
-    let (mut found, mut after, mut seen) = (Vec::new(), Some(String::new()), 0);
+    let mut found = Vec::new();
+    let mut after = Some(String::new());
+    let mut seen = 0;
     while let Some(name) = after.take_if(|_| seen < LOCK_CHILDREN_MAX) {
         ask.read(|machine| {
             let children = machine.children_from(parent, &name).filter(|child| child.name() != name);

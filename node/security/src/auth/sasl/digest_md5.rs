@@ -68,7 +68,9 @@ pub(super) fn verify(
 pub fn respond(challenge: &[u8], service: &str, user: &str, password: &Secret) -> Option<(String, String)> {
     let given: BTreeMap<_, _> = directives::parse(challenge)?.into_iter().collect();
     let text = |name| str::from_utf8(given.get(name)?).ok();
-    let (realm, nonce, cnonce) = (text("realm")?, text("nonce")?, hex(&rand::random::<[u8; 16]>()));
+    let realm = text("realm")?;
+    let nonce = text("nonce")?;
+    let cnonce = hex(&rand::random::<[u8; 16]>());
     let uri = format!("{service}/{realm}");
     let own =
         Response { cnonce: cnonce.clone().into(), digest_uri: uri.clone().into(), ..Response::default() };

@@ -132,7 +132,8 @@ mod tests {
 
     /// Sends the tokens. Returns the user or the cause of the failure for each.
     async fn exchange(nonce: &str, tokens: &[&str]) -> Vec<String> {
-        let (mut exchange, mut results) = (SaslExchange::default(), Vec::new());
+        let mut exchange = SaslExchange::default();
+        let mut results = Vec::new();
         for token in tokens {
             results.push(match exchange.step(&config(), None, token.as_bytes(), || nonce.to_owned()).await {
                 Ok(answer) => answer.user.unwrap_or_default(),

@@ -15,7 +15,9 @@ pub(super) fn corrected_copy(file: &Path) -> Option<File> {
 
 /// The library skips an indented first section, and takes an empty value for the start of a group.
 fn corrected(text: &str) -> Option<String> {
-    let (mut lines, mut result, mut has_changed) = (text.lines().peekable(), String::new(), false);
+    let mut lines = text.lines().peekable();
+    let mut result = String::new();
+    let mut has_changed = false;
     while let Some(line) = lines.next() {
         let bare = line.trim_start_matches(['\u{feff}', ' ', '\t']);
         let has_no_value = bare.split_once('=').is_some_and(|(_, value)| value.trim().is_empty());

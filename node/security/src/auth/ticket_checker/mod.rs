@@ -131,7 +131,9 @@ impl TicketChecker {
     }
 
     async fn ask<T: DeserializeOwned + Send + 'static>(&self, request: Request) -> Result<T, Refusal> {
-        let (request, mut pause, mut may_be_cached) = (Arc::new(request), FIRST_PAUSE, false);
+        let request = Arc::new(request);
+        let mut pause = FIRST_PAUSE;
+        let mut may_be_cached = false;
         loop {
             let attempt = self.attempt(request.clone()).await;
             if matches!(attempt, Ok(Ok(_) | Err(Failure::Refused(_)))) {
@@ -187,7 +189,8 @@ fn run(config: &KerberosConfig, mut jobs: mpsc::Receiver<Job>) {
             Ok(mut child) => running = job(Ok(&mut child)).is_ok().then_some(child),
             // One failed start counts for all waiting tokens.
             Err(error) => {
-                let (reason, waiting) = (format!("{error:#}"), jobs.len());
+                let reason = format!("{error:#}");
+                let waiting = jobs.len();
                 for job in [job].into_iter().chain(std::iter::from_fn(|| jobs.try_recv().ok()).take(waiting))
                 {
                     let _ = job(Err(&reason));

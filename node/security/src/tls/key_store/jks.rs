@@ -50,12 +50,14 @@ impl<'a> JavaKeyStore<'a> {
         let rest = &mut content.strip_prefix(&MAGIC)?.strip_prefix(&VERSION)?;
         let mut store = Self::default();
         for _ in 0..rest.try_get_u32().ok()? {
-            let (tag, _alias, _date) =
-                (rest.try_get_u32().ok()?, read_field(rest, 2)?, rest.try_get_u64().ok()?);
+            let tag = rest.try_get_u32().ok()?;
+            let _alias = read_field(rest, 2)?;
+            let _date = rest.try_get_u64().ok()?;
             match tag {
                 CERTIFICATE_TAG => store.trusted.push(read_certificate(rest)?),
                 KEY_TAG => {
-                    let (encrypted, count) = (read_field(rest, 4)?, rest.try_get_u32().ok()?);
+                    let encrypted = read_field(rest, 4)?;
+                    let count = rest.try_get_u32().ok()?;
                     let chain: Vec<_> = (0..count).map(|_| read_certificate(rest)).collect::<Option<_>>()?;
                     store.trusted.extend(chain.first());
                     store.key.get_or_insert(KeyEntry { chain, encrypted });

@@ -62,7 +62,8 @@ pub(super) fn identity(store: &KeyStoreConfig) -> anyhow::Result<Identity> {
     let from_pkcs8 = |der: &[u8]| PKey::private_key_from_der(der).ok().context("the private key is damaged");
     decode(store, |format, bytes, password| match format {
         KeyStoreFormat::Pem => {
-            let (mut text, key_file) = (normalize_pem(bytes), separate_key_file(store));
+            let mut text = normalize_pem(bytes);
+            let key_file = separate_key_file(store);
             let chain = at_least_one(pem::certificates(&text)?)?;
             if !pem::has_key(&text) && key_file.exists() {
                 text = normalize_pem(&fs::read(&key_file).with_context(|| cannot_open(&key_file))?);

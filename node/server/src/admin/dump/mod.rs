@@ -34,7 +34,8 @@ enum Sessions {
 fn ephemerals_of(context: &ServerContext, session: SessionId) -> Vec<ZnodePath> {
     let mut paths: Vec<ZnodePath> = Vec::new();
     loop {
-        let (before, last) = (paths.len(), paths.last().cloned());
+        let before = paths.len();
+        let last = paths.last().cloned();
         context.consensus.read(|machine| {
             let rest = machine.ephemerals_from(session, last.as_deref().unwrap_or_default());
             let rest = rest.filter(|path| Some(*path) != last.as_ref());

@@ -65,7 +65,8 @@ fn dump_of_a_follower() {
 
 #[test]
 fn dump_as_json() {
-    let (a, b) = (A.to_wire(), B.to_wire());
+    let a = A.to_wire();
+    let b = B.to_wire();
     let ephemerals = json!({ a.to_string(): ["/e", "/locks/n_0000000001"] });
     let expected = json!({
         "expiry_time_to_session_ids": { "784111021000": [a, b] },

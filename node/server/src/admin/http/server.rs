@@ -60,8 +60,9 @@ impl HttpServer {
 
     /// Accepts connections until `shutdown` is cancelled. Each runs in its own task in `tasks`.
     pub(crate) async fn accept(mut self, tasks: TaskTracker, shutdown: CancellationToken) {
-        let (mut slots, accept_log, handshake_log) =
-            (Slots::new(), LogLimiter::default(), LogLimiter::default());
+        let mut slots = Slots::new();
+        let accept_log = LogLimiter::default();
+        let handshake_log = LogLimiter::default();
         loop {
             let accepted = async {
                 let (stream, peer) = self.listener.accept().await?;
@@ -80,9 +81,12 @@ impl HttpServer {
                     continue;
                 }
             };
-            let (routes, tls, handshake_log) = (self.routes.clone(), self.tls.clone(), handshake_log.clone());
+            let routes = self.routes.clone();
+            let tls = self.tls.clone();
+            let handshake_log = handshake_log.clone();
             tasks.spawn(slot.closed.clone().run_until_cancelled_owned(async move {
-                let (_permit, _closes) = (permit, slot.closed.clone().drop_guard());
+                let _permit = permit;
+                let _closes = slot.closed.clone().drop_guard();
                 let started = Instant::now();
                 match timeout_at(started + ADMIN_HEAD_TIMEOUT, handshake(stream, from, tls)).await {
                     Ok(Ok((stream, caller))) => serve(stream, caller, routes, slot, started).await,

@@ -84,8 +84,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn idle_connections_make_room_first_then_slow_ones_and_never_backups() {
-        let (mut slots, shutdown, closed) =
-            (Slots::new(), CancellationToken::new(), Arc::new(Mutex::new(Vec::new())));
+        let mut slots = Slots::new();
+        let shutdown = CancellationToken::new();
+        let closed = Arc::new(Mutex::new(Vec::new()));
         let stages = [Stage::Backup, Stage::Answering, Stage::Waiting, Stage::Waiting];
         for number in 0..ADMIN_CONNECTIONS_MAX + 3 {
             let ((slot, permit), closed) = (slots.take(&shutdown).await, closed.clone());

@@ -36,7 +36,8 @@ impl WatchedState {
     fn attach(&mut self, session: SessionId, member: u64) {
         self.connections += 1;
         let connection = ConnectionId { member: MemberId::new(member), boot: 1, number: self.connections };
-        let (password, address) = (vec![9; 16].into(), Text::from_static("10.0.0.1"));
+        let password = vec![9; 16].into();
+        let address = Text::from_static("10.0.0.1");
         let outcome = self.apply(Action::Attach {
             connection,
             session,
@@ -63,11 +64,13 @@ impl WatchedState {
     }
 
     fn create(&mut self, session: SessionId, path: &str) {
-        let (data, acl) = (None, Some(vec![Acl::open()]));
+        let data = None;
+        let acl = Some(vec![Acl::open()]);
         let create =
             Create { path: path.into(), data, acl, flags: 0, ttl: None, container: false, with_stat: false };
         let operation = Operation { op: OpCode::Create, write: Some(Write::Create(create)) };
-        let (attachment, seq) = (Attachment::new(1), self.writes);
+        let attachment = Attachment::new(1);
+        let seq = self.writes;
         self.writes = seq.next();
         let outcome =
             self.apply(Action::Write { session, attachment, seq, identities: Vec::new(), operation });
@@ -92,7 +95,9 @@ impl WatchedState {
 /// session's only watch has fired.
 fn watched_state() -> WatchedState {
     let mut state = WatchedState::new();
-    let (one, two, fired) = (state.open(1), state.open(2), state.open(2));
+    let one = state.open(1);
+    let two = state.open(2);
+    let fired = state.open(2);
     state.watch(one, &[("/b", WatchKind::Exist), ("/a", WatchKind::Child), ("/a", WatchKind::Exist)]);
     state.watch(two, &[("/a", WatchKind::Recursive), ("/\"c\"", WatchKind::Persistent)]);
     state.watch(fired, &[("/gone", WatchKind::Exist)]);
@@ -196,7 +201,8 @@ fn session_with_many_watches_takes_several_locks() {
 #[test]
 fn sessions_that_end_meanwhile_are_left_out() {
     let mut state = WatchedState::new();
-    let (stays, ends) = (state.open(1), state.open(1));
+    let stays = state.open(1);
+    let ends = state.open(1);
     state.watch(stays, &[("/a", WatchKind::Data)]);
     state.watch(ends, &[("/a", WatchKind::Data)]);
     let state = RefCell::new(state);

@@ -92,8 +92,9 @@ async fn compare(options: &CompareOptions) -> Result<Tally> {
 }
 
 async fn walk(options: &CompareOptions, first: &mut RemoteTree, second: &mut RemoteTree) -> Result<Tally> {
-    let (mut open, mut tally, spinner) =
-        (vec![options.path.to_string()], Tally::default(), ProgressBar::new_spinner());
+    let mut open = vec![options.path.to_string()];
+    let mut tally = Tally::default();
+    let spinner = ProgressBar::new_spinner();
     while !open.is_empty() {
         let paths: Vec<_> = std::iter::from_fn(|| open.pop()).take(BATCH_ZNODES).collect();
         let in_first = first.read(&paths).await.context("the first server")?;

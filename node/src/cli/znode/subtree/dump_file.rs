@@ -138,8 +138,10 @@ pub(super) fn read(mut input: impl BufRead, path: Option<&str>) -> Result<Image>
         origin.omitted.retain(|omitted| suffix(path, omitted).is_some());
         path.clone_into(&mut origin.root);
     }
-    let (mut decoder, mut count) = (Decoder::default(), 0);
-    let (mut buffer, progress) = (Vec::new(), progress("reading the znodes of the dump", None));
+    let mut decoder = Decoder::default();
+    let mut count = 0;
+    let mut buffer = Vec::new();
+    let progress = progress("reading the znodes of the dump", None);
     let tail = loop {
         buffer.clear();
         input.read_until(b'\n', &mut buffer)?;

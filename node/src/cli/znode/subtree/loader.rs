@@ -59,7 +59,8 @@ impl<'a> Loader<'a> {
         let Self { client, writes, batch_bytes } = self;
         let znodes = writes.znodes(step);
         let progress = progress(work, Some(znodes.len() as u64));
-        let (has_data, mut read) = (matches!(step, Step::SetData | Step::Create), Ok(()));
+        let has_data = matches!(step, Step::SetData | Step::Create);
+        let mut read = Ok(());
         let request = |index: &usize| {
             let data = if has_data { writes.plan.image.data(*index) } else { Ok(None) };
             Some(writes.request(step, *index, data.map_err(|error| read = Err(error)).ok()?.as_deref()))

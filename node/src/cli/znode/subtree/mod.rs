@@ -243,7 +243,8 @@ async fn check_apart(
     (target, to): (&mut Client, &str),
     may_be_two_ensembles: bool,
 ) -> Result<()> {
-    let (from, to) = (source.full_path(from), target.full_path(to));
+    let from = source.full_path(from);
+    let to = target.full_path(to);
     let overlaps = suffix(&from, &to).or(suffix(&to, &from)).is_some();
     let is_into_itself = match (overlaps, may_be_two_ensembles) {
         (false, _) => false,

@@ -32,7 +32,8 @@ pub(super) async fn check(client: &mut Client, writes: &Writes<'_>) -> Result<()
     require(client, plan, &guarded(Step::SetData, Permissions::WRITE), |it| probe::write(&plan.path(*it)))
         .await?;
 
-    let (mut changed, mut tried) = (writes.znodes(Step::SetAcl), BTreeSet::new());
+    let mut changed = writes.znodes(Step::SetAcl);
+    let mut tried = BTreeSet::new();
     let acl = |index: &usize| &plan.image.znodes[*index].acl[..];
     changed.retain(|it| {
         plan.presences[*it] != Presence::Missing && (tried.insert(acl(it)) || lacks(*it, Permissions::ADMIN))
@@ -52,11 +53,14 @@ pub(super) async fn check(client: &mut Client, writes: &Writes<'_>) -> Result<()
 
 async fn check_creations(client: &mut Client, writes: &Writes<'_>) -> Result<()> {
     let plan @ Plan { image, presences, .. } = writes.plan;
-    let (mut parents, mut kinds, mut probes) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    let mut parents = BTreeSet::new();
+    let mut kinds = BTreeSet::new();
+    let mut probes = Vec::new();
     // The last missing znode whose parent exists. Only such a path can be tried.
     let mut top = 0;
     for index in writes.znodes(Step::Create) {
-        let (znode, parent) = (&image.znodes[index], image.parent(index));
+        let znode = &image.znodes[index];
+        let parent = image.parent(index);
         let is_top = parent.is_none_or(|parent| presences[parent] != Presence::Missing);
         top = if is_top { index } else { top };
         let is_new_kind = kinds.insert((&znode.acl[..], matches!(znode.lifetime, Lifetime::Ttl(_))));

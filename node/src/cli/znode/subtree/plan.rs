@@ -134,8 +134,10 @@ pub(super) async fn compare<'a>(
     root: String,
     options: &'a WriteOptions,
 ) -> Result<Plan<'a>> {
-    let (mut presences, mut extra) = (vec![Presence::Missing; image.znodes.len()], Vec::new());
-    let (progress, mut next) = (progress("comparing", Some(image.znodes.len() as u64)), 0);
+    let mut presences = vec![Presence::Missing; image.znodes.len()];
+    let mut extra = Vec::new();
+    let progress = progress("comparing", Some(image.znodes.len() as u64));
+    let mut next = 0;
     let is_in_image = |path: &str| {
         suffix(&root, path)
             .is_some_and(|rest| image.znodes.binary_search_by(|it| (*it.suffix).cmp(rest)).is_ok())

@@ -196,7 +196,8 @@ fn different_parts(presence: Presence) -> Vec<&'static str> {
 
 /// Says what a dump contains. If the dump itself is on standard output, this goes beside it.
 pub(super) fn print_dumped(image: &Image, is_streamed: bool, is_json: bool) {
-    let (count, notes) = (image.znodes.len(), notes(&image.origin));
+    let count = image.znodes.len();
+    let notes = notes(&image.origin);
     if is_json && !is_streamed {
         return print_json(&json!({"znodes": count, "omitted": image.origin.omitted, "notes": notes}));
     }

@@ -47,7 +47,9 @@ fn additions(writes: &Writes<'_>) -> impl Iterator<Item = (Step, usize, i64)> {
 fn check_memory(writes: &Writes<'_>) -> Result<()> {
     let plan = writes.plan;
     let Some(left) = plan.server.memory_left else { return Ok(()) };
-    let (mut sum, mut peak, mut acls) = (0, 0, BTreeSet::new());
+    let mut sum = 0;
+    let mut peak = 0;
+    let mut acls = BTreeSet::new();
     for (step, index, data_bytes) in additions(writes) {
         let znode = &plan.image.znodes[index];
         let overhead = ZNODE_BYTES

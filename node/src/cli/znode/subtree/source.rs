@@ -26,8 +26,11 @@ const BACKUP_START: &[u8] = b"corral backup\n";
 
 /// Reads a subtree from a server.
 pub(super) async fn read_server(client: &mut Client, path: &str, skips_unreadable: bool) -> Result<Image> {
-    let (root, time) = (client.full_path(path), rfc3339(consensus::wall()));
-    let (mut znodes, mut acls, mut masked) = (Vec::new(), SharedAcls::default(), Vec::new());
+    let root = client.full_path(path);
+    let time = rfc3339(consensus::wall());
+    let mut znodes = Vec::new();
+    let mut acls = SharedAcls::default();
+    let mut masked = Vec::new();
     let mut values = Values::default();
     let mut unreadable = walk(client, &root, usize::MAX, Parts::ALL, |path, znode| {
         // A copy with `x` for each hash would lock out the owners of the znode for good.
@@ -78,7 +81,8 @@ pub(super) async fn read_server(client: &mut Client, path: &str, skips_unreadabl
 
 /// Reads a subtree from a backup or a dump, whichever the file is.
 pub(super) fn read_file(file: &Path, chroot: &str, path: Option<&str>, is_edited: bool) -> Result<Image> {
-    let (is_streamed, name) = (file == Path::new(STANDARD_STREAM), || file.display().to_string());
+    let is_streamed = file == Path::new(STANDARD_STREAM);
+    let name = || file.display().to_string();
     let mut input: Box<dyn Read> =
         if is_streamed { Box::new(io::stdin()) } else { Box::new(File::open(file).with_context(name)?) };
     let mut start = Vec::new();
@@ -100,8 +104,11 @@ pub(super) fn read_file(file: &Path, chroot: &str, path: Option<&str>, is_edited
 
 /// Reads a whole backup, and keeps only the subtree that a client with this chroot had at `path`.
 pub(super) fn read_backup(file: &Path, chroot: &str, path: &str) -> Result<Image> {
-    let (root, progress) = (join(chroot, path), progress("reading the records of the backup", None));
-    let (mut znodes, mut acls, mut values) = (Vec::new(), SharedAcls::default(), Values::default());
+    let root = join(chroot, path);
+    let progress = progress("reading the records of the backup", None);
+    let mut znodes = Vec::new();
+    let mut acls = SharedAcls::default();
+    let mut values = Values::default();
     let backup = offline::read_backup(file, |record| {
         progress.inc(1);
         let Record::Znode(znode) = record else { return };

@@ -83,7 +83,8 @@ mod tests {
         let all = Vec::from_iter((0..30).map(|it| (it % 7 > 0).then(|| vec![it as u8; (it % 3) << 19])));
         for file in [None, Some(Err(io::ErrorKind::ReadOnlyFilesystem.into())), Some(File::open("/dev/null"))]
         {
-            let (has_file, mut values) = (file.is_none(), Values { file, ..Values::default() });
+            let has_file = file.is_none();
+            let mut values = Values { file, ..Values::default() };
             let places = Vec::from_iter(all.iter().map(|data| values.push(data.as_deref())));
             assert!(places.into_iter().map(|place| values.get(place).unwrap()).eq(all.clone()));
             assert_eq!(values.buffer.len() <= BUFFER_BYTES, has_file);

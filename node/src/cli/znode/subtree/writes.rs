@@ -68,7 +68,8 @@ impl<'a> Writes<'a> {
 
     /// Finds the new znodes that the loader could not finish under their own ACL.
     async fn find_locked_znodes(&mut self, client: &mut Client) -> Result<()> {
-        let (plan, mut leaves) = (self.plan, Vec::new());
+        let plan = self.plan;
+        let mut leaves = Vec::new();
         for index in self.znodes(Step::Create) {
             let public = Public::of(&plan.image.znodes[index].acl);
             let is_filled = self.gets_child[index] || plan.advances_counter[index] && !plan.raises_counters();
@@ -97,7 +98,8 @@ impl<'a> Writes<'a> {
     /// Whether a znode needs this step.
     pub(super) fn needs(&self, step: Step, index: usize) -> bool {
         let plan = self.plan;
-        let (znode, overwritten) = (&plan.image.znodes[index], plan.overwritten(index));
+        let znode = &plan.image.znodes[index];
+        let overwritten = plan.overwritten(index);
         let gets_data = overwritten.is_some_and(|found| found.has_other_data);
         let gets_acl = overwritten.is_some_and(|found| found.acl == AclMatch::Other);
         match (step, plan.presences[index]) {
@@ -124,7 +126,8 @@ impl<'a> Writes<'a> {
     /// The request for one step of a znode, with this data.
     pub(super) fn request(&self, step: Step, index: usize, data: Option<&[u8]>) -> Op {
         let plan = self.plan;
-        let (path, znode) = (plan.path(index), &plan.image.znodes[index]);
+        let path = plan.path(index);
+        let znode = &plan.image.znodes[index];
         let (version, aversion) = self.versions(index);
         let mode = CreateMode { lifetime: znode.lifetime, sequential: false };
         let is_hidden = plan.presences[index] == Presence::Unreadable;

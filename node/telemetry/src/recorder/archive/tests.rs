@@ -44,7 +44,8 @@ fn file_in(directory: &Path) -> ArchiveFile {
 }
 
 fn read(directory: &Path) -> (Archive, ArchiveFile) {
-    let (archive, mut file) = (Archive::new(SHARE), file_in(directory));
+    let archive = Archive::new(SHARE);
+    let mut file = file_in(directory);
     file.read_once(&archive).unwrap();
     (archive, file)
 }
@@ -153,14 +154,16 @@ fn smaller_archive_keeps_the_rare_records_of_a_larger_file() {
 
 #[test]
 fn damage_costs_only_its_lines_and_invents_nothing() {
-    let (directory, mut random) = (tempfile::tempdir().unwrap(), fastrand::Rng::with_seed(59));
+    let directory = tempfile::tempdir().unwrap();
+    let mut random = fastrand::Rng::with_seed(59);
     let (archive, mut file) = read(directory.path());
     (0..20).for_each(|number| delete(&archive, &format!("/{number}")));
     let all = paths(&archive);
     file.update(&archive).unwrap();
     let intact = fs::read(file.path()).unwrap();
     for round in 0..300 {
-        let (mut bytes, at) = (intact.clone(), random.usize(..intact.len()));
+        let mut bytes = intact.clone();
+        let at = random.usize(..intact.len());
         let lines_before = bytes[..at].iter().filter(|byte| **byte == b'\n').count();
         match round % 3 {
             0 => bytes[at] ^= 1 << random.u8(..8),
@@ -183,7 +186,8 @@ fn damage_costs_only_its_lines_and_invents_nothing() {
 #[test]
 fn file_that_could_not_be_read_or_written_is_completed_later() {
     let directory = tempfile::tempdir().unwrap();
-    let (archive, mut file) = (Archive::new(SHARE), file_in(directory.path()));
+    let archive = Archive::new(SHARE);
+    let mut file = file_in(directory.path());
     fs::create_dir(file.path()).unwrap();
     delete(&archive, "/a");
     assert!(file.update(&archive).is_err() && paths(&archive) == ["/a"]);

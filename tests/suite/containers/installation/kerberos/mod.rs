@@ -74,7 +74,9 @@ fn server_files(realm: &Realm) -> TempDir {
 
 #[test]
 fn image_accepts_kerberos_with_the_variables_of_each_image() {
-    let (realm, network, image) = (start_realm(), Network::create(), prepared("CORRAL_IMAGE"));
+    let realm = start_realm();
+    let network = Network::create();
+    let image = prepared("CORRAL_IMAGE");
     let files = server_files(&realm);
     let volume = format!("--volume={}:/kerberos:ro", files.path().display());
     let official = [
@@ -104,7 +106,8 @@ fn image_accepts_kerberos_with_the_variables_of_each_image() {
 
 #[test]
 fn packages_accept_kerberos_in_the_sandbox_of_their_unit() {
-    let (realm, network) = (start_realm(), Network::create());
+    let realm = start_realm();
+    let network = Network::create();
     let files = server_files(&realm);
     // The hosts download nothing, so they get MIT's libraries from the image.
     let image = Container::run(&["--network=none", &prepared("CORRAL_IMAGE")]);

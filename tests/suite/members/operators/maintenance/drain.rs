@@ -21,7 +21,8 @@ fn health(ensemble: &Ensemble, id: usize, option: Option<&str>) -> (bool, String
 #[test]
 fn drained_leader_loses_no_write_session_or_event() {
     let ensemble = Ensemble::start(&options());
-    let (drained, asked) = (ensemble.wait_for_leader(), ensemble.follower());
+    let drained = ensemble.wait_for_leader();
+    let asked = ensemble.follower();
     let records = under_load(&ensemble, |load| {
         expect(&ensemble, asked, &format!("drain {drained}"), 0, "is drained");
         assert_ne!(ensemble.wait_for_leader(), drained);
@@ -66,7 +67,8 @@ fn drain_closes_few_connections_at_a_time_and_outlives_its_command() {
     sessions.wait_until_connected();
 
     // At this rate, the drain would take ten minutes.
-    let (member, server) = (drained.to_string(), ensemble.connect_string());
+    let member = drained.to_string();
+    let server = ensemble.connect_string();
     let mut command =
         corral_command(&["drain", &member, "--rate", "1", "--server", &server]).spawn().unwrap();
     wait::until("the drain began", || (sessions.connections_lost() > 0).then_some(()));
@@ -89,7 +91,8 @@ fn drain_closes_few_connections_at_a_time_and_outlives_its_command() {
 #[test]
 fn client_with_one_address_returns_with_its_session() {
     let ensemble = Ensemble::start(&options());
-    let (drained, leader) = (ensemble.follower(), ensemble.wait_for_leader());
+    let drained = ensemble.follower();
+    let leader = ensemble.wait_for_leader();
     let address = ensemble.address(drained);
     let watcher = Watcher::start(&[address], TIMEOUT_MS, "/", ReconnectBehavior::Nothing);
     expect(&ensemble, leader, &format!("drain {drained}"), 3, "have returned: 1.");
@@ -110,7 +113,8 @@ fn client_with_one_address_returns_with_its_session() {
 #[test]
 fn draining_member_is_ready_until_its_last_session_has_left() {
     let ensemble = Ensemble::start(&options());
-    let (drained, leader) = (ensemble.follower(), ensemble.wait_for_leader());
+    let drained = ensemble.follower();
+    let leader = ensemble.wait_for_leader();
     let is_ready = || {
         let probe = || unless_stalled(|| health(&ensemble, drained, Some("--in-sync=own")).0);
         wait::until("the probe ran without a stall of the machine", probe)
@@ -124,7 +128,8 @@ fn draining_member_is_ready_until_its_last_session_has_left() {
         connection
     };
 
-    let (member, server) = (drained.to_string(), ensemble.connect_string());
+    let member = drained.to_string();
+    let server = ensemble.connect_string();
     let mut command = corral_command(&["drain", &member, "--server", &server]).spawn().unwrap();
     assert!(client.receive_within(wait::TIMEOUT).is_err());
     assert!(health(&ensemble, drained, None).1.contains("but this member is draining"));

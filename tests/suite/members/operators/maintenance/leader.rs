@@ -13,7 +13,8 @@ fn leader_moves_through_any_member_and_no_client_is_disconnected() {
         for asked in 0..3 {
             let leader = ensemble.wait_for_leader();
             let roles = [leader, leader % 3 + 1, (leader + 1) % 3 + 1];
-            let (asked, successor) = (roles[asked], roles[1]);
+            let asked = roles[asked];
+            let successor = roles[1];
             expect(&ensemble, asked, &format!("leader {successor}"), 0, &format!("Member {successor} leads"));
             assert_eq!(ensemble.ask(asked, &["leader"])["leader"], successor);
             assert_eq!(ensemble.wait_for_leader(), successor);

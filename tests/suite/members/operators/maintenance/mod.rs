@@ -38,7 +38,8 @@ fn expect(ensemble: &Ensemble, id: usize, command: &str, code: i32, part: &str) 
 /// or session is lost, and returns the records of the writers.
 fn under_load(ensemble: &Ensemble, maintain: impl FnOnce(&Load)) -> Vec<WriteRecord> {
     let addresses = ensemble.addresses();
-    let (load, writer) = (Load::start(&addresses, 9), ZnodeWriter::start(&addresses));
+    let load = Load::start(&addresses, 9);
+    let writer = ZnodeWriter::start(&addresses);
     let watchers = start_watchers(&addresses);
     let version_at_start = writer.changes_so_far();
     load.wait_for_progress(10);

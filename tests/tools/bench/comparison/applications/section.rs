@@ -21,8 +21,8 @@ pub(crate) fn table(results: &ApplicationResults) -> String {
         let [zookeeper, corral] = [Side::ZooKeeper, Side::Corral].map(|side| {
             let turns = results.takes.iter().filter(|turn| turn.row == row.id && turn.side == side);
             let turns: Vec<&Turn> = turns.collect();
-            let (changes, runs) =
-                (turns.iter().filter(|turn| turn.costs.leader_changed).count(), turns.len());
+            let changes = turns.iter().filter(|turn| turn.costs.leader_changed).count();
+            let runs = turns.len();
             if changes > 0 {
                 notes.push(format!(
                     "{} with {}: the leader changed in {changes} of {runs} runs",

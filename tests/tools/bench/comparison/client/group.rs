@@ -24,7 +24,8 @@ pub(crate) struct ClientGroup {
 impl ClientGroup {
     /// Opens this many sessions.
     pub(crate) fn open(servers: &[SocketAddr], sessions: usize) -> Result<Self> {
-        let (limit, needed) = (take_all_file_descriptors(), (sessions + OTHER_FILES) as u64);
+        let limit = take_all_file_descriptors();
+        let needed = (sessions + OTHER_FILES) as u64;
         ensure!(limit >= needed, "the hard limit for open files is {limit}; raise it to {needed}");
         let mut clients = Vec::with_capacity(sessions);
         for first in (0..sessions).step_by(CONCURRENT_SESSIONS) {

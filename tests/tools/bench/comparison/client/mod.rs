@@ -74,7 +74,8 @@ impl Client {
 
     /// Keeps `depth` requests in flight until all are answered. Returns their number.
     pub(crate) fn run(&mut self, requests: impl IntoIterator<Item = Op>, depth: usize) -> Result<usize> {
-        let (mut requests, first_xid) = (requests.into_iter().fuse(), self.last_xid);
+        let mut requests = requests.into_iter().fuse();
+        let first_xid = self.last_xid;
         loop {
             self.send(requests.by_ref().take(depth.saturating_sub(self.in_flight)))?;
             if self.in_flight == 0 {

@@ -161,7 +161,8 @@ async fn wait_for_role(url: &str) -> Result<bool> {
 }
 
 async fn create_keys(url: &str, keys: u32) -> Result<()> {
-    let (client, mut senders) = (Client::connect(url).await?, JoinSet::new());
+    let client = Client::connect(url).await?;
+    let mut senders = JoinSet::new();
     for first in 0..PREPARING_IN_FLIGHT {
         let mut client = client.clone();
         senders.spawn(async move {
@@ -181,7 +182,8 @@ async fn send_requests(
     load: LoadOptions,
     start: Instant,
 ) -> Result<Vec<Duration>> {
-    let (end, mut latencies) = (start + load.seconds, Vec::new());
+    let end = start + load.seconds;
+    let mut latencies = Vec::new();
     // Ascending keys, as those that a connection of `corral bench` creates.
     let mut created = u64::from(fastrand::u32(1..)) << 32;
     loop {
@@ -213,7 +215,9 @@ fn summarize(mut latencies: Vec<Duration>, usage: &UsageLog, seconds: Duration) 
     ensure!(!latencies.is_empty(), "etcd answered no request");
     latencies.sort_unstable();
     let percentile_us = |percent: usize| latencies[latencies.len() * percent / 100].as_secs_f64() * 1e6;
-    let (mut members, seconds, answers) = (usage.total(), seconds.as_secs_f64(), latencies.len() as f64);
+    let mut members = usage.total();
+    let seconds = seconds.as_secs_f64();
+    let answers = latencies.len() as f64;
     let load_cpu = members.pop().map_or(0.0, |generator| generator.cpu_s());
     let figures = BTreeMap::from([
         (Figure::Rate, answers / seconds),

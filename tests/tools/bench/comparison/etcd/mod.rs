@@ -47,12 +47,14 @@ pub(crate) fn measure(mix: Mix, load: LoadOptions, environment: &mut Environment
 
 impl Cluster {
     fn start(binary: &str) -> Result<Self> {
-        let (directory, ports) = (tempfile::tempdir_in(harness::scratch_directory())?, PortRange::reserve()?);
+        let directory = tempfile::tempdir_in(harness::scratch_directory())?;
+        let ports = PortRange::reserve()?;
         let mut cluster = Self { members: Vec::new(), urls: Vec::new(), directory, ports };
         let mut three_urls = || -> Result<Vec<String>> {
             (0..3).map(|_| Ok(format!("http://127.0.0.1:{}", cluster.ports.take()?))).collect()
         };
-        let (peer_urls, client_urls) = (three_urls()?, three_urls()?);
+        let peer_urls = three_urls()?;
+        let client_urls = three_urls()?;
         let initial: Vec<String> =
             peer_urls.iter().enumerate().map(|(id, url)| format!("{id}={url}")).collect();
         for (id, (peer, client)) in peer_urls.iter().zip(&client_urls).enumerate() {

@@ -58,7 +58,8 @@ impl Clients {
                 continue;
             }
             let mut header = &request[..];
-            let (xid, op) = (header.get_i32(), OpCode::from_wire(header.get_i32()));
+            let xid = header.get_i32();
+            let op = OpCode::from_wire(header.get_i32());
             if matches!(op, Some(OpCode::GetData | OpCode::Ping)) {
                 client.waiting.push_back(Request::Read { xid });
                 if op == Some(OpCode::GetData) && request.ends_with(&[1]) {

@@ -130,7 +130,8 @@ impl Member {
 
     /// Serves until `stop` is set. Returns the number of syncs.
     pub(super) fn run(mut self, stop: &AtomicBool) -> io::Result<i64> {
-        let (mut events, mut chunk) = (Vec::with_capacity(1_024), vec![0; 256 << 10]);
+        let mut events = Vec::with_capacity(1_024);
+        let mut chunk = vec![0; 256 << 10];
         while !stop.load(Ordering::SeqCst) {
             events.clear();
             let timeout = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };

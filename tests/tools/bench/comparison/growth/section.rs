@@ -38,12 +38,14 @@ pub(crate) fn section(results: &GrowthResults) -> String {
     );
     let mut notes = Vec::new();
     for (dimension, used) in &results.dimensions {
-        let (id, description) = (dimension.id, dimension.description);
+        let id = dimension.id;
+        let description = dimension.description;
         let sizes = dimension.sizes(results.about.small).map(|size| thousands(size as f64)).join(" → ");
         for (side, usage) in used {
             let zookeeper = used.get(&Side::ZooKeeper).filter(|_| *side == Side::Corral);
             let ratios = zookeeper.map_or_else(|| "– | –".into(), |other| format_ratios(usage[1], other[1]));
-            let (server, cells) = (side.name(), cells(*usage).join(" | "));
+            let server = side.name();
+            let cells = cells(*usage).join(" | ");
             let _written =
                 writeln!(out, "| `{id}` | {sizes} {description} | {server} | {cells} | {ratios} |");
             if usage.iter().any(|it| it.leader_changed) {

@@ -42,7 +42,8 @@ impl<'a> Trial<'a> {
         root: &'a str,
         load: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<TrialUsage> {
-        let (leader, servers) = (ensemble.wait_for_leader(), ensemble::client_addresses(ensemble));
+        let leader = ensemble.wait_for_leader();
+        let servers = ensemble::client_addresses(ensemble);
         let mut client = Client::open(servers[0])?;
         client.call(Op::create(root, b"", PERSISTENT))?;
         ensemble::sync_members(&servers)?;

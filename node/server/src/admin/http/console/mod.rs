@@ -126,7 +126,8 @@ impl Console {
         if !is_read {
             return write::perform(self, route, &given, request, caller, &viewer).await;
         }
-        let (context, route) = (self.context.clone(), route.to_owned());
+        let context = self.context.clone();
+        let route = route.to_owned();
         let answer = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             let mut answer = node_explain::answer(Inquiry::new(&context, &viewer), &route, &given)?;

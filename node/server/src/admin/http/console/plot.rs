@@ -11,8 +11,8 @@ const COLOURS: usize = 5;
 /// All plots of an answer. The attributes `data-values` have the texts that the cursor shows.
 pub(super) fn plots(all: &Plots) -> Markup {
     let times: Vec<String> = all.times.iter().copied().map(axis::clock).collect();
-    let (first, last) =
-        (all.times.first().copied().unwrap_or_default(), all.times.last().copied().unwrap_or_default());
+    let first = all.times.first().copied().unwrap_or_default();
+    let last = all.times.last().copied().unwrap_or_default();
     let elections: Vec<f32> = all
         .elections
         .iter()
@@ -74,7 +74,8 @@ pub(super) fn sparkline(name: &str, values: &[Option<f32>]) -> Markup {
 fn path(values: &[Option<f32>], top: f32) -> String {
     let step = 100.0 / values.len().saturating_sub(1).max(1) as f32;
     let point = |(at, value): (usize, &Option<f32>)| {
-        let (x, y) = (at as f32 * step, 100.0 - (*value)? / top * 100.0);
+        let x = at as f32 * step;
+        let y = 100.0 - (*value)? / top * 100.0;
         Some(if at > 0 && values[at - 1].is_some() {
             format!("L{x:.1} {y:.1}")
         } else {

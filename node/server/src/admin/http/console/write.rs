@@ -29,7 +29,8 @@ pub(super) async fn perform(
     if !viewer.is_writer {
         return Err(Rejection::new(403, "The console is read-only. `corral.console=write` allows changes."));
     }
-    let (method, operator) = (request.method().clone(), describe_operator(request.headers(), caller));
+    let method = request.method().clone();
+    let operator = describe_operator(request.headers(), caller);
     let (text, link) = match (route, route.strip_prefix("sessions/")) {
         ("znode", _) => change_znode(console, given, request, caller, viewer).await?,
         (_, Some(id)) if method == Method::DELETE => {
@@ -43,10 +44,8 @@ pub(super) async fn perform(
         }
         _ => return Err(Rejection::new(405, "This route has no such method.")),
     };
-    let (conclusion, blocks) = (
-        Some(Conclusion::new("done", Tone::Good, text)),
-        vec![Block::Links(vec![("Continue".to_owned(), link)])],
-    );
+    let conclusion = Some(Conclusion::new("done", Tone::Good, text));
+    let blocks = vec![Block::Links(vec![("Continue".to_owned(), link)])];
     Ok(Inquiry::new(&console.context, viewer).finish(Answer {
         conclusion,
         blocks,
@@ -61,7 +60,8 @@ async fn change_znode(
     caller: &Caller,
     viewer: &Viewer,
 ) -> Result<(String, Link), Rejection> {
-    let (path, method) = (given.path()?, request.method().clone());
+    let path = given.path()?;
+    let method = request.method().clone();
     let version = || {
         let version = given.number("version", i32::MIN.into()..=i32::MAX.into())?;
         version.map(|version| version as i32).ok_or_else(|| Rejection::invalid("`version` is missing."))

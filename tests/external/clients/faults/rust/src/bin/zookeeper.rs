@@ -28,7 +28,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         let line = line?;
         let (command, path) = line.split_once(' ').ok_or("a command needs a path")?;
         if command == "create" {
-            let (client, path) = (client.clone(), path.to_owned());
+let client = client.clone();
+let path = path.to_owned();
             thread::spawn(move || create(&client, &path));
         } else {
             watch(&client, command, path)?;
