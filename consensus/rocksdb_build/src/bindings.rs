@@ -1,9 +1,9 @@
 //! Translates the declarations of RocksDB's `c.h` to Rust.
 //!
-//! It knows only the forms that this header has: structs, anonymous enums, functions and pointers
-//! to functions. The version of the header is fixed, and another form fails the build.
+//! Only the forms that occur in this header are supported: structs, anonymous enums, functions and
+//! function pointers. The header's version is pinned, and any other form fails the build.
 
-/// C types with their equivalents. The first match counts, so longer names come first.
+/// C types and their Rust equivalents. The first match wins, so longer names come first.
 const TYPES: [(&[&str], &str); 15] = [
     (&["unsigned", "long", "long"], "libc::c_ulonglong"),
     (&["unsigned", "char"], "libc::c_uchar"),
@@ -24,15 +24,17 @@ const TYPES: [(&[&str], &str); 15] = [
 
 const VOID: &str = "libc::c_void";
 
-/// Translates a header that the preprocessor has freed of comments and macros.
+/// Translates a preprocessed header, which has no comments or macros.
 pub(crate) fn translate(header: &str) -> Result<String, String> {
     let pad = |text: String, sign: char| text.replace(sign, &format!(" {sign} "));
     let padded = "(){}[],;*=".chars().fold(header.to_owned(), pad);
     let tokens: Vec<&str> = padded.split_whitespace().collect();
+
     let translated = split(&tokens, ";").map(|tokens| {
         declaration(tokens).ok_or_else(|| format!("unknown form of declaration: {}", tokens.join(" ")))
     });
     let mut items = translated.collect::<Result<Vec<_>, _>>()?;
+
     // C allows a declaration to be repeated.
     items.sort();
     items.dedup();
@@ -71,11 +73,12 @@ fn constants(variants: &[&str]) -> Option<String> {
     split(variants, ",").map(constant).collect()
 }
 
-/// Name and type of a parameter, field or alias.
+/// Parses a parameter, field or type alias, and returns its name and type.
 fn variable<'a>(tokens: &'a [&'a str]) -> Option<(&'a str, String)> {
     if let [element @ .., name, "[", "]"] = tokens {
         return Some((name, leading_type(&[element, &["*"]].concat())?.0));
     }
+
     let (kind, rest) = leading_type(tokens)?;
     let callback = |list| Some(format!("Option<unsafe extern \"C\" fn{}>", signature(list, &kind)?));
     match rest {
@@ -94,18 +97,20 @@ fn signature(parameters: &[&str], result: &str) -> Option<String> {
     Some(if result == VOID { format!("({list})") } else { format!("({list}) -> {result}") })
 }
 
-/// The type with which the tokens begin, and the tokens after it.
+/// Parses the type at the start of `tokens`, and returns it with the remaining tokens.
 fn leading_type<'a>(tokens: &'a [&'a str]) -> Option<(String, &'a [&'a str])> {
     let mut is_const = tokens.starts_with(&["const"]);
     let tokens = &tokens[usize::from(is_const)..];
     let known = TYPES.iter().find_map(|(words, kind)| Some((kind, tokens.strip_prefix(*words)?)));
     let (kind, mut rest) = known.or_else(|| tokens.split_first())?;
     let mut kind = (*kind).to_owned();
+
     while let [modifier @ ("*" | "const"), after @ ..] = rest {
         if *modifier == "*" {
             kind = format!("*{} {kind}", if is_const { "const" } else { "mut" });
         }
-        (is_const, rest) = (*modifier == "const", after);
+        is_const = *modifier == "const";
+        rest = after;
     }
     Some((kind, rest))
 }

@@ -1,10 +1,10 @@
 //! Builds RocksDB and its bindings with nothing but a C++ compiler.
 //!
-//! `librocksdb-sys` has the sources. Its build script calls bindgen, which needs libclang. It then
-//! compiles each source file by itself, unless `ROCKSDB_LIB_DIR` names a library. `cargo install`
-//! runs nothing before that script, so this crate takes the place of bindgen in it: it writes the
-//! bindings, compiles the library and sets the variable.
-//! `docs/internals/building.md` says how to take a new version.
+//! The crate `librocksdb-sys` ships the sources. Its build script calls bindgen, which needs
+//! libclang, and then compiles each source file separately, unless `ROCKSDB_LIB_DIR` points to a
+//! prebuilt library. `cargo install` offers no way to run anything before that script, so this
+//! crate stands in for bindgen: it writes the bindings, compiles the library and sets the variable.
+//! `docs/internals/building.md` explains how to upgrade RocksDB.
 
 mod bindings;
 mod library;
@@ -35,7 +35,7 @@ impl Builder {
         self
     }
 
-    /// Has no effect: the types of C are always those of `libc`.
+    /// Has no effect: C types always come from `libc`.
     pub fn ctypes_prefix(self, _prefix: &str) -> Self {
         self
     }
@@ -48,7 +48,7 @@ impl Builder {
     /// Translates the header, and compiles the library unless `ROCKSDB_LIB_DIR` names one.
     ///
     /// # Errors
-    /// Errors of the compiler and the file system, and a declaration of an unknown form.
+    /// The compiler or the file system fails, or the header has an unsupported declaration.
     pub fn generate(self) -> Result<Bindings, Box<dyn Error>> {
         let out_dir = PathBuf::from(env::var("OUT_DIR")?);
         if let Err(advice) = library::check_system(&out_dir) {
@@ -56,6 +56,7 @@ impl Builder {
             println!("cargo::error={advice}");
             process::exit(0);
         }
+
         let bindings = Bindings(bindings::translate(&preprocess(&self.header, &out_dir)?)?);
         if env::var_os("ROCKSDB_LIB_DIR").is_none() {
             library::build(&out_dir)?;
@@ -65,7 +66,7 @@ impl Builder {
     }
 }
 
-/// The declarations of the header in Rust.
+/// The header's declarations, translated to Rust.
 #[derive(Debug)]
 pub struct Bindings(String);
 
@@ -73,13 +74,13 @@ impl Bindings {
     /// Writes the declarations.
     ///
     /// # Errors
-    /// Errors of the file system.
+    /// The file cannot be written.
     pub fn write_to_file(&self, file: impl AsRef<Path>) -> io::Result<()> {
         fs::write(file, &self.0)
     }
 }
 
-/// The header without comments, macros and the system headers that it includes.
+/// Returns the header without its comments, macros and included system headers.
 fn preprocess(header: &Path, out_dir: &Path) -> Result<String, Box<dyn Error>> {
     let copy = out_dir.join("declarations.c");
     fs::write(&copy, fs::read_to_string(header)?.replace("#include", "//").replace("#pragma", "//"))?;

@@ -1,4 +1,6 @@
-//! Compiles the parts of RocksDB that Corral uses. Paths are relative to `librocksdb-sys`.
+//! Compiles the parts of RocksDB that Corral uses.
+//!
+//! Paths are relative to the crate `librocksdb-sys`.
 
 use std::error::Error;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -6,14 +8,14 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{env, fs, process, thread};
 
-/// Source files that are compiled as one, which RocksDB supports. Most of the work is in their
-/// common headers. More files would need more than 2 GB of memory for each core.
+/// Source files per translation unit. RocksDB supports such a unity build, which saves time because
+/// most of the work is in the shared headers. Larger units would need more than 2 GB per core.
 const FILES_PER_UNIT: usize = 48;
 
-/// The memory that the compiler of one unit may take.
+/// Memory budget for compiling one unit.
 const UNIT_MIB: usize = 2_048;
 
-/// The memory for each of Cargo's own jobs, which compile small crates meanwhile.
+/// Memory budget for each of Cargo's own jobs, which compile small crates at the same time.
 const OTHER_JOB_MIB: usize = 384;
 
 /// Sources that are left out, by prefix. Code that calls into them fails to link.
@@ -29,7 +31,7 @@ const UNUSED: [&str; 8] = [
     "utilities/",
 ];
 
-/// Utilities to which the rest of RocksDB refers, by prefix.
+/// Utilities that the rest of RocksDB depends on, by prefix.
 const USED_UTILITIES: [&str; 13] = [
     "utilities/compaction_filters",
     "utilities/counted_fs.cc",
@@ -66,6 +68,7 @@ pub(crate) fn check_system(out_dir: &Path) -> Result<(), &'static str> {
     if env::var("CARGO_CFG_TARGET_OS").is_ok_and(|system| system != "linux") {
         return Err("Corral builds only for Linux. On other systems, run it with `docker compose up`");
     }
+
     let probe = out_dir.join("probe.cc");
     let compiles = fs::write(&probe, "#include <bit>\nenum class E { A };\nusing enum E;\n").is_ok()
         && compiler().cargo_warnings(false).file(probe).try_compile_intermediates().is_ok();
@@ -85,12 +88,14 @@ pub(crate) fn build(out_dir: &Path) -> Result<(), Box<dyn Error>> {
         fs::copy(cached, archive)?;
         return Ok(());
     }
+
     compile(out_dir)?;
-    // Another build may read the cache at the same time.
-    let draft = cached.with_extension(format!("{}.part", process::id()));
+
+    // Publish the archive with a rename, because another build may be reading the cache.
+    let staging_file = cached.with_extension(format!("{}.part", process::id()));
     fs::create_dir_all(cache)?;
-    fs::copy(archive, &draft)?;
-    Ok(fs::rename(draft, cached)?)
+    fs::copy(archive, &staging_file)?;
+    Ok(fs::rename(staging_file, cached)?)
 }
 
 fn compile(out_dir: &Path) -> Result<(), Box<dyn Error>> {
@@ -101,13 +106,14 @@ fn compile(out_dir: &Path) -> Result<(), Box<dyn Error>> {
         files.push(file);
     }
     files.push("build_version.cc".into());
+
     let mut build = compiler();
     build.include(env::var("DEP_LZ4_INCLUDE")?);
     let objects = compile_in_parallel(&build, &files, jobs()?)?;
     Ok(build.objects(objects).try_compile("rocksdb")?)
 }
 
-/// The number of Cargo's jobs, or fewer if the memory does not hold so many compilers.
+/// Returns Cargo's number of jobs, reduced if there is not enough memory for that many compilers.
 fn jobs() -> Result<usize, Box<dyn Error>> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/build/jobs.sh");
     let cargo_jobs: usize = env::var("NUM_JOBS")?.parse()?;
@@ -118,8 +124,8 @@ fn jobs() -> Result<usize, Box<dyn Error>> {
 
 /// Compiles up to `jobs` files at a time, and returns the sorted paths of their objects.
 ///
-/// `cc` would wait for Cargo's job slots, which other crates take first. RocksDB would then finish
-/// last, with idle cores, and the largest crates cannot start before it.
+/// `cc`'s own parallelism would wait for Cargo's job slots, which other crates take first. RocksDB
+/// would then finish last while cores sit idle, and the largest crates cannot start without it.
 fn compile_in_parallel(build: &cc::Build, files: &[PathBuf], jobs: usize) -> Result<Vec<PathBuf>, cc::Error> {
     let next = AtomicUsize::new(0);
     let work = || {
@@ -129,16 +135,18 @@ fn compile_in_parallel(build: &cc::Build, files: &[PathBuf], jobs: usize) -> Res
         }
         Ok(objects)
     };
+
     let objects: Result<Vec<_>, cc::Error> = thread::scope(|scope| {
         let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
         workers.into_iter().map(|worker| worker.join().expect("cc returns its errors")).collect()
     });
+
     let mut objects = objects?.concat();
     objects.sort();
     Ok(objects)
 }
 
-/// The texts of the files that include the sources.
+/// Returns the text of each translation unit: a list of `#include` lines for its source files.
 fn units() -> Result<Vec<String>, Box<dyn Error>> {
     let all = fs::read_to_string("rocksdb_lib_sources.txt")?;
     let is_among = |file: &str, prefixes: &[&str]| prefixes.iter().any(|prefix| file.starts_with(prefix));
@@ -151,12 +159,15 @@ fn units() -> Result<Vec<String>, Box<dyn Error>> {
 /// The compiler, with the same options in every profile.
 fn compiler() -> cc::Build {
     let mut build = cc::Build::new();
-    // Level 1 is enough, because no request waits for RocksDB: it stores the state afterwards.
+
+    // Optimization level 1 is enough: RocksDB persists the state in the background, so no request
+    // waits for it.
     build.cpp(true).std("c++20").opt_level(1).debug(false).force_frame_pointer(false);
     build.inherit_rustflags(false).cargo_metadata(false).warnings(false);
     // RocksDB's own release builds have no run-time type information either.
     build.flags(["-w", "-fno-rtti", "-fvisibility=hidden", "-include", "cstdint"]);
     build.includes(["rocksdb", "rocksdb/include"]);
+
     // Checksums are several times slower without the processor's CRC instructions. On Arm, RocksDB
     // uses them only if it finds them at run time.
     match env::var("CARGO_CFG_TARGET_ARCH").as_deref() {
@@ -164,6 +175,7 @@ fn compiler() -> cc::Build {
         Ok("aarch64") => build.flag("-march=armv8-a+crc+crypto"),
         _ => &mut build,
     };
+
     for name in MACROS {
         build.define(name, None);
     }

@@ -22,14 +22,14 @@ pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time without a request after which a client sends a ping.
 const PING_INTERVAL: Duration = Duration::from_secs(8);
 
-/// Operations of one multi.
+/// Number of operations in one multi.
 const MULTI_OPERATIONS: usize = 5;
 
 /// Bytes to read with one system call.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Creates the read buffer that all clients of a thread share. Clearing a new one for each call
-/// would take longer than the call.
+/// Creates the read buffer that all clients of a thread share. Zeroing a new buffer for each read
+/// would take longer than the read itself.
 pub(crate) fn chunk() -> Box<[u8]> {
     vec![0; CHUNK_BYTES].into()
 }
@@ -62,7 +62,7 @@ pub(crate) struct Client {
     in_flight: VecDeque<RequestInFlight>,
     next_xid: i32,
     rng: SmallRng,
-    /// Numbers of the znodes that the client has created and not deleted, the oldest first.
+    /// Numbers of the znodes that the client has created and not deleted, oldest first.
     created: VecDeque<u64>,
     next_created: u64,
     last_sent: Instant,
@@ -98,6 +98,7 @@ impl Client {
             self.in_flight.iter().filter(|request| request.kind == SampleKind::Delete).count() as u64;
         let oldest = self.created.front().copied().unwrap_or(self.next_created);
         (oldest.saturating_sub(deleting)..oldest).rev().for_each(|number| self.created.push_front(number));
+
         let count = self.in_flight.len();
         self.in_flight.clear();
         count
@@ -113,12 +114,12 @@ impl Client {
         Ok(())
     }
 
-    /// Returns the socket, to wait for.
+    /// Returns the socket, for registration with epoll.
     pub(crate) const fn stream(&self) -> &TcpStream {
         &self.stream
     }
 
-    /// Returns the number of this client among all threads.
+    /// Returns this client's number, which is unique across threads.
     pub(crate) fn number(&self) -> u32 {
         self.number
     }
@@ -128,7 +129,7 @@ impl Client {
         self.in_flight.len()
     }
 
-    /// Whether encoded requests wait until the socket takes them.
+    /// Whether encoded requests are still waiting to be written to the socket.
     pub(crate) fn has_unsent_bytes(&self) -> bool {
         !self.out.is_empty()
     }
@@ -187,8 +188,8 @@ impl Client {
         }
     }
 
-    /// Sends the encoded requests as far as the socket takes them, or a ping if the client was
-    /// idle.
+    /// Writes as many of the encoded requests as the socket accepts. An idle client sends a ping
+    /// instead.
     pub(crate) fn send(&mut self, now: Instant) -> io::Result<()> {
         if self.out.is_empty() {
             if now.saturating_duration_since(self.last_sent) < PING_INTERVAL {
@@ -196,6 +197,7 @@ impl Client {
             }
             Op::ping().put(&mut self.out, -2);
         }
+
         self.last_sent = now;
         while !self.out.is_empty() {
             match self.stream.write(&self.out) {
@@ -208,8 +210,8 @@ impl Client {
         Ok(())
     }
 
-    /// Reads all received replies and watch events by means of a [`chunk`], and records them.
-    /// Returns their numbers.
+    /// Reads and records all available replies and watch events, using a [`chunk`] as the buffer.
+    /// Returns the number of replies and the number of events.
     pub(crate) fn receive(
         &mut self,
         chunk: &mut [u8],
@@ -224,6 +226,7 @@ impl Client {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok((replies, events)),
                 Err(error) => return Err(error),
             };
+
             let now = Instant::now();
             self.received.extend_from_slice(&chunk[..count]);
             while let Some(message) = connection::next_message(&mut self.received)? {
@@ -239,6 +242,7 @@ impl Client {
                     ServerMessage::Pong => {}
                 }
             }
+
             if count < chunk.len() {
                 return Ok((replies, events));
             }

@@ -25,7 +25,7 @@ type Login = dyn Fn(SocketAddr, Call<'_>) -> io::Result<()> + Send + Sync;
 
 static LOGIN: OnceLock<Box<Login>> = OnceLock::new();
 
-/// Lets `login` log in every connection of this process.
+/// Registers the function that authenticates every connection that this process opens.
 pub fn log_in_with(login: impl Fn(SocketAddr, Call<'_>) -> io::Result<()> + Send + Sync + 'static) {
     LOGIN.get_or_init(|| Box::new(login));
 }
@@ -77,6 +77,7 @@ fn open_session(server: SocketAddr, timeout: Duration) -> io::Result<TcpStream> 
     let mut stream = TcpStream::connect_timeout(&server, CONNECT_TIMEOUT)?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(CONNECT_TIMEOUT))?;
+
     let mut out = BytesMut::new();
     let request = ConnectRequest {
         last_zxid: Zxid::ZERO,
@@ -87,6 +88,7 @@ fn open_session(server: SocketAddr, timeout: Duration) -> io::Result<TcpStream> 
     };
     op::put_connect_request(&mut out, &request);
     stream.write_all(&out)?;
+
     let mut received = BytesMut::new();
     let response = loop {
         let response = frame::take(&mut received, REPLY_BYTES_MAX)
@@ -96,6 +98,7 @@ fn open_session(server: SocketAddr, timeout: Duration) -> io::Result<TcpStream> 
         }
         receive(&mut stream, &mut received)?;
     };
+
     match connect::read_connect_response(response) {
         Ok(None) | Err(Malformed) => {
             Err(io::Error::new(ErrorKind::ConnectionRefused, "the server opened no session"))
@@ -115,6 +118,7 @@ fn call_for_body(stream: &mut TcpStream, request: &Op) -> io::Result<Result<Byte
     let mut received = BytesMut::new();
     request.put(&mut out, 1);
     stream.write_all(&out)?;
+
     loop {
         if let Some(packet) = frame::take(&mut received, REPLY_BYTES_MAX).map_err(io::Error::other)? {
             let (_, code, body) = reply::read_header(packet).map_err(io::Error::other)?;
@@ -130,6 +134,7 @@ pub(crate) fn call(stream: &mut TcpStream, request: &Op) -> io::Result<i32> {
     let mut received = BytesMut::new();
     request.put(&mut out, 1);
     stream.write_all(&out)?;
+
     loop {
         if let Some(ServerMessage::Reply { code, .. }) = next_message(&mut received)? {
             return Ok(code);
@@ -159,8 +164,8 @@ fn receive(stream: &mut TcpStream, received: &mut BytesMut) -> io::Result<()> {
     }
 }
 
-/// Sends all requests, `at_a_time` in flight, and waits for the replies. Fails if an error code is
-/// not in `accepted`. The socket must be in blocking mode.
+/// Sends all requests in batches of `at_a_time`, and waits for the replies. Fails on an error code
+/// that is not in `accepted`. The socket must be in blocking mode.
 pub(crate) fn exchange(
     stream: &mut TcpStream,
     requests: impl Iterator<Item = Op>,
@@ -171,6 +176,7 @@ pub(crate) fn exchange(
     let mut requests = requests.peekable();
     let mut out = BytesMut::new();
     let mut received = BytesMut::new();
+
     while requests.peek().is_some() {
         out.clear();
         let mut unanswered = 0;
@@ -180,6 +186,7 @@ pub(crate) fn exchange(
         }
         stream.write_all(&out)?;
         progress.inc(unanswered);
+
         while unanswered > 0 {
             match next_message(&mut received)? {
                 Some(ServerMessage::Reply { code, .. }) if accepted.contains(&code) => unanswered -= 1,

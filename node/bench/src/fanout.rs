@@ -16,11 +16,11 @@ use crate::mix::SampleKind;
 use crate::open;
 use crate::options::BenchOptions;
 
-/// Time until all watchers must have received the event.
+/// Time within which all watchers must receive the event.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Sets a watch on one znode over every connection, changes the znode, and repeats this when all
-/// events have arrived. Counts the events in `done`.
+/// Runs rounds in which every connection watches the same znode, a writer changes it, and all
+/// watchers wait for the event. Counts the events in `done`.
 pub(crate) fn run(
     servers: &[SocketAddr],
     options: &BenchOptions,
@@ -40,6 +40,7 @@ pub(crate) fn run(
     while Instant::now() < start + options.seconds {
         watchers.send(SampleKind::Get, &read)?;
         watchers.wait(&mut unreported, |replies, _| replies == u64::from(options.connections()), |_| {})?;
+
         let sent_at = Instant::now();
         writer.send(SampleKind::Set, &write)?;
         let on_events = |count| {
@@ -51,6 +52,7 @@ pub(crate) fn run(
         measurements.record_reply(SampleKind::LastWatchEvent, sent_at, Instant::now(), 0);
         writer.wait(&mut unreported, |replies, _| replies == 1, |_| {})?;
     }
+
     measurements.events = unreported.events;
     watchers.close();
     writer.close();
@@ -82,8 +84,8 @@ impl ClientGroup {
         })
     }
 
-    /// Receives until `done` returns true for the numbers of replies and events. Calls `on_events`
-    /// with the number of new events.
+    /// Receives until `done(replies, events)` returns true. Calls `on_events` with the number of
+    /// new events after each read that had any.
     fn wait(
         &mut self,
         measurements: &mut Measurements,
@@ -94,6 +96,7 @@ impl ClientGroup {
         let mut replies = 0;
         let mut events = 0;
         let mut ready = Vec::with_capacity(self.clients.len());
+
         while !done(replies, events) {
             if Instant::now() >= end {
                 return Err(io::Error::new(
@@ -101,15 +104,18 @@ impl ClientGroup {
                     "not all clients received the watch event",
                 ));
             }
+
             ready.clear();
             let timeout = Timespec { tv_sec: 1, tv_nsec: 0 };
             epoll::wait(&self.epoll, rustix::buffer::spare_capacity(&mut ready), Some(&timeout))?;
             for event in &ready {
                 let data = event.data;
-                let Some(client) = usize::try_from(data.u64()).ok().and_then(|it| self.clients.get_mut(it))
+                let Some(client) =
+                    usize::try_from(data.u64()).ok().and_then(|index| self.clients.get_mut(index))
                 else {
                     continue;
                 };
+
                 let (new_replies, new_events) = client.receive(&mut self.chunk, measurements)?;
                 replies += new_replies;
                 events += new_events;

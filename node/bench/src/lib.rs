@@ -1,7 +1,8 @@
 //! Generates load on a ZooKeeper-compatible ensemble and measures it.
 //!
-//! It implements the client protocol itself, so that no client library is measured. A few threads
-//! drive many connections, each with many requests in flight. They share only a counter.
+//! The generator implements the client protocol itself, so that the results do not depend on a
+//! client library. A few threads drive many connections, each with many requests in flight. The
+//! threads share only a progress counter.
 
 mod client;
 mod connection;

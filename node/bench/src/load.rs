@@ -1,4 +1,8 @@
 //! Sends a mix of requests over many connections.
+//!
+//! By default the load is a closed loop: each connection keeps a fixed number of requests in
+//! flight. With a fixed rate it is an open loop: requests fall due on a schedule, and latency is
+//! measured from that time, so that a slow server cannot hide its delay by holding back the load.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,8 +18,8 @@ use crate::measurements::Measurements;
 use crate::open::{self, server};
 use crate::options::BenchOptions;
 
-/// Requests in flight on one connection at a fixed rate. When the server is that far behind,
-/// further requests are not sent, and count as unanswered.
+/// Limit on the requests in flight per connection at a fixed rate. Once the server is this far
+/// behind, further requests are not sent, and count as unanswered.
 const REQUESTS_IN_FLIGHT_MAX: usize = 20_000;
 
 /// Interval between attempts to reconnect.
@@ -48,7 +52,7 @@ pub(crate) struct LoadParameters {
 }
 
 impl LoadParameters {
-    /// Takes the parameters from the options, with another number of connections.
+    /// Takes the parameters from the options, but overrides the number of connections.
     pub(crate) fn of(options: &BenchOptions, connections: u32) -> Self {
         Self {
             connections,
@@ -72,15 +76,17 @@ pub(crate) fn run(
     for client in open::clients(servers, parameters.connections, parameters.threads, settings.seed)? {
         groups[(client.number() % parameters.threads) as usize].push(client);
     }
+
     let start = Instant::now() + parameters.warmup;
     let drive = |clients| Driver::new(servers, parameters, settings, clients, start)?.run(done);
     let outcomes: Vec<io::Result<LoadResult>> = std::thread::scope(|scope| {
         let threads: Vec<_> = groups.into_iter().map(|clients| scope.spawn(move || drive(clients))).collect();
         threads
             .into_iter()
-            .map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
             .collect()
     });
+
     let mut all: Option<LoadResult> = None;
     for outcome in outcomes {
         let outcome = outcome?;
@@ -107,14 +113,14 @@ struct Driver<'a> {
     end: Instant,
 }
 
-/// A connection, or its place while it is broken.
+/// A connection and its schedule. The slot remains while the connection is broken.
 struct Slot {
     client: Client,
     /// When the next request is due at a fixed rate.
     due: Instant,
     /// When the connection failed, or the last attempt to reconnect.
     broken_since: Option<Instant>,
-    /// Whether epoll also waits for the socket to take more.
+    /// Whether epoll also waits for the socket to become writable.
     waits_to_send: bool,
     /// Number of reconnects. Each goes to the next server.
     reconnects: u32,
@@ -139,6 +145,7 @@ impl<'a> Driver<'a> {
                 + parameters.rate.map_or(Duration::ZERO, |rate| interval(rate).mul_f64(index as f64 / count));
             slots.push(Slot { client, due, broken_since: None, waits_to_send: false, reconnects: 0 });
         }
+
         Ok(Self {
             servers,
             parameters,
@@ -155,6 +162,7 @@ impl<'a> Driver<'a> {
         let mut events = Vec::with_capacity(self.slots.len().max(1));
         (0..self.slots.len()).for_each(|index| self.handle(index, done, false));
         let mut checked_at = Instant::now();
+
         loop {
             let now = Instant::now();
             let has_pending_requests = |slot: &Slot| {
@@ -162,9 +170,11 @@ impl<'a> Driver<'a> {
                 slot.broken_since.is_none() && (is_behind || slot.client.in_flight_count() > 0)
             };
             let is_pending = self.slots.iter().any(has_pending_requests);
-            if now >= self.end && (!is_pending || now >= self.end + LAST_REPLIES_TIMEOUT) {
+            let is_finished = now >= self.end && (!is_pending || now >= self.end + LAST_REPLIES_TIMEOUT);
+            if is_finished {
                 break;
             }
+
             events.clear();
             let wait = self.wait(now);
             let timeout = Timespec { tv_sec: 0, tv_nsec: i64::from(wait.subsec_nanos()) };
@@ -176,15 +186,18 @@ impl<'a> Driver<'a> {
                 let data = event.data;
                 self.handle(usize::try_from(data.u64()).unwrap_or_default(), done, true);
             }
-            // Broken connections cause no events, and the others may never all be silent.
-            if self.parameters.rate.is_some()
+
+            // A broken connection produces no events, and on a busy thread the wait may never time
+            // out. So all slots are also polled periodically.
+            let should_poll_all = self.parameters.rate.is_some()
                 || events.is_empty()
-                || checked_at.elapsed() >= RECONNECT_INTERVAL
-            {
+                || checked_at.elapsed() >= RECONNECT_INTERVAL;
+            if should_poll_all {
                 (0..self.slots.len()).for_each(|index| self.handle(index, done, false));
                 checked_at = Instant::now();
             }
         }
+
         let left_paths =
             self.slots.iter().flat_map(|slot| slot.client.created_paths(&self.settings.znodes)).collect();
         for slot in &self.slots {
@@ -195,7 +208,7 @@ impl<'a> Driver<'a> {
         Ok(LoadResult { measurements: self.measurements, left_paths })
     }
 
-    /// Returns how long to wait for events at most.
+    /// Returns the timeout for the next wait for events.
     fn wait(&self, now: Instant) -> Duration {
         let due = self.parameters.rate.and_then(|_| self.slots.iter().map(|slot| slot.due).min());
         due.map_or(POLL_TIMEOUT_MAX, |due| due.saturating_duration_since(now).min(POLL_TIMEOUT_MAX))
@@ -207,6 +220,7 @@ impl<'a> Driver<'a> {
             self.reconnect(index);
         }
         let Some(slot) = self.slots.get_mut(index).filter(|slot| slot.broken_since.is_none()) else { return };
+
         let result = (|| {
             if is_readable {
                 let (replies, events) = slot.client.receive(&mut self.chunk, &mut self.measurements)?;
@@ -220,6 +234,7 @@ impl<'a> Driver<'a> {
             }
             slot.client.send(now)
         })();
+
         let has_unsent_bytes = slot.client.has_unsent_bytes();
         if result.is_err() {
             let _deleted = epoll::delete(&self.epoll, slot.client.stream());
@@ -234,7 +249,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Reconnects to the next server, if it is time.
+    /// Reconnects to the next server, once [`RECONNECT_INTERVAL`] has passed.
     fn reconnect(&mut self, index: usize) {
         let Some(slot) = self.slots.get_mut(index) else { return };
         let now = Instant::now();
@@ -243,6 +258,7 @@ impl<'a> Driver<'a> {
         if !is_time || now >= self.end {
             return;
         }
+
         slot.reconnects += 1;
         let number = slot.client.number() + slot.reconnects;
         let opened = slot.client.reconnect(server(self.servers, number)).and_then(|()| {

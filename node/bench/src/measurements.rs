@@ -10,7 +10,7 @@ use crate::mix::SampleKind;
 /// Resolution of the throughput over time.
 pub(crate) const SLICE: Duration = Duration::from_millis(100);
 
-/// Longest latency that is recorded. Longer ones count as this.
+/// Longest latency that is recorded. Longer ones are clamped to it.
 const LATENCY_MAX: Duration = Duration::from_secs(600);
 
 /// The measurements of one thread, or of all together.
@@ -53,14 +53,17 @@ impl Measurements {
     /// Records a reply that was received at `now`, to a request that was due at `since`.
     pub(crate) fn record_reply(&mut self, kind: SampleKind, since: Instant, now: Instant, code: i32) {
         let Some(at) = now.checked_duration_since(self.start) else { return };
+
         let slice = usize::try_from(at.as_millis() / SLICE.as_millis()).unwrap_or(usize::MAX);
         if slice >= self.slices.len() {
             self.slices.resize(slice + 1, 0);
         }
         self.slices[slice] += 1;
+
         if code != 0 {
             *self.errors_by_code.entry(code).or_default() += 1;
         }
+
         let took = now.saturating_duration_since(since).min(LATENCY_MAX);
         let latencies = self.latencies[kind as usize].get_or_insert_with(|| Box::new(histogram()));
         latencies.saturating_record(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX).max(1));
@@ -74,10 +77,12 @@ impl Measurements {
                 let _added = mine.get_or_insert_with(|| Box::new(histogram())).add(&**theirs);
             }
         }
+
         self.slices.resize(self.slices.len().max(other.slices.len()), 0);
         for (mine, theirs) in self.slices.iter_mut().zip(&other.slices) {
             *mine += theirs;
         }
+
         self.events += other.events;
         self.add_errors(other);
     }
@@ -96,7 +101,7 @@ impl Measurements {
         SampleKind::ALL
             .into_iter()
             .zip(&self.latencies)
-            .filter_map(|(kind, it)| Some((kind, &**it.as_ref()?)))
+            .filter_map(|(kind, histogram)| Some((kind, &**histogram.as_ref()?)))
     }
 
     /// Returns the latencies of all types together, in nanoseconds.
@@ -129,14 +134,18 @@ mod tests {
         let at = |millis| start + Duration::from_millis(millis);
         let mut one = Measurements::new(start);
         let mut other = Measurements::new(start);
+
         one.record_reply(SampleKind::Get, at(10), at(20), 0);
         one.record_reply(SampleKind::Set, at(100), at(250), -101);
         other.record_reply(SampleKind::Get, at(200), at(230), 0);
         one.add(&other);
+
         assert_eq!(one.slices(), [1, 0, 2]);
         assert_eq!(one.errors_by_code, BTreeMap::from([(-101, 1)]));
-        let counts: Vec<_> =
-            one.latencies().map(|(kind, it)| (kind, it.len(), it.max() / 1_000_000)).collect();
+        let counts: Vec<_> = one
+            .latencies()
+            .map(|(kind, latencies)| (kind, latencies.len(), latencies.max() / 1_000_000))
+            .collect();
         assert_eq!(counts, [(SampleKind::Get, 2, 30), (SampleKind::Set, 1, 150)]);
         assert_eq!(one.all().len(), 3);
     }

@@ -141,6 +141,7 @@ impl FromStr for Mix {
             let kind = SampleKind::ALL.into_iter().find(|kind| kind.can_be_in_mix() && kind.name() == name);
             Ok((kind.ok_or_else(|| MixError::UnknownKind(name.to_owned()))?, weight.ok_or_else(invalid)?))
         };
+
         text.split(',').map(part).collect::<Result<Vec<_>, _>>().map(|parts| Self::new(&parts))
     }
 }

@@ -1,4 +1,7 @@
-//! Opens the sessions of a load. For thousands, this can take longer than their timeout.
+//! Opens the sessions of a load.
+//!
+//! Opening thousands of sessions can take longer than the session timeout, so those that are
+//! already open send pings in the meantime.
 
 use std::io;
 use std::net::SocketAddr;
@@ -7,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::Client;
 
-/// Interval between the searches for clients whose ping is due.
+/// Interval between checks for clients whose ping is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the server of the client with this number.
@@ -22,7 +25,8 @@ pub(crate) fn clients(
     threads: u32,
     seed: u64,
 ) -> io::Result<Vec<Client>> {
-    // Holds at most `count` clients. After an error its receiver is gone, which ends all threads.
+    // The channel holds at most `count` clients. An error drops the receiver, which ends all
+    // threads.
     let (sender, opened) = mpsc::channel();
     let mut clients = std::thread::scope(|scope| {
         for (first, sender) in (0..).zip(std::iter::repeat_n(sender, threads as usize)) {
@@ -38,6 +42,7 @@ pub(crate) fn clients(
         }
         collect_with_pings(opened, Instant::now)
     })?;
+
     clients.sort_by_key(Client::number);
     Ok(clients)
 }
@@ -51,11 +56,12 @@ fn collect_with_pings(
     let mut checked_at = clock();
     for client in opened {
         clients.push(client?);
+
         let now = clock();
         if now >= checked_at + CHECK_INTERVAL {
             checked_at = now;
             for client in &mut clients {
-                // The load finds a broken connection too, and reports it.
+                // Ignore errors: the load will detect the broken connection and report it.
                 let _broken = client.send(now);
             }
         }

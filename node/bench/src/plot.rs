@@ -17,15 +17,17 @@ type ChartError = Box<dyn std::error::Error + Send + Sync>;
 /// Draws the latency distribution of each request type: the share of requests that took longer.
 pub(crate) fn latencies(path: &Path, measurements: &Measurements) -> Result<(), ChartError> {
     let all: Vec<(&str, &Histogram<u64>)> =
-        measurements.latencies().map(|(kind, it)| (kind.name(), it)).collect();
-    let longest = all.iter().map(|(_, it)| it.max()).max().unwrap_or(1) as f64 / 1e3;
-    let shortest = all.iter().map(|(_, it)| it.min()).min().unwrap_or(1).max(1) as f64 / 1e3;
+        measurements.latencies().map(|(kind, histogram)| (kind.name(), histogram)).collect();
+    let longest = all.iter().map(|(_, histogram)| histogram.max()).max().unwrap_or(1) as f64 / 1e3;
+    let shortest = all.iter().map(|(_, histogram)| histogram.min()).min().unwrap_or(1).max(1) as f64 / 1e3;
+
     let area = area(path)?;
     let mut chart = builder(&area, "Latency")
         .build_cartesian_2d((shortest..longest * 1.1).log_scale(), (1e-5..1.0).log_scale())?;
     chart.configure_mesh().x_desc("µs").y_desc("share of requests that took longer").draw()?;
-    for (index, (name, it)) in all.into_iter().enumerate() {
-        let points = it.iter_recorded().map(|step| {
+
+    for (index, (name, histogram)) in all.into_iter().enumerate() {
+        let points = histogram.iter_recorded().map(|step| {
             let longer = 1.0 - step.quantile_iterated_to();
             (step.value_iterated_to() as f64 / 1e3, longer.max(1e-5))
         });
@@ -35,6 +37,7 @@ pub(crate) fn latencies(path: &Path, measurements: &Measurements) -> Result<(), 
             .label(name)
             .legend(move |(x, y)| PathElement::new([(x, y), (x + 18, y)], style));
     }
+
     chart.configure_series_labels().border_style(BLACK).background_style(WHITE).draw()?;
     area.present()?;
     Ok(())
@@ -50,7 +53,7 @@ pub(crate) fn throughput(path: &Path, measurements: &Measurements) -> Result<(),
     line(path, "Throughput", ("s", "answers/s"), &points)
 }
 
-/// Draws the number of replies over the number of clients.
+/// Draws throughput against the number of clients.
 pub(crate) fn ladder(path: &Path, rows: &[Row]) -> Result<(), ChartError> {
     let points: Vec<(f64, f64)> = rows
         .iter()
@@ -63,6 +66,7 @@ pub(crate) fn ladder(path: &Path, rows: &[Row]) -> Result<(), ChartError> {
 fn line(path: &Path, title: &str, axes: (&str, &str), points: &[(f64, f64)]) -> Result<(), ChartError> {
     let right = points.last().map_or(1.0, |(x, _)| *x).max(1e-3);
     let top = points.iter().map(|(_, y)| *y).fold(1.0, f64::max);
+
     let area = area(path)?;
     let mut chart = builder(&area, title).build_cartesian_2d(0.0..right, 0.0..top * 1.1)?;
     chart.configure_mesh().x_desc(axes.0).y_desc(axes.1).draw()?;

@@ -56,11 +56,11 @@ struct ErrorCount {
 /// If the servers cannot be reached, reject the preparation, or the results cannot be written.
 pub fn run(options: &BenchOptions, print: impl Fn(String)) -> Result<()> {
     let started = Instant::now();
-    if options.rate.is_some()
-        && matches!(options.workload, Workload::Fanout | Workload::Sessions | Workload::Idle)
-    {
+    let supports_rate = !matches!(options.workload, Workload::Fanout | Workload::Sessions | Workload::Idle);
+    if options.rate.is_some() && !supports_rate {
         bail!("`--rate` needs a workload that consists of requests, not fanout, sessions or idle");
     }
+
     let servers = resolve(&options.servers)?;
     let settings = ClientSettings {
         znodes: Znodes::new(options.znodes),
@@ -68,6 +68,7 @@ pub fn run(options: &BenchOptions, print: impl Fn(String)) -> Result<()> {
         data: znodes::data(options.size),
         seed: options.seed,
     };
+
     let needs_znodes = !matches!(options.workload, Workload::Sessions | Workload::Idle);
     if needs_znodes {
         let bar = bar("create", 0);
@@ -77,14 +78,17 @@ pub fn run(options: &BenchOptions, print: impl Fn(String)) -> Result<()> {
             .with_context(|| format!("create the znodes below {}", settings.znodes.root()))?;
         bar.finish_and_clear();
     }
+
     let measured = measure(options, &servers, &settings);
     if let Ok((measurements, rows, _)) = &measured {
         print(format_report(options, measurements, rows));
     }
+
     if needs_znodes {
         let left_paths = measured.as_ref().map_or(&[][..], |(_, _, paths)| paths);
         clean_up(options, &servers, &settings.znodes, left_paths).into_iter().for_each(print);
     }
+
     let (measurements, rows, _) = measured?;
     if let Some(path) = &options.json {
         let results = results(options, &measurements, &rows, started);
@@ -94,8 +98,8 @@ pub fn run(options: &BenchOptions, print: impl Fn(String)) -> Result<()> {
     options.plots.iter().try_for_each(|directory| write_charts(directory, options, &measurements, &rows))
 }
 
-/// Deletes the znodes, unless they are to be kept. Returns a line for the user if any remain, which
-/// does not invalidate the results.
+/// Deletes the znodes, unless `--keep` is set. Returns a message for the user if any remain. A
+/// failed cleanup does not invalidate the results.
 fn clean_up(
     options: &BenchOptions,
     servers: &[SocketAddr],
@@ -106,6 +110,7 @@ fn clean_up(
     if options.keep {
         return Some(format!("the znodes are kept below {root}"));
     }
+
     let bar = bar("delete", 0);
     let deleted = znodes.delete_all(servers, left_paths, options.connections(), &bar);
     bar.finish_and_clear();
@@ -122,6 +127,7 @@ fn measure(
     let done = AtomicU64::new(0);
     let rows =
         |measurements: &Measurements| table::rows(measurements, options.connections(), options.seconds);
+
     Ok(match options.workload {
         Workload::Fanout => {
             let measurements =
@@ -145,6 +151,7 @@ fn measure(
                     with_progress(options, &done, || load::run(servers, parameters, settings, &done))
                         .with_context(|| format!("measure with {clients} clients"))?;
                 all.extend(table::rows(&outcome.measurements, clients, options.seconds));
+
                 // The clients of the next step use the same names.
                 znodes::delete(servers, outcome.left_paths.into_iter(), &ProgressBar::hidden())
                     .with_context(|| format!("delete the znodes of {clients} clients"))?;
@@ -156,7 +163,8 @@ fn measure(
         _ => {
             let mut parameters = LoadParameters::of(options, options.connections());
             if options.workload == Workload::Idle {
-                (parameters.depth, parameters.rate) = (0, None);
+                parameters.depth = 0;
+                parameters.rate = None;
             }
             let outcome = with_progress(options, &done, || load::run(servers, parameters, settings, &done))
                 .context("run the load")?;
@@ -177,6 +185,7 @@ fn with_progress<T: Send>(options: &BenchOptions, done: &AtomicU64, work: impl F
     let total = options.warmup + options.seconds;
     let bar = bar("measure", u64::try_from(total.as_millis()).unwrap_or(u64::MAX));
     let finished = AtomicBool::new(false);
+
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let started = Instant::now();
@@ -191,6 +200,7 @@ fn with_progress<T: Send>(options: &BenchOptions, done: &AtomicU64, work: impl F
             }
             bar.finish_and_clear();
         });
+
         let result = work();
         finished.store(true, Ordering::SeqCst);
         result
@@ -212,6 +222,7 @@ fn resolve(servers: &[String]) -> Result<Vec<SocketAddr>> {
         let address = server.to_socket_addrs().with_context(|| format!("resolve {server}"))?.next();
         addresses.push(address.with_context(|| format!("{server} has no address"))?);
     }
+
     if addresses.is_empty() {
         bail!("no server address given");
     }
@@ -269,6 +280,7 @@ fn format_report(options: &BenchOptions, measurements: &Measurements, rows: &[Ro
     if options.workload == Workload::Idle {
         report.push_str(&format!("\n{} idle sessions", options.connections()));
     }
+
     for (code, count) in &measurements.errors_by_code {
         report.push_str(&format!("\nerror code {code}: {count} replies"));
     }

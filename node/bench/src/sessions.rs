@@ -22,6 +22,7 @@ pub(crate) fn run(
 ) -> io::Result<Measurements> {
     let start = Instant::now() + options.warmup;
     let end = start + options.seconds;
+
     let results: Vec<io::Result<Measurements>> = std::thread::scope(|scope| {
         let threads: Vec<_> = (0..options.connections())
             .map(|number| {
@@ -38,9 +39,10 @@ pub(crate) fn run(
             .collect();
         threads
             .into_iter()
-            .map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
             .collect()
     });
+
     let mut all = Measurements::new(start);
     for measurements in results {
         all.add(&measurements?);
@@ -53,6 +55,7 @@ fn open_and_close(server: SocketAddr, measurements: &mut Measurements) -> io::Re
     let mut stream = connection::open(server, SESSION_TIMEOUT)?;
     let opened = Instant::now();
     measurements.record_reply(SampleKind::Open, started, opened, 0);
+
     let code = connection::call(&mut stream, &Op::close_session())?;
     measurements.record_reply(SampleKind::Close, opened, Instant::now(), code);
     Ok(())

@@ -32,31 +32,37 @@ pub(crate) struct Row {
 
 /// Returns a row for each request type, and one for all if there are several.
 pub(crate) fn rows(measurements: &Measurements, connections: u32, seconds: Duration) -> Vec<Row> {
-    let row_of = |kind: &str, it: &Histogram<u64>, rate: f64| {
-        let at = |quantile| it.value_at_quantile(quantile) as f64 / 1e3;
+    let row_of = |kind: &str, latencies: &Histogram<u64>, rate: f64| {
+        let at = |quantile| latencies.value_at_quantile(quantile) as f64 / 1e3;
         Row {
             kind: kind.to_owned(),
             connections,
-            answers: it.len(),
+            answers: latencies.len(),
             rate,
-            mean_us: it.mean() / 1e3,
+            mean_us: latencies.mean() / 1e3,
             p50_us: at(0.5),
             p90_us: at(0.9),
             p99_us: at(0.99),
             p999_us: at(0.999),
-            max_us: it.max() as f64 / 1e3,
+            max_us: latencies.max() as f64 / 1e3,
         }
     };
+
     // Replies after the end belong to requests sent before it. They count for latency, not for
     // throughput.
     let full = u32::try_from(seconds.as_millis() / SLICE.as_millis()).unwrap_or(u32::MAX).max(1);
     let in_time: u64 = measurements.slices().iter().take(full as usize).sum();
     let all = measurements.all();
     let share = in_time as f64 / all.len().max(1) as f64 / (SLICE * full).as_secs_f64();
-    let mut rows: Vec<Row> =
-        measurements.latencies().map(|(kind, it)| row_of(kind.name(), it, it.len() as f64 * share)).collect();
-    // A sum of all watch events and of the last event of each change has no meaning.
-    if rows.len() != 1 && !rows.iter().any(|row| row.kind == SampleKind::LastWatchEvent.name()) {
+
+    let mut rows: Vec<Row> = measurements
+        .latencies()
+        .map(|(kind, latencies)| row_of(kind.name(), latencies, latencies.len() as f64 * share))
+        .collect();
+
+    // A total over all watch events and the last event of each change would be meaningless.
+    let is_fanout = rows.iter().any(|row| row.kind == SampleKind::LastWatchEvent.name());
+    if rows.len() != 1 && !is_fanout {
         rows.push(row_of("all", &all, all.len() as f64 * share));
     }
     rows
@@ -67,6 +73,7 @@ pub(crate) fn table(rows: &[Row]) -> String {
     let mut table = Table::new();
     table.load_style(UTF8_BORDERS_ONLY);
     table.set_header(["request", "clients", "answers", "per s", "mean", "p50", "p90", "p99", "p99.9", "max"]);
+
     for row in rows {
         table.add_row([
             row.kind.clone(),
@@ -81,6 +88,7 @@ pub(crate) fn table(rows: &[Row]) -> String {
             time(row.max_us),
         ]);
     }
+
     for column in table.column_iter_mut().skip(1) {
         column.set_cell_alignment(CellAlignment::Right);
     }
@@ -89,9 +97,9 @@ pub(crate) fn table(rows: &[Row]) -> String {
 
 fn time(microseconds: f64) -> String {
     match microseconds {
-        it if it < 1e3 => format!("{it:.0} µs"),
-        it if it < 1e5 => format!("{:.2} ms", it / 1e3),
-        it => format!("{:.0} ms", it / 1e3),
+        us if us < 1e3 => format!("{us:.0} µs"),
+        us if us < 1e5 => format!("{:.2} ms", us / 1e3),
+        us => format!("{:.0} ms", us / 1e3),
     }
 }
 
@@ -112,9 +120,11 @@ mod tests {
         measurements.record_reply(SampleKind::Set, at(0), at(950), 0);
         // After the end.
         measurements.record_reply(SampleKind::Set, at(0), at(1_050), 0);
+
         let rows = rows(&measurements, 8, Duration::from_secs(1));
         let summary: Vec<_> =
             rows.iter().map(|row| (row.kind.as_str(), row.answers, row.p50_us.round())).collect();
+
         assert_eq!(summary[0].0, "get");
         assert_eq!((summary[1].0, summary[1].1), ("set", 2));
         assert_eq!((summary[2].0, summary[2].1), ("all", 102));
@@ -130,6 +140,7 @@ mod tests {
         for millis in 0..250 {
             measurements.record_reply(SampleKind::Get, start, start + Duration::from_millis(millis), 0);
         }
+
         let rate = rows(&measurements, 1, Duration::from_millis(250))[0].rate;
         assert!((rate - 1_000.0).abs() < 0.01, "{rate}");
     }

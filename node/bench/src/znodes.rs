@@ -41,7 +41,7 @@ impl Znodes {
         format!("{}/d{:05}/n{number:08}", self.root, number / CHILDREN_PER_PARENT)
     }
 
-    /// Returns the parent of that znode.
+    /// Returns the parent of the znode with this number.
     pub(crate) fn parent(&self, number: u32) -> String {
         format!("{}/d{:05}", self.root, number % self.znodes / CHILDREN_PER_PARENT)
     }
@@ -67,9 +67,11 @@ impl Znodes {
             .step_by(CHILDREN_PER_PARENT as usize)
             .map(|number| create(&self.parent(number), b""));
         let znodes = (0..self.znodes).map(|number| create(&self.znode(number), &data));
+
         progress.set_length(
             1 + u64::from(clients) + u64::from(self.znodes.div_ceil(CHILDREN_PER_PARENT) + self.znodes),
         );
+
         let mut stream = open(server, SESSION_TIMEOUT)?;
         exchange(
             &mut stream,
@@ -81,7 +83,7 @@ impl Znodes {
         call(&mut stream, &Op::close_session()).map(drop)
     }
 
-    /// Deletes all znodes, including those that the clients have left.
+    /// Deletes all znodes, including those that the clients have left behind.
     pub(crate) fn delete_all(
         &self,
         servers: &[SocketAddr],
@@ -93,6 +95,7 @@ impl Znodes {
         let parents =
             (0..self.znodes).step_by(CHILDREN_PER_PARENT as usize).map(|number| self.parent(number));
         let client_parents = (0..clients).map(|client| self.client_parent(client));
+
         progress.set_length(left_paths.len() as u64 + u64::from(self.znodes));
         let all = left_paths
             .iter()
@@ -118,14 +121,15 @@ pub(crate) fn delete(
             break;
         }
     }
+
     let mut stream = opened?;
-    // Deletes in flight at the end of the measurement may have succeeded: -101 means that the znode
-    // does not exist.
+    // Deletes that were in flight at the end of the measurement may have succeeded, so `NoNode`
+    // (-101) is accepted.
     exchange(&mut stream, paths.map(|path| Op::delete(&path)), REQUESTS_IN_FLIGHT, &[0, -101], progress)?;
     call(&mut stream, &Op::close_session()).map(drop)
 }
 
-/// Session timeout for this work.
+/// Session timeout for creating and deleting the znodes.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns this many bytes of data.

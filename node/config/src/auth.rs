@@ -29,8 +29,8 @@ pub struct AuthConfig {
     /// Names of this ensemble for the scheme `ensemble`. Empty accepts any name; `None` disables
     /// the scheme.
     pub ensemble: Option<BTreeSet<String>>,
-    /// A connection must authenticate by one of these schemes before its first request. Empty for
-    /// no such requirement.
+    /// A connection must authenticate with one of these schemes before its first request. Empty if
+    /// authentication is optional.
     pub required_schemes: Vec<String>,
     /// Whether ACLs may contain SASL users.
     pub sasl_acls: bool,
@@ -92,7 +92,7 @@ pub enum DigestAlgorithm {
 impl std::str::FromStr for DigestAlgorithm {
     type Err = &'static str;
 
-    /// Reads the name that Java has for the algorithm.
+    /// Parses Java's name for the algorithm.
     fn from_str(name: &str) -> Result<Self, Self::Err> {
         Ok(match name.to_ascii_uppercase().as_str() {
             "SHA" | "SHA1" | "SHA-1" => Self::Sha1,
@@ -141,8 +141,8 @@ pub(super) fn validate(
     Ok(auth)
 }
 
-/// Whether ACL checks are disabled. As in ZooKeeper, only `yes` does that. With `true` the checks
-/// were enforced in ZooKeeper and must stay so.
+/// Whether ACL checks are disabled. As in ZooKeeper, only the value `yes` disables them. ZooKeeper
+/// enforces ACLs with `skipACL=true`, so the same file must not disable them here.
 fn skips_acl_checks(settings: &Settings) -> Result<bool, ConfigError> {
     let is_requested = settings.flag("skipACL")?.unwrap_or(false);
     let skips = settings.text("skipACL") == Some("yes");
@@ -165,6 +165,7 @@ fn provider_schemes(settings: &Settings) -> BTreeSet<&'static str> {
             _ => unknown.push(format!("authProvider.{name}")),
         }
     }
+
     for key in unknown {
         settings.add_hint(
             &key,
@@ -185,7 +186,7 @@ fn names(text: Option<&str>) -> BTreeSet<String> {
     text.into_iter().flat_map(|text| text.split(',')).map(|name| name.trim().to_owned()).collect()
 }
 
-/// The SASL users of one section of the JAAS file.
+/// Reads the SASL users and the Kerberos service from the server's section of the JAAS file.
 fn sasl(
     settings: &Settings,
     flags: &JavaFlags,
@@ -198,6 +199,7 @@ fn sasl(
         ConfigError::at(settings.location(key), format!("`{key}`: cannot read {} ({error})", file.display()))
     })?;
     let mut sections = jaas::parse(&text, &file)?;
+
     let modules = sections.remove(&section);
     let Some(modules) = modules else {
         if settings.text("sasl.serverconfig").is_some() {
@@ -213,6 +215,7 @@ fn sasl(
         }
         return Ok(None);
     };
+
     let mut users: BTreeMap<String, Secret> = BTreeMap::new();
     for (name, value) in modules.iter().flat_map(|module| &module.options) {
         if let Some(user) = name.strip_prefix("user_") {
@@ -224,10 +227,12 @@ fn sasl(
             users.insert(user.to_owned(), Secret(password));
         }
     }
+
     let module = modules.iter().find(|module| module.is_kerberos());
     let kerberos = module.map(|module| kerberos::read(module, settings, flags, host)).transpose();
     let kerberos = kerberos.map_err(|reason| format!("section `{section}` in {} {reason}", file.display()));
-    // A member with passwords starts without Kerberos, as it did in releases that lacked it.
+    // A Kerberos error is fatal only if there are no password users. Otherwise the member starts
+    // without Kerberos, as releases without Kerberos support did.
     let kerberos = match kerberos {
         Err(message) if users.is_empty() => return Err(ConfigError::at(settings.location(key), message)),
         kerberos => kerberos.unwrap_or_else(|message| {
@@ -235,6 +240,7 @@ fn sasl(
             None
         }),
     };
+
     let rules_key = "security.auth_to_local";
     let auth_to_local = match settings.text(rules_key).map(str::parse::<AuthToLocal>).transpose() {
         Err(reason) if kerberos.is_some() => return Err(settings.invalid(rules_key, &reason)),
@@ -243,11 +249,13 @@ fn sasl(
             None
         }),
     };
+
     if let (Some(user), Some(password)) =
         (users.get_mut("super"), settings.text("SASLAuthenticationProvider.superPassword"))
     {
         *user = Secret(password.to_owned());
     }
+
     let is_super_key = |rest: &str| rest.is_empty() || rest.starts_with('.');
     Ok(Some(SaslConfig {
         users,
@@ -266,8 +274,8 @@ fn sasl(
     }))
 }
 
-/// The schemes of which a connection must use at least one. As in ZooKeeper, a scheme that no
-/// client can use is an error, because it would reject all clients.
+/// Reads the schemes of which a connection must use at least one. As in ZooKeeper, requiring a
+/// scheme that is not enabled is an error, because all clients would be rejected.
 fn read_required_schemes(settings: &Settings, auth: &AuthConfig) -> Result<Vec<String>, ConfigError> {
     let (key, schemes) = if settings.flag("sessionRequireClientSASLAuth")?.unwrap_or(false) {
         ("sessionRequireClientSASLAuth", BTreeSet::from(["sasl".to_owned()]))
@@ -276,6 +284,7 @@ fn read_required_schemes(settings: &Settings, auth: &AuthConfig) -> Result<Vec<S
     } else {
         return Ok(Vec::new());
     };
+
     if schemes.is_empty() {
         return Err(settings.invalid("enforce.auth.enabled", "needs `enforce.auth.schemes`"));
     }

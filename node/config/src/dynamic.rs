@@ -9,7 +9,7 @@ use super::{keys, properties};
 /// Reads the file. `location` is where the key `dynamicConfigFile` was set.
 ///
 /// # Errors
-/// The file cannot be read, or contains other keys than those of members.
+/// The file cannot be read, or contains keys that do not describe members.
 pub(super) fn read(
     file: &Path,
     location: &SettingLocation,
@@ -19,9 +19,11 @@ pub(super) fn read(
         .read(file)
         .map_err(|error| ConfigError::at(location, format!("cannot read {} ({error})", file.display())))?;
     let lines = properties::parse(&text, file)?;
+
     for line in &lines {
         let key = keys::unprefixed(&line.key);
-        if !["server.", "group.", "weight."].iter().any(|stem| key.starts_with(stem)) {
+        let describes_members = ["server.", "group.", "weight."].iter().any(|stem| key.starts_with(stem));
+        if !describes_members {
             let message = format!(
                 "`{}` is not allowed in the dynamic configuration file, which contains only members",
                 line.key
@@ -29,5 +31,6 @@ pub(super) fn read(
             return Err(ConfigError::at(&line.location, message));
         }
     }
+
     Settings::from_properties(lines)
 }

@@ -1,7 +1,7 @@
 //! Describes why a configuration is invalid, and where.
 use std::path::{Path, PathBuf};
 
-/// An invalid setting, with the place where it was made.
+/// An invalid setting, with its location.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{location}{message}")]
 pub struct ConfigError {
@@ -20,7 +20,7 @@ impl ConfigError {
         matches!(&self.location, SettingLocation::File(own) if own == file)
     }
 
-    /// An error of the whole configuration, such as a missing key.
+    /// An error in the configuration as a whole, such as a missing key.
     pub fn general(message: impl Into<String>) -> Self {
         Self { location: SettingLocation::Unspecified, message: message.into() }
     }

@@ -15,7 +15,7 @@ pub trait HostEnvironment {
     /// Reads a text file.
     ///
     /// # Errors
-    /// Errors of the file system.
+    /// The file cannot be read.
     fn read(&self, file: &Path) -> io::Result<String>;
 
     /// The environment variables. By default there are none.
@@ -23,11 +23,11 @@ pub trait HostEnvironment {
         BTreeMap::new()
     }
 
-    /// Whether this host can listen on this host name or address, so that peers on other hosts
-    /// reach it.
+    /// Whether this machine can listen on the given host name or address, and be reached there by
+    /// peers on other machines.
     fn is_local_address(&self, host: &str) -> bool;
 
-    /// The addresses of a host name. By default only addresses resolve.
+    /// The addresses of a host name. By default only IP literals resolve.
     fn resolve(&self, host: &str) -> Vec<IpAddr> {
         host.parse().into_iter().collect()
     }
@@ -49,7 +49,8 @@ pub struct LocalHost;
 
 impl HostEnvironment for LocalHost {
     fn read(&self, file: &Path) -> io::Result<String> {
-        // A missing file may be optional, but a link shows that this one is meant.
+        // Callers skip optional files that are missing. A dangling symlink shows that the operator
+        // expects the file, so it is reported as a different kind of error.
         let explain = |error: io::Error| dangling_link(file).unwrap_or(error);
         std::fs::read(file).map(|bytes| decode(&bytes)).map_err(explain)
     }
@@ -62,6 +63,7 @@ impl HostEnvironment for LocalHost {
     fn is_local_address(&self, host: &str) -> bool {
         let Ok(addresses) = (host, 0).to_socket_addrs() else { return false };
         let is_explicit = host == "localhost" || host.parse::<IpAddr>().is_ok();
+
         let mut is_resolved = false;
         for address in addresses {
             // Debian's installer resolves the machine's own name to 127.0.1.1. Peers could not
@@ -90,7 +92,7 @@ impl HostEnvironment for LocalHost {
     }
 }
 
-/// The error for a path that leads through a link to nothing.
+/// Returns an error if the path leads through a dangling symlink.
 fn dangling_link(file: &Path) -> Option<io::Error> {
     let link =
         file.ancestors().find(|path| path.is_symlink() && path.try_exists().is_ok_and(|exists| !exists))?;
@@ -103,7 +105,7 @@ fn dangling_link(file: &Path) -> Option<io::Error> {
 }
 
 /// Decodes a text file by its byte order mark, or as UTF-8. A line that is not UTF-8 is read as
-/// ISO-8859-1, as by Java, so that comments may have any encoding.
+/// ISO-8859-1, as Java does, so that comments may have any encoding.
 fn decode(bytes: &[u8]) -> String {
     if let Some((encoding, _)) = Encoding::for_bom(bytes) {
         return encoding.decode_with_bom_removal(bytes).0.into_owned();
@@ -129,6 +131,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let kind = |name| LocalHost.read(&dir.path().join(name)).unwrap_err().kind();
         std::os::unix::fs::symlink("removed", dir.path().join("link")).unwrap();
+
         assert_eq!([kind("link"), kind("link/zoo.cfg")], [io::ErrorKind::Other; 2]);
         assert_eq!(kind("other/zoo.cfg"), io::ErrorKind::NotFound);
     }

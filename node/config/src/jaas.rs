@@ -22,19 +22,19 @@ pub(super) struct LoginModule {
 }
 
 impl LoginModule {
-    /// Whether the module logs in by Kerberos.
+    /// Whether the module logs in with Kerberos.
     pub(super) fn is_kerberos(&self) -> bool {
         self.class.ends_with("Krb5LoginModule")
     }
 
-    /// The value of an option. As in Java, the last one counts.
+    /// The value of an option. As in Java, the last occurrence wins.
     pub(super) fn option(&self, name: &str) -> Option<&str> {
         self.options.iter().rfind(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 }
 
-/// The path in a value of `java.security.auth.login.config`. It may be a `file:` URL, and a leading
-/// `=` tells Java to read no other file.
+/// Extracts the path from a value of `java.security.auth.login.config`. The value may be a `file:`
+/// URL, and may start with `=`, which tells Java to read no other file.
 pub(super) fn path(value: &str) -> PathBuf {
     let value = value.strip_prefix('=').unwrap_or(value);
     let Some(url) = value.strip_prefix("file:") else { return value.into() };
@@ -42,7 +42,7 @@ pub(super) fn path(value: &str) -> PathBuf {
     path.replace("%20", " ").into()
 }
 
-/// Replaces each `${name}` in a value by that system property. `None` if one is not set.
+/// Replaces each `${name}` in a value with that system property. Returns `None` if one is unset.
 pub(super) fn expand(mut value: &str, flags: &JavaFlags) -> Option<String> {
     let mut expanded = String::new();
     while let Some((before, rest)) = value.split_once("${")
@@ -54,14 +54,15 @@ pub(super) fn expand(mut value: &str, flags: &JavaFlags) -> Option<String> {
     Some(expanded + value)
 }
 
-/// Parses the sections of a JAAS file, by name. Errors call the file `file`.
+/// Parses the sections of a JAAS file, by name. `file` is the name used in errors.
 ///
 /// # Errors
 /// Names the line with invalid syntax. Errors never contain values, which may be passwords.
 pub(super) fn parse(text: &str, file: &Path) -> Result<BTreeMap<String, Vec<LoginModule>>, ConfigError> {
-    // Java ends a line at CR, at LF, or at both.
+    // Java ends a line at CR, LF or CRLF.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut tokens = Tokenizer { rest: &text, line: 1, file };
+
     let mut sections = BTreeMap::new();
     while let Some(word) = tokens.next()? {
         let Token::Word(name) = word else { return Err(tokens.error("expected the name of a section")) };
@@ -71,6 +72,7 @@ pub(super) fn parse(text: &str, file: &Path) -> Result<BTreeMap<String, Vec<Logi
             modules.push(module);
         }
         tokens.expect(';')?;
+
         if sections.insert(name, modules).is_some() {
             return Err(tokens.error("duplicate section name"));
         }
@@ -99,6 +101,7 @@ impl Tokenizer<'_> {
             Some(Token::Word(class)) => class,
             _ => return Err(self.error("expected the class of a login module or `}`")),
         };
+
         match self.next()? {
             Some(Token::Word(flag)) if is_flag(&flag) => {}
             _ => {
@@ -106,6 +109,7 @@ impl Tokenizer<'_> {
                 return Err(self.error(message));
             }
         }
+
         let mut options = Vec::new();
         loop {
             match self.next()? {
@@ -132,6 +136,7 @@ impl Tokenizer<'_> {
     fn next(&mut self) -> Result<Option<Token>, ConfigError> {
         self.skip_blanks()?;
         let Some(first) = self.rest.chars().next() else { return Ok(None) };
+
         if "{};=".contains(first) {
             self.advance(first.len_utf8());
             return Ok(Some(Token::Symbol(first)));
@@ -142,6 +147,7 @@ impl Tokenizer<'_> {
         if first == '\'' {
             return Err(self.error("expected double quotes: Java does not accept single ones"));
         }
+
         let ends = |c: char| c.is_whitespace() || "{};=\"".contains(c);
         let end = self.rest.find(ends).unwrap_or(self.rest.len());
         let word = self.rest[..end].to_owned();

@@ -1,4 +1,8 @@
 //! Collects the `-Dname=value` flags that ZooKeeper's start scripts would pass to Java.
+//!
+//! Many ZooKeeper settings are Java system properties, set in environment variables or in scripts
+//! such as `java.env`. Corral reads those scripts without running them, and refuses to start if a
+//! setting that matters depends on something that only a shell could evaluate.
 use std::collections::HashSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -13,9 +17,10 @@ use super::{java_monitoring, keys, read_error};
 /// Scripts beside `zoo.cfg`, in the order in which they are read. The first one is Debian's.
 const SCRIPTS: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];
 
-/// The script that Debian's service reads after those in ZooKeeper's directory, and that directory
-/// with the link that Corral's package makes to it.
+/// The script that Debian's service reads after those in ZooKeeper's configuration directory.
 const DEBIAN_SCRIPT: &str = "/etc/default/zookeeper";
+
+/// Debian's configuration directory, and the link to it that Corral's package creates.
 const DEBIAN_DIRECTORIES: [&str; 2] = ["/etc/zookeeper/conf", "/etc/corral/zookeeper"];
 
 /// Variables with flags: Java's own, Debian's, Kafka's and ZooKeeper's. A later one takes
@@ -38,7 +43,7 @@ pub(super) const AUTOCREATE_DISABLE: &str = "ZOO_DATADIR_AUTOCREATE_DISABLE";
 pub(super) struct JavaFlags {
     pub(super) properties: Vec<Property>,
     pub(super) notes: Vec<Note>,
-    /// The notes about JMX and Java agents. They are among `notes` too.
+    /// The notes about JMX and Java agents. `notes` contains them too.
     pub(super) monitoring: Vec<Note>,
     /// The environment as the scripts leave it.
     variables: Variables,
@@ -48,7 +53,7 @@ impl JavaFlags {
     /// Reads the environment, and the scripts beside `zoo_cfg` and in `ZOOCFGDIR`.
     ///
     /// # Errors
-    /// A script is unreadable, or sets a key in a way that only a shell can follow.
+    /// A script is unreadable, or sets a key in a way that only a shell can evaluate.
     pub(super) fn read(zoo_cfg: &Path, host: &dyn HostEnvironment) -> Result<Self, ConfigError> {
         let directory =
             zoo_cfg.parent().filter(|directory| *directory != Path::new("")).unwrap_or(Path::new("."));
@@ -56,6 +61,7 @@ impl JavaFlags {
         let mut variables = host.variables();
         let named =
             variables.entry("ZOOCFGDIR".to_owned()).or_insert_with(|| directory.display().to_string());
+
         for file in scripts(directory, Path::new(named)) {
             let script = match host.read(&file) {
                 Ok(script) => script,
@@ -64,15 +70,18 @@ impl JavaFlags {
                 }
                 Err(error) => return Err(read_error(&file, &error)),
             };
+
             let at = |line| SettingLocation::Line(file.clone(), line);
             let statements = shell_file::apply(&script, &mut variables);
             for statement in statements.map_err(|(line, reason)| ConfigError::at(&at(line), reason))? {
                 flags.check(&statement, &at(statement.line))?;
             }
         }
+
         if variables.get(AUTOCREATE_DISABLE).is_some_and(|value| !value.is_empty()) {
             flags.properties = parse_java_flags("-Dzookeeper.datadir.autocreate=false", AUTOCREATE_DISABLE);
         }
+
         for (name, value) in VARIABLES.into_iter().filter_map(|name| Some((name, variables.get(name)?))) {
             if value.split_whitespace().any(|word| word.starts_with(UNKNOWN)) {
                 flags.notes.push(Note::new(
@@ -81,10 +90,9 @@ impl JavaFlags {
                     "flags that a command computes are not read",
                 ));
             }
-            if let Some(file) = value
-                .split_whitespace()
-                .find(|it| it.starts_with('@') || it.starts_with("-XX:VMOptionsFile="))
-            {
+            let is_options_file =
+                |word: &&str| word.starts_with('@') || word.starts_with("-XX:VMOptionsFile=");
+            if let Some(file) = value.split_whitespace().find(is_options_file) {
                 flags.notes.push(Note::new(
                     NoteKind::Warning,
                     name,
@@ -93,6 +101,7 @@ impl JavaFlags {
             }
             flags.properties.extend(parse_java_flags(value, name));
         }
+
         flags.name_unread_variables(&variables);
         flags.monitoring = java_monitoring::review(&variables, &[]);
         flags.notes.extend(flags.monitoring.clone());
@@ -105,11 +114,13 @@ impl JavaFlags {
             .map(|name| variables.get(name).map(|flags| parse_java_flags(flags, name)).unwrap_or_default());
         let given = arguments.iter().filter_map(|word| parse_java_flag(word, SettingLocation::Unspecified));
         let properties = [first, second, given.collect(), last].concat();
+
         let monitoring = java_monitoring::review(&variables, arguments);
         Self { properties, notes: monitoring.clone(), monitoring, variables }
     }
 
-    /// Warns of flags that other start scripts may pass to Java, such as Kafka's `EXTRA_ARGS`.
+    /// Warns about flags in variables that Corral does not read, but that other start scripts may
+    /// pass to Java, such as Kafka's `EXTRA_ARGS`.
     fn name_unread_variables(&mut self, variables: &Variables) {
         let read: HashSet<&str> = self.properties.iter().map(|flag| flag.key.as_str()).collect();
         for (name, value) in variables.iter().filter(|(name, _)| !name.contains("CLIENT")) {
@@ -123,7 +134,8 @@ impl JavaFlags {
         }
     }
 
-    /// The value of a variable of the environment or of the scripts. Warns if it is unknown.
+    /// Returns a variable from the environment or the scripts. Warns and returns `None` if only a
+    /// shell could compute its value.
     pub(super) fn variable(&self, name: &str, settings: &Settings) -> Option<&str> {
         let value = self.variables.get(name).filter(|value| !value.is_empty())?;
         if value.contains(UNKNOWN) {
@@ -146,6 +158,7 @@ impl JavaFlags {
         given.or_else(predefined).filter(|value| !value.contains(UNKNOWN))
     }
 
+    /// Rejects a script statement that sets a supported key conditionally, or to an unknown value.
     fn check(&mut self, statement: &Statement, at: &SettingLocation) -> Result<(), ConfigError> {
         let Statement { words, text, is_applied, .. } = statement;
         if words.iter().any(|word| word == "source" || word == ".") {
@@ -155,12 +168,13 @@ impl JavaFlags {
                 format!("{at}other scripts are not read"),
             ));
         }
+
         // A conditional `A="$A -Xmx1g"` repeats earlier flags, which do not depend on it.
         let flags = if *is_applied { &words.join(" ") } else { text };
         for (key, value) in
             flags.split_whitespace().filter_map(|flag| flag.split_once("-D")?.1.split_once('='))
         {
-            let is_unknown = value.contains(UNKNOWN) || value.is_empty() && text.contains('$');
+            let is_unknown = value.contains(UNKNOWN) || (value.is_empty() && text.contains('$'));
             if keys::has_effect(key) && (!is_applied || is_unknown) {
                 let message = format!(
                     "`-D{key}` depends on a condition, a command or an unset variable, and Corral runs no \

@@ -1,19 +1,19 @@
-//! Finds the settings by which ZooKeeper opens a port for JMX, or loads an agent that does.
+//! Warns about settings that would open a JMX port or load a Java agent in ZooKeeper.
 use super::settings::{Note, NoteKind};
 use super::shell_file::Variables;
 
-/// The variables with a port for JMX: of ZooKeeper's script, of Kafka's, and of Confluent's image.
+/// The variables that set a JMX port in ZooKeeper's script, Kafka's script and Confluent's image.
 const PORT_VARIABLES: [&str; 3] = ["JMXPORT", "JMX_PORT", "KAFKA_JMX_PORT"];
 
-/// The beginnings of the flags that open such a port.
+/// Prefixes of the flags that open such a port.
 const FLAGS: [&str; 2] = ["-Dcom.sun.management.jmxremote.port", "-javaagent"];
 
 const ADVICE: &str = "Corral has no JMX and loads no Java agent, so monitors that use them will get no answer. For \
                       Prometheus, set `metricsProvider.className`, and adapt the dashboards";
 
-/// Returns a warning for each setting in these variables, or among these further Java flags.
+/// Returns a warning for each such setting in `variables`, or in the Java command line `arguments`.
 pub(super) fn review(variables: &Variables, arguments: &[&str]) -> Vec<Note> {
-    // ZooKeeper's script ignores its variable in this case.
+    // ZooKeeper's script ignores the port if `JMXDISABLE` is set to anything but `false`.
     let is_disabled =
         variables.get("JMXDISABLE").is_some_and(|value| !["", "false"].contains(&value.as_str()));
     let has_port = |name: &&str| !is_disabled && variables.get(*name).is_some_and(|port| !port.is_empty());
@@ -43,6 +43,7 @@ mod tests {
             (&[("JVMFLAGS", "-Xmx1g -Dcom.sun.management.jmxremote")], &[], ""),
             (&[], &["-Dcom.sun.management.jmxremote.port=9999"], FLAGS[0]),
         ];
+
         for (variables, arguments, expected) in rows {
             let variables =
                 variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();

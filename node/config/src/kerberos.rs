@@ -19,10 +19,10 @@ pub struct KerberosConfig {
     pub default_realm: Option<String>,
 }
 
-/// Reads the module. A member never calls the KDC, so the options for its own login have no effect.
+/// Reads the module. A member never contacts the KDC, so options for its own login have no effect.
 ///
 /// # Errors
-/// Why the module cannot be used, as the rest of a sentence about its section.
+/// The reason why the module is unusable, worded to follow "section `NAME` in FILE".
 pub(super) fn read(
     module: &LoginModule,
     settings: &Settings,
@@ -37,6 +37,7 @@ pub(super) fn read(
         };
         module.option(name).map(expand).transpose()
     };
+
     let principal = option("principal")?.filter(|principal| !principal.is_empty() && principal != "*");
     let principal = principal.ok_or("must name the member's `principal`, such as zookeeper/HOST@REALM")?;
     if principal.contains("/_HOST") {
@@ -46,28 +47,36 @@ pub(super) fn read(
                 .to_owned(),
         );
     }
-    if !option("useKeyTab")?.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+
+    let uses_keytab = option("useKeyTab")?.is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    if !uses_keytab {
         return Err("needs `useKeyTab=true`, because only a keytab has the keys of a service".to_owned());
     }
+
     let krb5_conf = settings.text("java.security.krb5.conf").map(PathBuf::from);
-    // The library would skip a missing file, and principals would get other names.
+    // The Kerberos library would silently skip a missing file, and principals would then map to
+    // different names.
     if let Some(file) = &krb5_conf {
         host.read(file)
             .map_err(|error| format!("needs {}, which cannot be read ({error})", file.display()))?;
     }
+
     let default_realm = settings.text("java.security.krb5.realm").map(str::to_owned);
     let principal = match &default_realm {
         Some(realm) if !principal.contains('@') => format!("{principal}@{realm}"),
         _ => principal,
     };
     let keytab = option("keyTab")?.map(|name| keytab_path(&name));
+
     Ok(KerberosConfig { principal, keytab, krb5_conf, default_realm })
 }
 
 /// Removes the prefixes that Java allows.
 fn keytab_path(name: &str) -> PathBuf {
     match name.split_once(':') {
-        Some((kind, path)) if ["file", "any"].iter().any(|it| kind.eq_ignore_ascii_case(it)) => path.into(),
+        Some((kind, path)) if ["file", "any"].iter().any(|prefix| kind.eq_ignore_ascii_case(prefix)) => {
+            path.into()
+        }
         _ => name.into(),
     }
 }

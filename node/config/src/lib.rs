@@ -1,8 +1,8 @@
 //! Reads and validates the configuration of a member.
 //!
 //! Each key is parsed once into a type with a unit. The rest of the server sees only a valid
-//! [`Config`]. Existing files of ZooKeeper must keep working, so a key that is unknown or has no
-//! effect gives a [`Note`] for the log. A [`ConfigError`] prevents the start.
+//! [`Config`]. Existing ZooKeeper files must keep working, so a key that is unknown or has no
+//! effect only produces a [`Note`] for the log. A [`ConfigError`] prevents the start.
 //!
 //! # From `zoo.cfg` to [`Config`]
 //!
@@ -13,7 +13,7 @@
 //!    file takes precedence over the flags (`sources`).
 //! 3. `settings` looks each key up in the table of `keys`, which says whether it is supported,
 //!    ignored or rejected. It keeps the supported keys, and gives typed access to their values.
-//! 4. `validate` builds the [`Config`]. It leaves each larger topic to a file of that name, such as
+//! 4. `validate` builds the [`Config`]. It delegates each larger topic to a module, such as
 //!    `members`, `auth`, `security`, `throttle` and `memory`.
 //!
 //! Files and variables are read through a [`HostEnvironment`], which tests replace. A new key needs
@@ -95,8 +95,8 @@ fn read_error(file: &Path, error: &io::Error) -> ConfigError {
     ConfigError::at(&SettingLocation::File(file.to_owned()), format!("cannot read the file ({error})"))
 }
 
-/// Reads the text of a `zoo.cfg`. Errors call it `file`. `flags` apply to keys that the text
-/// does not set.
+/// Reads the text of a `zoo.cfg`. `file` is the name used in errors. `flags` apply to keys that the
+/// text does not set.
 fn load_text(
     text: &str,
     file: &Path,
@@ -106,7 +106,9 @@ fn load_text(
     let mut notes = std::mem::take(&mut flags.notes);
     let mut settings = sources::merge(properties::parse(text, file)?, &mut flags, &mut notes)?;
     let mut config = validate::validate(&mut settings, &flags, host)?;
-    (config.text, config.file) = (properties::redact_passwords(text), Some(file.to_owned()));
+
+    config.text = properties::redact_passwords(text);
+    config.file = Some(file.to_owned());
     config.lenient = settings.lenient.take();
     notes.extend(settings.into_notes());
     Ok(LoadedConfig { config, notes })
@@ -117,14 +119,14 @@ fn load_text(
 pub struct Config {
     /// The text of `zoo.cfg` without passwords. Every client of the AdminServer can read it.
     pub text: String,
-    /// That file; `None` if the text comes from the variables of a container.
+    /// The path of `zoo.cfg`; `None` if the text comes from the variables of a container.
     pub file: Option<PathBuf>,
     /// The settings that ZooKeeper would ignore as they are written.
     pub lenient: Vec<LenientSetting>,
     /// This member's id from `myid`, which names one of the `server.N` lines. 0 for a standalone
     /// server without `myid`.
     pub member: MemberId,
-    /// Whether this is a standalone server, which is no member of an ensemble.
+    /// Whether this is a standalone server, rather than a member of an ensemble.
     pub standalone: bool,
     /// Address for client connections; `None` if there is only a TLS port.
     pub client_listen: Option<ListenAddress>,
@@ -149,7 +151,7 @@ pub struct Config {
     pub clients: ClientLimits,
     /// Limits on requests and new connections, over all clients.
     pub throttle: ThrottleConfig,
-    /// Duration of a log sync above which a warning is logged.
+    /// Duration of an fsync of the log above which a warning is logged.
     pub slow_sync_threshold: Duration,
     /// Whether a member without a leader serves reads to clients that set `readOnly`.
     pub read_only_mode: bool,
@@ -160,21 +162,22 @@ pub struct Config {
     /// Address of a separate metrics server for Prometheus; `None` if it is disabled. The
     /// AdminServer has the metrics too.
     pub metrics: Option<ListenAddress>,
-    /// Whether the names of counters end in `_total` for Prometheus, as from ZooKeeper 3.10 on.
-    /// Dashboards for older versions need them without.
+    /// Whether Prometheus counter names end in `_total`, as in ZooKeeper 3.10 and later. Dashboards
+    /// for older versions need the names without the suffix.
     pub metrics_total_suffix: bool,
-    /// Whether a reconnected client is spared the events that it has evidently received, although
-    /// the zxid that it names is older.
+    /// Whether to skip events that a reconnected client has evidently received, even though the
+    /// zxid that it reports is older.
     pub infers_delivery: bool,
-    /// Whether a client that answers the close of a stopping member has received all events.
+    /// Whether a client that closes its side in response to a stopping member is taken to have
+    /// received all events.
     pub close_confirms_delivery: bool,
     /// The error for requests beyond the limits of memory and disk space.
     pub limit_error: Code,
-    /// A further file for the process id: `ZOOPIDFILE` of ZooKeeper's scripts.
+    /// An additional pid file: `ZOOPIDFILE` in ZooKeeper's scripts.
     pub pid_file: Option<PathBuf>,
-    /// Whether edited server lines count without a restart.
+    /// Whether edited server lines take effect without a restart.
     pub reloads_server_lines: bool,
-    /// Bytes that the records for explanations may take; 0 for none.
+    /// Memory budget of the flight recorder, in bytes; 0 disables it.
     pub recorder_bytes: usize,
     /// Authentication schemes and super users.
     pub auth: AuthConfig,
@@ -229,11 +232,12 @@ pub struct ClientLimits {
 pub struct AdminConfig {
     /// Address for HTTP connections.
     pub listen: ListenAddress,
-    /// The port to which a container engine maps that of `listen`, if it is another one.
+    /// The host port to which a container engine maps the port of `listen`, if it differs.
     pub published_port: Option<u16>,
-    /// Whether other hosts may use more than `ruok`: only with a configured address.
+    /// Whether other hosts may use commands other than `ruok`. True only if an address is
+    /// configured.
     pub serves_other_hosts: bool,
-    /// Further names under which it may be called: `corral.adminHosts`.
+    /// Additional host names under which the AdminServer may be reached: `corral.adminHosts`.
     pub hosts: Vec<String>,
     /// Path of its commands, such as `/commands`.
     pub commands_url: String,
@@ -248,7 +252,7 @@ pub struct AdminConfig {
 /// The values of `corral.console`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsoleAccess {
-    /// Only the overview of the members is answered.
+    /// Only the overview of the members is served.
     Off,
     /// Operators see znodes, sessions and explanations.
     Read,

@@ -22,6 +22,7 @@ pub(super) fn listen_address(
 ) -> Result<Option<ListenAddress>, ConfigError> {
     let port = settings.number(port_key, 0..=u16::MAX)?;
     let host = settings.host(address_key);
+
     let is_same = |one: &str, other: &str| {
         one == other || {
             let addresses = environment.resolve(one);
@@ -34,6 +35,7 @@ pub(super) fn listen_address(
             format!("`{key}` is {configured_here}, but this member's server line has {configured_there}");
         ConfigError::at(settings.location(key), message)
     };
+
     match (port, line) {
         (None, None) if host.is_some() => Err(ConfigError::at(
             settings.location(address_key),
@@ -43,7 +45,7 @@ pub(super) fn listen_address(
         (Some(port), None) => Ok(Some(ListenAddress { host: host.unwrap_or("0.0.0.0").to_owned(), port })),
         (Some(port), Some(line)) if port != line.port => Err(conflict(port_key, &line.port.to_string())),
         (_, Some(line)) => match host.filter(|host| !is_wildcard(host)) {
-            // A wildcard agrees with every address, and the narrower one counts.
+            // A wildcard is compatible with every address, and the more specific one wins.
             Some(host) if is_wildcard(&line.host) => {
                 Ok(Some(ListenAddress { host: host.to_owned(), port: line.port }))
             }

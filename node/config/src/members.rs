@@ -1,4 +1,4 @@
-//! Reads the server lines, and this member's id among them.
+//! Reads the server lines, and this member's id.
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -35,6 +35,7 @@ pub(super) fn servers(
             _ => return Err(refuse(format!("the member id must be a number from 0 to {}", i64::MAX))),
         };
         let line = ServerLine::parse(&property.value).map_err(refuse)?;
+
         for address in line.addresses() {
             for port in [address.peer_port, address.election_port] {
                 let host_and_port = format!("{}:{port}", with_brackets(&address.host));
@@ -45,6 +46,7 @@ pub(super) fn servers(
         }
         servers.insert(id, line);
     }
+
     check_plain_majority(settings, &servers)?;
     Ok(servers)
 }
@@ -67,11 +69,13 @@ pub(super) fn member(
             return Err(ConfigError::at(&SettingLocation::File(file), message));
         }
     };
+
     // ZooKeeper reads only the first line.
     let text = text.trim_start().lines().next().unwrap_or_default().trim();
     let id = text.parse().map(MemberId::new).map_err(|_| {
         ConfigError::at(&SettingLocation::File(file.clone()), format!("`{text}` is not a member id"))
     })?;
+
     if !standalone && !servers.contains_key(&id) {
         let known: Vec<String> = servers.keys().map(|id| format!("server.{id}")).collect();
         let message = format!("the member id is {id}, but the configured members are {}", known.join(", "));
@@ -110,12 +114,15 @@ fn check_plain_majority(
     let is_observer = |id: &u64| servers.get(&MemberId::new(*id)).is_some_and(|line| line.observer);
     for (number, (name, group)) in settings.with_prefix("group.").enumerate() {
         let members = group.value.split(':').filter_map(|id| id.trim().parse().ok());
-        if number > 0 || members.filter(|id| !is_observer(id)).collect::<BTreeSet<_>>() != voters {
+        let is_first_group = number == 0;
+        let grouped_voters: BTreeSet<u64> = members.filter(|id| !is_observer(id)).collect();
+        if !is_first_group || grouped_voters != voters {
             let requirement =
                 "must name all voters, in the only group: hierarchical quorums are not supported";
             return Err(settings.invalid(&format!("group.{name}"), requirement));
         }
     }
+
     let keys: Vec<String> = voters.iter().map(|id| format!("weight.{id}")).collect();
     let weights: BTreeSet<&str> = keys.iter().map(|key| settings.text(key).unwrap_or("1")).collect();
     let unusual = keys.iter().find(|key| settings.text(key).is_some_and(|weight| weight != "1"));

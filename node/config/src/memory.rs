@@ -32,26 +32,26 @@ fn default_limit(usable: u64) -> u64 {
     (usable / 5 * 2).saturating_sub(HISTORY_BYTES).max(usable / 5)
 }
 
-/// Bytes that the process may use before the operating system ends it; `None` if that is
-/// unknown.
+/// Bytes that the process may use before the kernel kills it; `None` if unknown.
 fn usable_memory(host: &dyn HostEnvironment) -> Option<u64> {
     let groups = host.read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let of_groups = groups.lines().filter_map(|line| {
         let (_, controllers, group) = split_cgroup_line(line)?;
         let (root, file) = match controllers {
             "" => ("/sys/fs/cgroup", "memory.max"),
-            _ if controllers.split(',').any(|it| it == "memory") => {
+            _ if controllers.split(',').any(|name| name == "memory") => {
                 ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
             }
             _ => return None,
         };
         cgroup_limit(host, Path::new(root), group, file)
     });
+
     of_groups.chain(total_memory(host)).min()
 }
 
-/// The smallest limit of a cgroup and its ancestors. Inside a container the cgroup may have its
-/// name on the host, while its own files appear at the root.
+/// Returns the smallest limit of a cgroup and its ancestors. Inside a container, the cgroup's path
+/// may be the host's path, while its own files appear at the root.
 fn cgroup_limit(host: &dyn HostEnvironment, root: &Path, group: &str, file: &str) -> Option<u64> {
     let own = root.join(group.trim_start_matches('/'));
     let ancestors = own.ancestors().take_while(|directory| directory.starts_with(root)).map(PathBuf::from);
@@ -61,7 +61,7 @@ fn cgroup_limit(host: &dyn HostEnvironment, root: &Path, group: &str, file: &str
     ancestors.flat_map(|directory| [limit_in(&directory), inherited_limit(host, &directory)]).flatten().min()
 }
 
-/// The limit of the ancestors that a container cannot see. Only version 1 shows it.
+/// The limit of the ancestors that a container cannot see. Only cgroup v1 reports it.
 fn inherited_limit(host: &dyn HostEnvironment, directory: &Path) -> Option<u64> {
     let statistics = host.read(&directory.join("memory.stat")).ok()?;
     statistics.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit ")?.parse().ok())

@@ -16,7 +16,7 @@ pub(super) struct Property {
     pub location: SettingLocation,
 }
 
-/// Parses a properties file. Errors call it `file`.
+/// Parses a properties file. `file` is the name used in errors.
 ///
 /// # Errors
 /// Names the line with invalid syntax.
@@ -24,6 +24,7 @@ pub(super) fn parse(text: &str, file: &Path) -> Result<Vec<Property>, ConfigErro
     let lines: Vec<&str> = text.lines().collect();
     // Without the final line break the parser drops a last line that ends in a backslash.
     let whole = format!("{text}\n");
+
     let mut properties = Vec::new();
     for line in PropertiesIter::new_with_encoding(whole.as_bytes(), encoding_rs::UTF_8) {
         match line {
@@ -52,6 +53,7 @@ pub(super) fn parse(text: &str, file: &Path) -> Result<Vec<Property>, ConfigErro
             }
         }
     }
+
     Ok(properties)
 }
 
@@ -65,25 +67,30 @@ pub(super) fn parse_java_flags(flags: &str, variable: &'static str) -> Vec<Prope
     words.iter().filter_map(|word| parse_java_flag(word, SettingLocation::Variable(variable))).collect()
 }
 
-/// The property that one argument of Java defines.
+/// The property that one Java argument defines, if any.
 pub(super) fn parse_java_flag(word: &str, location: SettingLocation) -> Option<Property> {
     let definition = word.strip_prefix("-D")?;
     let (key, value) = definition.split_once('=').unwrap_or((definition, ""));
     Some(Property { key: key.to_owned(), value: value.to_owned(), location })
 }
 
-/// A script splits at white space, and leaves quotes and backslashes in the words. They count as in
-/// a shell only where Java would take a part of a quoted flag for its main class, and not start.
+/// Splits flags as a start script would: at whitespace, leaving quotes and backslashes in the
+/// words.
+///
+/// Shell quoting is honored only if this would tear a quoted flag apart. Java would then take the
+/// fragment for its main class and fail to start, so no working setup changes its meaning.
 fn split_as_script(flags: &str) -> Vec<String> {
     let words: Vec<String> = flags.split_ascii_whitespace().map(str::to_owned).collect();
     let is_torn = |(index, word): (usize, &String)| {
-        !word.starts_with('-')
-            && (word.contains(['"', '\'']) || index > 0 && words[index - 1].ends_with('\\'))
+        let has_quote = word.contains(['"', '\'']);
+        let follows_backslash = index > 0 && words[index - 1].ends_with('\\');
+        !word.starts_with('-') && (has_quote || follows_backslash)
     };
+
     words.iter().enumerate().any(is_torn).then(|| shlex::split(flags)).flatten().unwrap_or(words)
 }
 
-/// Java knows both kinds of quotes, but no backslash.
+/// Splits flags as Java does: it supports both kinds of quotes, but no backslash escapes.
 fn split_as_java(flags: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word = String::new();
@@ -100,11 +107,12 @@ fn split_as_java(flags: &str) -> Vec<String> {
     words
 }
 
-/// Replaces passwords and password digests by `***`, and comments that may contain one.
+/// Replaces passwords, password digests and comments that may contain one with `***`.
 pub(super) fn redact_passwords(text: &str) -> String {
     let mut redacted = String::new();
     let mut is_secret = false;
     let mut is_continued = false;
+
     // For the parser, a carriage return alone ends a line too.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     for line in text.split_inclusive('\n') {
@@ -122,11 +130,13 @@ pub(super) fn redact_passwords(text: &str) -> String {
                 redacted += &if is_comment { "#***\n".to_owned() } else { format!("{key}=***\n") };
             }
         }
+
         if !is_secret {
             redacted += line;
         }
-        is_continued =
-            !is_comment && content.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1;
+
+        let trailing_backslashes = content.bytes().rev().take_while(|byte| *byte == b'\\').count();
+        is_continued = !is_comment && trailing_backslashes % 2 == 1;
     }
     redacted
 }

@@ -1,4 +1,4 @@
-//! Changes values in a configuration file, and leaves the operator's comments and order alone.
+//! Changes values in a configuration file, preserving the operator's comments and line order.
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
@@ -8,8 +8,9 @@ use super::error::{ConfigError, SettingLocation};
 use super::java_flags::JavaFlags;
 use super::{HostEnvironment, keys, properties, read_error};
 
-/// The text of a configuration file with other values. `change` receives each key without the
-/// prefix `zookeeper.` and its value. It returns the new value, or `None` to remove the line.
+/// Returns the text of a configuration file with changed values. `change` receives each key,
+/// without the prefix `zookeeper.`, and its value. It returns the new value, or `None` to remove
+/// the line.
 ///
 /// # Errors
 /// The file cannot be read or parsed.
@@ -21,18 +22,22 @@ pub fn with_values(
     let text =
         host.read(file).map_err(|error| read_error(file, &error))?.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines: Vec<Option<String>> = text.lines().map(|line| Some(line.to_owned())).collect();
+
     for property in properties::parse(&text, file)? {
         let value = change(keys::unprefixed(&property.key), &property.value);
         let SettingLocation::Line(_, number) = property.location else { continue };
         if value.as_ref() == Some(&property.value) {
             continue;
         }
+
+        // Remove the property's line and its continuation lines, then write the new value.
         let is_continued =
             |line: String| line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1;
         let mut rest = lines[number - 1..].iter_mut();
         while rest.next().and_then(Option::take).is_some_and(is_continued) {}
         lines[number - 1] = value.map(|value| format!("{}={}", property.key, value.replace('\\', "\\\\")));
     }
+
     Ok(lines.into_iter().flatten().map(|line| line + "\n").collect())
 }
 
@@ -44,33 +49,37 @@ pub fn java_flags(file: &Path, host: &dyn HostEnvironment) -> Result<Vec<(String
     Ok(JavaFlags::read(file, host)?.properties.into_iter().map(|flag| (flag.key, flag.value)).collect())
 }
 
-/// Replaces the content of a file that this user may write. Links, owner and permissions stay. The
-/// change is durable on return.
+/// Replaces the content of a file that this user may write, preserving symlinks, owner and
+/// permissions. The change is durable on return.
 ///
 /// # Errors
-/// Errors of the file system.
+/// The file cannot be written.
 pub fn replace_file(file: &Path, text: &str) -> io::Result<()> {
     let file = fs::canonicalize(file)?;
     let mut old = File::options().write(true).open(&file)?;
     let before = old.metadata()?;
-    let draft = file.with_added_extension(format!("{}.new", std::process::id()));
+
+    let staging_file = file.with_added_extension(format!("{}.new", std::process::id()));
     let replace = || {
-        let mut new = File::options().write(true).create_new(true).mode(0o600).open(&draft)?;
+        let mut new = File::options().write(true).create_new(true).mode(0o600).open(&staging_file)?;
         new.write_all(text.as_bytes())?;
         fchown(&new, Some(before.uid()), Some(before.gid()))?;
         new.set_permissions(before.permissions())?;
-        consensus::durable::rename(&draft, &file)
+        consensus::durable::rename(&staging_file, &file)
     };
     let Err(error) = replace() else { return Ok(()) };
-    let _ = fs::remove_file(&draft);
-    // The file is mounted by itself, or it or its directory belongs to another user.
-    let is_fixed = matches!(
+    let _ = fs::remove_file(&staging_file);
+
+    // Fall back to writing in place if the file cannot be replaced: it is a mount point, or the
+    // file or its directory belongs to another user.
+    let is_irreplaceable = matches!(
         error.kind(),
         io::ErrorKind::PermissionDenied | io::ErrorKind::ResourceBusy | io::ErrorKind::ReadOnlyFilesystem
     );
-    if !is_fixed {
+    if !is_irreplaceable {
         return Err(error);
     }
+
     old.write_all(text.as_bytes())?;
     old.set_len(text.len() as u64)?;
     old.sync_all()
@@ -108,7 +117,9 @@ mod tests {
         fs::write(&file, "a long text").unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
         symlink(&file, &link).unwrap();
+
         replace_file(&link, "short").unwrap();
+
         assert!(link.is_symlink());
         assert_eq!(fs::read_to_string(&file).unwrap(), "short");
         assert_eq!(fs::metadata(&file).unwrap().mode() & 0o777, 0o640);

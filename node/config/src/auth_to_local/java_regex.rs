@@ -1,6 +1,7 @@
-//! Gives regular expressions and replacements the meaning that they have in Java.
+//! Evaluates regular expressions and replacements with Java's semantics.
 //!
-//! What `regex_lite` lacks, such as lookahead, is an error, so that no rule changes its meaning.
+//! Features that `regex_lite` lacks, such as lookahead, are errors, so that no rule silently
+//! changes its meaning.
 use regex_lite::{Regex, escape};
 
 use super::{Piece, fill, take_prefix};
@@ -14,7 +15,8 @@ fn compile(pattern: &str) -> Result<Regex, String> {
     Regex::new(pattern).map_err(|error| format!("regular expression: {error}"))
 }
 
-/// Replaces `\Q…\E`, and the escapes of punctuation: `\<` is not a word boundary in Java.
+/// Rewrites `\Q…\E` and escaped punctuation for `regex_lite`. For example, `\<` is a literal in
+/// Java, not a word boundary.
 fn translate(java: &str) -> String {
     let mut rest = java;
     let mut translated = String::new();
@@ -23,11 +25,12 @@ fn translate(java: &str) -> String {
         let first = after.chars().next().map_or(0, char::len_utf8);
         let (escaped, after) = after.split_at(first);
         rest = after;
+
         if escaped == "Q" {
             let (quoted, after) = rest.split_once(r"\E").unwrap_or((rest, ""));
             translated.push_str(&escape(quoted));
             rest = after;
-        } else if escaped.bytes().all(|it| it.is_ascii_alphanumeric()) {
+        } else if escaped.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             translated.extend(["\\", escaped]);
         } else {
             translated.push_str(&escape(escaped));
@@ -47,6 +50,7 @@ pub(super) struct Substitution {
 impl Substitution {
     pub(super) fn new(from: &str, to: &str, is_global: bool) -> Result<Self, String> {
         let from = compile(&translate(from))?;
+
         let mut rest = to;
         let mut pieces = Vec::new();
         while !rest.is_empty() {
@@ -75,6 +79,7 @@ impl Substitution {
             result.push_str(&text[copied..found.start()]);
             result.push_str(&fill(&self.to, |number| groups.get(number).map(|group| group.as_str())));
             copied = found.end();
+
             let step =
                 if found.is_empty() { text[copied..].chars().next().map(char::len_utf8) } else { Some(0) };
             next = step.filter(|_| self.is_global).map(|step| copied + step);
@@ -83,18 +88,20 @@ impl Substitution {
     }
 }
 
-/// Takes `{name}`, or as many digits as still give the number of a group.
+/// Consumes a group reference: `{name}`, or the longest run of digits that is a valid group number.
 fn take_group(rest: &mut &str, regex: &Regex) -> Option<usize> {
     if let Some((name, after)) = rest.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
         *rest = after;
-        return regex.capture_names().position(|it| it == Some(name));
+        return regex.capture_names().position(|group_name| group_name == Some(name));
     }
+
     let mut group = None;
     while let Some(digit) = rest.bytes().next().filter(u8::is_ascii_digit)
         && let longer = group.unwrap_or(0) * 10 + usize::from(digit - b'0')
         && longer < regex.captures_len()
     {
-        (group, *rest) = (Some(longer), &rest[1..]);
+        group = Some(longer);
+        *rest = &rest[1..];
     }
     group
 }

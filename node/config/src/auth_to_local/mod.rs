@@ -4,8 +4,9 @@
 //! RULE:[2:$1@$0](hbase@.*)s/@.*// DEFAULT
 //! ```
 //!
-//! The first rule turns `hbase/node7@CORP` into `hbase@CORP`, sees that the regular expression
-//! matches, and removes the realm. `DEFAULT` takes the first component in the default realm.
+//! The first rule formats `hbase/node7@CORP` as `hbase@CORP`, checks that the regular expression
+//! matches, and removes the realm. `DEFAULT` maps a principal of the default realm to its first
+//! component.
 mod java_regex;
 
 use std::fmt;
@@ -26,7 +27,8 @@ pub struct Principal<'a> {
 }
 
 impl<'a> Principal<'a> {
-    /// `None` for another form, to which no rule applies. That includes all escaped characters.
+    /// Returns `None` for any other form, including names with escaped characters. No rule applies
+    /// to those.
     pub fn parse(text: &'a str) -> Option<Self> {
         let (name, realm) = text.split_once('@')?;
         let (service, host) =
@@ -67,17 +69,20 @@ enum Piece {
 }
 
 impl AuthToLocal {
-    /// The result of the first rule that applies; `None` if none does, or if it has `/` or `@`.
+    /// Returns the result of the first rule that applies. Returns `None` if no rule applies, or if
+    /// the result contains `/` or `@`.
     pub fn short_name(&self, principal: Principal, default_realm: Option<&str>) -> Option<String> {
         let Principal { service, host, realm } = principal;
         let parameters: Vec<&str> = [realm, service].into_iter().chain(host).collect();
+
         let name = self.rules.iter().find_map(|rule| match rule {
             Rule::Default => (default_realm == Some(realm)).then(|| service.to_owned()),
             Rule::Custom { components, .. } if *components != parameters.len() - 1 => None,
             Rule::Custom { format, condition, substitution, .. } => {
                 let name = fill(format, |number| parameters.get(number).copied());
                 let applies = condition.as_ref().is_none_or(|condition| condition.is_match(&name));
-                applies.then(|| substitution.iter().fold(name, |name, it| it.apply(&name)))
+                applies
+                    .then(|| substitution.iter().fold(name, |name, substitution| substitution.apply(&name)))
             }
         });
         name.filter(|name| is_simple(name))
@@ -115,8 +120,8 @@ impl FromStr for AuthToLocal {
     }
 }
 
-/// Parses the rule at the start of `rest`, and removes it. As in ZooKeeper, nothing need separate
-/// two rules, and no delimiter can be escaped.
+/// Parses and consumes the rule at the start of `rest`. As in ZooKeeper, rules need no separator,
+/// and delimiters cannot be escaped.
 fn take_rule(rest: &mut &str) -> Result<Rule, String> {
     if take_prefix(rest, "DEFAULT") {
         return Ok(Rule::Default);
@@ -124,9 +129,11 @@ fn take_rule(rest: &mut &str) -> Result<Rule, String> {
     if !take_prefix(rest, "RULE:[") {
         return Err("expected DEFAULT or RULE:[n:format](regex)s/from/to/g".to_owned());
     }
+
     let components = take_until(rest, ':')?.parse().map_err(|_| "expected the number of components")?;
     let format = parse_format(take_until(rest, ']')?, components)?;
     let condition = take_prefix(rest, "(").then(|| whole_match(take_until(rest, ')')?)).transpose()?;
+
     let substitution = take_prefix(rest, "s/").then(|| {
         let from = take_until(rest, '/')?;
         let to = take_until(rest, '/')?;
@@ -149,7 +156,7 @@ fn parse_format(format: &str, components: usize) -> Result<Vec<Piece>, String> {
     let mut parts = format.split('$');
     let mut pieces = vec![Piece::Text(parts.next().unwrap_or_default().to_owned())];
     for part in parts {
-        let text = part.trim_start_matches(|it: char| it.is_ascii_digit());
+        let text = part.trim_start_matches(|character: char| character.is_ascii_digit());
         let number = part.strip_suffix(text).and_then(|digits| digits.parse().ok());
         let number = number.filter(|number| *number <= components);
         let number = number.ok_or_else(|| format!("the format may use only $0 to ${components}"))?;
@@ -170,7 +177,7 @@ impl fmt::Debug for AuthToLocal {
     }
 }
 
-/// Lists are equal if only their white space differs.
+/// Equality ignores whitespace.
 impl PartialEq for AuthToLocal {
     fn eq(&self, other: &Self) -> bool {
         self.text

@@ -1,4 +1,6 @@
-//! Tests the rules. The tests with a KDC compare more of them with ZooKeeper itself.
+//! Tests the parsing and application of `auth_to_local` rules.
+//!
+//! The tests that run a KDC compare further rules with ZooKeeper itself.
 use super::*;
 
 fn apply(rules: &str, principal: &str) -> Option<String> {
@@ -55,14 +57,17 @@ fn random_rules_give_a_simple_name_or_none() {
     let words = [&words[..], &[r"\", r"\Q", r"\E", ".*", "ä", "{", "}", "|", " "]].concat();
     let mut random = fastrand::Rng::with_seed(1);
     let mut valid = 0;
+
     for _ in 0..50_000 {
         let rest: String = (0..random.usize(..6)).map(|_| words[random.usize(..words.len())]).collect();
         let text =
             [format!("RULE:[1:$1{rest}"), format!("RULE:[1:$1]s/{rest}/"), rest][random.usize(..3)].clone();
         let Ok(rules) = text.parse::<AuthToLocal>() else { continue };
+
         let name = rules.short_name(Principal { service: "zäh", host: None, realm: "CORP" }, Some("CORP"));
         assert!(name.is_none_or(|name| is_simple(&name)), "{text}");
         valid += 1;
     }
+
     assert!(valid > 1_000, "only {valid} valid rules were tried");
 }

@@ -2,7 +2,7 @@
 use super::variables::ContainerVariables;
 use crate::{ConfigError, ServerLine, SettingLocation};
 
-/// Keys with their variables, as far as the official image lacks them.
+/// Keys and their variables, except those that the official image also has.
 const KEYS: [(&str, &str); 11] = [
     ("admin.enableServer", "ZOO_ENABLE_ADMIN_SERVER"),
     ("admin.serverAddress", "ZOO_ADMIN_SERVER_ADDRESS"),
@@ -17,7 +17,8 @@ const KEYS: [(&str, &str); 11] = [
     ("snapCount", "ZOO_SNAPCOUNT"),
 ];
 
-/// Switches for a protection that is not converted, with what the operator can do.
+/// Variables that enable a security feature but are not converted, each with advice for the
+/// operator.
 const PROTECTIONS: [(&str, &str); 4] = [
     (
         "ZOO_ENABLE_AUTH",
@@ -34,7 +35,7 @@ const PROTECTIONS: [(&str, &str); 4] = [
     ),
 ];
 
-/// Refuses to serve without a protection that the variables demand.
+/// Refuses to start if a variable asks for a security feature that would be silently missing.
 pub(super) fn check_protection(variables: &ContainerVariables) -> Result<(), ConfigError> {
     match PROTECTIONS.into_iter().find(|(name, _)| is_on(variables, name)) {
         Some((name, advice)) => {
@@ -50,7 +51,8 @@ pub(super) fn check_protection(variables: &ContainerVariables) -> Result<(), Con
 /// `ZOO_SERVERS` is invalid.
 pub(super) fn lines(variables: &ContainerVariables) -> Result<Vec<String>, ConfigError> {
     let mut lines: Vec<String> = KEYS.iter().filter_map(|(key, name)| variables.line(key, name)).collect();
-    // The image does not start without one of these, so they identify it.
+
+    // Bitnami's image does not start without one of these variables, so they identify that image.
     let is_bitnami = variables.first(&["ALLOW_ANONYMOUS_LOGIN", "ALLOW_EMPTY_PASSWORD"]).is_some();
     if is_bitnami && variables.get("ZOO_4LW_COMMANDS_WHITELIST").is_none() {
         lines.push("4lw.commands.whitelist=srvr, mntr".to_owned());
@@ -58,8 +60,10 @@ pub(super) fn lines(variables: &ContainerVariables) -> Result<Vec<String>, Confi
     if is_on(variables, "ZOO_ENABLE_PROMETHEUS_METRICS") {
         lines.push("metricsProvider.className=PrometheusMetricsProvider".to_owned());
     }
+
     let any_key = variables.with_prefix("ZOO_CFG_").filter(|(_, key)| *key != "EXTRA");
     lines.extend(any_key.filter_map(|(name, key)| variables.line(&key.replace('_', "."), name)));
+
     let servers =
         variables.get("ZOO_SERVERS").unwrap_or_default().split([',', ';']).flat_map(str::split_whitespace);
     for (position, server) in (1..).zip(servers) {
@@ -68,7 +72,7 @@ pub(super) fn lines(variables: &ContainerVariables) -> Result<Vec<String>, Confi
     Ok(lines)
 }
 
-/// Converts `host:port:port[:role][::id]`. Without an id, the position in the list counts.
+/// Converts `host:port:port[:role][::id]`. Without an id, the position in the list is the id.
 fn server_line(position: u64, server: &str) -> Result<String, ConfigError> {
     let with_id = server.rsplit_once("::").and_then(|(address, id)| Some((address, id.parse().ok()?)));
     let (address, id) = with_id.unwrap_or((server, position));

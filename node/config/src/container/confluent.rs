@@ -2,7 +2,7 @@
 use super::variables::ContainerVariables;
 use crate::keys;
 
-/// Variables with a list, whose items become keys with the numbers 1, 2 and so on.
+/// Variables that hold a list. The items become numbered keys: `server.1`, `server.2` and so on.
 const LISTS: [(&str, &str); 3] =
     [("server", "ZOOKEEPER_SERVERS"), ("group", "ZOOKEEPER_GROUPS"), ("weight", "ZOOKEEPER_WEIGHTS")];
 
@@ -17,11 +17,13 @@ pub(super) fn lines(variables: &ContainerVariables) -> Vec<String> {
     lines
 }
 
-/// The key for a variable without its prefix. Most have the same letters: `TICK_TIME`, `tickTime`.
+/// Maps a variable name, without its prefix, to a key. Most differ only in case and punctuation,
+/// such as `TICK_TIME` and `tickTime`.
 fn key(name: &str) -> Option<String> {
     if let Some(scheme) = name.strip_prefix("AUTH_PROVIDER_") {
         return Some(format!("authProvider.{}", scheme.to_ascii_lowercase()));
     }
+
     let letters = |text: &str| text.replace(['_', '.', '-'], "").to_ascii_lowercase();
     let wanted = match name {
         // The directories of the image are fixed.
@@ -29,6 +31,7 @@ fn key(name: &str) -> Option<String> {
         "SSL_OCPS" => letters("ssl.ocsp"),
         _ => letters(name),
     };
-    // Two spellings of a key can have the same letters. The alphabet decides between them.
+
+    // If two spellings of a key have the same letters, take the first in sort order.
     keys::all().map(|(key, _)| key).filter(|key| letters(key) == wanted).min().map(str::to_owned)
 }

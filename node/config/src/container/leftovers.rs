@@ -5,13 +5,14 @@ use std::path::Path;
 use super::variables::ContainerVariables;
 use crate::{Config, ConfigError, HostEnvironment, Note, NoteKind};
 
-/// How other images name the id of a member.
+/// The variables in which other images expect the member id.
 const ID_VARIABLES: [&str; 5] = ["MY_ID", "MYID", "SERVER_ID", "ZK_ID", "ZOOKEEPER_ID"];
 
-/// Returns a warning for each. The official image ignores them too, so they allow a start.
+/// Returns a warning for each ineffective mount or variable. The official image ignores them too,
+/// so they do not prevent a start.
 ///
 /// # Errors
-/// The member would begin with an empty tree, although a mount has ZooKeeper's data.
+/// The member would start with an empty tree, although a mount has ZooKeeper's data.
 pub(super) fn review(
     variables: &ContainerVariables,
     config: &Config,
@@ -42,7 +43,10 @@ pub(super) fn review(
                 own[0].display()
             )));
         }
-        if point.contains("zookeeper") && (point.ends_with("/data") || point.ends_with("/zookeeper")) {
+
+        let looks_like_data_volume =
+            point.contains("zookeeper") && (point.ends_with("/data") || point.ends_with("/zookeeper"));
+        if looks_like_data_volume {
             let advice =
                 "the data is not on this mount: to keep it there, set ZOO_DATA_DIR and ZOO_DATA_LOG_DIR";
             notes.push(Note::new(NoteKind::Warning, point, advice));
@@ -51,7 +55,7 @@ pub(super) fn review(
     Ok(notes)
 }
 
-/// Refuses the server lines of the official image in the variable of Confluent's.
+/// Rejects the official image's `server.N=…` syntax in Confluent's variable `ZOOKEEPER_SERVERS`.
 pub(super) fn check_server_variable(variables: &ContainerVariables) -> Result<(), ConfigError> {
     if variables.get("ZOOKEEPER_SERVERS").is_some_and(|servers| servers.contains('=')) {
         return Err(ConfigError::general(

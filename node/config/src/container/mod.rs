@@ -23,17 +23,17 @@ use super::{
 /// Where other images read a mounted `zoo.cfg`.
 const OTHER_FILES: [&str; 2] = ["/opt/bitnami/zookeeper/conf/zoo.cfg", "/opt/zookeeper-3.4.13/conf/zoo.cfg"];
 
-/// What messages call the text that the variables give.
+/// The file name that messages use for the configuration generated from the variables.
 const GENERATED_FILE: &str = "zoo.cfg from the environment";
 
 /// The warning for a start with neither a file nor a variable.
 const NO_CONFIGURATION: &str = "no configuration found: running a standalone server on all interfaces, with \
                                 its data in the default `dataDir`. To change that, use `corral serve ZOO_CFG`";
 
-/// The link to ZooKeeper's configuration, which Corral's package makes if it finds one.
+/// The link to ZooKeeper's configuration, which Corral's package creates if it finds one.
 pub const ZOOKEEPER_LINK: &str = "/etc/corral/zookeeper";
 
-/// Where packages have their `zoo.cfg`.
+/// Where packages install their `zoo.cfg`.
 const INSTALLED_FILES: [&str; 3] =
     ["/etc/corral/zookeeper/zoo.cfg", "/etc/corral/zoo.cfg", "/etc/zookeeper/conf/zoo.cfg"];
 
@@ -44,8 +44,9 @@ const OTHER_DIRS: [[&str; 2]; 3] = [
     ["/opt/zookeeper-3.4.13/data"; 2],
 ];
 
-/// Reads the configuration of a container: a mounted `zoo.cfg`, or without one the environment. The
-/// generated text is not written to a file, because the next start would prefer that.
+/// Reads a container's configuration from a mounted `zoo.cfg`, or else from the environment. The
+/// generated text is not written to a file, because the next start would prefer that file to the
+/// variables.
 ///
 /// # Errors
 /// Names the variable, or the file and line, of an invalid or unreadable setting.
@@ -64,6 +65,7 @@ pub fn load(host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
             "{name} is not supported, and this member would run as a standalone server: name the members in ZOO_SERVERS"
         )));
     }
+
     if !variables.has_effect() {
         loaded.notes.push(Note::new(NoteKind::Warning, "zoo.cfg", NO_CONFIGURATION));
     }
@@ -73,7 +75,7 @@ pub fn load(host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
     Ok(loaded)
 }
 
-/// Reads the same configuration as that of the ZooKeeper whose place this container has taken.
+/// Reads the configuration as the ZooKeeper server that this container replaces would have read it.
 ///
 /// # Errors
 /// As [`load`], but it needs no `myid`.
@@ -96,7 +98,7 @@ pub fn check_named_file(host: &dyn HostEnvironment) -> Result<(), ConfigError> {
     if names_file(&variables) { mounted_file(&variables, host).map(drop) } else { Ok(()) }
 }
 
-/// The `zoo.cfg` that takes the place of the variables, with its text.
+/// Returns the path and text of the mounted `zoo.cfg`, if any. It overrides the variables.
 fn mounted_file(
     variables: &ContainerVariables,
     host: &dyn HostEnvironment,
@@ -106,8 +108,8 @@ fn mounted_file(
         match host.read(&file) {
             Ok(text) => return Ok(Some((file, text))),
             Err(error) if error.kind() == ErrorKind::NotFound && is_optional => {}
-            // This file is intended. Falling back to the environment could start a standalone
-            // server where a member of an ensemble was configured.
+            // The operator meant this file to be used. Falling back to the environment could start
+            // a standalone server in place of an ensemble member.
             Err(error) => return Err(read_error(&file, &error)),
         }
     }
@@ -122,33 +124,37 @@ fn own_directory(variables: &ContainerVariables) -> &Path {
     Path::new(variables.first(&["ZOOCFGDIR", "ZOO_CONF_DIR"]).unwrap_or("/conf"))
 }
 
-/// Whether the variables name another file than the one that the official image would generate.
+/// Whether the variables name a file other than the one that the official image would generate.
 fn names_file(variables: &ContainerVariables) -> bool {
     let generated_in = ["/conf", variables.get("ZOO_CONF_DIR").unwrap_or("/conf")].map(Path::new);
     variables.get("ZOOCFG").is_some() || !generated_in.contains(&own_directory(variables))
 }
 
-/// The `zoo.cfg` of a package. `None` if a variable or a mounted file shows that the configuration
-/// of a container is meant. Data in a container's directory counts only without Corral's package,
-/// whose file may name the same directory.
+/// Returns the `zoo.cfg` that a package installed. Returns `None` if a variable or a mounted file
+/// indicates a container configuration. A `myid` in the container's data directory indicates that
+/// too, unless Corral's package is installed, because its file may name the same directory.
 pub fn installed_file(host: &dyn HostEnvironment) -> Option<&'static Path> {
     let exists = |file: &&Path| !host.read(file).is_err_and(|error| error.kind() == ErrorKind::NotFound);
     let variables = ContainerVariables::of(host);
-    // This looks up every variable that has an effect.
+
+    // Called for their side effect: these lookups record which variables are in use.
     zoo_cfg(&variables, host).ok()?;
     variables.first(&["ZOOCFGDIR", "ZOO_CONF_DIR", "ZOOCFG"]);
     let mut files = OTHER_FILES.map(Path::new).into_iter().chain([Path::new("/conf/zoo.cfg")]);
     if variables.has_effect() || files.any(|file| exists(&file)) {
         return None;
     }
-    // The link is meant, even if ZooKeeper's file is gone. The next file is a sample.
+
+    // Prefer the link even if ZooKeeper's file is gone, because the next candidate is only a
+    // sample.
     let is_linked =
         |file: &&Path| file.starts_with(ZOOKEEPER_LINK) && host.has_directory(Path::new(ZOOKEEPER_LINK));
     let found = INSTALLED_FILES.map(Path::new).into_iter().find(|file| exists(file) || is_linked(file))?;
-    (found.starts_with("/etc/corral") || !exists(&myid(host).0.as_path())).then_some(found)
+    let is_from_own_package = found.starts_with("/etc/corral");
+    (is_from_own_package || !exists(&myid(host).0.as_path())).then_some(found)
 }
 
-/// The path of `myid` in a container, and its content if the file does not exist yet.
+/// Returns the path of `myid` in a container, and the content to write if the file is missing.
 pub fn myid(host: &dyn HostEnvironment) -> (PathBuf, String) {
     let variables = ContainerVariables::of(host);
     let [data_dir, _] = directories(&variables, host);
@@ -159,14 +165,16 @@ fn member_id(variables: &ContainerVariables) -> Option<&str> {
     variables.first(&["ZOO_MY_ID", "ZOO_SERVER_ID", "ZOOKEEPER_SERVER_ID"])
 }
 
-/// The `zoo.cfg` that corresponds to the environment. The last line with a key counts.
+/// Generates a `zoo.cfg` from the environment. If a key is repeated, its last line wins.
 fn zoo_cfg(variables: &ContainerVariables, host: &dyn HostEnvironment) -> Result<String, ConfigError> {
     let [data_dir, log_dir] = directories(variables, host);
     let mut lines = vec![format!("dataDir={data_dir}"), format!("dataLogDir={log_dir}")];
     lines.extend(official::lines(variables));
-    // It takes effect through `myid`, and must not be reported as unused.
+
+    // The id takes effect through `myid`. Look it up here so that it is not reported as unused.
     member_id(variables);
-    // Files for the official image often carry variables of the others, which have no effect there.
+
+    // Deployments of the official image often also set variables of other images, which it ignores.
     if let Some(servers) = official::servers(variables)? {
         lines.extend(servers);
     } else {
@@ -177,10 +185,10 @@ fn zoo_cfg(variables: &ContainerVariables, host: &dyn HostEnvironment) -> Result
     lines.extend(official::extra_lines(variables));
 
     let is_server = |line: &String| line.starts_with("server.");
-    let has_port = |line: &String| line.starts_with("clientPort=") || is_server(line) && line.contains(';');
+    let has_port = |line: &String| line.starts_with("clientPort=") || (is_server(line) && line.contains(';'));
     let is_secure = lines.iter().any(|line| line.starts_with("secureClientPort="));
     let has_servers = lines.iter().any(is_server);
-    // The official image opens 2181 with its default server line, also beside a secure port.
+    // The official image opens 2181 with its default server line, even if a secure port is set.
     let is_secure_only =
         is_secure && (has_servers || variables.get("ZOOKEEPER_SECURE_CLIENT_PORT").is_some());
     let needs_port = !is_secure_only && !lines.iter().any(has_port);
@@ -195,8 +203,8 @@ fn zoo_cfg(variables: &ContainerVariables, host: &dyn HostEnvironment) -> Result
     Ok(lines.join("\n") + "\n")
 }
 
-/// `dataDir` and `dataLogDir`. They follow the volumes and not the variables, because data outside
-/// a volume is lost with the container.
+/// Chooses `dataDir` and `dataLogDir`. The mounted volumes decide, rather than the image to which
+/// the variables belong, because data outside a volume is lost with the container.
 fn directories(variables: &ContainerVariables, host: &dyn HostEnvironment) -> [String; 2] {
     let mounts = host.read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
     let points = mounts.lines().filter_map(|mount| mount.split(' ').nth(4));
@@ -212,8 +220,8 @@ fn directories(variables: &ContainerVariables, host: &dyn HostEnvironment) -> [S
         None => !exists("/data/state") && !exists("/data/version-2"),
     };
 
-    // If a volume of an unknown image has ZooKeeper's files, only the operator knows where their
-    // logs are.
+    // Skip a volume of an unknown image if it has ZooKeeper's files: only the operator knows where
+    // their transaction logs are.
     let unknown_dirs = volumes
         .iter()
         .filter(|volume| configured.is_none() && volume.ends_with("/data"))

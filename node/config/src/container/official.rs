@@ -2,8 +2,8 @@
 use super::variables::ContainerVariables;
 use crate::{ConfigError, SettingLocation, keys};
 
-/// Keys with their variables and defaults. Those without effect have no default, because the member
-/// would log that it ignores a key which nobody has set.
+/// Keys with their variables and defaults. Keys that Corral ignores have no default, because the
+/// member would otherwise log a note about a key that nobody set.
 const KEYS: [(&str, &str, &str); 8] = [
     ("tickTime", "ZOO_TICK_TIME", "2000"),
     ("initLimit", "ZOO_INIT_LIMIT", "5"),
@@ -23,14 +23,15 @@ pub(super) fn lines(variables: &ContainerVariables) -> Vec<String> {
     KEYS.into_iter().filter_map(line).collect()
 }
 
-/// The words of `ZOO_SERVERS`, if it has the form of the official image.
+/// Returns the entries of `ZOO_SERVERS`, if it uses the official image's `key=value` syntax.
 ///
 /// # Errors
-/// A word sets no known key. Without it the member might serve alone.
+/// An entry sets no known key. Skipping it could leave the member running standalone.
 pub(super) fn servers(variables: &ContainerVariables) -> Result<Option<Vec<String>>, ConfigError> {
     let Some(servers) = variables.get("ZOO_SERVERS").filter(|servers| servers.contains('=')) else {
         return Ok(None);
     };
+
     let line = |word: &str| match word.split_once('=').and_then(|(key, _)| keys::look_up(key)) {
         Some(_) => Ok(word.to_owned()),
         None => Err(ConfigError::at(

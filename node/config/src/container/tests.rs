@@ -1,4 +1,4 @@
-//! Tests the environments of the three images.
+//! Tests configuration through the variables of the official, Bitnami and Confluent images.
 use super::*;
 use crate::tests::{FakeHost, describe};
 
@@ -9,7 +9,8 @@ fn generated(variables: &[(&str, &str)]) -> String {
     zoo_cfg(&ContainerVariables::of(&host), &host).unwrap()
 }
 
-/// Checks that a container with these variables and files has all of `expected` in its description.
+/// Loads a container with these variables and files, and checks that the description of the result
+/// contains every string in `expected`.
 #[track_caller]
 fn check(host: &[(&str, &str)], expected: &[&str]) {
     let (file, id) = myid(&FakeHost(host));
@@ -149,6 +150,7 @@ fn data_is_kept_on_the_volume_of_any_image() {
         let mounts = ["/"].into_iter().chain(points.split(' ')).map(|point| format!("1 2 0:1 / {point} rw"));
         let mounts = mounts.collect::<Vec<_>>().join("\n");
         let mounts = ("/proc/self/mountinfo", mounts.as_str());
+
         check(&[mounts], &[&format!("state directory: {data:?}\nlog directory: {log:?}")]);
         check(&[mounts, ("/data/state/CURRENT", "")], &["state directory: \"/data\""]);
         let named = ("ZOO_DATA_DIR", data);
@@ -180,6 +182,7 @@ fn unreadable_file_is_an_error() {
             true
         }
     }
+
     let error = load(&UnreadableHost).unwrap_err().to_string();
     assert!(error.starts_with("/conf/zoo.cfg: cannot read the file"), "{error}");
 }
@@ -188,6 +191,7 @@ fn unreadable_file_is_an_error() {
 fn installed_file_counts_only_without_the_configuration_of_a_container() {
     let [linked, own, zookeeper] = INSTALLED_FILES;
     let found = |other| installed_file(&FakeHost(&[(zookeeper, ""), other])).and_then(Path::to_str);
+
     assert_eq!(found(("ZOOKEEPER_HOME", "/opt")), Some(zookeeper));
     assert_eq!(found((own, "")), Some(own));
     assert_eq!(found((linked, "")), Some(linked));

@@ -1,4 +1,7 @@
-//! Looks up the variables of a container, and reports those that nothing has read.
+//! Looks up a container's environment variables, and reports those that were never used.
+//!
+//! Every lookup is recorded. A variable that is meant for ZooKeeper but was never looked up has
+//! had no effect, and the operator is told so.
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +25,7 @@ impl ContainerVariables {
         Self { values, read: RefCell::new([AUTOCREATE_DISABLE.to_owned()].into()) }
     }
 
-    /// The value of a variable, which then counts as read.
+    /// Returns the value of a variable, and records the lookup.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.read.borrow_mut().insert(name.to_owned());
         self.values.get(name).map(|value| value.trim())
@@ -35,11 +38,11 @@ impl ContainerVariables {
 
     /// The line that sets `key` to the value of a variable.
     pub(super) fn line(&self, key: &str, name: &str) -> Option<String> {
-        // A line break would begin another key.
+        // A line break would start a new key.
         Some(format!("{key}={}", self.get(name)?.replace(['\n', '\r'], " ")))
     }
 
-    /// The names with this prefix, and each without it.
+    /// Returns each name that has this prefix, as the pair `(name, name without the prefix)`.
     pub(super) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.values.keys().filter_map(move |name| Some((name.as_str(), name.strip_prefix(prefix)?)))
     }
@@ -49,12 +52,14 @@ impl ContainerVariables {
         self.read.borrow().iter().any(|name| name != AUTOCREATE_DISABLE && self.values.contains_key(name))
     }
 
-    /// A variable without effect that names other servers, as `ZOOKEEPER_SERVER_2` of some images.
+    /// Finds an unused variable that names other servers, such as `ZOOKEEPER_SERVER_2` in some
+    /// images.
     pub(super) fn unread_servers(&self) -> Option<&str> {
         let names_servers = |name: &str| {
             let number = name.rsplit_once("_SERVER_").map(|(_, number)| number.parse::<u64>());
             name.ends_with("_SERVERS") || number.is_some_and(|number| number.is_ok())
         };
+
         let mut names = PREFIXES.iter().flat_map(|prefix| self.with_prefix(prefix)).map(|(name, _)| name);
         names.find(|name| names_servers(name) && !self.read.borrow().contains(*name))
     }
@@ -62,7 +67,8 @@ impl ContainerVariables {
     /// A note for each variable without effect.
     ///
     /// # Errors
-    /// A variable names a file with the value of one that has an effect.
+    /// `NAME_FILE` is set for a supported variable `NAME`. Reading values from files is
+    /// unsupported.
     pub(super) fn unread(&self) -> Result<Vec<Note>, ConfigError> {
         let read = self.read.borrow();
         let names = PREFIXES.iter().flat_map(|prefix| self.with_prefix(prefix)).map(|(name, _)| name);
@@ -70,14 +76,14 @@ impl ContainerVariables {
             Some(plain) => Err(ConfigError::general(format!("{name} is not supported: set {plain} itself"))),
             None => Ok(Note::new(NoteKind::Ignored, name, "this variable is not used")),
         };
+
         names.filter(|name| !read.contains(*name)).map(note).collect()
     }
 }
 
-/// Whether Kubernetes has set this variable for a service. One with the name `zookeeper-client`
-/// gives `ZOOKEEPER_CLIENT_PORT=tcp://…`.
+/// Whether Kubernetes injected this variable as a service link. For example, a service named
+/// `zookeeper-client` yields `ZOOKEEPER_CLIENT_PORT=tcp://…`.
 fn is_service_link(name: &str, value: &str) -> bool {
-    value.starts_with("tcp://")
-        || name.contains("_SERVICE_")
-        || name.contains("_PORT_") && name.contains("_TCP_")
+    let is_port_link = name.contains("_PORT_") && name.contains("_TCP_");
+    value.starts_with("tcp://") || name.contains("_SERVICE_") || is_port_link
 }

@@ -1,8 +1,8 @@
 //! Lists all known configuration keys and how the server treats each of them.
 //!
-//! Each key stands once, in `supported` or in `unsupported`, without ZooKeeper's prefix
-//! `zookeeper.` of system properties. A name that ends in `*` stands for all keys with this prefix.
-//! The test in `reference` writes `docs/keys.md` from both lists.
+//! Each key is listed once, in `supported` or in `unsupported`, without the prefix `zookeeper.`
+//! that its system property has. A name that ends in `*` matches all keys with that prefix. The
+//! test in `reference` generates `docs/keys.md` from both lists.
 
 #[cfg(test)]
 mod reference;
@@ -16,7 +16,7 @@ use KeySupport::{Ignored, Supported};
 pub(super) enum KeySupport {
     /// Supported: it has ZooKeeper's meaning, or is Corral's own key.
     Supported,
-    /// Supported: it sets this key of Corral, unless that one is set too.
+    /// Supported: it sets the given Corral key, unless that key is set explicitly.
     Converted(&'static str),
     /// Accepted without effect, for this reason.
     Ignored(&'static str),
@@ -27,8 +27,8 @@ pub(super) enum KeySupport {
     Rejected(&'static str),
 }
 
-/// Keys whose invalid values ZooKeeper refuses, and those whose default would open access. All
-/// others are Java system properties, for which an invalid value means the default.
+/// Keys for which an invalid value is an error: ZooKeeper rejects it too, or the default would open
+/// access. All other keys are Java system properties, which fall back to their default.
 const STRICT: [&str; 15] = [
     "clientPort",
     "clientPortListenBacklog",
@@ -47,7 +47,8 @@ const STRICT: [&str; 15] = [
     "tickTime",
 ];
 
-/// Switches of protections. ZooKeeper reads `true # comment` as false, which no operator intends.
+/// Keys that enable a security feature. ZooKeeper reads `true # comment` as false, which no
+/// operator intends.
 const PROTECTIONS: [&str; 10] = [
     "admin.forceHttps",
     "admin.needClientAuth",
@@ -71,12 +72,12 @@ pub(super) fn protects_peers(key: &str) -> bool {
     key == "sslQuorum" || key.starts_with("quorum.auth.")
 }
 
-/// Whether an invalid value of this key ends the start.
+/// Whether an invalid value of this key prevents the member from starting.
 pub(super) fn is_strict(key: &str) -> bool {
     key.starts_with("corral.") || STRICT.contains(&key)
 }
 
-/// Whether this key weakens access control. It then counts only where ZooKeeper reads it.
+/// Whether this key weakens access control. Such a key is honored only where ZooKeeper reads it.
 pub(super) fn opens_access(key: &str) -> bool {
     ["allowSaslFailedClients", "letAnySaslUserDoX", "skipACL"].contains(&key)
 }
@@ -110,12 +111,14 @@ pub(super) fn look_up(key: &str) -> Option<KeySupport> {
     exact.or_else(family).map(|(_, support)| support)
 }
 
-/// Whether this key is a misspelling of a supported one. A prefix such as `admin.*` would
-/// otherwise ignore it for a wrong reason, and leave a protection off.
+/// Whether this key is a misspelling of a supported one. Without this check, a wildcard such as
+/// `admin.*` would ignore it for the wrong reason, and a security feature would stay off.
 pub(super) fn is_misspelled(key: &str) -> bool {
     const TYPOS_MAX: usize = 2;
     let is_close = |name: &str| strsim::osa_distance(&key.to_lowercase(), &name.to_lowercase()) <= TYPOS_MAX;
-    all().all(|(name, _)| name != key) && nearest(key).is_some_and(|it| has_effect(it) && is_close(it))
+
+    let is_listed = all().any(|(name, _)| name == key);
+    !is_listed && nearest(key).is_some_and(|name| has_effect(name) && is_close(name))
 }
 
 /// The known key with the smallest edit distance to an unknown one, if any is close enough.
@@ -123,6 +126,7 @@ pub(super) fn nearest(key: &str) -> Option<&'static str> {
     let lower = key.to_lowercase();
     let letters = lower.chars().count();
     let distance_max = |name: &str| name.len().min(key.len()) / 3;
+
     all()
         .filter(|(name, _)| !name.ends_with('*'))
         // The difference in length is a lower bound of the distance. Computing the distance takes

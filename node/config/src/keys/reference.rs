@@ -22,9 +22,11 @@ fn documentation_lists_every_key() {
     let sections: String = TOPICS.iter().map(supported_section).collect();
     let text = [HEAD, &sections, &unsupported_section()].concat();
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/keys.md");
+
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
         std::fs::write(&page, &text).expect("docs/keys.md is writable");
     }
+
     let current = std::fs::read_to_string(page).expect("docs/keys.md exists");
     assert!(current == text, "docs/keys.md is out of date: run `make bless`");
 }
@@ -34,6 +36,7 @@ fn supported_section(topic: &Topic) -> String {
     if let Some(introduction) = topic.introduction {
         text += &format!("{introduction}\n\n");
     }
+
     text += "| key | default | meaning |\n|---|---|---|\n";
     for Row { names, default, meaning } in topic.rows {
         assert!(!default.is_empty() && !meaning.is_empty(), "{names:?} needs a default and a meaning");
@@ -55,6 +58,7 @@ fn unsupported_section() -> String {
         };
         rows.entry(effect_and_reason).or_default().push(name);
     }
+
     let mut text = "\n## Ignored, converted and rejected keys\n\n".to_owned();
     text.push_str("A `*` stands for all keys with this prefix that have no row of their own.\n\n");
     text += "| keys | effect | reason |\n|---|---|---|\n";

@@ -17,7 +17,7 @@ pub struct AdminSecurity {
     pub requires_certificate: bool,
     /// Whether callers need the credentials of an administrator.
     pub requires_login: bool,
-    /// The administrators beside the super users, as `scheme:id`.
+    /// The administrators in addition to the super users, as `scheme:id`.
     pub users: BTreeSet<String>,
 }
 
@@ -29,29 +29,33 @@ pub(crate) fn validate(
     let is_on = |key| settings.flag(key).map(Option::unwrap_or_default);
     let requires_tls = is_on("admin.forceHttps")?;
     let requires_certificate = is_on("admin.needClientAuth")?;
-    // ZooKeeper uses the stores of the members. A single server may have only those for clients.
+
+    // ZooKeeper uses the quorum's key stores. A standalone server may have only those for clients.
     let prefix = ["ssl.quorum", "ssl"].into_iter().find(|prefix| tls::has_key_store(settings, prefix));
     let is_unified = is_on("admin.portUnification")?;
     if is_unified && prefix.is_none() {
         settings.warn("admin.portUnification", "HTTPS stays off without `ssl.quorum.keyStore.location`");
     }
-    let has_tls = requires_tls || is_unified && prefix.is_some();
+    let has_tls = requires_tls || (is_unified && prefix.is_some());
     if requires_certificate && !has_tls {
         return Err(settings.invalid("admin.needClientAuth", "needs HTTPS: set `admin.forceHttps=true`"));
     }
-    // Not `Need`, which would end the handshakes of probes.
+
+    // `Need` would fail the handshakes of health probes, which have no certificate.
     let client_auth = if requires_certificate { ClientAuth::Want } else { ClientAuth::None };
     let tls = has_tls.then(|| tls::validate(settings, host, prefix.unwrap_or("ssl.quorum"), client_auth));
+
     let requires_login = is_on("corral.adminLoginRequired")?;
     let users = users(settings)?;
     let has_super_user = settings.text("DigestAuthenticationProvider.superDigest").is_some()
-        || requires_certificate && settings.text("X509AuthenticationProvider.superUser").is_some();
+        || (requires_certificate && settings.text("X509AuthenticationProvider.superUser").is_some());
     if requires_login && users.is_empty() && !has_super_user {
         settings.warn(
             "corral.adminLoginRequired",
             "nobody can log in, and backups fail: name a super user, or one in `corral.adminUser.NAME`",
         );
     }
+
     Ok(AdminSecurity { tls: tls.transpose()?, requires_tls, requires_certificate, requires_login, users })
 }
 
@@ -61,12 +65,13 @@ fn users(settings: &Settings) -> Result<BTreeSet<String>, ConfigError> {
         Some(("digest", id)) if id.contains(':') => Ok(user.to_owned()),
         Some(("x509", subject)) if subject.contains('=') => Ok(user.to_owned()),
         Some(("ip", address)) if let Ok(address) = address.parse::<IpAddr>() => Ok(format!("ip:{address}")),
-        // Without the value, which may be a password.
+        // The message omits the value, which may be a password.
         _ => Err(ConfigError::at(
             settings.location(&format!("corral.adminUser.{name}")),
             format!("`corral.adminUser.{name}` must be `digest:USER:HASH`, `x509:SUBJECT` or `ip:ADDRESS`"),
         )),
     };
+
     let set = settings.with_prefix("corral.adminUser.").filter(|(_, property)| !property.value.is_empty());
     set.map(|(name, property)| read(name, &property.value)).collect()
 }

@@ -10,7 +10,7 @@ use crate::{ConfigError, HostEnvironment};
 pub struct AuditConfig {
     /// The file with the newest lines.
     pub file: PathBuf,
-    /// The size from which it is rotated.
+    /// The size at which the file is rotated.
     pub file_bytes_max: u64,
     /// The number of rotated files that are kept.
     pub files_kept: u32,
@@ -26,15 +26,15 @@ pub(crate) fn validate(
     if settings.flag("audit.enable")? != Some(true) {
         return Ok(None);
     }
-    if settings
-        .text("audit.impl.class")
-        .is_some_and(|class| !class.starts_with("org.apache.zookeeper.audit."))
-    {
+
+    let class = settings.text("audit.impl.class");
+    if class.is_some_and(|class| !class.starts_with("org.apache.zookeeper.audit.")) {
         settings.warn(
             "audit.impl.class",
             "Corral loads no Java classes: the events are written to the audit file",
         );
     }
+
     let default = || default_directory(settings, flags, host).unwrap_or(data_dir).join("zookeeper_audit.log");
     Ok(Some(AuditConfig {
         file: settings.text("corral.auditFile").map_or_else(default, PathBuf::from),
@@ -43,8 +43,8 @@ pub(crate) fn validate(
     }))
 }
 
-/// The directory that ZooKeeper's scripts or systemd name for logs. That of the scripts may belong
-/// to ZooKeeper's user.
+/// Returns the log directory that ZooKeeper's scripts or systemd specify, if it is writable. The
+/// scripts' directory may belong to ZooKeeper's user.
 fn default_directory<'a>(
     settings: &Settings,
     flags: &'a JavaFlags,

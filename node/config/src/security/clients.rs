@@ -17,7 +17,7 @@ pub struct ClientTlsConfig {
     pub unified: bool,
     /// Certificates and algorithms.
     pub tls: TlsConfig,
-    /// Whether a client's certificate must name its address, or a host that has it.
+    /// Whether a client's certificate must name its address, or a host that resolves to it.
     pub checks_names: bool,
     /// Longest wait for the first bytes of a connection, which tell TLS from plain text.
     pub detection: Duration,
@@ -37,6 +37,7 @@ pub(crate) fn validate(
     if listen.is_none() && !unified {
         return Ok(None);
     }
+
     match settings.text("ssl.authProvider") {
         None | Some("x509") => {}
         Some(_) => return Err(settings.invalid("ssl.authProvider", "must be `x509`")),
@@ -47,6 +48,7 @@ pub(crate) fn validate(
         Some("none") => ClientAuth::None,
         Some(_) => return Err(settings.invalid("ssl.clientAuth", "must be `none`, `want` or `need`")),
     };
+
     Ok(Some(ClientTlsConfig {
         listen,
         unified,

@@ -1,6 +1,6 @@
 //! Lists the supported keys by topic, each with its default and its meaning.
 //!
-//! The server accepts a key because it has a row here, so no supported key lacks a description. The
+//! The server accepts a key only if it has a row here, so every supported key is documented. The
 //! texts are Markdown, and their links are relative to `docs/`.
 
 mod authentication;
@@ -45,8 +45,7 @@ pub(super) struct Topic {
 pub(super) struct Row {
     /// The key, and its second spelling or its counterpart below `ssl.quorum`.
     pub(super) names: &'static [&'static str],
-    /// What applies if the key is not set. It describes the code that reads the key, and does not
-    /// set the value.
+    /// The default, for documentation only. The code that reads the key sets the actual value.
     pub(super) default: &'static str,
     /// What the key does.
     pub(super) meaning: &'static str,
