@@ -1,13 +1,13 @@
-//! Gives an ensemble random work, and judges what its clients have seen.
+//! Runs random workloads against an ensemble, and checks what its clients have seen.
 //!
-//! Each checker has another oracle:
+//! Each checker has a different oracle:
 //!
 //! | checker | compares |
 //! |---|---|
 //! | [`history_checker`] | each reply with the log |
 //! | [`watch_checker`] | the events of each session with those that its watches require |
 //! | [`client_audit`] | the caches of real client libraries with the tree |
-//! | [`mixed_workload`] | the fate of each client of an overloaded member with its own behaviour |
+//! | [`mixed_workload`] | how an overloaded member treats each client with how that client behaves |
 //! | [`differential`] | each reply with that of ZooKeeper |
 //!
 //! The suites run them briefly, and the programs in `tests/tools` for any length of time.

@@ -1,4 +1,7 @@
-//! Records what one application has seen, and compares it with the tree and its changes.
+//! Tracks what one audited application has seen, and compares it with the tree and its changes.
+//!
+//! Each program prints its cache updates and events as lines. [`Application`] rebuilds the cache
+//! from those lines, so that stale znodes and lost events can be found.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -7,26 +10,26 @@ use harness::codes::DELETED;
 /// The mzxid of each leaf that exists, by path.
 pub(super) type Leaves = BTreeMap<String, i64>;
 
-/// The state of an application, as its program has printed it.
+/// The state of an application, rebuilt from the output of its program.
 #[derive(Debug, Default)]
 pub(super) struct Application {
     pub(super) is_ready: bool,
-    /// Why the library has failed, or which promise its events have broken.
+    /// Why the library failed, or which guarantee its events violated.
     pub(super) failure: Option<String>,
-    /// Calls of its watchers and listeners, without the repeated events.
+    /// How often its callbacks were called, excluding repeated events.
     pub(super) notifications: u64,
-    /// Events that the listener has received before.
+    /// The number of events that the Java listener received more than once.
     pub(super) repeated: u64,
     leaves: Leaves,
     directories: BTreeMap<String, BTreeSet<String>>,
     /// Path and type of the listener's events, by zxid.
     events: BTreeMap<i64, (String, i32)>,
-    /// The zxid of the listener's last event on its present connection.
+    /// The zxid of the listener's last event on its current connection.
     last_on_connection: i64,
 }
 
 impl Application {
-    /// Takes a line of the program. Libraries print lines of their own, which are ignored.
+    /// Records one line of output. Lines that a library prints on its own are ignored.
     pub(super) fn record(&mut self, line: &str) {
         let number = |word: &str| word.parse::<i64>().unwrap_or(-1);
         match *line.split_whitespace().collect::<Vec<_>>() {
@@ -58,7 +61,7 @@ impl Application {
         leaves.chain(directories.map(|(directory, _)| directory)).cloned().collect()
     }
 
-    /// Replaces the cache by the tree, so that a lost event is counted once.
+    /// Replaces the cache with the tree, so that a lost event is counted only once.
     pub(super) fn repair(&mut self, tree: &Leaves) {
         self.leaves.clone_from(tree);
         for (directory, cached) in &mut self.directories {
@@ -74,9 +77,11 @@ impl Application {
         let unexplained = self.events.iter().find(|(_, (path, kind))| {
             !remaining.get_mut(path.as_str()).is_some_and(|kinds| kinds.any(|due| due == kind))
         });
+
         if let Some(event) = unexplained {
             self.fail(format!("no change explains the event {event:?}"));
         }
+
         changes.values().map(Vec::len).sum::<usize>().saturating_sub(self.events.len()) as u64
     }
 
@@ -92,6 +97,7 @@ impl Application {
         } else {
             self.fail(format!("event {zxid:#x} follows a newer one, and repeats none"));
         }
+
         self.set_leaf(path, if kind == DELETED { 0 } else { zxid });
     }
 
@@ -124,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn listener_is_judged_event_by_event() {
+    fn listener_is_checked_event_by_event() {
         let changes = BTreeMap::from([("/a".to_owned(), vec![1, 3, 2])]);
         for (lines, lost, repeated, has_failed) in [
             ("event /a 1 5, event /a 3 6, event /a 2 7", 0, 0, false),

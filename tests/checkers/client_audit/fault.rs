@@ -1,4 +1,4 @@
-//! Injects the fault of one round.
+//! Injects the fault of one round of the client audit.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Injects the fault and ends it. Calls `at_worst` when events are being missed.
+    /// Injects the fault and ends it. Calls `at_worst` while the clients are missing events.
     pub(super) fn inject(
         self,
         ensemble: &mut Ensemble,
@@ -44,6 +44,7 @@ impl Fault {
         let stall_all = |direction| proxies.iter().for_each(|proxy| proxy.stall(direction));
         let signal_all = |signal| programs.iter().for_each(|program| program.signal(signal));
         let pause = Duration::from_millis(rng.u64(300..1_500));
+
         match self {
             Self::RollingRestart => {
                 for member in ensemble.ids() {
@@ -70,8 +71,10 @@ impl Fault {
                 stall_all(Direction::Backward);
             }
         }
+
         sleep(pause);
         at_worst();
+
         proxies.iter().for_each(Proxy::cut_stalled);
         signal_all(Signal::CONT);
         if ensemble.pid(member).is_none() {

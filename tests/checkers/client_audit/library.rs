@@ -61,6 +61,7 @@ impl Library {
             }
             build_once(&output, &[source], &mut [compiler]).map(|()| output)
         };
+
         let java_mode = match self {
             Self::C => {
                 let flags = ["-DTHREADED", "-Wall", "-Werror", "-o"];
@@ -82,8 +83,10 @@ impl Library {
             Self::TreeCache => "tree-cache",
             Self::PathChildrenCache => "path-children-cache",
         };
+
         let jars = java_class_path()?;
         let classes = build("Audit.java", Command::new("javac").args(["-proc:none", "-cp", &jars, "-d"]))?;
+
         let mut java = Command::new("java");
         // Ten JVMs share the machine with the members.
         java.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]);
@@ -109,8 +112,10 @@ impl Program {
         command.args([servers, &SESSION_TIMEOUT_MS.to_string(), tree.credentials(), tree.root()]);
         command.args([DIRECTORIES, LEAVES].map(|count| count.to_string()));
         command.stdout(Stdio::piped()).stderr(File::create(logs.join(format!("{library:?}-{tree:?}")))?);
+
         let mut child = command.spawn().with_context(|| format!("start {command:?}"))?;
         let output = BufReader::new(child.stdout.take().context("the program has no output")?);
+
         let application = Arc::<Mutex<Application>>::default();
         let shared = application.clone();
         std::thread::spawn(move || {
@@ -118,6 +123,7 @@ impl Program {
                 shared.lock().unwrap_or_else(PoisonError::into_inner).record(&line);
             }
         });
+
         Ok(Self { library, tree, application, child })
     }
 

@@ -1,25 +1,27 @@
-//! Judges what the applications of real client libraries see, while members and connections fail.
+//! Checks that applications on real client libraries miss no change when members or links fail.
 //!
 //! Each [`Library`] runs twice, as a program of `tests/external/clients/audit`: without credentials
 //! on an open tree, and with credentials on a private one. All connect through a proxy in front of
-//! each member. Their listeners are slow: 0.7 s after each connect, and 0.1 s at each 500th event.
+//! each member. Their callbacks are slow on purpose: they pause for 0.7 s after each connect, and
+//! for 0.1 s on every 500th event.
 //!
 //! A round injects one [`Fault`] while writers change both trees. The writers stop during the
 //! fault or soon after it, so that no later change hides a lost event. Then every application's
-//! cache must come to equal the tree. The Java listener never reads, so its events are compared
-//! with the changes one by one. `application.rs` judges, and [`Report`] has the result.
+//! cache must converge to the tree. The Java listener, which has a persistent recursive watch,
+//! never reads, so its events are compared with the changes one by one. `application.rs` has the
+//! checks, and [`Report`] has the result.
 //!
 //! # The programs
 //!
 //! A program's arguments are the connect string, the session timeout in milliseconds, the
-//! credentials or an empty text, the root, and the numbers of directories and of leaves in each. A
-//! leaf is `ROOT/FOLDER/LEAF`. The program prints these lines:
+//! credentials (or an empty string), the root, the number of directories, and the number of leaves
+//! in each. A leaf's path is `ROOT/DIRECTORY/LEAF`. The program prints these lines:
 //!
 //! ```text
 //! ready                     its watches are set, or about to be
 //! notified                  a watcher or a listener was called
 //! leaf PATH MZXID           its cache has this version of a leaf; 0 if there is none
-//! directory PATH NAME...       its cache has these children
+//! folder PATH NAME...       its cache has these children of a directory
 //! event PATH TYPE ZXID      the Java listener has received this event
 //! disconnected              the Java listener has lost its connection
 //! failed REASON             its session has ended

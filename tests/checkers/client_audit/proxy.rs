@@ -1,6 +1,7 @@
-//! Passes client connections to one member, frame by frame, and stalls, delays or cuts them.
+//! Proxies client connections to one member, frame by frame, and can stall, delay or cut them.
 //!
-//! Like HAProxy or Envoy, the proxy passes on the end of each direction by itself, after its data.
+//! Like HAProxy or Envoy, the proxy forwards a half-close separately in each direction, after all
+//! the data that preceded it.
 
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -11,8 +12,8 @@ use std::time::Duration;
 
 use harness::relay::Direction;
 
-/// The frames of each direction that count as the handshake: connect, login, list of watches, and
-/// the first other one.
+/// How many frames in each direction count as the handshake: connect, login, the list of watches,
+/// and the first frame after those.
 const HANDSHAKE_FRAMES: usize = 4;
 
 /// A proxy in front of one member.
@@ -37,13 +38,14 @@ struct Link {
 }
 
 impl Proxy {
-    /// Listens on a port of its own. Each connection waits for a second at a random step of its
+    /// Listens on a port of its own. Each connection pauses for one second at a random step of its
     /// handshake.
     pub(super) fn to(member: SocketAddr, seed: u64) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let proxy = Self { address: listener.local_addr()?, shared: Arc::default() };
         let shared = proxy.shared.clone();
         let mut rng = fastrand::Rng::with_seed(seed);
+
         spawn(move || {
             for client in
                 listener.incoming().map_while(Result::ok).take_while(|_| !shared.is_closed.load(SeqCst))
@@ -53,6 +55,7 @@ impl Proxy {
                     Link { sources: [client, member], is_stalled: Default::default(), is_cut: false.into() };
                 let link = Arc::new(link);
                 shared.links.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&link));
+
                 let pause = (rng.usize(..2), rng.usize(..HANDSHAKE_FRAMES));
                 for direction in 0..2 {
                     let link = link.clone();
@@ -61,10 +64,12 @@ impl Proxy {
                 }
             }
         });
+
         Ok(proxy)
     }
 
-    /// Passes no more data of the present connections in this direction. It is lost at their end.
+    /// Stops forwarding in this direction on all current connections. The data that is held back is
+    /// lost when they close.
     pub(super) fn stall(&self, direction: Direction) {
         for link in self.links() {
             link.is_stalled[direction as usize].store(true, SeqCst);
@@ -88,20 +93,23 @@ impl Drop for Proxy {
     fn drop(&mut self) {
         self.shared.is_closed.store(true, SeqCst);
         self.links().iter().for_each(|link| link.cut());
-        // Wakes the thread that accepts.
+        // Wakes the accept loop.
         let _is_gone = TcpStream::connect(self.address);
     }
 }
 
 impl Link {
-    /// Passes the frames of one direction until it ends, and waits before the frame `paused`.
+    /// Forwards the frames of one direction until it is closed. Pauses before frame number
+    /// `paused`.
     fn pass(&self, direction: usize, paused: Option<usize>) -> io::Result<()> {
         let sink = &self.sources[1 - direction];
         sink.set_nodelay(true)?;
         let mut reader = BufReader::new(&self.sources[direction]);
         let mut writer = BufWriter::new(sink);
+
         for number in 0.. {
             let frame = read_frame(&mut reader);
+
             if Some(number) == paused {
                 writer.flush()?;
                 sleep(Duration::from_secs(1));
@@ -109,6 +117,7 @@ impl Link {
             while self.is_stalled[direction].load(SeqCst) && !self.is_cut.load(SeqCst) {
                 sleep(Duration::from_millis(20));
             }
+
             match frame {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => break,
                 frame => writer.write_all(&frame?)?,
@@ -117,6 +126,7 @@ impl Link {
                 writer.flush()?;
             }
         }
+
         writer.flush()?;
         sink.shutdown(Shutdown::Write)
     }
@@ -129,7 +139,7 @@ impl Link {
     }
 }
 
-/// Reads a frame with its length.
+/// Reads a frame, including its length prefix.
 fn read_frame(reader: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     reader.read_exact(&mut length)?;

@@ -1,4 +1,4 @@
-//! Sums up an audit, by library and by fault.
+//! Summarizes a client audit, by library and by fault.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,7 +8,7 @@ use super::{Fault, Library};
 /// What the applications of one library have seen.
 #[derive(Clone, Debug, Default)]
 pub struct LibraryCounts {
-    /// Notifications received and lost.
+    /// Notifications that were due: those received plus those lost.
     pub due: u64,
     /// For the listener, events that never came. For the others, znodes that stayed stale.
     pub lost: u64,
@@ -44,7 +44,7 @@ impl Report {
         self.libraries.values().map(|counts| counts.due).sum()
     }
 
-    /// Returns whether nothing was lost or has failed.
+    /// Returns whether no event was lost, no cache stayed stale and no application failed.
     pub fn keeps_promise(&self) -> bool {
         self.failures.is_empty()
             && self.libraries.values().all(|counts| counts.lost == 0 && counts.stale_caches == 0)
@@ -58,10 +58,12 @@ impl fmt::Display for Report {
             writeln!(f, "{:<20}{due:>10}{lost:>10}{stale_caches:>14}", format!("{library:?}"))?;
         }
         writeln!(f, "{:<20}{:>10}\n", "all", self.due())?;
+
         writeln!(f, "{:<20}{:>10}{:>10}{:>14}", "Java listener", "rounds", "events", "repeated")?;
         for (fault, FaultCounts { rounds, events, repeated }) in &self.faults {
             writeln!(f, "{:<20}{rounds:>10}{events:>10}{repeated:>14}", format!("{fault:?}"))?;
         }
+
         self.failures.iter().try_for_each(|failure| writeln!(f, "{failure}"))
     }
 }

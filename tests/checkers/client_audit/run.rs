@@ -1,4 +1,4 @@
-//! Runs the rounds of an audit.
+//! Runs the rounds of a client audit: writes, one fault, and a check of all caches.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,8 +18,8 @@ use super::{Fault, Library, Report};
 /// The pause of a writer after each change.
 const WRITE_PAUSE: Duration = Duration::from_millis(4);
 
-/// Time after the last change at which a cache that differs from the tree counts as stale. It
-/// covers a reconnect after the client's timeout.
+/// How long after the last change a cache may differ from the tree before it counts as stale. This
+/// leaves time for a client to time out and reconnect.
 const STALE_AFTER: Duration = Duration::from_secs(30);
 
 /// The programs, proxies and writers of an audit.
@@ -34,7 +34,7 @@ pub struct Audit<'a> {
 }
 
 impl<'a> Audit<'a> {
-    /// Starts all programs on an ensemble without znodes, and waits until they watch.
+    /// Starts all programs against an empty ensemble, and waits until their watches are set.
     ///
     /// # Errors
     /// If a program cannot be built or started.
@@ -43,14 +43,16 @@ impl<'a> Audit<'a> {
         let proxies = ensemble.addresses().into_iter().map(|member| Proxy::to(member, rng.u64(..)));
         let proxies = proxies.collect::<Result<Vec<_>, _>>()?;
         let servers = proxies.iter().map(|proxy| proxy.address.to_string()).collect::<Vec<_>>().join(",");
+
         // These writers only create the directories. Their sessions would expire while the programs
         // are installed and built.
         for directory in 0..DIRECTORIES {
             Writer::open(ensemble, directory, Rng::with_seed(seed))?;
         }
+
         let mut programs = Vec::new();
         let logs = ensemble.directory(1).with_file_name("clients");
-        // In pairs, because ten JVMs that start together starve each other's sessions.
+        // Start them in pairs, because ten JVMs that start together starve each other's sessions.
         for library in Library::ALL {
             for tree in Tree::BOTH {
                 programs.push(Program::start(library, tree, &servers, &logs)?);
@@ -59,6 +61,7 @@ impl<'a> Audit<'a> {
                 programs.iter().all(|program| program.application().is_ready).then_some(())
             });
         }
+
         let writers = (0..DIRECTORIES).map(|directory| Writer::open(ensemble, directory, rng.fork()));
         let writers = writers.collect::<Result<_>>()?;
         Ok(Self { ensemble, programs, proxies, writers, rng, report: Report::default() })
@@ -70,6 +73,7 @@ impl<'a> Audit<'a> {
     /// If a write fails or is lost.
     pub fn run_round(&mut self, fault: Fault) -> Result<Vec<String>> {
         let (events_before, repeated_before) = self.listener_counts();
+
         let Self { ensemble, programs, proxies, writers, rng, .. } = self;
         let stop = AtomicBool::new(false);
         scope(|scope| {
@@ -83,18 +87,21 @@ impl<'a> Audit<'a> {
             };
             let threads: Vec<_> =
                 writers.iter_mut().map(|writer| scope.spawn(move || write(writer))).collect();
+
             sleep(Duration::from_secs(2));
-            // In the other rounds, the writes go on while the clients reconnect.
+            // The writes either stop during the fault, or continue while the clients reconnect.
             let stops_early = rng.bool();
             fault.inject(ensemble, proxies, programs, rng, || stop.store(stops_early, Ordering::SeqCst));
             if !stops_early {
                 sleep(Duration::from_millis(rng.u64(..2_500)));
             }
+
             stop.store(true, Ordering::SeqCst);
             threads
                 .into_iter()
                 .try_for_each(|thread| thread.join().map_err(|_| anyhow!("a writer panicked"))?)
         })?;
+
         let stale = self.check_caches()?;
 
         let (events, repeated) = self.listener_counts();
@@ -108,8 +115,10 @@ impl<'a> Audit<'a> {
     /// Returns the result of all rounds so far.
     pub fn report(&self) -> Report {
         let mut report = self.report.clone();
+
         for program in &self.programs {
-            let (mut application, Program { library, tree, .. }) = (program.application(), program);
+            let mut application = program.application();
+            let Program { library, tree, .. } = program;
             let counts = report.libraries.entry(*library).or_default();
             if *library == Library::JavaListener {
                 let changes = self.writers.iter().flat_map(|writer| writer.changes(*tree)).collect();
@@ -120,6 +129,7 @@ impl<'a> Audit<'a> {
                 .failures
                 .extend(application.failure.iter().map(|why| format!("{library:?} {tree:?}: {why}")));
         }
+
         report.libraries.values_mut().for_each(|counts| counts.due += counts.lost);
         report
     }
@@ -136,8 +146,8 @@ impl<'a> Audit<'a> {
     }
 
     fn check_caches(&mut self) -> Result<Vec<String>> {
-        // A listener that has received the newest change will receive no older one. ZooKeeper loses
-        // the changes during a reconnect, so the marker is changed until one arrives.
+        // Once a listener has received the newest change, no older one can follow. ZooKeeper loses
+        // the changes made during a reconnect, so keep changing the marker until one arrives.
         let trees = wait::until("the listeners have received the marker", || {
             let trees = match self.writers[0].change_marker().and_then(|()| self.read_trees()) {
                 Ok(trees) => trees,
@@ -152,6 +162,7 @@ impl<'a> Audit<'a> {
             wait::within(Duration::from_secs(1), || self.listeners().all(has_marker).then_some(()))?;
             Some(Ok(trees))
         })?;
+
         let is_settled = |program: &Program| {
             let application = program.application();
             program.library == Library::JavaListener
@@ -162,7 +173,8 @@ impl<'a> Audit<'a> {
 
         let mut lines = Vec::new();
         for program in &self.programs {
-            let (mut application, Program { library, tree, .. }) = (program.application(), program);
+            let mut application = program.application();
+            let Program { library, tree, .. } = program;
             let stale = application.stale_paths(&trees[tree]);
             if let (Some(first), None) = (stale.first(), &application.failure) {
                 lines.push(format!("{library:?} is stale at {first} and {} more", stale.len() - 1));
@@ -176,11 +188,12 @@ impl<'a> Audit<'a> {
         Ok(lines)
     }
 
-    /// Reads the leaves of both trees, and checks that they have all changes of the writers.
+    /// Reads the leaves of both trees, and checks that they reflect every write.
     fn read_trees(&self) -> Result<BTreeMap<Tree, Leaves>> {
         let mut reader = self.ensemble.open(1);
         reader.call(&Op::auth("digest", Tree::Private.credentials().as_bytes()));
         reader.call(&Op::sync("/"));
+
         let mut trees = BTreeMap::from(Tree::BOTH.map(|tree| (tree, Leaves::new())));
         for (tree, leaves) in &mut trees {
             for (directory, leaf) in
@@ -197,6 +210,7 @@ impl<'a> Audit<'a> {
                 leaves.extend(stat.map(|stat| (path, stat.mzxid)));
             }
         }
+
         reader.call(&Op::close_session());
         Ok(trees)
     }

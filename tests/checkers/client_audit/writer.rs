@@ -1,4 +1,4 @@
-//! Changes the leaves of the audited trees, and knows each change that it has made.
+//! Changes the leaves of the audited trees, and records each change for the later comparison.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use harness::connection::create_with_acl_entries;
 use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, Op, Session};
 
-/// The directories of a tree. Each has one writer.
+/// The number of directories in a tree. Each has one writer.
 pub(super) const DIRECTORIES: usize = 4;
 
-/// The leaves of a directory.
+/// The number of leaves in a directory.
 pub(super) const LEAVES: usize = 40;
 
 /// One of two trees that get the same changes in the same transactions.
@@ -66,21 +66,23 @@ impl Writer {
         let first = directory % members.len();
         members.rotate_left(first);
         let session = Session::open(&members, 60_000).map_err(|lost| anyhow!("no session: {lost:?}"))?;
+
         let changes = std::array::from_fn(|_| Vec::new());
         let mut writer = Self { session, rng, directory, versions: [None; LEAVES], changes };
+
         writer.write(|tree| tree.create(tree.root()))?;
         writer.write(|tree| tree.create(&format!("{}/{directory}", tree.root())))?;
         Ok(writer)
     }
 
-    /// Creates, writes or deletes any leaf but the marker.
+    /// Creates, writes or deletes a random leaf other than the marker.
     pub(super) fn change_any(&mut self) -> Result<()> {
         let leaf = self.rng.usize(1..LEAVES);
         let may_delete = self.rng.usize(..4) == 0;
         self.change(leaf, may_delete)
     }
 
-    /// Changes the first leaf, which is never deleted.
+    /// Changes the marker: the first leaf, which is never deleted.
     pub(super) fn change_marker(&mut self) -> Result<()> {
         self.change(0, false)
     }
@@ -101,17 +103,19 @@ impl Writer {
             None => (CREATED, None),
             Some(version) => (if may_delete { DELETED } else { DATA_CHANGED }, Some(version)),
         };
+
         self.write(|tree| match (leaf_path(tree, directory, leaf), version) {
             (path, None) => tree.create(&path),
             (path, Some(version)) if may_delete => Op::delete_version(&path, version),
             (path, Some(version)) => Op::set_data(&path, b"", version),
         })?;
+
         self.versions[leaf] = (kind != DELETED).then(|| version.map_or(0, |version| version + 1));
         self.changes[leaf].push(kind);
         Ok(())
     }
 
-    /// Writes exactly once: a write that is repeated after its success fails by its version.
+    /// Writes exactly once: retrying a write that has succeeded fails the version check.
     fn write(&mut self, op: impl Fn(Tree) -> Op) -> Result<()> {
         let reply = self.session.call_until_answered(&Op::multi(&Tree::BOTH.map(op)));
         let error = reply.map_err(|lost| anyhow!("a writer has lost its session: {lost:?}"))?.err;

@@ -1,4 +1,5 @@
-//! Tracks the watches of a client as client libraries do, to send them after a reconnect.
+//! Tracks the watches of a client as client libraries do, so that they can be resent after a
+//! reconnect.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,7 @@ use super::step::{Request, ZxidRef};
 pub(super) struct ClientWatches(BTreeSet<(Watch, String)>);
 
 impl ClientWatches {
-    /// Updates the lists from requests and what the server sent.
+    /// Updates the watches from the client's requests and the server's replies and events.
     pub(super) fn update(&mut self, requests: &[Request], messages: &[Message]) {
         for group in messages.split_inclusive(|message| message.kind != MessageKind::Event) {
             let events = group.iter().filter(|message| message.kind == MessageKind::Event);
@@ -24,6 +25,7 @@ impl ClientWatches {
                 MessageKind::Reply(index) => Some((requests.get(index)?, message)),
                 _ => None,
             });
+
             // The events that a setWatches request caused precede its reply, but fire the watches
             // in it.
             if let Some((request @ Request { op: 101 | 105, .. }, reply)) = reply {
@@ -102,12 +104,13 @@ impl ClientWatches {
     }
 }
 
-/// Whether ZooKeeper answers a listed watch with this event, and so does not set it again.
+/// Whether ZooKeeper answers a watch in a setWatches request with this event, instead of setting
+/// the watch again.
 ///
-/// A client can list an exists watch and another one on the same path, if an ACL has hidden an
-/// event from it. Libraries drop both at the event for one, but both servers keep the other. This
-/// client keeps it too, because Corral differs on purpose for watches that a client drops in
-/// silence (`docs/protocol.md`, "What Corral does instead").
+/// A client can list both an exists watch and another watch on the same path, if an ACL has hidden
+/// an event from it. When the event for one of them arrives, libraries drop both, but both servers
+/// keep the other. This client keeps it too, because Corral deliberately differs for watches that a
+/// client drops silently (`docs/protocol.md`, "What Corral does instead").
 fn is_cause_of_missed_event(watch: Watch, event: EventKind) -> bool {
     watch.is_fired_by(event) && (watch == Watch::Exists) == (event == EventKind::Created)
 }

@@ -1,4 +1,4 @@
-//! Counts requests, replies and intended differences.
+//! Counts requests, replies and intended differences, to show what a run has covered.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -55,6 +55,7 @@ impl Coverage {
                 MessageKind::NoAnswer => {}
             }
         }
+
         self.unanswered += (requests.len() - answered.min(requests.len())) as u64;
     }
 
@@ -63,7 +64,7 @@ impl Coverage {
         self.replies.values().flat_map(BTreeMap::values).sum::<u64>() + self.unanswered
     }
 
-    /// Adds the counts of another one.
+    /// Adds the counts of `other`.
     pub fn merge(&mut self, other: &Self) {
         for (op, codes) in &other.replies {
             for (code, count) in codes {
@@ -79,6 +80,7 @@ impl Coverage {
         for (number, count) in &other.intended {
             *self.intended.entry(*number).or_default() += count;
         }
+
         self.unanswered += other.unanswered;
         self.barriers += other.barriers;
         self.connects += other.connects;
@@ -103,6 +105,7 @@ impl fmt::Display for Coverage {
             codes.iter().rev().try_for_each(|(code, count)| write!(f, " {code}: {count}"))?;
             writeln!(f)?;
         }
+
         write!(f, "  inside multis:")?;
         self.multi_codes.iter().rev().try_for_each(|(code, count)| write!(f, " {code}: {count}"))?;
         writeln!(
@@ -113,6 +116,7 @@ impl fmt::Display for Coverage {
         write!(f, "events:")?;
         self.events.iter().try_for_each(|(kind, count)| write!(f, " type {kind}: {count}"))?;
         writeln!(f, "\nconnects: {}; barriers: {}", self.connects, self.barriers)?;
+
         writeln!(f, "intended differences:")?;
         for (number, intended) in INTENDED.iter().enumerate() {
             let count = self.intended.get(&number).copied().unwrap_or_default();

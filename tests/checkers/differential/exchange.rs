@@ -12,13 +12,14 @@ use super::step::{ReconnectMode, Request};
 pub struct Exchange {
     /// Number of the client.
     pub client: usize,
-    /// The kind of its connect request, if the messages answer one.
+    /// The kind of its connect request, if the messages are the response to one.
     pub connect: Option<ReconnectMode>,
     /// Its requests. Empty if it only received events.
     pub requests: Vec<Request>,
     /// Replies and events of ZooKeeper, then those of Corral.
     pub messages: [Vec<Message>; 2],
-    /// Paths whose ACL may have hidden an event in this sequence. They are set for the comparison.
+    /// Paths whose ACL may have hidden an event in this sequence. Filled in just before the
+    /// comparison.
     pub restricted_paths: Vec<Restriction>,
     /// The zxid with which the client had connected to Corral when it sent the requests.
     pub zxid_at_connect: String,
@@ -37,11 +38,12 @@ impl Exchange {
         }
     }
 
-    /// Summarises the first difference: the operation, and the field or the missing message.
+    /// Summarizes the first difference: the operation, and the field or the missing message.
     pub(super) fn summary(&self) -> String {
         let [theirs, ours] = &self.messages;
         let at = theirs.iter().zip(ours).position(|(one, other)| one != other);
         let at = at.unwrap_or(theirs.len().min(ours.len()));
+
         let index = [theirs, ours].into_iter().find_map(|messages| match messages.get(at)?.kind {
             MessageKind::Reply(index) => Some(index),
             _ => None,
@@ -50,6 +52,7 @@ impl Exchange {
             Some(request) => schema::operation_name(request.op),
             None => "no request".into(),
         };
+
         let difference = match (theirs.get(at), ours.get(at)) {
             (Some(one), Some(other)) => {
                 let field = one.first_difference(other).unwrap_or_default();
@@ -62,6 +65,7 @@ impl Exchange {
             (Some(message), None) | (None, Some(message)) => format!("{:?} is missing", message.kind),
             (None, None) => "no answer".into(),
         };
+
         format!("{op}: {difference}")
     }
 }
@@ -74,6 +78,7 @@ impl fmt::Display for Exchange {
                 .iter()
                 .try_for_each(|message| writeln!(f, "    client {}, both: {message}", self.client));
         }
+
         for (server, messages) in [("ZooKeeper", theirs), ("Corral   ", ours)] {
             for message in messages {
                 writeln!(f, "    client {}, {server}: {message}", self.client)?;

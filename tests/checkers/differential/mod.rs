@@ -1,9 +1,9 @@
 //! Compares Corral's replies and notifications with those of Apache ZooKeeper, field by field.
 //!
-//! Both servers receive the same seeded sequences of requests. Zxids are compared as differences,
-//! sessions by the order in which they were opened, and times only where two of them must be equal.
-//! A difference is a bug in Corral, unless [`intended::INTENDED`] lists it. The test has no model
-//! of the correct replies.
+//! Both servers receive the same seeded sequences of requests. Zxids are compared relative to the
+//! start of the sequence, sessions by the order in which they were opened, and times only where two
+//! of them must be equal. A difference is a bug in Corral, unless [`intended::INTENDED`] lists it.
+//! The test has no model of the correct replies.
 
 mod client_watches;
 pub mod coverage;

@@ -24,7 +24,7 @@ pub enum MessageKind {
 pub struct Message {
     /// Its kind.
     pub kind: MessageKind,
-    /// Names and normalised values of its fields, in order.
+    /// Names and normalized values of its fields, in order.
     pub fields: Vec<(String, String)>,
 }
 
@@ -50,7 +50,7 @@ impl Message {
         self.kind == MessageKind::Event && self.field("type") == kind.to_string()
     }
 
-    /// Returns the first difference to the other message: the name of a field, or both kinds.
+    /// Returns the first difference from the other message: the name of a field, or both kinds.
     pub fn first_difference(&self, other: &Self) -> Option<String> {
         if self.kind != other.kind {
             return Some(format!("{:?} or {:?}", self.kind, other.kind));
@@ -73,7 +73,7 @@ impl fmt::Display for Message {
     }
 }
 
-/// Parses a zxid of this sequence, such as `+5`. Returns `None` for any other.
+/// Parses a relative zxid, such as `+5`. Returns `None` for any other text.
 pub(super) fn relative_zxid(text: &str) -> Option<i64> {
     text.strip_prefix('+')?.parse().ok()
 }

@@ -1,4 +1,4 @@
-//! Gives both servers equal states before a sequence.
+//! Resets both servers to the same state before a sequence.
 //!
 //! The super user deletes everything but the reserved znodes, and brings these to equal versions.
 
@@ -9,15 +9,15 @@ use proto::Stat;
 
 use super::values::{PATHS, SUPER_USER};
 
-/// The list of members. An ensemble has other data there than a single server, and rejects changes
-/// of it, so it is compared between single servers only.
+/// The znode that lists the members. An ensemble has different data there than a standalone server,
+/// and rejects changes to it, so it is compared only between standalone servers.
 pub(super) const CONFIG_ZNODE: &str = "/zookeeper/config";
 
 /// The reserved znodes, and the permissions of all clients on them.
 const RESERVED: [(&str, i32); 4] =
     [("/", 31), ("/zookeeper", 31), ("/zookeeper/quota", 31), (CONFIG_ZNODE, 1)];
 
-/// Number of requests in flight.
+/// Maximum number of requests in flight.
 const IN_FLIGHT_MAX: usize = 200;
 
 /// A connection of the super user.
@@ -34,6 +34,7 @@ impl SuperUser {
         let (mut connection, response) = Connection::open(address, 60_000);
         let reply = connection.call(&Op::auth("digest", SUPER_USER.as_bytes()));
         assert_eq!(reply.err, 0, "authentication of the super user failed: {reply:?}");
+
         let [without_config @ .., _] = &RESERVED;
         let compared: &[_] = if compares_config { &RESERVED } else { without_config };
         Self { connection, _session: response, compared }
@@ -41,8 +42,8 @@ impl SuperUser {
 
     /// Deletes all other znodes, and resets data and ACL of the reserved ones.
     pub(super) fn delete_all(&mut self) {
-        // Corral compares a stale list exactly as ZooKeeper does only at paths where a znode has
-        // been deleted. Without this, a sequence would depend on the sequences before it.
+        // For a stale list of watches, Corral behaves exactly like ZooKeeper only at paths where a
+        // znode has been deleted. Without this, a sequence would depend on the ones before it.
         self.call_all(&PATHS.map(|path| Op::create(path, b"", PERSISTENT)));
 
         let mut level = vec!["/".to_owned()];
@@ -58,8 +59,10 @@ impl SuperUser {
             all.extend(next.iter().filter(|path| !is_reserved(path)).cloned());
             level = next;
         }
+
         let ops: Vec<Op> = all.iter().rev().map(|path| Op::delete(path)).collect();
         self.call_all_successfully(&ops);
+
         let ops: Vec<Op> = self
             .compared
             .iter()
@@ -108,12 +111,14 @@ impl SuperUser {
     fn raise_versions(&mut self, at: usize, [data, acl, children]: [i32; 3]) {
         let (path, perms) = RESERVED[at];
         let child = format!("{}/level", path.trim_end_matches('/'));
+
         let mut ops = Vec::new();
         ops.extend((0..data).map(|_| Op::set_data(path, b"", -1)));
         ops.extend((0..acl).map(|_| Op::set_acl(path, perms, "world", "anyone")));
         for _ in 0..children / 2 {
             ops.extend([Op::create(&child, b"", 0), Op::delete(&child)]);
         }
+
         self.call_all_successfully(&ops);
     }
 }
@@ -128,6 +133,7 @@ pub(super) fn equalize_versions(super_users: &mut [SuperUser; 2]) {
             [b.version - a.version, b.aversion - a.aversion, b.cversion - a.cversion].map(|lack| lack.max(0));
         let others_lack =
             [a.version - b.version, a.aversion - b.aversion, a.cversion - b.cversion].map(|lack| lack.max(0));
+
         one.raise_versions(at, lacks);
         other.raise_versions(at, others_lack);
     }

@@ -1,4 +1,4 @@
-//! Finds the paths that a request may hide from some clients.
+//! Finds the paths whose ACL may hide their events from some clients.
 
 use proto::acl::Acl;
 use proto::jute::request::read_write;
@@ -9,7 +9,7 @@ use super::exchange::Exchange;
 use super::normalized::relative_zxid;
 use super::step::Request;
 
-/// A request has given a path another ACL than the open one, or has tried to.
+/// Records that a request has set, or tried to set, an ACL on a path that is not the open one.
 #[derive(Clone, Debug)]
 pub struct Restriction {
     path: Text,
@@ -26,19 +26,20 @@ impl Restriction {
         exchange.requests.iter().flat_map(restricted_by).map(move |path| Self { path, zxid_max })
     }
 
-    /// Whether it concerns this znode. The name of a sequential znode continues with its number.
+    /// Whether the restriction applies to this znode, which may have a sequence number appended.
     pub(super) fn covers(&self, znode: &str) -> bool {
         znode.strip_prefix(&*self.path).is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit()))
     }
 }
 
-/// Returns the paths for which the request has another ACL than the open one.
+/// Returns the paths for which the request has an ACL other than the open one.
 fn restricted_by(request: &Request) -> Vec<Text> {
     let write = OpCode::from_wire(request.op).and_then(|op| read_write(op, request.body.clone()).ok());
     let writes = match write {
         Some(Write::Multi(writes)) => writes,
         write => write.into_iter().collect(),
     };
+
     let acls = writes.into_iter().filter_map(|write| match write {
         Write::Create(create) => Some((create.path, create.acl?)),
         Write::SetAcl { path, acl, .. } => Some((path, acl?)),

@@ -179,6 +179,7 @@ pub fn read_request(op: i32, body: Bytes) -> Result<Fields, Malformed> {
     } else {
         read_fields(request_fields(op).ok_or(Malformed)?, &mut reader)?
     };
+
     push_remaining(&mut fields, reader);
     Ok(fields)
 }
@@ -197,6 +198,7 @@ pub fn read_reply(op: i32, body: Bytes) -> Result<Fields, Malformed> {
     } else {
         read_fields(reply_fields(op).ok_or(Malformed)?, &mut reader)?
     };
+
     push_remaining(&mut fields, reader);
     Ok(fields)
 }
@@ -219,6 +221,7 @@ fn read_operations(
         let op = reader.int()?;
         let done = reader.boolean()?;
         let err = reader.int()?;
+
         let head = if done { "end".into() } else { format!("{number}") };
         fields.push((head, FieldValue::Text(if op == -1 { "error".into() } else { operation_name(op) })));
         if err != -1 {
@@ -227,6 +230,7 @@ fn read_operations(
         if done {
             break;
         }
+
         let inner = part(op, err, reader)?;
         fields.extend(inner.into_iter().map(|(name, value)| (format!("{number}.{name}"), value)));
     }
@@ -295,6 +299,7 @@ fn read_stat(r: &mut Reader, fields: &mut Fields) -> Result<(), Malformed> {
     let modified = r.long()?;
     let ctime = r.long()?;
     let mtime = r.long()?;
+
     let plain = |value: i32| FieldValue::Number(value.into());
     let stat = [
         ("czxid", FieldValue::Zxid(created)),

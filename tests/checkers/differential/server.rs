@@ -1,4 +1,4 @@
-//! Drives the clients of one server, and converts its numbers into comparable ones.
+//! Drives the clients of one server, and normalizes its zxids, session ids and times.
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
@@ -31,7 +31,7 @@ pub(super) struct ClientState {
     password: Vec<u8>,
     /// Last zxid in a reply to this client.
     last_zxid: i64,
-    /// The same at its last connect request.
+    /// The value of `last_zxid` at its last connect request.
     zxid_at_connect: i64,
     next_xid: i32,
 }
@@ -140,6 +140,7 @@ impl ServerClients {
             request.session = state.session;
             request.password.clone_from(&state.password);
         }
+
         match mode {
             ReconnectMode::Correct => {}
             ReconnectMode::WrongPassword => request.password = vec![7; 16],
@@ -147,6 +148,7 @@ impl ServerClients {
             ReconnectMode::FutureZxid => request.last_zxid = i64::MAX / 2,
             ReconnectMode::OldFormat => request.read_only = None,
         }
+
         let Ok(mut socket) = Connection::dial(address) else {
             return Message::without_fields(MessageKind::NoAnswer);
         };
@@ -161,6 +163,7 @@ impl ServerClients {
                 fields: vec![("malformed".into(), String::new())],
             };
         };
+
         if response.session != 0 {
             let number = *self.sessions.entry(response.session).or_insert(number);
             debug_assert!(number > 0);
@@ -171,6 +174,7 @@ impl ServerClients {
                 state.next_xid = 1;
             }
         }
+
         let is_zero = response.password.iter().all(|byte| *byte == 0);
         let fields = [
             ("bytes", response.bytes.to_string()),
@@ -189,7 +193,7 @@ impl ServerClients {
         }
     }
 
-    /// Returns the zxid with which the client has last connected, as a message shows it.
+    /// Returns the zxid with which the client has last connected, formatted as in a message.
     pub(super) fn zxid_at_connect(&self, client: usize) -> String {
         self.format_zxid(self.clients[client].zxid_at_connect)
     }
@@ -206,6 +210,7 @@ impl ServerClients {
         let base = self.base.0;
         let excluded = &self.excluded;
         let state = &mut self.clients[client];
+
         let mut out = BytesMut::new();
         for request in requests.iter().chain(barrier) {
             let xid = request.xid.unwrap_or_else(|| {
@@ -233,6 +238,7 @@ impl ServerClients {
                 &harness::Op { opcode: request.op, body },
             ));
         }
+
         if let Some(socket) = &mut state.connection {
             // If the connection is closed, the next read reports it.
             let _broken = socket.write(&out);
@@ -283,10 +289,12 @@ impl ServerClients {
                 fields: vec![("malformed".into(), schema::format_bytes(frame))],
             };
         };
+
         let header = |zxid: String| {
             let fields = [("xid", xid.to_string()), ("zxid", zxid), ("err", err.to_string())];
             fields.map(|(name, value)| (name.to_owned(), value)).into()
         };
+
         if xid == -1 {
             let mut message = Message { kind: MessageKind::Event, fields: header(self.format_zxid(zxid)) };
             let kind = r.int();
@@ -298,11 +306,13 @@ impl ServerClients {
             message.fields.push(("path".into(), path));
             return message;
         }
+
         let state = &mut self.clients[client];
         // ZooKeeper's reply to createSession has no valid header.
         if op != -10 {
             state.last_zxid = state.last_zxid.max(zxid);
         }
+
         let mut message = Message { kind: message_kind, fields: header(self.format_zxid(zxid)) };
         if err == 0 {
             match schema::read_reply(op, r.clone().rest()) {
@@ -317,6 +327,7 @@ impl ServerClients {
         } else if !r.is_empty() {
             message.fields.push(("body".into(), schema::format_bytes(&r.rest())));
         }
+
         message
     }
 
@@ -352,16 +363,18 @@ impl ServerClients {
         if zxid <= self.base.0 {
             return if time == 0 { "0".into() } else { "old".into() };
         }
+
         let known = *self.times.entry(zxid).or_insert(time);
         if known != time {
             return "differs from before".into();
         }
+
         let since = time - self.base.1;
         if (0..SEQUENCE_MS_MAX).contains(&since) { "plausible".into() } else { "out of range".into() }
     }
 }
 
-/// Waits for the next frame. Otherwise returns whether the server closed the connection or is
+/// Waits for the next frame. The error says whether the server closed the connection or is
 /// silent.
 fn receive_frame(connection: &mut Connection) -> Result<Bytes, MessageKind> {
     connection.read_frame(READ_TIMEOUT).map_err(|error| match error.kind() {
@@ -372,10 +385,10 @@ fn receive_frame(connection: &mut Connection) -> Result<Bytes, MessageKind> {
 
 /// Converts a zxid into the number of transactions since `base`, without the excluded ones.
 fn to_relative(base: i64, excluded: &[i64], zxid: i64) -> i64 {
-    excluded.iter().filter(|it| **it <= zxid).fold(zxid - base, |relative, _| relative - 1)
+    excluded.iter().filter(|skipped| **skipped <= zxid).fold(zxid - base, |relative, _| relative - 1)
 }
 
 /// Converts such a number back into a zxid.
 fn to_absolute(base: i64, excluded: &[i64], relative: i64) -> i64 {
-    excluded.iter().fold(base + relative, |zxid, it| zxid + i64::from(*it <= zxid))
+    excluded.iter().fold(base + relative, |zxid, skipped| zxid + i64::from(*skipped <= zxid))
 }

@@ -1,4 +1,4 @@
-//! Shortens a sequence as long as it still shows the same difference.
+//! Shrinks a failing sequence to a short one that still shows the same difference.
 
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,8 @@ pub fn shorten(
     let end = Instant::now() + time_limit;
     let saved_coverage = std::mem::take(&mut pair.coverage);
     let mut best: Vec<Step> = steps[..=found.step].to_vec();
-    let mut shows = |steps: &[Step]| -> Option<usize> {
+
+    let mut failing_step = |steps: &[Step]| -> Option<usize> {
         if Instant::now() >= end {
             return None;
         }
@@ -38,23 +39,26 @@ pub fn shorten(
             _ => None,
         }
     };
+
     let single = one_request_per_step(&best);
-    if let Some(step) = shows(&single) {
+    if let Some(step) = failing_step(&single) {
         best = single[..=step].to_vec();
     }
+
     let mut size = best.len() / 2;
     while size > 0 {
         let mut at = 0;
         while at < best.len() {
             let mut shorter = best[..at].to_vec();
             shorter.extend_from_slice(&best[(at + size).min(best.len())..]);
-            match shows(&shorter) {
+            match failing_step(&shorter) {
                 Some(step) => best = shorter[..=step].to_vec(),
                 None => at += size,
             }
         }
         size /= 2;
     }
+
     let mut messages = Vec::new();
     let again = pair.run(&best, Some(&mut messages)).err();
     let is_reproduced = again.is_some();
@@ -98,6 +102,7 @@ impl std::fmt::Display for ShortenedSequence {
                 write!(f, "{exchange}")?;
             }
         }
+
         if !self.is_reproduced {
             write!(f, "  The difference did not occur again. It was:\n{}", self.difference.exchange)?;
         }

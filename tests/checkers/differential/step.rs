@@ -1,7 +1,7 @@
-//! Defines the steps of a sequence.
+//! Defines the steps of a generated test sequence.
 //!
 //! Steps do not depend on the replies of the servers. So every part of a sequence is a valid
-//! sequence, which allows shortening.
+//! sequence, which makes shrinking possible.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::schema;
 use super::schema::FieldValue;
 
-/// The zxid in a request. The absolute numbers of the servers differ.
+/// The zxid in a request. Absolute zxids differ between the servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ZxidRef {
     /// This many transactions before the last one that the session has seen.
@@ -41,7 +41,8 @@ impl Request {
     /// Whether the server may close the connection after the reply.
     pub fn may_disconnect(&self) -> bool {
         match self.op {
-            // The server may reject credentials. The others end the session or are for servers.
+            // The server may reject credentials. The others end the session or are for servers
+            // only.
             100 | 102 | -11 | -10 | 20 => true,
             op => !is_client_operation(op),
         }
@@ -131,6 +132,7 @@ impl fmt::Display for Request {
         if let Some(xid) = self.xid {
             write!(f, " (xid {xid})")?;
         }
+
         match schema::read_request(self.op, self.body.clone()) {
             Ok(fields) => {
                 for (name, value) in fields {

@@ -28,7 +28,7 @@ pub(super) const PATHS: [&str; 12] =
 /// Paths that always exist.
 const RESERVED: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"];
 
-/// Paths that are invalid, or invalid for some operations, each for another reason.
+/// Paths that are invalid, or invalid for some operations, each for a different reason.
 const INVALID: [&str; 25] = [
     "",
     "a",
@@ -188,6 +188,7 @@ pub(super) fn acl(rng: &mut Rng, unusual_percent: u32) -> Option<Vec<AclEntry>> 
     if !chance(rng, unusual_percent) {
         return Some(vec![open]);
     }
+
     let count = match rng.u32(..20) {
         0 => return None,
         1 => 0,
@@ -195,6 +196,7 @@ pub(super) fn acl(rng: &mut Rng, unusual_percent: u32) -> Option<Vec<AclEntry>> 
         12..17 => 2,
         _ => 3,
     };
+
     let mut entries: Vec<AclEntry> = (0..count).map(|_| acl_entry(rng)).collect();
     if count > 1 && chance(rng, 30) {
         entries.push(entries[0].clone());

@@ -1,4 +1,4 @@
-//! Runs all checks on a history.
+//! Runs all checks on a recorded history.
 
 use super::history::{Answer, History};
 use super::real_time::ZxidBounds;
@@ -9,6 +9,7 @@ use super::{classify, linearizability, replay, resolve_by_log, session_order};
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::default();
     count_operations(history, &mut verdict);
+
     let bounds = ZxidBounds::of(history);
     session_order::check(history, &bounds, &mut verdict);
     if let Some(log) = &history.log {
@@ -17,6 +18,7 @@ pub fn check(history: &History) -> Verdict {
         classify::report_mismatches(history, &replay, &mut verdict);
     }
     linearizability::check(history, &mut verdict);
+
     verdict
 }
 
@@ -26,6 +28,7 @@ fn count_operations(history: &History, verdict: &mut Verdict) {
         counts.sessions += 1;
         counts.connections += session.connections.len() as u64;
     }
+
     for (_, op) in history.ops() {
         match &op.reply {
             None if op.request.is_write() => counts.unanswered += 1,

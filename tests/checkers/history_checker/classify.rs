@@ -1,4 +1,7 @@
 //! Determines the kind of violation that a wrong reply shows.
+//!
+//! The replay only finds that a reply differs from the model. The earlier and later states of the
+//! znode then tell a stale read from a future read, a lost write or a duplicate write.
 
 use std::collections::HashMap;
 
@@ -18,6 +21,7 @@ pub(super) fn report_mismatches(history: &History, replay: &ReplayResult, verdic
         .filter_map(|(id, op)| Some((op.zxid()?, id)))
         .collect();
     let classifier = Classifier { history, replay, by_zxid };
+
     for mismatch in &replay.mismatches {
         let kind = classifier.classify(mismatch);
         let text =
@@ -59,6 +63,7 @@ impl Classifier<'_> {
         if op.request.is_write() {
             return self.classify_write(&op.request, &reply.result, mismatch);
         }
+
         let Some(path) = op.request.path() else { return ViolationKind::Unexplained };
         match &reply.result {
             Ok(Answer::Data(data, stat)) => {
@@ -76,6 +81,7 @@ impl Classifier<'_> {
     fn classify_read(&self, path: &str, mismatch: &Mismatch, observed: &ObservedZnode<'_>) -> ViolationKind {
         let (states, now) = self.replay.timeline.states_at(path, mismatch.zxid);
         let current = now.and_then(|now| states[now].node.as_deref());
+
         if let Some(stat) = observed.stat
             && stat.ephemeral_owner != 0
             && self.replay.ended.get(&stat.ephemeral_owner).is_some_and(|ended| *ended <= mismatch.zxid)
@@ -85,23 +91,26 @@ impl Classifier<'_> {
         if observed.stat.is_none() && current.is_some_and(|node| node.owner != 0) {
             return ViolationKind::EndedEarly;
         }
+
         let Some(stat) = observed.stat else {
             return now.map_or(ViolationKind::Unexplained, |now| {
                 self.classify_missing_write(&states[now], mismatch)
             });
         };
-        let own = |node: &ModelZnode| {
+
+        let matches_own_fields = |node: &ModelZnode| {
             observed.data.is_none_or(|data| data == node.data) && own_fields_match(node, stat)
         };
-        let children = |node: &ModelZnode| children_fields_match(node, stat);
-        if current.is_some_and(own) {
+        let matches_children = |node: &ModelZnode| children_fields_match(node, stat);
+        if current.is_some_and(matches_own_fields) {
             return self
-                .classify_by_time(states, now, mismatch, &children)
+                .classify_by_time(states, now, mismatch, &matches_children)
                 .unwrap_or(ViolationKind::WrongStat);
         }
-        if let Some(kind) = self.classify_by_time(states, now, mismatch, &own) {
+        if let Some(kind) = self.classify_by_time(states, now, mismatch, &matches_own_fields) {
             return kind;
         }
+
         let Some(node) = current else { return ViolationKind::Unexplained };
         let same_write = stat.mzxid == node.mzxid;
         match observed.data {
@@ -113,7 +122,7 @@ impl Classifier<'_> {
         }
     }
 
-    /// Whether the observed state existed later or earlier.
+    /// Classifies a read whose observed state existed at a later or an earlier zxid, if it did.
     fn classify_by_time(
         &self,
         states: &[PathState],
@@ -151,10 +160,12 @@ impl Classifier<'_> {
         let Some(current) = now.and_then(|now| states[now].node.as_deref()) else {
             return self.classify_read(path, mismatch, &ObservedZnode { data: None, stat: Some(stat) });
         };
+
         // A single missing or surplus child is the most specific finding.
         if let Some(missing) = current.children.iter().find(|name| !names.contains(name)) {
             return self.classify_read(&child(missing), mismatch, &ObservedZnode { data: None, stat: None });
         }
+
         if let Some(extra) = names.iter().find(|name| !current.children.contains(*name)) {
             let (states, now) = self.replay.timeline.states_at(&child(extra), mismatch.zxid);
             let previous =
@@ -162,6 +173,7 @@ impl Classifier<'_> {
             if previous.as_ref().is_some_and(|node| self.replay.ended.contains_key(&node.owner)) {
                 return ViolationKind::OutlivedSession;
             }
+
             let next = now.map_or(0, |now| now + 1);
             return match (previous, states[next..].iter().any(|state| state.node.is_some())) {
                 (_, true) => ViolationKind::FutureRead,
@@ -170,6 +182,7 @@ impl Classifier<'_> {
                 (None, false) => ViolationKind::DuplicateWrite,
             };
         }
+
         self.classify_read(path, mismatch, &ObservedZnode { data: None, stat: Some(stat) })
     }
 

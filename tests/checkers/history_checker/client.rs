@@ -52,7 +52,8 @@ impl RecordingClient {
         Self::open_at(context, None, timeout_ms, rng)
     }
 
-    /// Like [`Self::open`]. A client with the index of a member connects only to that member.
+    /// Like [`Self::open`]. If `pinned_member` has the index of a member, the client connects only
+    /// to that member.
     pub(super) fn open_at(
         context: &RoundContext,
         pinned_member: Option<usize>,
@@ -67,6 +68,7 @@ impl RecordingClient {
             ignores_ping_zxid: false,
             seed: rng.u64(..),
         };
+
         let mut client = Self {
             context: context.clone(),
             session: harness::Session::new(&context.members, timeout_ms, options),
@@ -74,6 +76,7 @@ impl RecordingClient {
             replies: 0,
             is_final_read: false,
         };
+
         client.connect()?;
         client.log.id = client.session.id();
         client.log.timeout = Micros::try_from(client.session.timeout().as_micros()).unwrap_or(Micros::MAX);
@@ -104,6 +107,7 @@ impl RecordingClient {
         if !self.session.is_connected() {
             self.connect()?;
         }
+
         let first = self.log.ops.len();
         let mut sent: HashMap<i32, usize> = HashMap::new();
         for request in requests {
@@ -120,12 +124,14 @@ impl RecordingClient {
             };
             sent.insert(xid, self.log.ops.len() - 1);
         }
+
         let end = Instant::now() + self.session.silence_limit();
         while !sent.is_empty() && self.session.is_connected() {
             if self.receive(end, &mut sent).is_err() {
                 self.disconnect();
             }
         }
+
         Ok(self.log.ops[first..].iter().map(|op| op.reply.clone()).collect())
     }
 
@@ -166,12 +172,14 @@ impl RecordingClient {
     fn receive(&mut self, end: Instant, sent: &mut HashMap<i32, usize>) -> io::Result<()> {
         let packet = self.session.receive_until(end)?.ok_or(ErrorKind::TimedOut)?;
         let Packet::Reply(reply) = packet else { return Ok(()) };
+
         let at = self.context.now();
         self.replies += 1;
         let Some(index) = sent.remove(&reply.xid) else {
             self.log.unexpected_messages.push(format!("unexpected reply at {at} µs: {reply:?}"));
             return Ok(());
         };
+
         let op = &mut self.log.ops[index];
         match encoding::decode(&op.request, &reply) {
             Ok(result) => op.reply = Some(Reply { at, place: self.replies, zxid: reply.zxid, result }),
@@ -191,6 +199,7 @@ impl RecordingClient {
             }
             SessionLost::Unreachable => {}
         })?;
+
         self.log.connections.push((self.context.time_of(began), self.context.now()));
         self.replies = 0;
         Ok(())

@@ -1,4 +1,4 @@
-//! Encodes requests and decodes replies.
+//! Converts the requests of a history to the client protocol, and decodes their replies.
 
 use harness::Op;
 use harness::connection::{self, read_stat};
@@ -72,6 +72,7 @@ fn decode_multi(parts: &[Request], r: &mut Reader) -> Result<Answer, Malformed> 
     const FAILED: i32 = -1;
     let mut answers = Vec::new();
     let mut codes = Vec::new();
+
     for part in parts {
         let kind = r.int()?;
         let done = r.boolean()?;
@@ -88,6 +89,7 @@ fn decode_multi(parts: &[Request], r: &mut Reader) -> Result<Answer, Malformed> 
             return Err(Malformed);
         }
     }
+
     match (answers.len(), codes.len()) {
         (_, 0) => Ok(Answer::Multi(answers)),
         (0, _) => Ok(Answer::MultiFailed(codes)),

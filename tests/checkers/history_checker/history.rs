@@ -1,4 +1,4 @@
-//! The recorded requests and replies that the checks work on.
+//! Defines the history: the recorded requests and replies that the checks work on.
 
 use proto::Stat;
 use serde::{Deserialize, Serialize};
@@ -268,6 +268,7 @@ impl History {
             }
             Some(reply) => format!("{:?} at zxid {:#x}, {} µs", reply.result, reply.zxid, reply.at),
         };
+
         format!(
             "session {:#x}, connection {} with member {}, request {} at {} µs: {:?} → {reply}",
             session.id, op.connection, op.member, id.op, op.invoked, op.request

@@ -67,9 +67,11 @@ impl InjectedBug {
         let mut ids: Vec<OperationId> =
             history.ops().filter(|(_, op)| op.reply.is_some()).map(|(id, _)| id).collect();
         rng.shuffle(&mut ids);
+
         if self == Self::ExpireEarly {
             return expire_early(history, rng);
         }
+
         let states = RecordedStates::of(history);
         ids.into_iter().any(|id| self.inject_at(history, &states, id))
     }
@@ -116,15 +118,17 @@ impl RecordedStates {
                 (Request::SetData { data, .. }, Answer::Stat(stat)) => (data.clone(), *stat),
                 _ => continue,
             };
+
             states.entry((path.to_owned(), state.1.czxid)).or_default().insert(state.1.version, state);
             if op.is_final_read {
                 final_reads.push(id);
             }
         }
+
         Self { bounds: ZxidBounds::of(history), states, final_reads }
     }
 
-    /// State of a znode a number of versions later.
+    /// The state of a znode `versions` versions later, or earlier if that is negative.
     fn version_at_offset(&self, path: &str, stat: &Stat, versions: i32) -> Option<(String, Stat)> {
         self.states.get(&(path.to_owned(), stat.czxid))?.get(&(stat.version + versions)).cloned()
     }
@@ -196,6 +200,7 @@ fn lose_write(history: &mut History, states: &RecordedStates, id: OperationId) -
     else {
         return false;
     };
+
     let is_last = states.final_reads.iter().any(|read| {
         successful_read(history, *read)
             .is_some_and(|(other_path, _, seen)| other_path == path && seen.mzxid == stat.mzxid)
@@ -203,6 +208,7 @@ fn lose_write(history: &mut History, states: &RecordedStates, id: OperationId) -
     let Some((data, before)) = states.version_at_offset(&path, &stat, -1).filter(|_| is_last) else {
         return false;
     };
+
     for (read, seen) in stats_of(history, &path) {
         if seen.mzxid == stat.mzxid && read != id {
             replace_stat(history, read, Some(&data), with_data_of(&seen, &before));
@@ -217,16 +223,20 @@ fn sync_behind(history: &mut History, states: &RecordedStates, id: OperationId) 
     let before = session.ops[..id.op].iter().filter_map(super::history::Operation::zxid).max();
     let floor = before.unwrap_or(session.open_zxid);
     let is_sync = matches!(op.request, Request::Sync(_));
+
     is_sync && states.bounds.shown_before(op.invoked) > floor && replace_zxid(history, id, floor)
 }
 
 fn reorder(history: &mut History, id: OperationId) -> bool {
     let Some(next) = history.sessions[id.session].ops.get(id.op + 1) else { return false };
-    let (op, other) = (history.op(id), OperationId { op: id.op + 1, ..id });
+    let op = history.op(id);
+    let other = OperationId { op: id.op + 1, ..id };
     let (Some(first), Some(second)) = (&op.reply, &next.reply) else { return false };
+
     let first = first.place;
     let second = second.place;
     let is_same_connection = op.connection == next.connection;
+
     if is_same_connection {
         for (id, place) in [(id, second), (other, first)] {
             if let Some(reply) = &mut history.op_mut(id).reply {
@@ -251,6 +261,7 @@ fn decrease_zxid(history: &mut History, id: OperationId) -> bool {
 fn repeat_sequence_number(history: &mut History, id: OperationId) -> bool {
     let Request::Create { path, sequential: true, .. } = history.op(id).request.clone() else { return false };
     let Some(Ok(Answer::Created(_, stat))) = result_of(history, id).cloned() else { return false };
+
     let other = history.ops().find_map(|(other, op)| match (&op.request, result_of(history, other)) {
         (Request::Create { path: other_path, sequential: true, .. }, Some(Ok(Answer::Created(name, _))))
             if *other_path == path && zxid(history, other) < zxid(history, id) =>
@@ -259,18 +270,21 @@ fn repeat_sequence_number(history: &mut History, id: OperationId) -> bool {
         }
         _ => None,
     });
+
     other.is_some_and(|name| replace_result(history, id, Ok(Answer::Created(name, stat))))
 }
 
 fn split_multi(history: &mut History, states: &RecordedStates, id: OperationId) -> bool {
     let Some((path, _, stat)) = successful_read(history, id) else { return false };
-    let is_of_multi = history.ops().any(|(_, op)| {
+
+    let is_written_by_multi = history.ops().any(|(_, op)| {
         let is_pair =
             op.request.parts().iter().filter(|part| matches!(part, Request::SetData { .. })).count() > 1;
         op.zxid() == Some(stat.mzxid) && op.request.is_write() && is_pair
     });
-    let before = states.version_at_offset(&path, &stat, -1).filter(|_| is_of_multi);
+    let before = states.version_at_offset(&path, &stat, -1).filter(|_| is_written_by_multi);
     let Some((data, before)) = before else { return false };
+
     replace_stat(history, id, Some(&data), with_data_of(&stat, &before));
     true
 }
@@ -280,12 +294,14 @@ fn keep_ephemeral(history: &mut History, id: OperationId) -> bool {
     else {
         return false;
     };
+
     let now = zxid(history, id);
     let closed: HashMap<i64, i64> = history
         .ops()
         .filter(|(_, op)| op.request == Request::Close)
         .filter_map(|(close, op)| Some((history.sessions[close.session].id, op.zxid()?)))
         .collect();
+
     let seen = stats_of(history, &path).into_iter().find(|(_, stat)| {
         closed.get(&stat.ephemeral_owner).is_some_and(|closed| stat.czxid < *closed && *closed <= now)
     });
@@ -304,10 +320,12 @@ fn drop_ephemeral(history: &mut History, id: OperationId) -> bool {
 fn expire_early(history: &mut History, rng: &mut Rng) -> bool {
     let mut numbers: Vec<usize> = (0..history.sessions.len()).collect();
     rng.shuffle(&mut numbers);
+
     let closed = numbers.into_iter().find(|number| {
         let ops = &history.sessions[*number].ops;
         ops.len() > 1 && ops.last().is_some_and(|op| op.request == Request::Close && op.reply.is_some())
     });
+
     let Some(session) = closed.map(|number| &mut history.sessions[number]) else { return false };
     session.ops.pop();
     session.end = SessionEnd::Expired(session.last_active() + session.timeout / 2);
@@ -317,12 +335,14 @@ fn expire_early(history: &mut History, rng: &mut Rng) -> bool {
 fn duplicate_write(history: &mut History, id: OperationId) -> bool {
     let Some((path, _, stat)) = successful_read(history, id) else { return false };
     let now = zxid(history, id);
+
     let is_acknowledged = history
         .ops()
         .any(|(_, op)| op.zxid() == Some(stat.mzxid) && matches!(op.request, Request::SetData { .. }));
     if !is_acknowledged || now == stat.mzxid {
         return false;
     }
+
     for (read, seen) in stats_of(history, &path) {
         if seen.czxid == stat.czxid && zxid(history, read) >= now {
             let mzxid = if seen.mzxid == stat.mzxid { now } else { seen.mzxid };
@@ -353,6 +373,7 @@ fn execute_late(history: &mut History, id: OperationId) -> bool {
     else {
         return false;
     };
+
     let is_seen = history
         .ops()
         .any(|(read, _)| successful_read(history, read).is_some_and(|(_, other_data, _)| other_data == data));
@@ -360,7 +381,8 @@ fn execute_late(history: &mut History, id: OperationId) -> bool {
     if !is_seen || earlier.reply.is_none() || !earlier.request.is_write() {
         return false;
     }
-    // The write is sent first and has no answer. The write before it moves to the next connection.
+
+    // The write is sent first and gets no reply. The write before it moves to the next connection.
     let session = &mut history.sessions[id.session];
     session.ops.swap(before.op, id.op);
     let invoked = session.ops[id.op].invoked;
@@ -379,6 +401,7 @@ fn reorder_writes(history: &mut History, states: &RecordedStates, id: OperationI
         }
         _ => (0, false),
     };
+
     let shown = states.bounds.shown_before(history.op(id).invoked);
     let earlier = history.ops().find(|(_, op)| {
         op.request.is_write()
@@ -389,5 +412,6 @@ fn reorder_writes(history: &mut History, states: &RecordedStates, id: OperationI
     else {
         return false;
     };
+
     replace_zxid(history, id, other_zxid) && replace_zxid(history, other, own_zxid)
 }

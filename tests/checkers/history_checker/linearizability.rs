@@ -1,5 +1,4 @@
-//! Searches for an order of the operations on one znode that explains all replies, without using
-//! zxids.
+//! Searches for an order of the operations on one znode that explains all replies, without zxids.
 //!
 //! This is the algorithm of Wing and Gong with Lowe's cache of visited states. Calls are executed
 //! in every order that real time allows. A state that the same calls reached before is not explored
@@ -12,7 +11,7 @@ use super::history::{
 };
 use super::violations::{Verdict, ViolationKind};
 
-/// Limit of states for one znode. Beyond it, the result is undecided.
+/// The most search states for one znode. Beyond this, the result is undecided.
 const STATES_MAX: usize = 200_000;
 
 /// A call may be executed at most this many positions ahead of the oldest pending call.
@@ -26,20 +25,20 @@ pub struct Effect {
     result: Option<OperationResult>,
 }
 
-/// A request.
+/// A request, with the interval in which it can have taken effect.
 #[derive(Clone, Debug)]
 pub struct Call {
     /// When it was sent.
     pub invoked: Micros,
     /// Latest time at which it took effect, if it did.
     pub returned: Micros,
-    /// Whether it may not have been executed.
+    /// Whether it is unanswered, and so may never have been executed.
     pub is_optional: bool,
     /// Its effects on the znode. A multi may have several.
     pub effects: Vec<Effect>,
 }
 
-/// Data and version of the znode.
+/// The id of the znode's data and its version, or `None` if the znode does not exist.
 type ZnodeState = Option<(u32, i32)>;
 
 /// Searches the history of each znode that is created and deleted only by requests.
@@ -66,26 +65,30 @@ fn calls_by_path(history: &History) -> BTreeMap<String, Vec<Call>> {
     let mut calls: BTreeMap<String, Vec<Call>> = BTreeMap::new();
     let mut created = HashSet::new();
     let mut excluded = HashSet::new();
+
     for session in &history.sessions {
         for (position, op) in session.ops.iter().enumerate() {
             record_names(op, &mut created, &mut excluded);
             let Some(invoked) = earliest_effect(session, position) else { continue };
+
             let mut effects: BTreeMap<&str, Vec<Effect>> = BTreeMap::new();
             let result = op.reply.as_ref().map(|reply| &reply.result);
             if matches!(result, Some(Ok(Answer::MultiFailed(_)))) {
                 continue;
             }
+
             for (part, request) in op.request.parts().iter().enumerate() {
                 let result = result.map(|result| match result {
                     Ok(Answer::Multi(answers)) => Ok(answers.get(part).cloned().unwrap_or(Answer::Done)),
                     result => result.clone(),
                 });
                 // Lists of children are not checked here.
-                let is_of_children = matches!(request, Request::Children(_));
-                if let Some(path) = request.path().filter(|_| !is_of_children) {
+                let is_children_read = matches!(request, Request::Children(_));
+                if let Some(path) = request.path().filter(|_| !is_children_read) {
                     effects.entry(path).or_default().push(Effect { request: request.clone(), result });
                 }
             }
+
             let returned = op.reply.as_ref().map_or_else(|| latest_effect(session, op), |reply| reply.at);
             for (path, effects) in effects {
                 let call = Call { invoked, returned, is_optional: op.reply.is_none(), effects };
@@ -93,6 +96,7 @@ fn calls_by_path(history: &History) -> BTreeMap<String, Vec<Call>> {
             }
         }
     }
+
     calls.retain(|path, calls| calls.len() > 1 && created.contains(path) && !excluded.contains(path));
     calls
 }
@@ -116,10 +120,13 @@ fn earliest_effect(session: &Session, position: usize) -> Option<Micros> {
     if op.request.is_write() {
         return Some(op.invoked);
     }
+
     op.reply.as_ref()?;
     let before = session.ops[..position].iter().rev().take(4);
-    let syncs = before.take_while(|it| it.connection == op.connection);
-    let sync = syncs.filter(|it| matches!(it.request, Request::Sync(_)) && it.reply.is_some()).last()?;
+    let syncs = before.take_while(|earlier| earlier.connection == op.connection);
+    let sync = syncs
+        .filter(|earlier| matches!(earlier.request, Request::Sync(_)) && earlier.reply.is_some())
+        .last()?;
     (!matches!(op.request, Request::Sync(_))).then_some(sync.invoked)
 }
 
@@ -171,6 +178,7 @@ impl<'a> Search<'a> {
             if self.visited.len() > STATES_MAX {
                 return None;
             }
+
             let mut first_return = Micros::MAX;
             let mut next = Vec::new();
             for (offset, call) in self.calls[current.base..].iter().enumerate() {
@@ -188,6 +196,7 @@ impl<'a> Search<'a> {
                     next.push(offset);
                 }
             }
+
             for offset in next.into_iter().rev() {
                 let call = &self.calls[current.base + offset];
                 if call.invoked <= first_return
@@ -201,17 +210,21 @@ impl<'a> Search<'a> {
                 }
             }
         }
+
         if exceeded_window { None } else { Some(false) }
     }
 
+    /// Moves `base` past the calls that are executed, or that are optional and too old to execute.
     fn advance(&self, mut current: SearchState) -> SearchState {
         while let Some(call) = self.calls.get(current.base) {
             let last = current.base + WINDOW - 1 - current.executed.leading_zeros().min(127) as usize;
             let is_too_late =
                 call.is_optional && current.executed != 0 && call.returned < self.calls[last].invoked;
+
             if current.executed & 1 == 0 && !is_too_late {
                 break;
             }
+
             current.base += 1;
             current.executed >>= 1;
         }

@@ -1,4 +1,4 @@
-//! The transactions of an ensemble, read from a member's log.
+//! Parses the transactions of an ensemble, as `corral inspect` prints them from a member's log.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -59,6 +59,7 @@ impl Transaction {
         let value: Value = serde_json::from_str(line).ok()?;
         let zxid = i64::try_from(parse_number(&value["zxid"])?).ok()?;
         let session = parse_number(&value["session"]).unwrap_or_default().cast_signed();
+
         let action = match value["act"].as_str()? {
             "open" => Action::Open,
             "write" => Action::Write(parse_write_request(&value["request"])),
@@ -67,6 +68,7 @@ impl Transaction {
             "reap" => Action::Reap(value["request"]["path"].as_str()?.to_owned()),
             _ => Action::Other,
         };
+
         Some(Self { zxid, session, action })
     }
 }
@@ -80,6 +82,7 @@ fn parse_write_request(request: &Value) -> WriteRequest {
     let text_field = |key: &str| request[key].as_str().unwrap_or_default().to_owned();
     let number_field =
         |key: &str| request[key].as_i64().and_then(|value| i32::try_from(value).ok()).unwrap_or_default();
+
     match request["op"].as_str() {
         Some("create") => {
             let is_container = request["container"].as_bool() == Some(true);

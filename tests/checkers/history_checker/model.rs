@@ -140,6 +140,7 @@ impl ModelTree {
     pub(super) fn remove(&mut self, path: &str, zxid: i64) {
         let before = self.nodes.remove(path);
         self.undo.push((path.to_owned(), before));
+
         let parent_path = parent(path);
         if let Some(node) = self.nodes.get(parent_path) {
             let mut node = ModelZnode::clone(node);
@@ -149,7 +150,7 @@ impl ModelTree {
         }
     }
 
-    /// Takes over the version from the reply to a write, if the znode is correct otherwise.
+    /// Adopts the version in the reply to a write, if the znode is otherwise as expected.
     pub(super) fn adopt_version(&mut self, request: &Request, actual: &Answer, expected: &Answer) {
         let (actual, expected) = match (actual, expected) {
             (Answer::Stat(actual), Answer::Stat(expected)) => (actual, expected),
@@ -160,6 +161,7 @@ impl ModelTree {
             }
             _ => return,
         };
+
         let node = request.path().and_then(|path| Some((path, self.nodes.get(path)?)));
         if let Some((path, node)) = node
             && actual.mzxid == expected.mzxid
@@ -178,12 +180,14 @@ impl ModelTree {
         let Request::Create { path, data, lifetime, sequential, with_stat } = request else {
             return Err(NO_NODE);
         };
+
         let parent_path = parent(path);
         let node = self.nodes.get(parent_path);
         // Znodes above the round's root are not part of the model.
         if node.is_none() && parent_path != "/" {
             return Err(NO_NODE);
         }
+
         let created = node.map_or(0, |node| node.children_created);
         let path = if *sequential { format!("{path}{created:010}") } else { path.clone() };
         if self.nodes.contains_key(&path) {
@@ -192,6 +196,7 @@ impl ModelTree {
         if node.is_some_and(|node| node.owner != 0) {
             return Err(NO_CHILDREN_FOR_EPHEMERALS);
         }
+
         if let Some(node) = node {
             let mut node = ModelZnode::clone(node);
             node.children.insert(name(&path).to_owned());
@@ -199,6 +204,7 @@ impl ModelTree {
             node.pzxid = zxid;
             self.put(parent_path, node);
         }
+
         let node = ModelZnode {
             data: data.clone(),
             czxid: zxid,
@@ -217,6 +223,7 @@ impl ModelTree {
     fn multi(&mut self, parts: &[Request], session: i64, zxid: i64) -> Answer {
         let savepoint = self.savepoint();
         let mut answers = Vec::with_capacity(parts.len());
+
         for part in parts {
             match self.execute(part, session, zxid) {
                 Ok(answer) => answers.push(answer),

@@ -1,5 +1,6 @@
-//! Derives zxid bounds from real time: an operation that completed before another one began has a
-//! lower zxid.
+//! Derives bounds for zxids from real time.
+//!
+//! A write that is sent after another operation has completed must have a higher zxid.
 
 use super::history::{History, Micros, Request};
 
@@ -16,6 +17,7 @@ pub(super) struct ZxidBounds {
 impl ZxidBounds {
     pub(super) fn of(history: &History) -> Self {
         let replies = || history.ops().filter_map(|(_, op)| op.reply.as_ref().map(|reply| (op, reply)));
+
         let mut shown_by: Vec<_> = replies().map(|(_, reply)| (reply.at, reply.zxid)).collect();
         shown_by.sort_unstable();
         let mut highest = 0;
@@ -23,6 +25,7 @@ impl ZxidBounds {
             highest = highest.max(*zxid);
             *zxid = highest;
         }
+
         let mut happened_before: Vec<_> = replies()
             .filter_map(|(op, reply)| match op.request {
                 Request::Sync(_) => Some((op.invoked, reply.zxid)),
@@ -36,6 +39,7 @@ impl ZxidBounds {
             lowest = lowest.min(*zxid);
             *zxid = lowest;
         }
+
         Self { shown_by, happened_before }
     }
 

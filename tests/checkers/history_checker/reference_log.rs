@@ -1,4 +1,4 @@
-//! Reads the complete log of the reference observer.
+//! Reads the complete log of the reference observer, the member that suffers no faults.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -27,6 +27,7 @@ pub(super) fn transactions(ensemble: &Ensemble, observer: usize, until: i64) -> 
                 found.last().map(|last| last.zxid)
             );
         }
+
         // A member stores the commit index only together with the next entry. Opening a session
         // creates one.
         ensemble.addresses().into_iter().any(accepts_sessions);
@@ -39,6 +40,7 @@ fn read_log(ensemble: &Ensemble, observer: usize) -> Result<Vec<Transaction>> {
     inspect.args(["inspect", "transactions", "--json"]).arg(ensemble.directory(observer).join("data"));
     let output = inspect.output().context("run corral inspect for the reference observer")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim_end());
+
     let text = String::from_utf8_lossy(&output.stdout);
     text.lines().map(|line| Transaction::parse(line).with_context(|| line.to_owned())).collect()
 }

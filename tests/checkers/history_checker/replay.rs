@@ -1,5 +1,4 @@
-//! Replays the writes of a history in the order of their zxids and compares each reply with the
-//! model.
+//! Replays the writes of a history in zxid order, and compares each reply with the model.
 
 use std::collections::HashMap;
 
@@ -63,6 +62,7 @@ fn sorted_events<'a>(history: &History, outcomes: &'a LogOutcomes) -> Vec<(i64, 
         let event = if op.request.is_write() { ReplayEvent::Write(id) } else { ReplayEvent::Read(id) };
         events.push((zxid, event));
     }
+
     for (id, zxid) in &outcomes.unanswered_writes {
         events.push((*zxid, ReplayEvent::Write(*id)));
     }
@@ -72,6 +72,7 @@ fn sorted_events<'a>(history: &History, outcomes: &'a LogOutcomes) -> Vec<(i64, 
     for (path, zxid) in &outcomes.deleted_containers {
         events.push((*zxid, ReplayEvent::ContainerDeleted(path)));
     }
+
     events.sort_unstable();
     events
 }
@@ -87,15 +88,18 @@ impl Replayer<'_> {
     fn execute(&mut self, id: OperationId, zxid: i64) {
         let op = self.history.op(id);
         let session = self.history.sessions[id.session].id;
+
         let savepoint = self.tree.savepoint();
         let expected = self.tree.execute(&op.request, session, zxid);
         if op.request == Request::Close {
             self.result.ended.insert(session, zxid);
         }
+
         let Some(reply) = &op.reply else { return };
         if reply.result.clone().map(without_times) == expected {
             return;
         }
+
         // Later replies build on the reply to a write. The model follows it, so that one violation
         // is not reported again for each of them.
         match (&reply.result, &expected) {
@@ -113,7 +117,7 @@ impl Replayer<'_> {
         self.result.ended.insert(session, zxid);
     }
 
-    /// Deletes a container, as the log says. It must be empty and must have had children.
+    /// Deletes a container, as recorded in the log. It must be empty and must have had children.
     fn delete_container(&mut self, path: &str, zxid: i64, verdict: &mut Verdict) {
         if self.tree.is_deletable_container(path) {
             self.tree.remove(path, zxid);

@@ -36,20 +36,23 @@ pub(super) fn resolve_by_log(
         of_session.entry(transaction.session).or_default().push(transaction);
         by_zxid.insert(transaction.zxid, transaction);
     }
+
     check_acknowledged_writes(history, &by_zxid, verdict);
+
     for (number, session) in history.sessions.iter().enumerate() {
         let transactions = of_session.remove(&session.id).unwrap_or_default();
         let mut matcher = SessionMatcher { history, bounds, session_index: number, session, verdict };
         matcher.match_transactions(&transactions, &mut outcomes);
     }
+
     let round_paths = RoundPaths::from_history(history);
     for transaction in log {
         match &transaction.action {
             Action::Reap(path) if round_paths.containers.contains(path.as_str()) => {
                 outcomes.deleted_containers.push((path.clone(), transaction.zxid));
             }
-            // All sessions of the round were removed from the map. The rest belongs to other
-            // sessions.
+            // The round's own sessions were removed from the map above, so any session that is
+            // still there is a foreign one.
             Action::Write(written)
                 if of_session.contains_key(&transaction.session)
                     && paths(written).any(|path| round_paths.all.contains(path)) =>
@@ -63,6 +66,7 @@ pub(super) fn resolve_by_log(
             _ => {}
         }
     }
+
     verdict.counts.unanswered_executed = outcomes.unanswered_writes.len() as u64;
     verdict.counts.session_ends = outcomes.session_ends.len() as u64;
     outcomes
@@ -169,9 +173,11 @@ impl SessionMatcher<'_> {
             .filter(|(_, op)| op.request.is_write())
             .filter_map(|(index, op)| Some((op.zxid()?, index)))
             .collect();
+
         let mut next = 0;
         let mut ended = None;
         let mut matched = vec![false; ops.len()];
+
         for transaction in transactions {
             let Transaction { zxid, action, .. } = *transaction;
             if let Some(end) = ended {
@@ -181,10 +187,12 @@ impl SessionMatcher<'_> {
             if matches!(action, Action::End { .. }) {
                 ended = Some(*zxid);
             }
+
             if let Some(index) = answered.get(zxid) {
                 next = index + 1;
                 continue;
             }
+
             match action {
                 Action::Open | Action::Other | Action::Reap(_) => {}
                 Action::End { is_asked } => self.session_end_found(*zxid, *is_asked, outcomes),
@@ -197,7 +205,8 @@ impl SessionMatcher<'_> {
                         op.request.is_write() && op.zxid().is_some_and(|answered| answered > *zxid)
                     });
                     let end = end.map_or(ops.len(), |offset| next + offset);
-                    // A write that comes too late is matched too, so that it is reported as late.
+                    // Match a write that was executed too late as well, so that it is reported as
+                    // late.
                     if let Some(index) = (next..end).chain((0..next).rev()).find(is_match) {
                         self.unanswered_write_found(index, *zxid, index < next, outcomes);
                         matched[index] = true;
@@ -208,6 +217,7 @@ impl SessionMatcher<'_> {
                 }
             }
         }
+
         self.check_missing_requests(&matched);
         self.check_reported_expiry(ended);
         self.check_abandoned_session(ended);
@@ -224,11 +234,13 @@ impl SessionMatcher<'_> {
     ) {
         let id = OperationId { session: self.session_index, op: index };
         outcomes.unanswered_writes.push((id, zxid));
+
         let (earlier, later) = self.session.ops.split_at(index);
         // A later reply is a bound, because a request cannot take effect after a later one.
         let is_late = is_overtaken || later.iter().filter_map(Operation::zxid).any(|shown| shown < zxid);
         let previous = earlier.iter().rev().find_map(Operation::zxid).unwrap_or(self.session.open_zxid);
         let known = previous.max(self.bounds.shown_before(self.history.op(id).invoked));
+
         let (kind, reason) = if is_late {
             (ViolationKind::ExecutedLate, "after a later request of its session".to_owned())
         } else if zxid <= known {
@@ -236,6 +248,7 @@ impl SessionMatcher<'_> {
         } else {
             return;
         };
+
         let text = format!("executed at {zxid:#x}, {reason}: {}", self.history.describe(id));
         self.verdict.report(kind, Some(id), text);
     }
@@ -250,6 +263,7 @@ impl SessionMatcher<'_> {
             }
             None => (ViolationKind::Unexplained, None),
         };
+
         let sender = operation.map_or_else(|| "no client".to_owned(), |id| self.history.describe(id));
         self.verdict.report(
             kind,
@@ -261,10 +275,12 @@ impl SessionMatcher<'_> {
     /// Handles an unacknowledged end of the session.
     fn session_end_found(&mut self, zxid: i64, is_asked: bool, outcomes: &mut LogOutcomes) {
         outcomes.session_ends.push((self.session.id, zxid));
+
         let closed_at = self.session.ops.iter().find(|op| op.request == Request::Close).map(|op| op.invoked);
         let last_active = self.session.last_active();
         let possible_from = if is_asked { closed_at } else { Some(last_active + self.session.timeout) };
         let after = possible_from.map_or(i64::MAX, |instant| self.bounds.shown_before(instant));
+
         if zxid <= after {
             let text = format!(
                 "session {:#x} ended at {zxid:#x}{}, earliest possible after {after:#x}; its client \
@@ -292,6 +308,7 @@ impl SessionMatcher<'_> {
             let Some(later) = last_logged.filter(|later| ops[*later].connection == op.connection) else {
                 continue;
             };
+
             // If an identical request is in the log, it is unknown which of the two is missing.
             let has_duplicate =
                 ops.iter().zip(matched).any(|(other, matched)| *matched && other.request == op.request);
@@ -315,6 +332,7 @@ impl SessionMatcher<'_> {
         if ended.is_some_and(|zxid| zxid <= self.bounds.happened_by(expired_at)) {
             return;
         }
+
         self.verdict.counts.false_expiries += 1;
         let text = format!(
             "session {:#x} was reported as expired at {expired_at} µs, but the log had not ended it",
@@ -323,12 +341,14 @@ impl SessionMatcher<'_> {
         self.verdict.report(ViolationKind::EndedEarly, None, text);
     }
 
-    /// An abandoned session must have ended in the log when the round had waited for its expiry.
+    /// An abandoned session must have ended in the log by the time the round finished waiting for
+    /// it.
     fn check_abandoned_session(&mut self, ended: Option<i64>) {
         let (SessionEnd::Abandoned, Some(expired_by)) = (self.session.end, self.history.abandoned_expired_by)
         else {
             return;
         };
+
         let deadline = self.bounds.happened_by(expired_by);
         if ended.unwrap_or(i64::MAX) > deadline {
             let text = format!(

@@ -1,5 +1,7 @@
-//! Runs one round: clients send requests while faults are injected, all members are read at the
-//! end, and the history is checked.
+//! Runs one round of the history checker.
+//!
+//! Clients send requests while faults are injected. Then the whole tree is read from every member,
+//! and the recorded history is checked.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,10 +27,10 @@ pub(super) const LONG_TIMEOUT_MS: i32 = 30_000;
 /// Timeout in milliseconds of sessions that clients may abandon and faults may end.
 const SHORT_TIMEOUT_MS: i32 = 3_000;
 
-/// Time after its timeout until a session must have expired, if no fault is active.
+/// How long after its timeout a session may take to expire, if no fault is active.
 const EXPIRY_GRACE: Duration = Duration::from_millis(2_500);
 
-/// Limit of consecutive periods with an election while waiting for sessions to expire.
+/// How often an election may restart the wait for sessions to expire.
 const ELECTION_WAITS_MAX: usize = 10;
 
 /// Limit for requests in flight during the final reads.
@@ -54,7 +56,7 @@ pub struct RoundResult {
     pub verdict: Verdict,
     /// Differences between the final trees or digests of the members.
     pub differences: Vec<String>,
-    /// Why the reference observer's log is missing, so that only a part of the checks has run.
+    /// Why the reference observer's log is missing, so that only some of the checks have run.
     pub missing_log_reason: Option<String>,
 }
 
@@ -81,6 +83,7 @@ pub fn run(
     let root = format!("/check-{:016x}", rng.u64(..));
     let context = RoundContext { members: ensemble.addresses(), began: Instant::now() };
     let mut sessions = vec![create_znodes(&context, &root, rng.fork())];
+
     let shared = Arc::new(ClientsState {
         stop: AtomicBool::new(false),
         opened: AtomicU64::new(0),
@@ -104,6 +107,7 @@ pub fn run(
         let shared = Arc::clone(&shared);
         threads.push(std::thread::spawn(move || reader.run(&shared.last_write, &shared.stop)));
     }
+
     {
         let _stopping = wait::StopOnDrop(&shared.stop);
         inject_faults(ensemble);
@@ -111,16 +115,19 @@ pub fn run(
     for thread in threads {
         sessions.extend(thread.join().expect("a client of the round panicked"));
     }
+
     ensemble.wait_until_serving();
     let mut expired_by = None;
     if sessions.iter().any(|session| session.end == SessionEnd::Abandoned) {
         wait_for_expiry(ensemble);
         expired_by = Some(context.now());
     }
+
     for member in ensemble.addresses() {
         let context = RoundContext { members: vec![member], ..context.clone() };
         sessions.push(read_tree(&context, &root, rng.fork()));
     }
+
     let mut history = History { sessions, abandoned_expired_by: expired_by, log: None };
     let mut missing_log_reason = None;
     let last_zxid = history.ops().filter_map(|(_, op)| op.zxid()).max().unwrap_or_default();
@@ -131,13 +138,19 @@ pub fn run(
             for session in &mut history.sessions {
                 session.open_zxid = opens.get(&session.id).copied().unwrap_or_default();
             }
-            let first =
-                history.sessions.iter().filter_map(|it| opens.get(&it.id).copied()).min().unwrap_or_default();
+
+            let first = history
+                .sessions
+                .iter()
+                .filter_map(|session| opens.get(&session.id).copied())
+                .min()
+                .unwrap_or_default();
             log.retain(|transaction| transaction.zxid >= first);
             history.log = Some(log);
         }
         Err(error) => missing_log_reason = Some(format!("{error:#}")),
     }
+
     let verdict = check(&history);
     let mut differences = differences(ensemble, &root);
     if ensemble.admin_address(1).is_some() {
@@ -146,14 +159,15 @@ pub fn run(
     RoundResult { history, verdict, differences, missing_log_reason }
 }
 
-/// Waits until abandoned sessions must have expired. Time without a leader does not count,
-/// so this takes a period without an election.
+/// Waits until abandoned sessions must have expired. Time without a leader does not count toward a
+/// timeout, so the wait starts over after an election.
 fn wait_for_expiry(ensemble: &Ensemble) {
     // A member that looks for a leader does not report the metric.
     let elections = || -> Option<i64> {
         let running = ensemble.ids().filter(|id| ensemble.pid(*id).is_some());
         running.map(|id| ensemble.metric_if_serving(id, "looking_count")).sum()
     };
+
     for _ in 0..ELECTION_WAITS_MAX {
         let elections_before = elections();
         std::thread::sleep(Duration::from_millis(u64::from(SHORT_TIMEOUT_MS.unsigned_abs())) + EXPIRY_GRACE);
@@ -187,6 +201,7 @@ fn read_tree(context: &RoundContext, root: &str, rng: Rng) -> Session {
         RecordingClient::open(context, LONG_TIMEOUT_MS, rng).expect("open a session for the final reads");
     client.begin_final_reads();
     client.call_until_answered(&Request::Sync(root.to_owned())).expect("final read");
+
     let mut level = vec![root.to_owned()];
     while !level.is_empty() {
         let mut next = Vec::new();
@@ -203,6 +218,7 @@ fn read_tree(context: &RoundContext, root: &str, rng: Rng) -> Session {
         }
         level = next;
     }
+
     client.close()
 }
 
@@ -215,6 +231,7 @@ fn differences(ensemble: &Ensemble, root: &str) -> Vec<String> {
         let mut members = ensemble.addresses();
         members.extend(ensemble.reference_observer().map(|observer| ensemble.address(observer)));
         let trees: Vec<_> = members.iter().map(|member| TreeSnapshot::read(*member, root)).collect();
+
         let mut first = None;
         for (member, tree) in members.iter().zip(&trees) {
             match (tree, first) {
@@ -226,6 +243,7 @@ fn differences(ensemble: &Ensemble, root: &str) -> Vec<String> {
                 }
             }
         }
+
         if found.is_empty() {
             break;
         }
@@ -281,12 +299,14 @@ impl ClientTask {
             };
             shared.last_write.record(client.member_id(), &requests, &replies);
             workload.learn_from_replies(&requests, &replies);
+
             match self.rng.u32(..400) {
                 0..12 => client.disconnect(),
                 12..16 => break,
                 16..18 if self.timeout_ms == SHORT_TIMEOUT_MS => return client.abandon(),
                 _ => {}
             }
+
             let millis = u64::try_from(self.pause.as_millis()).unwrap_or_default();
             std::thread::sleep(Duration::from_millis(self.rng.u64(..=2 * millis)));
         }

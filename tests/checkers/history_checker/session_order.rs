@@ -1,4 +1,4 @@
-//! Checks the guarantees that need only zxids and times.
+//! Checks the ordering guarantees that can be verified from zxids and times alone, without the log.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -16,12 +16,13 @@ pub(super) fn check(history: &History, bounds: &ZxidBounds, verdict: &mut Verdic
     early_ends(history, verdict);
 }
 
-/// Replies have the order of the requests, and the zxid never decreases, even across members.
+/// Replies arrive in the order of the requests, and the zxid never decreases, even across members.
 fn sessions(history: &History, verdict: &mut Verdict) {
     for (session_index, session) in history.sessions.iter().enumerate() {
         for text in &session.unexpected_messages {
             verdict.report(ViolationKind::ReplyOrder, None, format!("session {:#x}: {text}", session.id));
         }
+
         let mut highest = (session.open_zxid, None);
         let mut last_reply = (0, 0);
         let mut unanswered = None;
@@ -31,6 +32,7 @@ fn sessions(history: &History, verdict: &mut Verdict) {
                 unanswered = unanswered.or(Some((operation.connection, id)));
                 continue;
             };
+
             if let Some((_, earlier)) =
                 unanswered.take_if(|(connection, _)| *connection == operation.connection)
             {
@@ -40,6 +42,7 @@ fn sessions(history: &History, verdict: &mut Verdict) {
                 );
                 verdict.report(ViolationKind::ReplyOrder, Some(earlier), text);
             }
+
             if operation.connection == last_reply.0 && reply.place <= last_reply.1 {
                 let text = format!("answered before an earlier request: {}", history.describe(id));
                 verdict.report(ViolationKind::ReplyOrder, Some(id), text);
@@ -48,6 +51,7 @@ fn sessions(history: &History, verdict: &mut Verdict) {
                 operation.connection,
                 reply.place.max(if operation.connection == last_reply.0 { last_reply.1 } else { 0 }),
             );
+
             // Each write has its own zxid, even if it fails.
             let has_decreased =
                 reply.zxid < highest.0 || (operation.request.is_write() && reply.zxid == highest.0);
@@ -63,6 +67,7 @@ fn sessions(history: &History, verdict: &mut Verdict) {
     }
 }
 
+/// No two transactions have the same zxid.
 fn same_zxid(history: &History, verdict: &mut Verdict) {
     let mut by_zxid = HashMap::new();
     for session in history.sessions.iter().filter(|session| session.open_zxid > 0) {
@@ -71,6 +76,7 @@ fn same_zxid(history: &History, verdict: &mut Verdict) {
             verdict.report(ViolationKind::DuplicateZxid, None, format!("same zxid: {text}; {other}"));
         }
     }
+
     for (id, op) in history.ops().filter(|(_, op)| op.request.is_write()) {
         let Some(zxid) = op.zxid() else { continue };
         if let Some(other) = by_zxid.insert(zxid, history.describe(id)) {
@@ -83,6 +89,7 @@ fn same_zxid(history: &History, verdict: &mut Verdict) {
     }
 }
 
+/// A write or a sync comes after everything that any client knew when it was sent.
 fn real_time(history: &History, bounds: &ZxidBounds, verdict: &mut Verdict) {
     for (id, op) in history.ops() {
         let Some(zxid) = op.zxid() else { continue };
@@ -105,10 +112,12 @@ fn synced_reads(history: &History, bounds: &ZxidBounds, verdict: &mut Verdict) {
         let Some(sync) = id.op.checked_sub(1).map(|op| history.op(OperationId { op, ..id })) else {
             continue;
         };
+
         let is_read = matches!(read.request, Request::GetData(_) | Request::Exists(_) | Request::Children(_));
         let has_synced = matches!(sync.request, Request::Sync(_))
             && sync.reply.as_ref().is_some_and(|reply| reply.result.is_ok());
         let Some(zxid) = read.zxid().filter(|_| is_read && has_synced) else { continue };
+
         verdict.counts.synced_reads += 1;
         let shown = bounds.shown_before(sync.invoked);
         if zxid < shown {
@@ -145,6 +154,7 @@ fn sequences(history: &History, verdict: &mut Verdict) {
             }
         }
     }
+
     for (parent, mut names) in assigned {
         if deletable.contains(parent) {
             continue;

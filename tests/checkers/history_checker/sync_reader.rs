@@ -1,8 +1,9 @@
 //! Sends `sync` and a read to every member right after another member has acknowledged a write.
 //!
-//! The clients with random requests rarely ask a member that is cut off: they wait there for a
-//! write, and then leave. The readers send nothing while no write is acknowledged. So they are idle
-//! and still connected when a new leader acknowledges its first write.
+//! This catches stale reads from a deposed leader. The clients with random requests rarely read
+//! from a partitioned member: they block there on a write, and then leave. These readers send
+//! nothing while no write is being acknowledged, so they are idle and still connected when a new
+//! leader acknowledges its first write.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError};
@@ -15,7 +16,8 @@ use super::client::{RecordingClient, RoundContext};
 use super::history::{Answer, Reply, Request, Session};
 use super::round::LONG_TIMEOUT_MS;
 
-/// Readers that stay with each member. One of them may be waiting for a sync when a fault begins.
+/// The number of readers pinned to each member. One of them may be waiting for a sync when a fault
+/// begins.
 const PINNED_READERS: usize = 2;
 
 /// Longest pause of a reader between two reads, in milliseconds.
@@ -49,6 +51,7 @@ impl LastWrite {
                 Answer::Created(path, _) => Some(path.as_str()),
                 _ => request.parts().last().and_then(Request::path),
             };
+
             let mut last = self.write.lock().unwrap_or_else(PoisonError::into_inner);
             if let Some(path) = path.filter(|_| *zxid > last.zxid) {
                 *last = AcknowledgedWrite { zxid: *zxid, member, path: path.to_owned() };
@@ -81,7 +84,7 @@ pub(super) struct SyncReader {
 }
 
 impl SyncReader {
-    /// For each member, the readers that stay with it and one that moves.
+    /// For each member, its pinned readers and one reader that moves.
     pub(super) fn for_all_members(context: &RoundContext, root: &str, rng: &mut Rng) -> Vec<Self> {
         (0..context.members.len())
             .flat_map(|member| [Some(member); PINNED_READERS].into_iter().chain([None]))
@@ -125,6 +128,7 @@ impl SyncReader {
             if stop.load(Ordering::SeqCst) {
                 return Ok(());
             }
+
             let path = last_write.next_elsewhere(client.member_id()).unwrap_or_else(|| self.root.clone());
             let requests = vec![Request::Sync(path.clone()), Request::GetData(path)];
             client.send_all(requests.clone())?;

@@ -1,4 +1,4 @@
-//! Records the successive states of each path.
+//! Records the successive states of each path during the replay, to classify wrong replies.
 
 use std::collections::HashMap;
 use std::sync::Arc;

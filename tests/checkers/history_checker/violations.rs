@@ -1,4 +1,4 @@
-//! Kinds of violations, and the result of a check.
+//! Defines the kinds of violations that the history checker reports, and the result of a check.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -97,7 +97,7 @@ pub struct OperationCounts {
 }
 
 impl OperationCounts {
-    /// Adds the counts of another history.
+    /// Adds the counts of `other`.
     pub fn add(&mut self, other: &Self) {
         self.sessions += other.sessions;
         self.connections += other.connections;
@@ -162,6 +162,7 @@ impl fmt::Display for Verdict {
         if self.violations.is_empty() {
             return f.write_str("; no violations");
         }
+
         write!(f, "\n{} violations: {:?}", self.violations.len(), self.count_by_kind())?;
         for violation in self.violations.iter().take(8) {
             write!(f, "\n  {:?}: {}", violation.kind, violation.text)?;

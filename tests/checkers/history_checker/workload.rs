@@ -1,4 +1,6 @@
-//! Generates random client requests from a seed. They use few znodes, so that clients conflict.
+//! Generates random client requests from a seed.
+//!
+//! The requests use only a few znodes, so that clients conflict.
 
 use fastrand::Rng;
 
@@ -28,6 +30,7 @@ pub fn create_permanent_znodes(root: &str) -> Vec<Request> {
     let mut paths = vec![root.to_owned()];
     paths.extend(["n", "d", "e", "k"].map(|name| format!("{root}/{name}")));
     paths.extend(["p0", "p1"].map(|name| format!("{root}/{name}")));
+
     let create = |path: String| Request::Create {
         data: format!("first of {path}"),
         path,
@@ -41,14 +44,12 @@ pub fn create_permanent_znodes(root: &str) -> Vec<Request> {
 impl Workload {
     /// `number` must be unique in the round.
     pub fn new(root: &str, number: u64) -> Self {
-        let versions = Vec::new();
-        let own_sequential_znodes = Vec::new();
         Self {
             root: root.to_owned(),
             data_prefix: format!("s{number}"),
             data_count: 0,
-            versions,
-            own_sequential_znodes,
+            versions: Vec::new(),
+            own_sequential_znodes: Vec::new(),
         }
     }
 
@@ -58,6 +59,7 @@ impl Workload {
             let path = self.random_znode(rng);
             return vec![Request::Sync(path.clone()), Request::GetData(path)];
         }
+
         let burst = if rng.bool() { 1 } else { rng.usize(1..=4) };
         (0..burst).map(|_| self.next_request(rng)).collect()
     }
@@ -84,6 +86,7 @@ impl Workload {
                 _ => {}
             }
         }
+
         let surplus = self.versions.len().saturating_sub(8);
         self.versions.drain(..surplus);
     }
@@ -92,6 +95,7 @@ impl Workload {
         if self.own_sequential_znodes.len() > SEQUENTIAL_ZNODES_MAX {
             return Request::Delete { path: self.own_sequential_znodes.remove(0), version: -1 };
         }
+
         match rng.u32(..100) {
             0..22 => self.random_set_data(rng),
             22..34 => self.random_create(rng),
@@ -140,12 +144,14 @@ impl Workload {
     fn random_multi(&mut self, rng: &mut Rng) -> Request {
         let data = self.next_data(rng);
         let set = |path: String, data: &String| Request::SetData { path, data: data.clone(), version: -1 };
+
         let mut parts = match rng.u8(..3) {
             0 => vec![self.random_create(rng), set(self.random_temporary_znode(rng), &data)],
             // Two znodes that are always written together: a client that sees one write must see
             // the other.
             _ => ["p0", "p1"].map(|name| set(format!("{}/{name}", self.root), &data)).to_vec(),
         };
+
         if let Some((path, version)) = self.versions.pop().filter(|_| rng.u8(..3) == 0) {
             parts.insert(0, Request::Check { path, version });
         }
@@ -160,7 +166,7 @@ impl Workload {
         }
     }
 
-    /// A znode that is created and deleted again and again.
+    /// A znode that is created and deleted repeatedly.
     fn random_temporary_znode(&mut self, rng: &mut Rng) -> String {
         let root = &self.root;
         let number = rng.usize(..ZNODES);

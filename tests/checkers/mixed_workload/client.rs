@@ -1,4 +1,4 @@
-//! Keeps one session of a crowd, and applies the oracles to all that it receives.
+//! Runs one session of a mixed workload, and checks everything that it receives.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -16,20 +16,20 @@ use tokio::time::{Instant, sleep};
 use super::events::{ReceivedEvents, awaited_path, value_path};
 use super::link::Link;
 use super::profile::{Fate, Pace, Profile};
-use super::{Board, Scene};
+use super::{Progress, Shared};
 
 const SET_WATCHES_XID: i32 = -8;
 const RECURSIVE: i32 = 1;
 
-/// For how long a member may send after it knows that the session has ended.
+/// How long a member may keep sending after it knows that the session has ended.
 const LATE_DATA_MAX: Duration = Duration::from_secs(1);
 
 /// The session has ended.
 pub(super) struct Expired;
 
-/// One client of a crowd.
+/// One client of a mixed workload.
 pub(super) struct Client {
-    scene: Arc<Scene>,
+    shared: Arc<Shared>,
     number: usize,
     profile: Profile,
     random: Rng,
@@ -37,23 +37,23 @@ pub(super) struct Client {
     member: usize,
     link: Option<Link>,
     next_xid: i32,
-    /// A new connection repeats these requests.
+    /// The requests to resend after a reconnect.
     unanswered: VecDeque<(i32, Op)>,
     recursive_watches: Vec<&'static str>,
     events: ReceivedEvents,
     has_met_fate: bool,
     /// When its member gave the session to a second connection.
-    ousted_at: Arc<OnceLock<Instant>>,
+    evicted_at: Arc<OnceLock<Instant>>,
     has_violation: bool,
     /// The longest time for which this process was too busy to run the client.
     longest_delay: Duration,
 }
 
 impl Client {
-    pub(super) fn new(scene: Arc<Scene>, number: usize, profile: Profile) -> Self {
-        let timeout_ms = scene.settings.timeout.as_millis().try_into().expect("a timeout is short");
+    pub(super) fn new(shared: Arc<Shared>, number: usize, profile: Profile) -> Self {
+        let timeout_ms = shared.settings.timeout.as_millis().try_into().expect("a timeout is short");
         Self {
-            scene,
+            shared,
             number,
             profile,
             random: Rng::with_seed(number as u64),
@@ -65,49 +65,51 @@ impl Client {
             recursive_watches: Vec::new(),
             events: ReceivedEvents::default(),
             has_met_fate: false,
-            ousted_at: Arc::default(),
+            evicted_at: Arc::default(),
             has_violation: false,
             longest_delay: Duration::ZERO,
         }
     }
 
-    /// Runs until the crowd or the session ends. Returns itself, because the connection of a dead
-    /// client must stay open.
+    /// Runs until the workload or the session ends. Returns itself, because the connection of a
+    /// dead client must stay open.
     pub(super) async fn run(mut self) -> Self {
-        self.scene.board().running.insert(self.number, self.profile);
+        self.shared.progress().running.insert(self.number, self.profile);
         let outcome = self.live().await;
-        self.scene.board().running.remove(&self.number);
+        self.shared.progress().running.remove(&self.number);
 
         if let Err(Expired) = outcome {
-            self.scene.board().report.ended_sessions += 1;
-            if self.profile.keeps_session(self.scene.settings.has_faults) {
+            self.shared.progress().report.ended_sessions += 1;
+            if self.profile.keeps_session(self.shared.settings.has_faults) {
                 self.has_violation = false;
                 self.report("has lost its session");
             }
         }
-        self.scene.board().report.events += self.events.changes;
+        self.shared.progress().report.events += self.events.changes;
         self
     }
 
     async fn live(&mut self) -> Result<(), Expired> {
         let prepared = self.prepare().await;
-        self.scene.board().ready += 1;
+        self.shared.progress().ready += 1;
         prepared?;
-        self.idle_until(|board| board.began_at.is_some()).await?;
+        self.idle_until(|progress| progress.began_at.is_some()).await?;
 
         let path = value_path(self.number);
-        let value_bytes = self.scene.settings.value_bytes;
+        let value_bytes = self.shared.settings.value_bytes;
         let reads = (0..self.profile.reads).map(|_| Op::get_data(&path, false));
         let writes = (0..self.profile.writes).map(|_| Op::set_data(&path, &vec![7; value_bytes], -1));
+
         let batch: Vec<_> = reads.chain(writes).collect();
-        while !self.scene.board().is_over {
+
+        while !self.shared.progress().is_over {
             self.call_all(batch.clone()).await?;
-            let rest_until = Instant::now() + self.scene.settings.timeout / 2;
-            self.idle_until(|board| board.is_over || Instant::now() >= rest_until).await?;
+            let rest_until = Instant::now() + self.shared.settings.timeout / 2;
+            self.idle_until(|progress| progress.is_over || Instant::now() >= rest_until).await?;
         }
 
         self.call_all(vec![Op::sync("/"), Op::exists("/", false)]).await?;
-        let expected = if self.profile.listens { self.scene.settings.changes } else { 0 };
+        let expected = if self.profile.listens { self.shared.settings.changes } else { 0 };
         let ReceivedEvents { changes, awaited, .. } = &self.events;
         if *changes != expected || !awaited.is_empty() {
             self.report(format!(
@@ -146,9 +148,9 @@ impl Client {
         Ok(())
     }
 
-    /// Only reads and pings.
-    pub(super) async fn idle_until(&mut self, is_done: impl Fn(&Board) -> bool) -> Result<(), Expired> {
-        while !is_done(&self.scene.board()) {
+    /// Only reads from the socket and sends pings, until `is_done`.
+    pub(super) async fn idle_until(&mut self, is_done: impl Fn(&Progress) -> bool) -> Result<(), Expired> {
+        while !is_done(&self.shared.progress()) {
             self.step().await?;
         }
         Ok(())
@@ -158,22 +160,22 @@ impl Client {
         self.meet_fate().await?;
         let Some(mut link) = self.link.take() else { return self.connect().await };
 
-        let until = Instant::now() + self.scene.settings.timeout / 16;
+        let until = Instant::now() + self.shared.settings.timeout / 16;
         let transferred = link.transfer(until).await;
         self.longest_delay = self.longest_delay.max(until.elapsed());
 
         if let Err(error) = transferred {
-            self.scene.board().report.disconnects += 1;
-            if self.profile.keeps_connection(self.scene.settings.has_faults) {
+            self.shared.progress().report.disconnects += 1;
+            if self.profile.keeps_connection(self.shared.settings.has_faults) {
                 self.report(format!("has lost its connection: {error}"));
             }
             drop(link);
             self.choose_next_member();
 
-            // kazoo waits for a random time. Without that, clients whose batches fit into a member
-            // only one at a time would repeat them together for ever.
+            // kazoo backs off for a random time. Without that, clients whose batches fit into a
+            // member's memory only one at a time would retry in lockstep forever.
             if self.profile.pace == Pace::OneThread {
-                sleep(self.scene.settings.timeout.mul_f32(self.random.f32() / 8.0)).await;
+                sleep(self.shared.settings.timeout.mul_f32(self.random.f32() / 8.0)).await;
             }
             return Ok(());
         }
@@ -190,7 +192,7 @@ impl Client {
 
     async fn connect(&mut self) -> Result<(), Expired> {
         self.request.last_zxid = self.events.last_zxid;
-        let opened = Link::open(&self.scene, self.member, self.profile.pace, &self.request).await;
+        let opened = Link::open(&self.shared, self.member, self.profile.pace, &self.request).await;
         let Some((mut link, response)) = opened else {
             self.choose_next_member();
             sleep(Duration::from_millis(100)).await;
@@ -216,13 +218,13 @@ impl Client {
 
     fn choose_next_member(&mut self) {
         if self.profile.fate != Fate::Stays {
-            self.member = (self.member + 1) % self.scene.settings.members;
+            self.member = (self.member + 1) % self.shared.settings.members;
         }
     }
 
     fn receive(&mut self, packet: Packet) -> Result<(), String> {
         match packet {
-            // Java takes no zxid from the reply to a ping.
+            // The Java client ignores the zxid in the reply to a ping.
             Packet::Reply(reply) if reply.xid < 0 && reply.err == 0 => {}
             Packet::Reply(reply) => {
                 self.events.last_zxid = self.events.last_zxid.max(reply.zxid);
@@ -245,7 +247,7 @@ impl Client {
                     }
                     ("/locks", Ok(_), Some(EventKind::Created)) => {}
                     ("/locks", Ok(holder), Some(EventKind::Deleted)) => {
-                        self.scene.board().freed_at.entry(holder).or_insert_with(Instant::now);
+                        self.shared.progress().freed_at.entry(holder).or_insert_with(Instant::now);
                     }
                     _ => return Err(format!("received an invented event {kind} at {path}")),
                 }
@@ -254,56 +256,59 @@ impl Client {
         Ok(())
     }
 
-    /// A library takes any data for a sign that it still holds its lock.
+    /// Checks that no data arrives too late. A library treats any data as a sign that it still
+    /// holds its lock.
     fn check_last_data(&mut self, heard_at: Instant) {
         if !self.profile.is_prompt() {
             return;
         }
 
         if self.profile.fate == Fate::IsOusted {
-            if self.ousted_at.get().is_some_and(|at| heard_at > *at + LATE_DATA_MAX) {
+            if self.evicted_at.get().is_some_and(|at| heard_at > *at + LATE_DATA_MAX) {
                 self.report("receives data long after its session has left the connection");
             }
-        } else if self.scene.board().freed_at.get(&self.number).is_some_and(|at| heard_at > *at) {
+        } else if self.shared.progress().freed_at.get(&self.number).is_some_and(|at| heard_at > *at) {
             self.report("hears from its member while its lock is free, so that has two holders");
         }
     }
 
+    /// Carries out the client's [`Fate`], once its time has come.
     async fn meet_fate(&mut self) -> Result<(), Expired> {
         let fate = self.profile.fate;
         if self.has_met_fate {
             return if fate == Fate::IsOusted && self.link.is_none() { Err(Expired) } else { Ok(()) };
         }
-        if self.scene.board().began_at.is_none_or(|at| at.elapsed() < self.profile.fate_after) {
+        if self.shared.progress().began_at.is_none_or(|at| at.elapsed() < self.profile.fate_after) {
             return Ok(());
         }
 
         self.has_met_fate = true;
         match fate {
             Fate::Lives | Fate::Stays => {}
-            Fate::Pauses => sleep(self.scene.settings.timeout / 4).await,
+            Fate::Pauses => sleep(self.shared.settings.timeout / 4).await,
             Fate::Moves => self.link = None,
-            Fate::IsOusted if self.link.is_some() => drop(tokio::spawn(self.oust())),
+            Fate::IsOusted if self.link.is_some() => drop(tokio::spawn(self.take_over_session())),
             Fate::IsOusted | Fate::Dies => return Err(Expired),
         }
         Ok(())
     }
 
-    /// Takes the session at the same member, so that the response shows what that member knows.
-    fn oust(&self) -> impl Future<Output = ()> + use<> {
-        let scene = self.scene.clone();
+    /// Takes over the session and closes it. This uses the same member, so that the response shows
+    /// what that member knows.
+    fn take_over_session(&self) -> impl Future<Output = ()> + use<> {
+        let shared = self.shared.clone();
         let request = self.request.clone();
-        let ousted_at = self.ousted_at.clone();
+        let evicted_at = self.evicted_at.clone();
         let member = self.member;
 
         async move {
-            let Some((mut link, _)) = Link::open(&scene, member, Pace::Fast, &request).await else { return };
+            let Some((mut link, _)) = Link::open(&shared, member, Pace::Fast, &request).await else { return };
             link.send(1, &Op::close_session());
             while link.transfer(Instant::now() + LATE_DATA_MAX).await.is_ok() {
                 while let Some(frame) = link.next_frame() {
                     // The connect response and the reply to a ping can precede the attach.
                     if !frame.starts_with(&PING_XID.to_be_bytes()) {
-                        ousted_at.get_or_init(Instant::now);
+                        evicted_at.get_or_init(Instant::now);
                     }
                 }
             }
@@ -313,10 +318,10 @@ impl Client {
     /// Reports the first violation of this client.
     fn report(&mut self, violation: impl Display) {
         if !std::mem::replace(&mut self.has_violation, true) {
-            let mut board = self.scene.board();
-            let after = board.began_at.map(|at| at.elapsed()).unwrap_or_default();
+            let mut progress = self.shared.progress();
+            let after = progress.began_at.map(|at| at.elapsed()).unwrap_or_default();
             let Self { number, longest_delay, profile, .. } = &*self;
-            board.report.violations.push(format!("client {number} {violation}, after {after:.1?}, itself late by {longest_delay:.1?}: {profile:?}"));
+            progress.report.violations.push(format!("client {number} {violation}, after {after:.1?}, itself late by {longest_delay:.1?}: {profile:?}"));
         }
     }
 }

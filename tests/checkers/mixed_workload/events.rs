@@ -1,4 +1,4 @@
-//! Names the znodes of a crowd, and checks the events that one client receives for them.
+//! Names the znodes of a mixed workload, and checks the events that one client receives for them.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ pub(super) fn value_path(client: usize) -> String {
 /// The events of one session.
 #[derive(Debug, Default)]
 pub(super) struct ReceivedEvents {
-    /// The number of different changes of the burst.
+    /// The number of distinct changes of the burst that were received.
     pub(super) changes: usize,
     /// The one-shot watches that have not fired.
     pub(super) awaited: BTreeSet<usize>,
@@ -28,7 +28,7 @@ pub(super) struct ReceivedEvents {
     pub(super) last_zxid: i64,
     /// The zxid and the znode of the newest change.
     newest: (i64, usize),
-    /// The same for the present connection.
+    /// The same for the current connection.
     newest_here: (i64, usize),
 }
 
@@ -80,6 +80,7 @@ mod tests {
             if reconnects {
                 events.reconnected();
             }
+
             assert_eq!(events.changed(5, index).is_ok(), is_right);
         }
     }

@@ -18,9 +18,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
 
 use super::profile::Pace;
-use super::{Scene, WorkloadStream};
+use super::{Shared, WorkloadStream};
 
-/// A thousand clients may share one thread, and each waits for a read of all others.
+/// The most that a fast client reads at once. A thousand clients may share one thread, and each has
+/// to wait for one read by all the others.
 const FAST_READ_BYTES: usize = 64 << 10;
 
 /// One connection.
@@ -34,7 +35,7 @@ pub(super) struct Link {
     sent_at: Instant,
     /// When bytes last arrived.
     pub(super) heard_at: Instant,
-    /// When the socket first took bytes after that.
+    /// When the socket first accepted outgoing bytes after `heard_at`.
     asked_at: Option<Instant>,
     next_read_at: Instant,
 }
@@ -42,15 +43,16 @@ pub(super) struct Link {
 impl Link {
     /// Sends a connect request, and waits for the response.
     pub(super) async fn open(
-        scene: &Scene,
+        shared: &Shared,
         member: usize,
         pace: Pace,
         request: &ConnectRequest,
     ) -> Option<(Self, ConnectResponse)> {
-        let timeout = scene.settings.timeout;
+        let timeout = shared.settings.timeout;
         let now = Instant::now();
         let until = now + timeout / 3;
-        let stream = timeout_at(until, scene.network.dial(member, pace != Pace::Fast)).await.ok()??;
+        let stream = timeout_at(until, shared.network.dial(member, pace != Pace::Fast)).await.ok()??;
+
         let mut link = Self {
             stream,
             pace,
@@ -108,8 +110,8 @@ impl Link {
         Ok(())
     }
 
-    /// A library pings after a third of its timeout, and waits another third for the reply. A ping
-    /// that this process was too busy to send in time gets that third too.
+    /// A library pings after a third of its timeout, and waits another third for the reply. If this
+    /// process was too busy to send the ping in time, the member still gets that full third.
     fn is_member_silent(&self) -> bool {
         self.heard_at.elapsed() > self.timeout * 2 / 3
             && self.asked_at.is_none_or(|at| at.elapsed() > self.timeout / 3)
@@ -119,6 +121,7 @@ impl Link {
         let now = Instant::now();
         let mut has_moved = false;
         let mut is_within_request = false;
+
         if let Some(request) = self.unsent.front_mut() {
             if pin!(self.stream.write_buf(request)).poll(cx)?.is_ready() {
                 self.sent_at = now;

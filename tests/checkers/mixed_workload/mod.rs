@@ -1,9 +1,10 @@
-//! Runs a random crowd of clients, and judges what each of them has seen.
+//! Runs a random mix of clients against overloaded members, and checks what each client has seen.
 //!
-//! A limit that protects a member from one client can harm another. So a crowd mixes them
-//! ([`profile`]): fast, slow, distant and paused readers, clients that block in a write, large
-//! values and many watches. One more client writes a burst of changes, which most others watch.
-//! Each [`client`] holds a lock, and pings and reconnects as a library does over its [`link`].
+//! A limit that protects a member from one client can harm another. So the workload mixes many
+//! kinds of client ([`profile`]): fast, slow, distant and paused readers, clients that block in a
+//! write, and clients with large values or many watches. One more client writes a burst of changes,
+//! which most others watch. Each [`client`] holds a lock, and pings and reconnects over its
+//! [`link`] as a library does.
 //!
 //! The oracles apply to every client:
 //!
@@ -13,8 +14,8 @@
 //! * The lock of a dead client becomes free.
 //! * Each watch receives all its [`events`], in order, and before a reply that shows the change.
 //!
-//! A crowd needs only tokio's clock and a [`Network`]. So the same code runs in the simulation and
-//! against real members.
+//! The workload needs only tokio's clock and a [`Network`], so the same code runs in the simulation
+//! and against real members.
 
 mod client;
 mod events;
@@ -36,7 +37,7 @@ use profile::{Fate, Profile};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
-/// Session timeouts after which a crowd that has not finished counts as starved.
+/// The number of session timeouts after which an unfinished workload counts as starved.
 const TIMEOUTS_MAX: u32 = 40;
 
 /// A stream to a member.
@@ -53,12 +54,12 @@ pub trait Network: Send + Sync {
     fn dial(&self, member: usize, is_narrow: bool) -> Dialing<'_>;
 }
 
-/// The size of a crowd.
+/// The size of a mixed workload.
 #[derive(Clone, Debug)]
 pub struct WorkloadSettings {
     /// The number of members.
     pub members: usize,
-    /// The member at which most clients begin.
+    /// The member to which most clients connect first.
     pub crowded_member: usize,
     /// The number of clients.
     pub clients: usize,
@@ -78,28 +79,29 @@ pub struct WorkloadSettings {
     pub has_faults: bool,
 }
 
-/// What the clients of a crowd have seen together.
+/// The combined result of all clients.
 #[derive(Clone, Debug, Default)]
 pub struct WorkloadReport {
-    /// The broken promises.
+    /// The violated guarantees.
     pub violations: Vec<String>,
     /// The events that were checked.
     pub events: usize,
     /// The connections that were lost.
     pub disconnects: usize,
-    /// The sessions that have ended before the crowd, rightly or not.
+    /// The sessions that ended before the workload did, whether or not they should have.
     pub ended_sessions: usize,
 }
 
 /// What the clients share.
-struct Scene {
+struct Shared {
     settings: WorkloadSettings,
     network: Box<dyn Network>,
-    board: Mutex<Board>,
+    progress: Mutex<Progress>,
 }
 
+/// The progress of the workload, which all clients read and update.
 #[derive(Default)]
-struct Board {
+struct Progress {
     report: WorkloadReport,
     /// The number of clients that have their lock and their watches.
     ready: usize,
@@ -113,13 +115,13 @@ struct Board {
     freed_at: BTreeMap<usize, Instant>,
 }
 
-impl Scene {
-    fn board(&self) -> MutexGuard<'_, Board> {
-        self.board.lock().expect("no client panics")
+impl Shared {
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().expect("no client panics")
     }
 }
 
-/// Runs a crowd on an empty tree. `faults` begins together with the load.
+/// Runs a mixed workload on an empty tree. `faults` begins together with the load.
 pub async fn run(
     seed: u64,
     settings: WorkloadSettings,
@@ -127,10 +129,10 @@ pub async fn run(
     faults: impl Future<Output = ()>,
 ) -> WorkloadReport {
     let time_max = settings.timeout * TIMEOUTS_MAX;
-    let scene = Arc::new(Scene { settings, network, board: Mutex::default() });
-    let outcome = tokio::time::timeout(time_max, direct(seed, &scene, faults)).await;
+    let shared = Arc::new(Shared { settings, network, progress: Mutex::default() });
+    let outcome = tokio::time::timeout(time_max, drive(seed, &shared, faults)).await;
 
-    let mut report = scene.board().report.clone();
+    let mut report = shared.progress().report.clone();
     match outcome {
         Ok(Ok(())) => {}
         Ok(Err(client::Expired)) => report.violations.push("the writer has lost its session".to_owned()),
@@ -138,32 +140,34 @@ pub async fn run(
             let waits = |(number, profile)| format!("client {number} waits after {time_max:?}: {profile:?}");
             report
                 .violations
-                .push(format!("the crowd does not end, with {} disconnects", report.disconnects));
-            report.violations.extend(scene.board().running.iter().map(waits));
+                .push(format!("the workload does not end, with {} disconnects", report.disconnects));
+            report.violations.extend(shared.progress().running.iter().map(waits));
         }
     }
     report
 }
 
-async fn direct(
+/// Prepares the tree, starts the clients, writes the burst, and checks that dead clients lose their
+/// locks.
+async fn drive(
     seed: u64,
-    scene: &Arc<Scene>,
+    shared: &Arc<Shared>,
     faults: impl Future<Output = ()>,
 ) -> Result<(), client::Expired> {
-    let settings = &scene.settings;
+    let settings = &shared.settings;
     let mut random = Rng::with_seed(seed);
-    let mut writer = Client::new(scene.clone(), settings.clients, Profile::writer(settings));
+    let mut writer = Client::new(shared.clone(), settings.clients, Profile::writer(settings));
     writer.call_all(initial_znodes(settings)).await?;
     writer.prepare().await?;
 
     let profiles: Vec<_> =
         (0..settings.clients).map(|number| Profile::draw(&mut random, number, settings)).collect();
-    let spawn = |(number, profile)| tokio::spawn(Client::new(scene.clone(), number, profile).run());
+    let spawn = |(number, profile)| tokio::spawn(Client::new(shared.clone(), number, profile).run());
     let tasks: Vec<_> = profiles.iter().copied().enumerate().map(spawn).collect();
-    writer.idle_until(|board| board.ready == settings.clients).await?;
+    writer.idle_until(|progress| progress.ready == settings.clients).await?;
 
     let began_at = Instant::now();
-    scene.board().began_at = Some(began_at);
+    shared.progress().began_at = Some(began_at);
     let has_healed = std::cell::Cell::new(false);
     let load = async {
         writer.call_all(burst(settings)).await?;
@@ -174,13 +178,19 @@ async fn direct(
         has_healed.set(true);
     };
     tokio::join!(load, faults).0?;
-    scene.board().is_over = true;
+    shared.progress().is_over = true;
 
     let free_by = Instant::now() + 3 * settings.timeout;
-    for (number, _) in profiles.iter().enumerate().filter(|(_, it)| it.fate == Fate::Dies) {
-        writer.idle_until(|board| board.freed_at.contains_key(&number) || Instant::now() > free_by).await?;
-        if !scene.board().freed_at.contains_key(&number) {
-            scene.board().report.violations.push(format!("too late: dead client {number} keeps its lock"));
+    for (number, _) in profiles.iter().enumerate().filter(|(_, profile)| profile.fate == Fate::Dies) {
+        writer
+            .idle_until(|progress| progress.freed_at.contains_key(&number) || Instant::now() > free_by)
+            .await?;
+        if !shared.progress().freed_at.contains_key(&number) {
+            shared
+                .progress()
+                .report
+                .violations
+                .push(format!("too late: dead client {number} keeps its lock"));
         }
     }
 
@@ -198,7 +208,8 @@ fn initial_znodes(settings: &WorkloadSettings) -> Vec<Op> {
     let parents = ["/locks", "/changed", "/awaited", "/values"].map(create);
     let changed = (0..CHANGES_PER_WRITE).map(|index| create(&changed_path(index)));
     let value = vec![7; settings.value_bytes];
-    let values = (0..settings.heavy_clients).map(|it| Op::create(&value_path(it), &value, PERSISTENT));
+    let values =
+        (0..settings.heavy_clients).map(|client| Op::create(&value_path(client), &value, PERSISTENT));
     parents.into_iter().chain(changed).chain(values).collect()
 }
 
@@ -208,6 +219,7 @@ fn burst(settings: &WorkloadSettings) -> Vec<Op> {
         let version = i32::try_from(number / CHANGES_PER_WRITE).expect("a burst is short");
         Op::set_data(&changed_path(number % CHANGES_PER_WRITE), b"", version)
     };
+
     let changes: Vec<_> = (0..settings.changes).map(change).collect();
     let creates: Vec<_> = (0..settings.watches).map(|index| create(&awaited_path(index))).collect();
     changes.chunks(CHANGES_PER_WRITE).chain(creates.chunks(CHANGES_PER_WRITE)).map(Op::multi).collect()

@@ -1,4 +1,4 @@
-//! Draws the behaviour of one client.
+//! Chooses the random behaviour of one client of a mixed workload.
 
 use std::time::Duration;
 
@@ -22,13 +22,13 @@ pub(super) enum Pace {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     Lives,
-    /// It stands still for a quarter of its timeout.
+    /// It pauses for a quarter of its timeout.
     Pauses,
     /// It drops its connection, and reconnects.
     Moves,
-    /// It stands still for ever, and its connection stays open.
+    /// It hangs forever, and its connection stays open.
     Dies,
-    /// A second connection takes its session and closes it.
+    /// A second connection takes over its session and closes it.
     IsOusted,
     /// It knows only one member.
     Stays,
@@ -40,7 +40,7 @@ pub(super) struct Profile {
     pub(super) first_member: usize,
     pub(super) pace: Pace,
     pub(super) fate: Fate,
-    /// The time from the beginning of the load to its fate.
+    /// How long after the start of the load its [`Fate`] occurs.
     pub(super) fate_after: Duration,
     /// Whether it has a recursive watch for the burst.
     pub(super) listens: bool,
@@ -103,7 +103,7 @@ impl Profile {
         self.pace == Pace::Fast && self.fate != Fate::Pauses
     }
 
-    /// Whether its session must live. Old data in its buffers can hide a failed member from a
+    /// Whether its session must survive. Old data in its buffers can hide a failed member from a
     /// client for longer than its timeout.
     pub(super) fn keeps_session(&self, has_faults: bool) -> bool {
         match self.fate {
@@ -113,7 +113,7 @@ impl Profile {
         }
     }
 
-    /// Whether its connection must last. A member that lacks memory may close a client that does
+    /// Whether its connection must survive. A member that lacks memory may close a client that does
     /// not read.
     pub(super) fn keeps_connection(&self, has_faults: bool) -> bool {
         let may_block = self.pace == Pace::OneThread && self.writes > 0;

@@ -1,4 +1,8 @@
-//! Compares the received events of every session with the expected ones. This is a pure function.
+//! Compares the events that each session received with those that it should have received.
+//!
+//! This is a pure function of the recorded history. `expected_events` computes what each session's
+//! watches require. This file walks through the session's observations, and reports events that
+//! are missing, late, out of order, repeated or unexpected.
 
 use std::collections::{HashMap, HashSet};
 
@@ -62,6 +66,7 @@ pub struct Verdict {
 pub fn check(paths: &Paths, history: &History) -> Verdict {
     let mut result = Verdict::default();
     result.counts.changes = history.changes.len() as u64;
+
     let index = ChangeIndex::new(paths, &history.changes);
     for (session, log) in history.sessions.iter().enumerate() {
         let mut check =
@@ -69,6 +74,7 @@ pub fn check(paths: &Paths, history: &History) -> Verdict {
         check.run();
         check.finish(&mut result);
     }
+
     result
 }
 
@@ -136,22 +142,20 @@ impl<'a> SessionCheck<'a> {
                 }
                 None => {
                     by_path.entry(event.path).or_default().push(position);
-                    let is_replaced = false;
-                    let is_late = false;
-                    let received_late = 0;
                     events.push(EventState {
                         expected: event,
                         count: 1,
                         received: 0,
                         received_on: (0, 0),
                         is_remembered: false,
-                        is_replaced,
-                        is_late,
-                        received_late,
+                        is_replaced: false,
+                        is_late: false,
+                        received_late: 0,
                     });
                 }
             }
         }
+
         Self {
             paths,
             session,
@@ -190,11 +194,11 @@ impl<'a> SessionCheck<'a> {
                 }
                 Observation::EventReceived { kind, path, .. } => self.event_received_without_zxid(kind, path),
                 Observation::InvalidEvent(ref text) => self.report(ViolationKind::Unexpected, None, text),
-                // A reply ahead of its turn shows no state.
+                // An early reply bypasses the mailbox, and shows no state.
                 Observation::ReplyReceived { zxid: 0, op, .. }
                     if is_watch_list(op) || op == OpCode::Ping as i32 => {}
-                // This reply may repeat the zxid that the client has named, which ignores pings. A
-                // newer one would cost it the events for the rest of its list.
+                // This reply may repeat the zxid of the connect request, which ignores pings. With
+                // a newer zxid, the client could lose the events for the rest of its watch list.
                 Observation::ReplyReceived { zxid, op, .. }
                     if is_watch_list(op) && (self.connect_zxid..self.highest_zxid).contains(&zxid) =>
                 {
@@ -224,9 +228,11 @@ impl<'a> SessionCheck<'a> {
         let last_event = self.last_event;
         let highest_zxid = self.highest_zxid;
         self.last_event = self.last_event.max(zxid);
+
         let Some(&position) = self.by_event.get(&(zxid, kind, path)) else {
             return self.unexpected_event(zxid, kind, path);
         };
+
         let connection = self.connection;
         let connect_zxid = self.connect_zxid;
         let state = &mut self.events[position];
@@ -238,22 +244,26 @@ impl<'a> SessionCheck<'a> {
                 self.rewound.insert(path);
             }
         }
+
         let is_rewound = kind != EventKind::ChildrenChanged && self.rewound.contains(&path);
         let is_new = received_here > state.received && received_here <= state.count;
         let requirement = state.expected.requirement;
         state.received = state.received.max(received_here).min(state.count);
-        let late = is_new && zxid <= highest_zxid;
-        let disordered = zxid < last_event;
-        if late || disordered {
+        let is_after_reply = is_new && zxid <= highest_zxid;
+        let is_out_of_order = zxid < last_event;
+        if is_after_reply || is_out_of_order {
             state.is_late = true;
         }
+
         if !is_new {
-            if received_here <= state.count && zxid > connect_zxid {
-                self.counts.repeated += 1;
-            } else if state.received_late < state.expected.late_replicated_watches
+            let may_repeat_after_reconnect = received_here <= state.count && zxid > connect_zxid;
+            let may_repeat_for_late_watch = state.received_late < state.expected.late_replicated_watches
                 && connection >= state.expected.late_from_connection
-                && (received_here <= state.count || !state.is_remembered || is_rewound)
-            {
+                && (received_here <= state.count || !state.is_remembered || is_rewound);
+
+            if may_repeat_after_reconnect {
+                self.counts.repeated += 1;
+            } else if may_repeat_for_late_watch {
                 state.received_late += 1;
                 state.is_late = true;
                 return;
@@ -266,26 +276,29 @@ impl<'a> SessionCheck<'a> {
                 return self.report_event(ViolationKind::Duplicate, (zxid, kind, path), repetition);
             }
         }
+
         if requirement < Requirement::Required {
             return;
         }
-        if late {
+        if is_after_reply {
             let reason = format!("after a reply with zxid {highest_zxid:#x}");
             self.report_event(ViolationKind::AfterReply, (zxid, kind, path), &reason);
-        } else if disordered && self.connected_at.is_none_or(|since| at < since + WATCH_LIST_WAIT_MS) {
+        } else if is_out_of_order && self.connected_at.is_none_or(|since| at < since + WATCH_LIST_WAIT_MS) {
             let reason = format!("after an event with zxid {last_event:#x}");
             self.report_event(ViolationKind::OutOfOrder, (zxid, kind, path), &reason);
         }
     }
 
-    /// Handles an event without a zxid, which a member derives from a comparison of Stats or sends
-    /// as an older version. It counts as the first expected event of its type that it can be.
+    /// Handles an event without a zxid. A member sends one if it derives the event by comparing
+    /// Stats, or if it runs an older version. It counts as the first expected event that it can
+    /// match.
     fn event_received_without_zxid(&mut self, kind: EventKind, path: PathId) {
         self.counts.events += 1;
         let highest_zxid = self.highest_zxid;
         let connect_zxid = self.connect_zxid;
         let connection = self.connection;
         let positions = self.by_path.get(&path).map_or(&[][..], Vec::as_slice);
+
         let fits = |state: &EventState| {
             state.expected.kind == kind && state.expected.zxid > highest_zxid && state.received < state.count
         };
@@ -296,6 +309,7 @@ impl<'a> SessionCheck<'a> {
             state.received_on = (connection, state.received);
             return;
         }
+
         let is_repetition = |state: &EventState| {
             state.expected.kind == kind
                 && state.expected.zxid > connect_zxid
@@ -312,6 +326,7 @@ impl<'a> SessionCheck<'a> {
 
     fn unexpected_event(&mut self, zxid: i64, kind: EventKind, path: PathId) {
         let positions = self.by_path.get(&path).map_or(&[][..], Vec::as_slice);
+
         let is_pending = |state: &EventState| {
             let ExpectedEvent { zxid: expected, watch, requirement, .. } = state.expected;
             watch.is_one_shot()
@@ -320,6 +335,7 @@ impl<'a> SessionCheck<'a> {
                 && state.received == 0
                 && !state.is_replaced
         };
+
         match positions.iter().copied().find(|position| is_pending(&self.events[*position])) {
             Some(position) => {
                 self.events[position].is_replaced = true;
@@ -337,6 +353,7 @@ impl<'a> SessionCheck<'a> {
             let text = self.describe(text);
             self.violations.push(Violation { kind: ViolationKind::Other, text, position: None, event: None });
         }
+
         let mut missing_events = Vec::new();
         for state in &self.events {
             let ExpectedEvent { zxid, kind, path, watch, requirement, .. } = state.expected;
@@ -344,11 +361,13 @@ impl<'a> SessionCheck<'a> {
             if zxid > self.highest_zxid || requirement == Requirement::Optional {
                 continue;
             }
+
             let count = &mut self.counts.watch(watch);
             let missing = u64::from(state.count - state.received);
             count.expected += u64::from(state.count);
             count.received += u64::from(state.received);
             count.late += u64::from(state.is_late);
+
             if missing > 0 && state.is_replaced {
                 count.replaced += missing;
             } else if missing > 0 && requirement == Requirement::Unreplicated {
@@ -361,12 +380,14 @@ impl<'a> SessionCheck<'a> {
                     .push(((zxid, kind, path), format!("watch {watch:?} requires it, but it never came")));
             }
         }
+
         for (event, reason) in missing_events {
             // The first reply that shows the change: the event must come before it.
             let shows_change = |observation: &Observation| matches!(observation, Observation::ReplyReceived { zxid, .. } if *zxid >= event.0);
             self.observation = self.log.observations.iter().position(shows_change).unwrap_or_default();
             self.report_event(ViolationKind::Missing, event, &reason);
         }
+
         verdict.counts.add(self.log.reconnect_behavior, &self.counts);
         for violation in &self.violations {
             *verdict.counts.violations.entry(violation.kind).or_default() += 1;

@@ -1,7 +1,7 @@
 //! Generates long bursts of valid writes and reads on one znode and its child.
 //!
-//! Other bursts are short and spread over many paths, so a read rarely stands between two writes to
-//! its znode. Here most reads do, and the next write fires their watches.
+//! Other bursts are short and spread over many paths, so a read rarely falls between two writes to
+//! the same znode. Here most reads do, and the next write fires their watches.
 
 use fastrand::Rng;
 use harness::Op;
@@ -26,6 +26,7 @@ fn operation(rng: &mut Rng, options: &SequenceOptions, paths: [&str; 2]) -> Op {
     let path = pick(rng, &paths);
     let has_watches = options.has(Area::Watches);
     let watch = has_watches && chance(rng, 60);
+
     match rng.u32(..100) {
         0..35 => write(rng, path),
         35..40 if options.has(Area::Multi) => Op::multi(&paths.map(|path| write(rng, path))),

@@ -10,6 +10,7 @@ use crate::differential::values::pick;
 pub(super) fn corrupt(rng: &mut Rng, request: &Request) -> Request {
     let mut body = request.body.to_vec();
     let random_offset = |rng: &mut Rng, len: usize| if len == 0 { 0 } else { rng.usize(..len) };
+
     match rng.u32(..10) {
         0..4 => body.truncate(random_offset(rng, request.body.len())),
         4..6 => body.extend_from_slice(&[0xee; 5][..rng.usize(1..5)]),
@@ -25,6 +26,7 @@ pub(super) fn corrupt(rng: &mut Rng, request: &Request) -> Request {
         }
         _ => body.push(0),
     }
+
     Request { body: Bytes::from(body), ..request.clone() }
 }
 

@@ -14,7 +14,8 @@ use super::encode::RequestBuilder;
 use super::step::{ReconnectMode, Request, Step};
 use super::values::{chance, pick};
 
-/// Subjects of the generated sequences. Reads, creates, deletes and writes are always included.
+/// Features that the generated sequences exercise. Reads, creates, deletes and writes are always
+/// included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Area {
     /// ACLs and credentials.
@@ -44,7 +45,7 @@ pub enum Area {
 }
 
 impl Area {
-    /// All subjects.
+    /// All areas.
     pub fn all() -> &'static [Self] {
         Self::value_variants()
     }
@@ -76,6 +77,7 @@ pub fn steps(seed: u64, requests: usize, areas: &[Area]) -> Vec<Step> {
     let mut rng = Rng::with_seed(seed);
     let options = choose_options(&mut rng, areas);
     let mut steps = initial_steps(&mut rng, &options);
+
     let mut left = requests;
     while left > 0 {
         let step = step(&mut rng, &options, left);
@@ -85,6 +87,7 @@ pub fn steps(seed: u64, requests: usize, areas: &[Area]) -> Vec<Step> {
         };
         steps.push(step);
     }
+
     // Close all sessions.
     steps.extend(
         (0..options.clients).map(|client| single_request(client, RequestBuilder::default().request(-11))),
@@ -98,6 +101,7 @@ fn choose_options(rng: &mut Rng, areas: &[Area]) -> SequenceOptions {
     if has(Area::Quota) && chance(rng, 30) {
         quota_paths.extend((0..rng.usize(1..3)).map(|_| quota::quota_path(rng)));
     }
+
     SequenceOptions {
         areas: areas.to_vec(),
         clients: rng.usize(2..=4),
@@ -129,6 +133,7 @@ fn single_request(client: usize, request: Request) -> Step {
 
 fn step(rng: &mut Rng, options: &SequenceOptions, left: usize) -> Step {
     let client = rng.usize(..options.clients);
+
     if options.has(Area::Sessions) && chance(rng, 4) {
         return match rng.u32(..10) {
             0..6 => Step::Disconnect(client),
@@ -152,6 +157,7 @@ fn step(rng: &mut Rng, options: &SequenceOptions, left: usize) -> Step {
             _ => single_request(client, RequestBuilder::default().request(-11)),
         };
     }
+
     if options.has(Area::Acl) && rng.u32(..200) == 0 {
         let request = requests::request(rng, options);
         // createSession and deleteContainer have side effects that the test must undo before the
@@ -160,34 +166,41 @@ fn step(rng: &mut Rng, options: &SequenceOptions, left: usize) -> Step {
             return Step::Unauthenticated(request);
         }
     }
+
     if options.has(Area::Malformed) && options.malformed_percent > 0 && rng.u32(..400) == 0 {
         return Step::InvalidBytes { client, bytes: malformed::invalid_frame(rng) };
     }
+
     if options.has(Area::SetWatches) && chance(rng, 2) {
         return Step::SetWatches { client, request: watches::set_watches_with_any_paths(rng) };
     }
+
     if options.has(Area::Bursts) && options.burst_max > 1 && chance(rng, 4) {
         return Step::Requests { client, requests: bursts::requests(rng, options, left) };
     }
+
     let mut requests = Vec::new();
     for _ in 0..rng.usize(1..=options.burst_max.min(left)) {
         let mut request = requests::request(rng, options);
         // Leave negative TTLs and malformed quota limits alone: as long as they exist, ZooKeeper
         // rejects all writes below them.
-        let is_kept = request.op == 21 || quota::sets_limits(&request);
-        if chance(rng, options.malformed_percent) && !request.must_be_alone() && !is_kept {
+        let must_stay_valid = request.op == 21 || quota::sets_limits(&request);
+        if chance(rng, options.malformed_percent) && !request.must_be_alone() && !must_stay_valid {
             request = malformed::corrupt(rng, &request);
         }
+
         if request.must_be_alone() {
-            // Send it after the requests so far, and nothing after it.
+            // It can only be a step of its own. If the burst has begun, end it instead.
             if requests.is_empty() {
                 return single_request(client, request);
             }
             break;
         }
+
         if chance(rng, 3) && request.op != 11 {
             request.xid = Some(*pick(rng, &[&0, &i32::MAX, &i32::MIN, &-100, &-8, &-4, &-2]));
         }
+
         // ZooKeeper checks requests that follow a setACL against the old ACL, unless the new one
         // has been applied in the meantime.
         let is_last = request.op == 7;

@@ -44,11 +44,13 @@ fn operation(rng: &mut Rng, options: &SequenceOptions) -> Request {
 pub(super) fn multi(rng: &mut Rng, options: &SequenceOptions) -> Request {
     let count = *pick(rng, &[&0, &1, &1, &2, &2, &3, &4, &6]);
     let is_valid = chance(rng, 50);
+
     let mut builder = RequestBuilder::default();
     for _ in 0..count {
         let part = if is_valid { simple_operation(rng) } else { operation(rng, options) };
         builder = builder.operation(part.op, &part.body);
     }
+
     builder.end_of_multi().request(14)
 }
 

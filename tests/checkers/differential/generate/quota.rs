@@ -45,6 +45,7 @@ pub(super) fn create_quota(rng: &mut Rng, path: &str) -> Vec<Request> {
         directory.push_str(part);
         requests.push(create(&directory, ""));
     }
+
     requests.push(create(&format!("{directory}/zookeeper_limits"), &generate_limits(rng)));
     requests.push(create(&format!("{directory}/zookeeper_stats"), "count=0,bytes=0"));
     requests
@@ -55,14 +56,15 @@ pub(super) fn quota_path(rng: &mut Rng) -> &'static str {
     QUOTA_PATHS[rng.usize(..QUOTA_PATHS.len())]
 }
 
-/// Generates a request that concerns a quota. ZooKeeper counts only where both limits and
-/// statistics exist, and continues from the values that it finds. So limits are never deleted here,
-/// and statistics are only created with zeros.
+/// Generates a request that concerns a quota. ZooKeeper tracks usage only where both the limits and
+/// the statistics znodes exist, and it continues from the values that it finds there. So limits are
+/// never deleted here, and statistics are only created with zeros.
 pub(super) fn request(rng: &mut Rng, quota_paths: &[&'static str]) -> Request {
     let path = pick(rng, quota_paths);
     let directory = format!("/zookeeper/quota{path}");
     let limits_node = format!("{directory}/zookeeper_limits");
     let stats = format!("{directory}/zookeeper_stats");
+
     match rng.u32(..20) {
         0..6 => RequestBuilder::default().string(Some(&stats)).byte(u8::from(chance(rng, 30))).request(4),
         6..8 => {

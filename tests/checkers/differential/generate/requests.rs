@@ -1,4 +1,4 @@
-//! Generates single requests.
+//! Generates single random requests, valid and invalid.
 
 use fastrand::Rng;
 
@@ -14,6 +14,7 @@ pub(super) fn request(rng: &mut Rng, options: &SequenceOptions) -> Request {
     if !options.quota_paths.is_empty() && chance(rng, 25) {
         return quota::request(rng, &options.quota_paths);
     }
+
     loop {
         let request = match rng.u32(..1000) {
             0..210 => create(rng, options),
@@ -59,29 +60,31 @@ pub(super) fn simple_create(rng: &mut Rng, path: &str) -> Request {
 
 /// Generates one of the four create operations.
 pub(super) fn create(rng: &mut Rng, options: &SequenceOptions) -> Request {
-    let kinds = options.has(Area::Kinds);
+    let has_kinds = options.has(Area::Kinds);
     let op = match rng.u32(..20) {
-        14 | 15 if kinds => 19,
-        16 | 17 if kinds => 21,
+        14 | 15 if has_kinds => 19,
+        16 | 17 if has_kinds => 21,
         0..9 => 1,
         _ => 15,
     };
+
     let flags = match rng.u32(..100) {
         0..45 => 0,
         45..60 => 1,
         60..75 => 2,
         75..88 => 3,
         88..91 => 4,
-        91..95 if kinds => 5,
-        95..98 if kinds => 6,
+        91..95 if has_kinds => 5,
+        95..98 if has_kinds => 6,
         _ => *pick(rng, &[&-1, &7, &8, &100, &i32::MIN, &i32::MAX]),
     };
     let flags = match op {
-        // Most creates of TTL znodes and containers have the flags that belong to them.
+        // Most creates of TTL znodes and containers have the matching flags.
         21 if chance(rng, 80) => rng.i32(5..=6),
         19 if chance(rng, 80) => 4,
         _ => flags,
     };
+
     let path = if matches!(flags, 2 | 3 | 6) { Some(sequential_prefix(rng)) } else { path(rng) };
     let builder = RequestBuilder::default()
         .string(path.as_deref())
@@ -162,6 +165,7 @@ fn reconfig(rng: &mut Rng) -> Request {
         let texts = [None, None, Some(""), Some("2"), Some("x"), Some(line)];
         texts[rng.usize(..texts.len())]
     };
+
     let joining = text();
     let leaving = text();
     let members = text();

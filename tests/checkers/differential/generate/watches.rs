@@ -23,7 +23,7 @@ fn watch_type(rng: &mut Rng) -> i32 {
     if rng.u32(..30) == 0 { *pick(rng, &[&0, &6, &-1, &i32::MAX]) } else { rng.i32(1..=5) }
 }
 
-/// Generates setWatches and setWatches2 with any paths.
+/// Generates setWatches and setWatches2 with random paths.
 pub(super) fn set_watches_with_any_paths(rng: &mut Rng) -> Request {
     let mut lists: Vec<Vec<String>> = (0..5)
         .map(|_| {
@@ -31,9 +31,11 @@ pub(super) fn set_watches_with_any_paths(rng: &mut Rng) -> Request {
             paths.into_iter().collect()
         })
         .collect();
+
     // No client has both a data watch and an exists watch on the same path.
     let existing: Vec<String> = lists[0].iter().chain(&lists[2]).cloned().collect();
     lists[1].retain(|path| !existing.contains(path));
+
     let since = if rng.u32(..10) == 0 { ZxidRef::Fixed(i64::MAX) } else { ZxidRef::Last(rng.i64(0..12)) };
     set_watches(*pick(rng, &[&101, &105]), since, &lists)
 }

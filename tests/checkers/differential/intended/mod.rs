@@ -1,6 +1,10 @@
 //! Lists the intended differences between Corral and ZooKeeper, and removes them from the messages.
 //!
 //! For each of them, the protocol document describes a defect of ZooKeeper that Corral avoids.
+//!
+//! Each difference has a function that recognizes it in an [`Exchange`], edits the messages so that
+//! they are equal, and returns the [`Repair`] that brings the servers' states together again. In
+//! these functions, `theirs` and `one` are from ZooKeeper, and `ours` and `other` are from Corral.
 
 mod reconnect;
 
@@ -48,7 +52,7 @@ pub struct IntendedDifference {
 
 /// All intended differences.
 pub const INTENDED: &[IntendedDifference] = &[
-    // This one must precede those that copy a message of ZooKeeper, because it changes zxids.
+    // This one must precede those that copy a ZooKeeper message, because it changes zxids.
     IntendedDifference {
         name: "zxid of a malformed request",
         section: "4.5",
@@ -194,7 +198,7 @@ fn different_replies(
 }
 
 /// Finds a container that was created with the flags of an ephemeral znode, followed by a create
-/// below it. ZooKeeper checks that by the flags until the container is applied.
+/// below it. Until the container is applied, ZooKeeper checks that create against the flags.
 fn container_with_ephemeral_flags(exchange: &mut Exchange) -> Option<Repair> {
     let containers: Vec<Text> = exchange.requests.iter().filter_map(ephemeral_container).collect();
     let found = different_replies(exchange).any(|(request, one, other)| {
@@ -203,6 +207,7 @@ fn container_with_ephemeral_flags(exchange: &mut Exchange) -> Option<Repair> {
             && !other.is_reply_with_code(NO_CHILDREN_FOR_EPHEMERALS)
             && parent.is_some_and(|parent| containers.iter().any(|path| **path == *parent))
     });
+
     found.then(|| {
         let [theirs, ours] = &mut exchange.messages;
         ours.clone_from(theirs);
@@ -231,10 +236,11 @@ fn zxid_of_malformed_request(exchange: &mut Exchange) -> Option<Repair> {
         let is_write = matches!(request.op, 1 | 2 | 5 | 7 | 14..=16 | 19 | 21);
         let zxid = |message: &Message| message.field("zxid").strip_prefix('+')?.parse::<i64>().ok();
         let is_next = zxid(other) == zxid(one).map(|zxid| zxid + 1);
-        let matches =
+        let is_match =
             is_write && is_next && one.is_reply_with_code(MALFORMED) && other.is_reply_with_code(MALFORMED);
-        matches.then(|| zxid(other)).flatten()
+        is_match.then(|| zxid(other)).flatten()
     })?;
+
     ignore_zxid(&mut exchange.messages[1], extra_zxid);
     Some(Repair::IgnoreZxid(extra_zxid))
 }
@@ -260,10 +266,11 @@ fn auth_entry_order(exchange: &mut Exchange) -> Option<Repair> {
         entries.sort();
         entries
     };
+
     different_replies(exchange).find_map(|(request, one, other)| {
-        let matches =
+        let is_match =
             request.op == 6 && one.field("acl") != other.field("acl") && sorted(one) == sorted(other);
-        matches.then(|| {
+        is_match.then(|| {
             let theirs = one.field("acl").to_owned();
             let ours = other.fields.iter_mut().find(|(name, _)| name == "acl");
             ours.into_iter().for_each(|(_, list)| list.clone_from(&theirs));
@@ -272,7 +279,7 @@ fn auth_entry_order(exchange: &mut Exchange) -> Option<Repair> {
     })
 }
 
-/// ZooKeeper rejects every change of the size that leaves the usage above the limit.
+/// ZooKeeper rejects every size change that leaves the usage above the limit.
 fn write_that_reduces_usage(exchange: &mut Exchange) -> Option<Repair> {
     let found = different_replies(exchange).any(|(request, one, other)| {
         request.op == 5
@@ -287,6 +294,7 @@ fn quota_inside_multi(exchange: &mut Exchange) -> Option<Repair> {
     let is_exceeded = |message: &Message| {
         message.fields.iter().any(|(name, value)| name.ends_with(".err") && value == "-125")
     };
+
     let found = different_replies(exchange)
         .any(|(request, one, other)| request.op == 14 && (is_exceeded(one) || is_exceeded(other)));
     found.then(|| end_sequence(exchange))
@@ -301,10 +309,10 @@ fn end_sequence(exchange: &mut Exchange) -> Repair {
 fn text_beyond_bmp(exchange: &mut Exchange) -> Option<Repair> {
     different_replies(exchange).find_map(|(request, one, other)| {
         let path = Reader::new(request.body.clone()).text().ok()?;
-        let matches = request.op == 9
+        let is_match = request.op == 9
             && path.chars().any(|c| u32::from(c) > 0xffff)
             && other.field("path") == format!("{path:?}");
-        matches.then(|| {
+        is_match.then(|| {
             other.clone_from(one);
             Repair::Nothing
         })
@@ -312,29 +320,33 @@ fn text_beyond_bmp(exchange: &mut Exchange) -> Option<Repair> {
 }
 
 /// A null id causes an exception in ZooKeeper, which it reports as an error. In a multi, the
-/// operations before it remain visible for a while, although they are not executed. They may affect
-/// requests that follow.
+/// preceding operations are not executed, but they remain visible for a while and may affect later
+/// requests.
 fn null_in_acl(exchange: &mut Exchange) -> Option<Repair> {
     let (failed, is_refused) = different_replies(exchange).find_map(|(request, one, other)| {
         let fields = schema::read_request(request.op, request.body.clone()).ok()?;
         let has_null = |value: &FieldValue| {
             matches!(value, FieldValue::Text(text) if text.contains(":null may") || text.contains("null:"))
         };
+
         let has_null_entry = fields.iter().any(|(name, value)| name.ends_with("acl") && has_null(value));
-        let is_refused = other.is_reply_with_code(INVALID_ACL)
-            || request.op == 14
-                && other.fields.iter().any(|(name, code)| name.ends_with(".err") && code == "-114");
+        let has_invalid_acl_in_multi = request.op == 14
+            && other.fields.iter().any(|(name, code)| name.ends_with(".err") && code == "-114");
+        let is_refused = other.is_reply_with_code(INVALID_ACL) || has_invalid_acl_in_multi;
         if !has_null_entry || !one.is_reply_with_code(MALFORMED) {
             return None;
         }
+
         other.clone_from(one);
         Some((one.kind.clone(), is_refused))
     })?;
+
     let MessageKind::Reply(failed) = failed else { return None };
     let is_later = |one: &Message| matches!(one.kind, MessageKind::Reply(index) if index > failed);
     if exchange.requests[failed].op == 14 && different_replies(exchange).any(|(_, one, _)| is_later(one)) {
         return Some(end_sequence(exchange));
     }
+
     // If there are other identities, Corral ignores an `auth` entry without an id, as ZooKeeper
     // does with a single one.
     Some(if is_refused { Repair::Nothing } else { end_sequence(exchange) })
@@ -346,15 +358,17 @@ fn unknown_operation(exchange: &mut Exchange) -> Option<Repair> {
     if is_client_operation(request.op) || matches!(request.op, -10 | 20) {
         return None;
     }
+
     let [theirs, ours] = &mut exchange.messages;
     let ([reply, end], [our_reply, our_end]) = (&theirs[..], &ours[..]) else { return None };
-    let matches = reply.is_reply_with_code(UNIMPLEMENTED)
+    let is_match = reply.is_reply_with_code(UNIMPLEMENTED)
         && reply.field("zxid") == "-1"
-        // The reply to a ping may arrive before the end.
+        // The reply to a ping may arrive before the connection closes.
         && matches!(end.kind, MessageKind::Disconnected | MessageKind::Barrier)
         && our_reply.is_reply_with_code(UNIMPLEMENTED)
         && our_end.kind == MessageKind::Disconnected;
-    matches.then(|| {
+
+    is_match.then(|| {
         ours.clone_from(theirs);
         Repair::Disconnect
     })
@@ -364,10 +378,11 @@ fn unknown_operation(exchange: &mut Exchange) -> Option<Repair> {
 fn foreign_zxid(exchange: &mut Exchange) -> Option<Repair> {
     let [theirs, ours] = &mut exchange.messages;
     let ([end], [response]) = (&theirs[..], &ours[..]) else { return None };
-    let matches = exchange.connect == Some(ReconnectMode::FutureZxid)
+    let is_match = exchange.connect == Some(ReconnectMode::FutureZxid)
         && end.kind == MessageKind::Disconnected
         && (response.field("timeout"), response.field("session")) == ("0", "none");
-    matches.then(|| {
+
+    is_match.then(|| {
         ours.clone_from(theirs);
         Repair::Nothing
     })
@@ -379,12 +394,13 @@ fn record_after_error(exchange: &mut Exchange) -> Option<Repair> {
     let mut found = None;
     for (one, other) in theirs.iter_mut().zip(ours) {
         let MessageKind::Reply(index) = one.kind else { continue };
-        let matches = exchange.requests.get(index).is_some_and(|request| request.op == 22)
+        let is_match = exchange.requests.get(index).is_some_and(|request| request.op == 22)
             && one.is_reply_with_code(MALFORMED)
             && other.is_reply_with_code(MALFORMED)
             && !one.field("body").is_empty()
             && other.field("body").is_empty();
-        if matches {
+
+        if is_match {
             one.fields.retain(|(name, _)| name != "body");
             found = Some(Repair::Nothing);
         }
@@ -392,13 +408,15 @@ fn record_after_error(exchange: &mut Exchange) -> Option<Repair> {
     found
 }
 
-/// ZooKeeper executes the request.
+/// ZooKeeper executes the request, while Corral rejects it and closes the connection.
 fn server_only_operation(exchange: &mut Exchange) -> Option<Repair> {
     let [request] = &exchange.requests[..] else { return None };
     let [theirs, ours] = &mut exchange.messages;
-    let matches = matches!(request.op, -10 | 20)
-        && matches!(&ours[..], [reply, end] if reply.is_reply_with_code(UNIMPLEMENTED) && end.kind == MessageKind::Disconnected);
-    matches.then(|| {
+    let is_server_only = matches!(request.op, -10 | 20);
+    let is_rejected = matches!(&ours[..], [reply, end]
+        if reply.is_reply_with_code(UNIMPLEMENTED) && end.kind == MessageKind::Disconnected);
+
+    (is_server_only && is_rejected).then(|| {
         ours.clone_from(theirs);
         Repair::Disconnect
     })

@@ -12,7 +12,7 @@ use crate::differential::exchange::Exchange;
 use crate::differential::normalized::{Message, MessageKind, relative_zxid};
 use crate::differential::step::{Request, ZxidRef};
 
-/// The lists of setWatches2. Those that setWatches does not have are empty.
+/// The lists of setWatches2. For setWatches, the last two are empty.
 #[derive(Debug, Default)]
 struct WatchLists {
     data: Vec<String>,
@@ -42,6 +42,7 @@ impl WatchLists {
             &mut lists.persistent,
             &mut lists.recursive,
         ];
+
         for list in all.into_iter().take(count) {
             let texts = r.vector(Reader::text)?.ok_or(Malformed)?;
             *list = texts.iter().map(ToString::to_string).collect();
@@ -56,8 +57,11 @@ impl WatchLists {
                 || root == "/"
                 || path.strip_prefix(&**root).is_some_and(|rest| rest.starts_with('/'))
         };
-        self.persistent.iter().any(|watched| watched == path)
-            || kind != "4" && self.recursive.iter().any(is_within)
+
+        let is_watched = self.persistent.iter().any(|watched| watched == path);
+        // A recursive watch receives no events about children (type 4).
+        let is_watched_recursively = kind != "4" && self.recursive.iter().any(is_within);
+        is_watched || is_watched_recursively
     }
 }
 
@@ -97,6 +101,7 @@ fn unmatched_events(exchange: &Exchange, events: &SetWatchesEvents) -> (Vec<usiz
     let [theirs, ours] = &exchange.messages;
     let mut left: Vec<usize> = events.theirs.clone().collect();
     let mut extra = Vec::new();
+
     for at in events.ours.clone() {
         match left.iter().position(|index| is_same_event(&theirs[*index], &ours[at])) {
             Some(index) => {
@@ -105,6 +110,7 @@ fn unmatched_events(exchange: &Exchange, events: &SetWatchesEvents) -> (Vec<usiz
             None => extra.push(at),
         }
     }
+
     (extra, left)
 }
 
@@ -131,14 +137,16 @@ pub(super) fn first_one_shot_event(exchange: &mut Exchange) -> Option<Repair> {
     let mut found = None;
     for events in events_before_replies(exchange).into_iter().rev() {
         let (extra, mut left) = unmatched_events(exchange, &events);
-        // A matched event of ZooKeeper may have matched one that Corral sent to a persistent watch
-        // on the same path.
+        // Consider ZooKeeper's matched events too: one of them may have been paired with an event
+        // that Corral sent to a persistent watch on the same path.
         let matched: Vec<usize> = events.theirs.clone().filter(|other| !left.contains(other)).collect();
         left.extend(matched);
+
         // Only the first event on a path belongs to the one-shot watch. Use a copy to find it,
         // because the messages are changed below.
         let first = events.ours.start;
         let original = exchange.messages[1][events.ours.clone()].to_vec();
+
         for at in extra {
             let ours = &original[at - first];
             let path = ours.field("path");
@@ -146,6 +154,7 @@ pub(super) fn first_one_shot_event(exchange: &mut Exchange) -> Option<Repair> {
             // A znode created after the client's last zxid has been deleted, even if the time of
             // the deletion is no longer known.
             let has_zxid = ours.field("zxid").starts_with('+') || kind == "2";
+
             // The event that ZooKeeper sent to the same watch instead.
             let instead = left.iter().position(|other| {
                 let theirs = &exchange.messages[0][*other];
@@ -154,7 +163,8 @@ pub(super) fn first_one_shot_event(exchange: &mut Exchange) -> Option<Repair> {
                     list.iter().any(|watched| watched == path)
                         && kinds.contains(&kind)
                         && kinds.contains(&theirs.field("type"))
-                        && !earlier.any(|it| it.field("path") == path && kinds.contains(&it.field("type")))
+                        && !earlier
+                            .any(|event| event.field("path") == path && kinds.contains(&event.field("type")))
                 };
                 theirs.field("path") == path
                     && theirs.field("type") != kind
@@ -162,6 +172,7 @@ pub(super) fn first_one_shot_event(exchange: &mut Exchange) -> Option<Repair> {
                         || is_of(&events.lists.child, ["2", "4", "2"])
                         || is_of(&events.lists.exist, ["1", "2", "3"]))
             });
+
             if let (true, Some(index)) = (has_zxid, instead) {
                 exchange.messages[1][at] = exchange.messages[0][left.remove(index)].clone();
                 found = Some(Repair::Nothing);
@@ -172,8 +183,8 @@ pub(super) fn first_one_shot_event(exchange: &mut Exchange) -> Option<Repair> {
 }
 
 /// A znode with a data and a child watch was deleted and created again. Corral sends one deletion
-/// for both watches, and ZooKeeper a change to each. This removes the change of the children, and
-/// leaves the other one to [`first_one_shot_event`].
+/// event for both watches, while ZooKeeper sends a change event to each. This removes the
+/// children-changed event, and leaves the other one to [`first_one_shot_event`].
 pub(super) fn one_deletion_for_two_changes(exchange: &mut Exchange) -> Option<Repair> {
     for events in events_before_replies(exchange) {
         let (extra, left) = unmatched_events(exchange, &events);
@@ -184,6 +195,7 @@ pub(super) fn one_deletion_for_two_changes(exchange: &mut Exchange) -> Option<Re
                     |event: &Message| event.is_event(kind) && event.field("path") == deletion.field("path");
                 left.iter().copied().find(|at| is_change(&theirs[*at]))
             };
+
             if let (Some(_), Some(of_children)) = (change(3), change(4)) {
                 theirs.remove(of_children);
                 return Some(Repair::Nothing);
@@ -193,7 +205,7 @@ pub(super) fn one_deletion_for_two_changes(exchange: &mut Exchange) -> Option<Re
     None
 }
 
-/// Corral reports an awaited znode that was created and deleted.
+/// Corral fires an exists watch even if the znode was created and then deleted again.
 pub(super) fn created_and_deleted(exchange: &mut Exchange) -> Option<Repair> {
     for events in events_before_replies(exchange) {
         let (extra, _) = unmatched_events(exchange, &events);
@@ -218,11 +230,12 @@ pub(super) fn repeated_deletion(exchange: &mut Exchange) -> Option<Repair> {
         let theirs = &mut exchange.messages[0];
         for at in left {
             let path = theirs[at].field("path").to_owned();
-            let is_again =
+            let is_repeated =
                 events.theirs.clone().any(|other| other != at && theirs[other].field("path") == path);
             let lists = [&events.lists.data, &events.lists.child, &events.lists.exist];
-            let is_in_two = lists.iter().filter(|list| list.contains(&path)).count() > 1;
-            if theirs[at].is_event(2) && is_again && is_in_two {
+            let is_in_two_lists = lists.iter().filter(|list| list.contains(&path)).count() > 1;
+
+            if theirs[at].is_event(2) && is_repeated && is_in_two_lists {
                 theirs.remove(at);
                 return Some(Repair::Nothing);
             }
@@ -231,14 +244,15 @@ pub(super) fn repeated_deletion(exchange: &mut Exchange) -> Option<Repair> {
     None
 }
 
-/// Corral withholds a missed event from a client that may not read the znode. The watch is used up
+/// Corral withholds a missed event from a client that may not read the znode. The watch is consumed
 /// on both servers.
 pub(super) fn hidden_by_acl(exchange: &mut Exchange) -> Option<Repair> {
     for events in events_before_replies(exchange) {
         let (_, left) = unmatched_events(exchange, &events);
         let [theirs, ours] = &mut exchange.messages;
-        let is_restricted =
-            |event: &&Message| exchange.restricted_paths.iter().any(|it| it.covers(event.field("path")));
+        let is_restricted = |event: &&Message| {
+            exchange.restricted_paths.iter().any(|restriction| restriction.covers(event.field("path")))
+        };
         if let Some(event) = left.iter().map(|at| &theirs[*at]).find(is_restricted) {
             ours.insert(events.ours.end, event.clone());
             return Some(Repair::Nothing);
@@ -247,9 +261,10 @@ pub(super) fn hidden_by_acl(exchange: &mut Exchange) -> Option<Repair> {
     None
 }
 
-/// Returns the awaited znodes that may have been created in the client's absence, hidden by their
-/// ACL, and deleted again. No message shows this difference: Corral has used up the watch, as both
-/// servers do for a connected client, and ZooKeeper has noticed nothing.
+/// Returns the paths with an exists watch whose znode may have been created while the client was
+/// disconnected, hidden by its ACL, and deleted again. No message shows this difference: Corral has
+/// consumed the watch, as both servers do for a connected client, but ZooKeeper has noticed
+/// nothing.
 pub(in crate::differential) fn awaited_in_vain(exchange: &Exchange) -> Vec<String> {
     let seen = relative_zxid(&exchange.zxid_at_connect).unwrap_or_default();
     let mut paths = Vec::new();
@@ -261,13 +276,15 @@ pub(in crate::differential) fn awaited_in_vain(exchange: &Exchange) -> Vec<Strin
             Some(ZxidRef::Fixed(_)) | None => 0,
         };
 
-        let missed = || exchange.restricted_paths.iter().filter(|it| it.zxid_max > since);
-        paths.extend(lists.exist.into_iter().filter(|path| missed().any(|it| it.covers(path))));
+        let missed = || exchange.restricted_paths.iter().filter(|restriction| restriction.zxid_max > since);
+        paths.extend(
+            lists.exist.into_iter().filter(|path| missed().any(|restriction| restriction.covers(path))),
+        );
     }
     paths
 }
 
-/// After it has withheld a missed event, Corral answers a list with the zxid that the client knew.
+/// After withholding a missed event, Corral answers setWatches with the zxid that the client knew.
 pub(super) fn zxid_after_withheld_event(exchange: &mut Exchange) -> Option<Repair> {
     if exchange.restricted_paths.is_empty() {
         return None;
@@ -283,13 +300,14 @@ pub(super) fn zxid_after_withheld_event(exchange: &mut Exchange) -> Option<Repai
     Some(Repair::Nothing)
 }
 
-/// Corral sends missed events in the order of their zxids, and ZooKeeper all with zxid -1.
+/// Corral sends missed events in zxid order, while ZooKeeper sends them all with zxid -1.
 pub(super) fn zxids_and_order(exchange: &mut Exchange) -> Option<Repair> {
     let mut found = None;
     for events in events_before_replies(exchange) {
         if unmatched_events(exchange, &events) != (Vec::new(), Vec::new()) {
             continue;
         }
+
         let [theirs, ours] = &mut exchange.messages;
         let theirs = &theirs[events.theirs.clone()];
         let ours = &mut ours[events.ours.clone()];

@@ -15,7 +15,7 @@ pub struct Difference {
     pub step: usize,
     /// Messages of both servers to the client concerned.
     pub exchange: Exchange,
-    /// Its summary: the operation, and the field.
+    /// The operation and the field that differ.
     pub summary: String,
 }
 
@@ -55,8 +55,10 @@ impl ServerPair {
             let summary = exchange.summary();
             return Err(Box::new(Difference { step, exchange: original, summary }));
         }
+
         self.coverage.count(&exchange.requests, theirs);
         self.watches[exchange.client].update(&exchange.requests, theirs);
+
         let mut ignored = Vec::new();
         for (number, repair) in found {
             *self.coverage.intended.entry(number).or_default() += 1;
@@ -81,12 +83,13 @@ impl ServerPair {
         Ok(ignored)
     }
 
-    /// Closes the client's connections. One server may have assigned zxids to its last requests,
-    /// and the other not: returns these, to be ignored.
+    /// Closes the client's connections. If only one server has assigned zxids to the client's last
+    /// requests, returns those zxids, so that they can be ignored.
     fn disconnect(&mut self, client: usize) -> Vec<(usize, i64)> {
         self.servers.iter_mut().for_each(|server| server.disconnect(client));
         let zxids = self.super_users.each_mut().map(SuperUser::ping);
         let relative = [0, 1].map(|at| self.servers[at].relative_zxid(zxids[at]));
+
         let mut ignored = Vec::new();
         for at in [0, 1] {
             let extra = relative[at] - relative[1 - at];

@@ -22,9 +22,8 @@ use super::step::{ReconnectMode, Request, Step};
 /// Session timeout of clients, in milliseconds. It is long, because no session may expire.
 const TIMEOUT_MS: i32 = 60_000;
 
-/// A started server writes nothing by itself after this time. A leader checks `/zookeeper/config`
-/// once more after a second, and the reset at the beginning of a sequence must not come before
-/// that.
+/// How long after its start a server stops writing on its own. A leader checks `/zookeeper/config`
+/// once more after a second, and the reset at the start of a sequence must come after that.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// The same for servers with mandatory authentication. The session of the health probe cannot be
@@ -44,7 +43,6 @@ pub struct ServerPair {
     has_diverged: bool,
     /// Paths that were sent with a restricting ACL in this sequence.
     restricted_paths: Vec<Restriction>,
-
     /// Whether both servers require authentication.
     requires_auth: bool,
     /// Counts of all sequences.
@@ -89,9 +87,11 @@ impl ServerPair {
         let requires_auth = options[1].config_lines.iter().any(|line| line == "enforce.auth.enabled=true");
         let ensembles = options.each_ref().map(Ensemble::start);
         std::thread::sleep(if requires_auth { SETTLE_TIME_WITH_AUTH } else { SETTLE_TIME });
+
         let servers = ensembles.each_ref().map(|ensemble| ServerClients::new(ensemble.addresses()));
         let compares_config = !has_ensemble(&servers);
         let super_users = servers.each_ref().map(|server| SuperUser::new(server.address(), compares_config));
+
         Self {
             _ensembles: ensembles,
             servers,
@@ -100,7 +100,6 @@ impl ServerPair {
             sessions: 0,
             has_diverged: false,
             restricted_paths: Vec::new(),
-
             requires_auth,
             coverage: Coverage::default(),
         }
@@ -117,17 +116,20 @@ impl ServerPair {
         mut log: Option<&mut Vec<StepMessages>>,
     ) -> Result<(), Box<Difference>> {
         self.reset(client_count(steps));
+
         for (number, step) in steps.iter().enumerate() {
             if number % 64 == 0 {
                 self.super_users.iter_mut().for_each(|super_user| {
                     super_user.ping();
                 });
             }
+
             let is_left_out = has_ensemble(&self.servers) && step.requests().iter().any(concerns_members);
             let exchanges = if is_left_out { Vec::new() } else { self.run_step(step) };
             if let Some(log) = &mut log {
                 log.push(exchanges.clone());
             }
+
             let result = self.compare_all(number, exchanges);
             if result.is_err() {
                 self.close_sessions();
@@ -137,6 +139,7 @@ impl ServerPair {
                 break;
             }
         }
+
         // A shortened sequence may lack the steps that close the sessions.
         self.close_sessions();
         self.coverage.seeds += 1;
@@ -150,6 +153,7 @@ impl ServerPair {
         for (server, base) in self.servers.iter_mut().zip(bases) {
             server.reset(clients, base);
         }
+
         self.watches = vec![ClientWatches::default(); clients];
         self.sessions = 0;
         self.has_diverged = false;
@@ -164,6 +168,7 @@ impl ServerPair {
                 if !server.has_session(client) {
                     continue;
                 }
+
                 server.disconnect(client);
                 server.connect(client, ReconnectMode::Correct, TIMEOUT_MS, 1);
                 for request in self.requires_auth.then(credentials).iter().chain(&close) {
@@ -200,17 +205,17 @@ impl ServerPair {
                 self.connect(*client, *mode, TIMEOUT_MS)
             }
             Step::OpenAndClose(timeout) => {
-                let visitor = self.one_step_client();
-                let mut exchanges = self.connect(visitor, ReconnectMode::Correct, *timeout);
-                exchanges.extend(self.burst(visitor, &[RequestBuilder::default().request(-11)]));
+                let client = self.one_step_client();
+                let mut exchanges = self.connect(client, ReconnectMode::Correct, *timeout);
+                exchanges.extend(self.burst(client, &[RequestBuilder::default().request(-11)]));
                 exchanges
             }
             Step::Unauthenticated(request) => {
-                let visitor = self.one_step_client();
-                let mut exchanges = self.open_connection(visitor, ReconnectMode::Correct, TIMEOUT_MS);
-                exchanges.extend(self.burst(visitor, std::slice::from_ref(request)));
-                self.servers.iter_mut().for_each(|server| server.disconnect(visitor));
-                exchanges.extend(self.burst(visitor, &[RequestBuilder::default().request(-11)]));
+                let client = self.one_step_client();
+                let mut exchanges = self.open_connection(client, ReconnectMode::Correct, TIMEOUT_MS);
+                exchanges.extend(self.burst(client, std::slice::from_ref(request)));
+                self.servers.iter_mut().for_each(|server| server.disconnect(client));
+                exchanges.extend(self.burst(client, &[RequestBuilder::default().request(-11)]));
                 exchanges
             }
             Step::InvalidBytes { client, bytes } => {
@@ -226,7 +231,7 @@ impl ServerPair {
         }
     }
 
-    /// Returns the client for connections of a single step. It is the last one.
+    /// Returns the client for connections that last only one step. It is the last one.
     fn one_step_client(&self) -> usize {
         self.watches.len() - 1
     }
@@ -240,9 +245,10 @@ impl ServerPair {
         // After a request that may end the connection, send nothing until it is known whether it
         // did.
         let barrier = self.barrier_request();
-        let may_end = self.requires_auth && client == self.one_step_client()
-            || requests.iter().any(Request::may_disconnect);
+        let is_unauthenticated_client = self.requires_auth && client == self.one_step_client();
+        let may_end = is_unauthenticated_client || requests.iter().any(Request::may_disconnect);
         let barrier = (!may_end).then_some(&barrier);
+
         self.servers.iter_mut().for_each(|server| server.send(client, requests, barrier));
         let messages = self.servers.each_mut().map(|server| server.receive(client, requests, barrier));
         let mut exchange = Exchange::new(client, requests.to_vec(), messages);
@@ -250,15 +256,16 @@ impl ServerPair {
         exchange.zxid_at_connect = self.servers[1].zxid_at_connect(client);
 
         let rest = self.barrier(barrier.map(|_| client));
-        for mut further in rest {
-            if further.client == client {
-                for (messages, more) in exchange.messages.iter_mut().zip(&mut further.messages) {
+        for mut other in rest {
+            if other.client == client {
+                for (messages, more) in exchange.messages.iter_mut().zip(&mut other.messages) {
                     messages.append(more);
                 }
             } else {
-                exchanges.push(further);
+                exchanges.push(other);
             }
         }
+
         // The ephemeral znodes of a closed session are deleted in an unspecified order.
         if requests.iter().any(|request| request.op == -11) {
             exchanges
@@ -273,6 +280,7 @@ impl ServerPair {
                 }
             }
         }
+
         exchanges.push(exchange);
         exchanges
     }
@@ -283,6 +291,7 @@ impl ServerPair {
         let others: Vec<usize> = (0..self.watches.len())
             .filter(|client| Some(*client) != except && self.is_connected(*client))
             .collect();
+
         for client in &others {
             self.servers.iter_mut().for_each(|server| server.send(*client, &[], Some(&request)));
         }
@@ -322,6 +331,7 @@ impl ServerPair {
         if self.is_connected(client) {
             return Vec::new();
         }
+
         let mut exchanges = self.open_connection(client, mode, timeout_ms);
         if self.is_connected(client) && self.requires_auth {
             // Send the credentials alone: Corral sends missed events before the reply to any other
@@ -331,6 +341,7 @@ impl ServerPair {
             let messages = self.servers.each_mut().map(|server| server.receive(client, &requests, None));
             exchanges.push(Exchange::new(client, requests, messages));
         }
+
         if self.is_connected(client)
             && let Some(request) = self.watches[client].set_watches_request()
         {
@@ -344,8 +355,10 @@ impl ServerPair {
         let has_session = self.servers[0].has_session(client);
         self.sessions += 1;
         let number = self.sessions;
+
         let messages =
             self.servers.each_mut().map(|server| vec![server.connect(client, mode, timeout_ms, number)]);
+
         if !has_session {
             self.watches[client] = ClientWatches::default();
         }
@@ -356,6 +369,7 @@ impl ServerPair {
                 }
             }
         }
+
         vec![Exchange { connect: Some(mode), ..Exchange::new(client, Vec::new(), messages) }]
     }
 }

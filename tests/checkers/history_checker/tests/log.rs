@@ -33,10 +33,12 @@ fn log_shows_the_owner_of_an_unanswered_sequential_znode() {
         builder.logged(owner, 35, to_action(&requests[owner]));
         let list_children = || Request::Children("/r".into());
         builder.answered(2, 50, 40, list_children(), children(&["a", "q-0000000001"], 2, 35));
+
         // The second session is closed without an answer. The first one stays alive.
         builder.unanswered(1, 60, Request::Close);
         builder.logged(1, 65, to_action(&Request::Close));
         builder.answered(2, 70, 70, list_children(), children(&["a"], 3, 65));
+
         builder.check(expected);
     }
 }
@@ -48,6 +50,7 @@ fn acknowledged_write_must_be_in_the_log() {
     builder.check(&[]);
     builder.0.log.as_mut().unwrap().pop();
     builder.check(&[ViolationKind::LostWrite]);
+
     // A transaction of another session or with another request does not match.
     builder.logged(1, 30, to_action(&set("/r/a", "x")));
     builder.check(&[ViolationKind::LostWrite, ViolationKind::Unexplained]);
@@ -72,11 +75,13 @@ fn every_logged_write_needs_a_request() {
     let mut builder = build();
     read(&mut builder, data("of /r/a", 20, 0));
     builder.check(&[]);
+
     // The log contains the write, but it is not visible.
     let mut builder = build();
     builder.logged(0, 33, x.clone());
     read(&mut builder, data("of /r/a", 20, 0));
     builder.check(&[ViolationKind::StaleRead]);
+
     // The write is visible, but the log does not contain it, or has it at another zxid.
     let mut builder = build();
     read(&mut builder, data("x", 33, 1));
@@ -85,12 +90,14 @@ fn every_logged_write_needs_a_request() {
     builder.logged(0, 34, x.clone());
     read(&mut builder, data("x", 33, 1));
     builder.check(&[ViolationKind::DuplicateWrite]);
+
     // The log contains the write twice.
     let mut builder = build();
     builder.logged(0, 33, x.clone());
     builder.logged(0, 34, x.clone());
     read(&mut builder, data("x", 33, 1));
     builder.check(&[ViolationKind::DuplicateWrite]);
+
     // The write belongs to an unknown session.
     let mut builder = build();
     builder.logged(9, 33, x);
@@ -105,13 +112,16 @@ fn unanswered_write_cannot_follow_later_requests_of_its_session() {
         builder.logged(0, 36, to_action(&set("/r/a", "x")));
         builder
     };
+
     // The later request is a sync, an acknowledged write, or another unanswered write.
     let mut builder = base();
     builder.reconnect(0, 5_010, 35);
     builder.check(&[ViolationKind::ExecutedLate]);
+
     let mut builder = base();
     builder.answered(0, 5_010, 35, create("/r/b"), Ok(Answer::Created("/r/b".into(), None)));
     builder.check(&[ViolationKind::ExecutedLate]);
+
     let mut builder = base();
     builder.unanswered(0, 31, create("/r/b"));
     builder.logged(0, 35, to_action(&create("/r/b")));
@@ -154,6 +164,7 @@ fn log_must_end_sessions_in_time() {
         }
         builder
     };
+
     base(Some(45)).check(&[]);
     base(Some(55)).check(&[]);
     // The client was last active at 20 µs, and the timeout is 1000 µs.
@@ -173,6 +184,7 @@ fn expiry_is_false_unless_the_log_had_ended_the_session() {
         if let Some(zxid) = end {
             builder.logged(0, zxid, EXPIRE);
         }
+
         let verdict = crate::history_checker::check(&builder.0);
         assert_eq!(verdict.counts.false_expiries, false_expiries, "{verdict}");
         assert_eq!(verdict.violations.is_empty(), false_expiries == 0, "{verdict}");
@@ -190,6 +202,7 @@ fn only_empty_containers_are_deleted() {
             with_stat: false,
         };
         let stat = Stat { czxid: 30, mzxid: 30, pzxid: 30, data_length: 1, ..Stat::default() };
+
         let mut builder = HistoryBuilder::new(2);
         builder.answered(0, 30, 30, container, Ok(Answer::Created("/r/k".into(), Some(stat))));
         builder.answered(0, 40, 40, create("/r/k/a"), Ok(Answer::Created("/r/k/a".into(), None)));
@@ -200,6 +213,7 @@ fn only_empty_containers_are_deleted() {
         builder.logged(9, 60, Action::Reap("/r/k".into()));
         builder
     };
+
     base("/r/k/a").check(&[]);
     base("").check(&[ViolationKind::EndedEarly]);
 }

@@ -1,4 +1,4 @@
-//! Tests the checks with small histories that are written by hand.
+//! Tests the checks against small handwritten histories.
 
 use proto::Stat;
 
@@ -12,7 +12,7 @@ mod log;
 
 const ID: i64 = 0x0100_0000_0000_0000;
 
-/// Builds a history and its log. The zxids 1, 2 and so on have opened the sessions.
+/// Builds a history and its log. The sessions were opened at zxids 1, 2 and so on.
 struct HistoryBuilder(History);
 
 impl HistoryBuilder {
@@ -24,6 +24,7 @@ impl HistoryBuilder {
             connections: vec![(0, 1), (5_000, 5_001), (10_000, 10_001)],
             ..Session::default()
         };
+
         let mut builder =
             Self(History { sessions: (1..=sessions).map(session).collect(), ..History::default() });
         builder.answered(0, 10, 10, create("/r"), Ok(Answer::Created("/r".into(), None)));
@@ -180,6 +181,7 @@ fn version_counts_exactly_the_logged_writes() {
     let mut builder = HistoryBuilder::new(2);
     builder.answered(1, 40, 40, set("/r/a", "y"), written(40, 2, "y"));
     builder.check(&[ViolationKind::DuplicateWrite, ViolationKind::NotLinearizable]);
+
     // An unanswered write explains the version only if it is in the log.
     builder.unanswered(0, 30, set("/r/a", "x"));
     builder.check(&[ViolationKind::DuplicateWrite]);
@@ -194,6 +196,7 @@ fn history_without_log_is_checked_for_order_and_linearizability() {
     builder.answered(1, 40, 40, set("/r/a", "y"), written(40, 2, "y"));
     builder.0.log = None;
     builder.check(&[]);
+
     builder.answered(1, 50, 39, set("/r/a", "z"), written(39, 9, "z"));
     builder.0.log = None;
     builder.check(&[ViolationKind::RealTime, ViolationKind::ZxidDecreased, ViolationKind::NotLinearizable]);
@@ -237,10 +240,12 @@ fn ephemeral_znode_lives_exactly_as_long_as_its_session() {
     builder.logged(0, 35, EXPIRE);
     builder.answered(1, 2_000, 40, exists.clone(), Err(-101));
     builder.check(&[]);
+
     // The znode is missing, although the session has not ended.
     let mut builder = base();
     builder.answered(1, 500, 40, exists.clone(), Err(-101));
     builder.check(&[ViolationKind::EndedEarly]);
+
     // After the session was reported as expired, no client may see its znode.
     let mut builder = base();
     builder.0.sessions[0].end = SessionEnd::Expired(2_000);
@@ -248,11 +253,13 @@ fn ephemeral_znode_lives_exactly_as_long_as_its_session() {
     builder.answered(1, 3_000, 40, Request::Sync("/r".into()), Ok(Answer::Done));
     builder.answered(1, 3_010, 40, exists.clone(), existing.clone());
     builder.check(&[ViolationKind::OutlivedSession]);
+
     // The session must not be reported as expired too early.
     let mut builder = base();
     builder.0.sessions[0].end = SessionEnd::Expired(900);
     builder.logged(0, 35, EXPIRE);
     builder.check(&[ViolationKind::EndedEarly]);
+
     // The session was closed.
     let mut builder = base();
     builder.answered(0, 40, 40, Request::Close, Ok(Answer::Done));
@@ -266,10 +273,12 @@ fn zxids_follow_session_order_and_real_time() {
     builder.answered(0, 30, 30, set("/r/a", "x"), written(30, 1, "x"));
     builder.answered(1, 40, 25, create("/r/b"), Ok(Answer::Created("/r/b".into(), None)));
     builder.check(&[ViolationKind::RealTime]);
+
     let mut builder = HistoryBuilder::new(2);
     builder.answered(0, 30, 30, set("/r/a", "x"), written(30, 1, "x"));
     builder.answered(1, 40, 20, Request::Sync("/r".into()), Ok(Answer::Done));
     builder.check(&[ViolationKind::StaleSync]);
+
     let mut builder = HistoryBuilder::new(2);
     builder.answered(1, 30, 20, get(), data("of /r/a", 20, 0));
     builder.answered(1, 40, 19, Request::Sync("/r".into()), Ok(Answer::Done));
@@ -284,6 +293,7 @@ fn read_after_sync_must_show_acknowledged_writes() {
         builder.answered(0, 30, 30, create("/r/b"), Ok(Answer::Created("/r/b".into(), None)));
         builder.answered(1, sync_sent, 20, Request::Sync("/r".into()), Ok(Answer::Done));
         builder.answered(1, 50, 20, Request::Exists("/r/b".into()), Err(-101));
+
         let verdict = super::check(&builder.0);
         assert_eq!((verdict.counts.synced_reads, verdict.counts.stale_reads), (1, stale_reads), "{verdict}");
         assert_eq!(verdict.count_by_kind().contains_key(&ViolationKind::StaleRead), stale_reads > 0);
@@ -296,6 +306,7 @@ fn missing_reply_is_reported() {
     builder.unanswered(0, 30, set("/r/a", "x"));
     builder.answered(0, 40, 40, set("/r/a", "y"), written(40, 1, "y"));
     builder.check(&[]);
+
     builder.0.sessions[0].ops.last_mut().unwrap().connection = 1;
     builder.check(&[ViolationKind::ReplyOrder]);
 }
@@ -318,6 +329,7 @@ fn linearizability_search_needs_no_zxids() {
         assert!(verdict.counts.searched > 0);
         verdict.violations.is_empty()
     };
+
     // Two concurrent writes: either may come first.
     for (first, second) in [(1, 2), (2, 1)] {
         let mut builder = HistoryBuilder::new(3);
@@ -327,6 +339,7 @@ fn linearizability_search_needs_no_zxids() {
         let last = if first == 2 { "x" } else { "y" };
         builder.answered(2, 41, 40, get(), data(last, 0, 2));
         assert!(search(&builder));
+
         // The other write cannot be the last one as well.
         builder.answered(2, 45, 40, get(), data(if first == 2 { "y" } else { "x" }, 0, 2));
         assert!(!search(&builder));

@@ -1,4 +1,4 @@
-//! Builds small histories.
+//! Builds small histories by hand, for the tests of the watch checker.
 
 use proto::EventKind;
 
@@ -23,6 +23,7 @@ impl HistoryBuilder {
         for path in ["/a", "/a/b", "/a/c"] {
             paths.add(path);
         }
+
         let log = SessionLog {
             session: 1,
             reconnect_behavior: behavior,

@@ -1,4 +1,4 @@
-//! Tests the check with small histories that are written by hand.
+//! Tests the watch checker against small handwritten histories.
 
 mod history_builder;
 
@@ -18,6 +18,7 @@ fn history_with_resent_watches() -> HistoryBuilder {
 fn one_shot_watch_requires_the_first_change() {
     let history = || history_with_resent_watches().write(3, "/a/b").write(7, "/a/b").delete(8, "/a/b");
     let watched = || history().set_watch(5, Watch::Data, "/a/b");
+
     watched().receive(7, DataChanged, "/a/b").reply(9).check(1, NO_VIOLATIONS);
     watched().reply(9).check(1, &[ViolationKind::Missing]);
     watched().reply(6).check(0, NO_VIOLATIONS);
@@ -44,6 +45,7 @@ fn exists_watch_requires_the_creation_of_a_deleted_znode() {
         );
         history.disconnect().connect(5)
     };
+
     history().receive(6, Created, "/a/b").reply(9).check(1, NO_VIOLATIONS);
     history().reply(9).check(1, &[ViolationKind::Missing]);
 }
@@ -53,10 +55,17 @@ fn child_watch_requires_changes_of_children_and_deletion_of_the_parent() {
     let history = |change: fn(HistoryBuilder) -> HistoryBuilder| {
         change(history_with_resent_watches()).set_watch(5, Watch::Child, "/a")
     };
-    history(|it| it.write(6, "/a").write(7, "/a/b")).reply(9).check(0, NO_VIOLATIONS);
-    history(|it| it.create(6, "/a/b")).receive(6, ChildrenChanged, "/a").reply(9).check(1, NO_VIOLATIONS);
-    history(|it| it.delete(6, "/a/b")).receive(6, ChildrenChanged, "/a").reply(9).check(1, NO_VIOLATIONS);
-    history(|it| it.delete(6, "/a").create(7, "/a"))
+
+    history(|builder| builder.write(6, "/a").write(7, "/a/b")).reply(9).check(0, NO_VIOLATIONS);
+    history(|builder| builder.create(6, "/a/b"))
+        .receive(6, ChildrenChanged, "/a")
+        .reply(9)
+        .check(1, NO_VIOLATIONS);
+    history(|builder| builder.delete(6, "/a/b"))
+        .receive(6, ChildrenChanged, "/a")
+        .reply(9)
+        .check(1, NO_VIOLATIONS);
+    history(|builder| builder.delete(6, "/a").create(7, "/a"))
         .receive(6, Deleted, "/a")
         .reply(9)
         .check(1, NO_VIOLATIONS);
@@ -66,6 +75,7 @@ fn child_watch_requires_changes_of_children_and_deletion_of_the_parent() {
 fn persistent_watch_requires_every_change_until_removal() {
     let history =
         || history_with_resent_watches().create(6, "/a/b").write(7, "/a/b").delete(8, "/a/b").write(9, "/a");
+
     let persistent = || history().set_watch(5, Watch::Persistent, "/a");
     let received = persistent().receive(6, ChildrenChanged, "/a").receive(8, ChildrenChanged, "/a");
     received.receive(9, DataChanged, "/a").reply(9).check(3, NO_VIOLATIONS);
@@ -76,6 +86,7 @@ fn persistent_watch_requires_every_change_until_removal() {
         .check(1, NO_VIOLATIONS);
     let received = persistent().receive(6, ChildrenChanged, "/a").remove_watch(7, Watch::Persistent, "/a");
     received.receive(8, ChildrenChanged, "/a").reply(9).check(1, &[ViolationKind::Unexpected]);
+
     let recursive = || history().set_watch(5, Watch::Recursive, "/a").receive(6, Created, "/a/b");
     let received = recursive().receive(7, DataChanged, "/a/b").receive(8, Deleted, "/a/b");
     received.receive(9, DataChanged, "/a").reply(9).check(4, NO_VIOLATIONS);
@@ -88,12 +99,14 @@ fn several_watches_require_one_event_for_a_change() {
         let history = history_with_resent_watches().delete(6, "/a/b").set_watch(4, Watch::Data, "/a/b");
         history.set_watch(4, Watch::Child, "/a/b").set_watch(5, Watch::Recursive, "/a")
     };
+
     history().receive(6, Deleted, "/a/b").reply(9).check(1, NO_VIOLATIONS);
     history()
         .receive(6, Deleted, "/a/b")
         .receive(6, Deleted, "/a/b")
         .reply(9)
         .check(1, &[ViolationKind::Duplicate]);
+
     // Two children that one transaction creates cause one event each.
     let two_children = || {
         history_with_resent_watches().create(6, "/a/b").create(6, "/a/c").set_watch(
@@ -102,6 +115,7 @@ fn several_watches_require_one_event_for_a_change() {
             "/a",
         )
     };
+
     two_children()
         .receive(6, ChildrenChanged, "/a")
         .receive(6, ChildrenChanged, "/a")
@@ -119,6 +133,7 @@ fn event_precedes_its_change_and_later_events() {
             "/a/b",
         )
     };
+
     history()
         .reply(6)
         .receive(6, DataChanged, "/a/b")
@@ -177,6 +192,7 @@ fn events_of_a_late_watch_list_may_follow_later_events() {
             "/a",
         )
     };
+
     let verdict = history(200).receive(6, DataChanged, "/a/b").reply(9).check(2, NO_VIOLATIONS);
     assert_eq!(verdict.counts.total().late, 1);
     history(199).receive(6, DataChanged, "/a/b").reply(9).check(2, &[ViolationKind::OutOfOrder]);
@@ -196,9 +212,11 @@ fn unconfirmed_event_may_be_repeated() {
             "/a",
         )
     };
+
     let verdict =
         received().disconnect().connect(5).receive(6, DataChanged, "/a").reply(9).check(1, NO_VIOLATIONS);
     assert!(verdict.counts.to_string().contains("1 of them repeated"), "{}", verdict.counts);
+
     received()
         .reply(6)
         .disconnect()
@@ -217,8 +235,10 @@ fn events_of_an_uncertain_watch_are_optional() {
         let path = path(&history);
         history.observe(Observation::SettingWatch(Watch::Data, path)).disconnect().connect(5)
     };
+
     setting().reply(9).check(0, NO_VIOLATIONS);
     setting().receive(6, DataChanged, "/a").reply(9).check(0, NO_VIOLATIONS);
+
     // After the watch is known to be set, every event is required.
     setting().set_watch(7, Watch::Data, "/a").reply(9).check(1, &[ViolationKind::Missing]);
     setting()
@@ -234,6 +254,7 @@ fn events_of_an_uncertain_watch_are_optional() {
         let path = path(&history);
         history.observe(Observation::RemovingWatch(Watch::Persistent, path)).disconnect().connect(5)
     };
+
     removing().reply(9).check(0, NO_VIOLATIONS);
     removing().receive(6, DataChanged, "/a").reply(9).check(0, NO_VIOLATIONS);
     removing()
@@ -255,6 +276,7 @@ fn only_the_unanswered_watches_of_a_burst_are_optional() {
         let history = history.reply(5).observe(first_is_set).disconnect().connect(5);
         history.write(6, "/a").write(7, "/a/b").write(8, "/a/c")
     };
+
     let first = || history().receive(6, DataChanged, "/a");
     first().reply(9).check(1, NO_VIOLATIONS);
     first().receive(7, DataChanged, "/a/b").receive(8, DataChanged, "/a/c").reply(9).check(1, NO_VIOLATIONS);
@@ -265,17 +287,23 @@ fn only_the_unanswered_watches_of_a_burst_are_optional() {
 fn unreplicated_watch_of_a_killed_member_may_miss_events() {
     let history = |behavior| HistoryBuilder::new(behavior).write(6, "/a").set_watch(5, Watch::Data, "/a");
     let lost = |history: HistoryBuilder| history.kill_member().wait(100).disconnect().connect(5).reply(9);
+
     let verdict = lost(history(ReconnectBehavior::Nothing).wait(200)).check(1, NO_VIOLATIONS);
     assert_eq!((verdict.counts.total().unreplicated, verdict.counts.total().missing), (1, 0));
+
     // The member had time to replicate the watch.
     lost(history(ReconnectBehavior::Nothing).wait(2_000)).check(1, &[ViolationKind::Missing]);
+
     // The watch must have been replicated before the write was acknowledged.
     lost(history(ReconnectBehavior::Nothing).observe(Observation::WriteAcknowledged))
         .check(1, &[ViolationKind::Missing]);
+
     // The client has resent its watches.
     lost(history(ReconnectBehavior::SetWatches2)).check(1, &[ViolationKind::Missing]);
+
     // The member was not killed.
     history(ReconnectBehavior::Nothing).disconnect().connect(5).reply(9).check(1, &[ViolationKind::Missing]);
+
     let late =
         |history: HistoryBuilder| history.disconnect().connect(5).reply(9).receive(6, DataChanged, "/a");
     let verdict = late(history(ReconnectBehavior::Nothing)).check(1, NO_VIOLATIONS);
@@ -297,12 +325,14 @@ fn event_may_be_repeated_for_a_late_replicated_watch() {
             .reply(7);
         history.disconnect().connect(7).receive(6, DataChanged, "/a")
     };
+
     let verdict = history(ReconnectBehavior::Nothing).reply(9).check(1, NO_VIOLATIONS);
     assert_eq!(verdict.counts.total().late, 1);
     history(ReconnectBehavior::Nothing)
         .receive(6, DataChanged, "/a")
         .reply(9)
         .check(1, &[ViolationKind::Duplicate]);
+
     // A client that resends its watches receives the event at once. The event may be repeated only
     // on a later connection.
     let resent = || {
@@ -313,6 +343,7 @@ fn event_may_be_repeated_for_a_late_replicated_watch() {
             .connect(5);
         history.receive(6, DataChanged, "/a").reply(7)
     };
+
     resent().receive(6, DataChanged, "/a").reply(9).check(1, &[ViolationKind::Duplicate]);
     resent().disconnect().connect(7).receive(6, DataChanged, "/a").reply(9).check(1, NO_VIOLATIONS);
 }
@@ -362,6 +393,7 @@ fn watch_that_was_set_again_may_repeat_its_event_on_a_later_connection() {
             .connect(7)
             .receive(6, DataChanged, "/a")
     };
+
     history().freeze_member(900, 3_000).check(1, NO_VIOLATIONS);
     history().check(1, &[ViolationKind::Duplicate]);
 }
@@ -376,6 +408,7 @@ fn replaced_unreplicated_watch_may_miss_events() {
             .connect(5);
         history.wait(wait).set_watch(7, Watch::Data, "/a")
     };
+
     // One second passed with the new connection.
     history(0).reply(9).check(1, &[ViolationKind::Missing]);
     let verdict = history(0).freeze_member(900, 1_500).reply(9).check(1, NO_VIOLATIONS);
@@ -392,6 +425,7 @@ fn removed_unreplicated_watch_may_miss_events() {
             .connect(5);
         history.remove_watch(7, Watch::Data, "/a").reply(9)
     };
+
     history().check(1, &[ViolationKind::Missing]);
     let verdict = history().freeze_member(900, 1_500).check(1, NO_VIOLATIONS);
     assert_eq!(verdict.counts.total().overtaken, 1);
@@ -406,6 +440,7 @@ fn client_that_moves_on_before_replication_may_miss_events() {
             .disconnect();
         history.connect(5).wait(wait).disconnect().connect(7)
     };
+
     history(0).reply(9).check(1, &[ViolationKind::Missing]);
     let verdict = history(0).freeze_member(900, 1_500).reply(9).check(1, NO_VIOLATIONS);
     assert_eq!((verdict.counts.total().overtaken, verdict.counts.total().missing), (1, 0));
@@ -426,14 +461,17 @@ fn event_without_zxid_matches_the_first_possible_change() {
         history_with_resent_watches().delete(6, "/a/b").create(7, "/a/b").set_watch(5, Watch::Data, "/a/b")
     };
     let reconnected = || history().disconnect().connect(5);
+
     reconnected().receive(-1, Deleted, "/a/b").reply(9).check(1, NO_VIOLATIONS);
     let verdict =
         reconnected().receive(-1, DataChanged, "/a/b").reply(9).check(1, &[ViolationKind::Replaced]);
     assert_eq!((verdict.counts.total().replaced, verdict.counts.total().missing), (1, 0));
+
     reconnected()
         .receive(-1, Created, "/a")
         .reply(9)
         .check(1, &[ViolationKind::Unexpected, ViolationKind::Missing]);
+
     let again = history().receive(6, Deleted, "/a/b").disconnect().connect(5).receive(-1, Deleted, "/a/b");
     again.reply(9).check(1, NO_VIOLATIONS);
 }
