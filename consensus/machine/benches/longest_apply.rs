@@ -1,8 +1,9 @@
-//! Measures the longest apply of one command, in large states.
+//! Measures the worst-case time to apply one command to a large state.
 //!
 //! A member answers no client while it applies a command. It answers no heartbeat either, unless
-//! `Machine::is_bulk` predicts the command, so the second column must stay far below the election
-//! timeout. Both are CPU time: other processes on the machine do not count.
+//! `Machine::is_bulk` predicts that the command is slow, so the second column must stay far below
+//! the election timeout. Both columns show CPU time, so other processes on the machine do not
+//! count.
 
 mod client;
 
@@ -44,18 +45,21 @@ fn main() -> io::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let scale = if arguments.iter().any(|argument| argument == "--bench") { 1 } else { 1_000 };
     let filter = arguments.iter().find(|argument| !argument.starts_with('-')).map_or("", String::as_str);
+
     writeln!(io::stdout(), "    clients   heartbeats wait for")?;
     for (name, size, case) in CASES.into_iter().filter(|(name, ..)| name.contains(filter)) {
         let mut applies = Applies::default();
         case(&mut applies, size / scale);
         let [longest, unpredicted] =
             [applies.longest, applies.longest_unpredicted].map(|time| time.as_secs_f64() * 1_000.0);
+
         // glibc merges millions of freed blocks at the next large allocation, which takes seconds.
-        // Have it done before the next case.
+        // Trigger that before the next case starts.
         drop(applies);
         std::hint::black_box(vec![0_u8; 64 << 10]);
         writeln!(io::stdout(), "{longest:8.1} ms  {unpredicted:8.1} ms  {name} ({})", size / scale)?;
     }
+
     Ok(())
 }
 
@@ -63,9 +67,10 @@ fn main() -> io::Result<()> {
 #[derive(Default)]
 struct Applies {
     machine: Machine,
-    untaken: usize,
+    /// Commands applied since the last `take_changes`.
+    commands_since_take: usize,
     longest: Duration,
-    /// The longest time on the thread of Raft.
+    /// The longest time spent on Raft's thread.
     longest_unpredicted: Duration,
 }
 
@@ -76,25 +81,30 @@ impl Applies {
         let prediction = processor_time() - start;
         let applied = apply(&mut self.machine, command);
         let total = processor_time() - start;
+
         self.longest = self.longest.max(total);
         self.longest_unpredicted = self.longest_unpredicted.max(if is_bulk { prediction } else { total });
-        self.untaken += 1;
-        if self.untaken == limits::APPLY_TRANSACTIONS_PER_LOCK_MAX {
+
+        self.commands_since_take += 1;
+        if self.commands_since_take == limits::APPLY_TRANSACTIONS_PER_LOCK_MAX {
             self.machine.take_changes();
-            self.untaken = 0;
+            self.commands_since_take = 0;
         }
+
         applied
     }
 
     /// Forgets the applies that only prepared the state.
     fn start(&mut self) {
-        (self.longest, self.longest_unpredicted) = (Duration::ZERO, Duration::ZERO);
+        self.longest = Duration::ZERO;
+        self.longest_unpredicted = Duration::ZERO;
     }
 }
 
 fn create_znodes(applies: &mut Applies, count: usize) {
     let mut client = Client::open(&mut applies.machine, 1);
     applies.apply(&client.write(Write::Create(create("/hosts"))));
+
     for number in 0..count {
         if number.is_multiple_of(SIBLINGS) {
             applies.apply(&client.write(Write::Create(create(&parent(number)))));
@@ -106,6 +116,7 @@ fn create_znodes(applies: &mut Applies, count: usize) {
 fn delete_znodes(applies: &mut Applies, count: usize) {
     create_znodes(applies, count);
     applies.start();
+
     let mut client = Client::open(&mut applies.machine, 2);
     for number in 0..count {
         let path = path(number).into();
@@ -120,9 +131,10 @@ fn open_sessions(applies: &mut Applies, count: usize) {
     }
 }
 
-/// A session may have 131,072 watches, so this takes several.
+/// A session may have at most 131,072 watches, so this opens several sessions.
 fn set_watches(applies: &mut Applies, count: usize) {
     let mut client = Client::open(&mut applies.machine, 0);
+
     for first in (0..count).step_by(limits::WATCH_CHANGES_PER_UPDATE_MAX) {
         if first.is_multiple_of(limits::WATCHES_PER_SESSION_MAX) {
             client = Client::open(&mut applies.machine, 1 + first as u64);
@@ -150,20 +162,24 @@ fn create_in_multi(applies: &mut Applies, count: usize) {
 
 fn end_owner(applies: &mut Applies, count: usize) {
     let mut client = Client::open(&mut applies.machine, 1);
+
     for number in 0..count {
         let ephemeral = Create { flags: EPHEMERAL, ..create(&format!("/host-{number}")) };
         applies.apply(&client.write(Write::Create(ephemeral)));
     }
+
     end(applies, &client);
 }
 
 fn end_watcher(applies: &mut Applies, count: usize) {
     let mut client = Client::open(&mut applies.machine, 1);
+
     for first in (0..count).step_by(limits::WATCH_CHANGES_PER_UPDATE_MAX) {
         let paths = (first..first + limits::WATCH_CHANGES_PER_UPDATE_MAX).map(path);
         let seen = applies.machine.last_zxid();
         applies.apply(&client.watch(paths, seen));
     }
+
     end(applies, &client);
 }
 
@@ -177,11 +193,13 @@ fn end(applies: &mut Applies, client: &Client) {
 fn fire_watches(applies: &mut Applies, count: usize) {
     let mut client = Client::open(&mut applies.machine, 0);
     applies.apply(&client.write(Write::Create(create("/hosts"))));
+
     for number in 0..count {
         let mut watcher = Client::open(&mut applies.machine, 1 + number as u64);
         let seen = applies.machine.last_zxid();
         applies.apply(&watcher.watch(["/hosts".to_owned()].into_iter(), seen));
     }
+
     applies.machine.take_changes();
     applies.start();
     applies.apply(&client.write(Write::Delete { path: "/hosts".into(), version: Version::ANY }));
@@ -190,6 +208,7 @@ fn fire_watches(applies: &mut Applies, count: usize) {
 fn set_quota(applies: &mut Applies, count: usize) {
     create_znodes(applies, count);
     applies.start();
+
     let mut client = Client::open(&mut applies.machine, 2);
     for path in ["", "/zookeeper_limits", "/zookeeper_stats"] {
         applies.apply(&client.write(Write::Create(create(&format!("/zookeeper/quota/hosts{path}")))));

@@ -71,6 +71,7 @@ fn take_changes_of_100(bencher: Bencher) {
     let machine = RefCell::new(machine);
     let mut numbers = 0..;
     let mut write = |number| drop(apply(&mut machine.borrow_mut(), &client.write(set_at(&path(number)))));
+
     bencher
         .with_inputs(|| numbers.by_ref().take(100).for_each(&mut write))
         .bench_local_values(|()| machine.borrow_mut().take_changes());
@@ -83,6 +84,7 @@ fn read(bencher: Bencher, op: OpCode) {
     let address = Text::from_static("10.0.0.1");
     let identities = Identities { address: &address, authenticated: &[] };
     let mut numbers = 0..;
+
     let read = || match (op, path(numbers.next().unwrap_or_default()).into()) {
         (OpCode::Exists, path) => Read::Exists { path, watch: false },
         (OpCode::GetData, path) => Read::GetData { path, watch: false },
@@ -98,6 +100,7 @@ fn read(bencher: Bencher, op: OpCode) {
 fn restore_100000(bencher: Bencher) {
     let mut records: Vec<Record> = sample_state(100_000).0.records().collect();
     records.sort_by_cached_key(Record::key);
+
     bencher
         .counter(ItemsCount::new(records.len()))
         .with_inputs(|| records.clone())
@@ -109,6 +112,7 @@ fn measure(bencher: Bencher, mut command: impl FnMut(&mut Machine, &mut Client, 
     let (machine, mut client) = sample_state(ZNODES);
     let machine = RefCell::new(machine);
     let mut numbers = 0..;
+
     bencher
         .with_inputs(|| command(&mut machine.borrow_mut(), &mut client, numbers.next().unwrap_or_default()))
         .bench_local_refs(|command| apply(&mut machine.borrow_mut(), command));
@@ -118,12 +122,14 @@ fn measure(bencher: Bencher, mut command: impl FnMut(&mut Machine, &mut Client, 
 fn sample_state(znodes: usize) -> (Machine, Client) {
     let mut machine = Machine::new();
     let mut client = Client::open(&mut machine, 1);
+
     for parent in 0..znodes / SIBLINGS {
         apply(&mut machine, &client.write(create_at(&format!("/hosts-{parent}"))));
         for child in 0..SIBLINGS {
             apply(&mut machine, &client.write(create_at(&child_at(parent, child))));
         }
     }
+
     machine.take_changes();
     (machine, client)
 }

@@ -1,4 +1,11 @@
 //! Applies commands to the replicated state.
+//!
+//! [`Machine::apply`] dispatches each command from the log, and then records its changes in the
+//! history and in the watch table. A member may propose the same command twice, so most handlers
+//! first check whether the command is a duplicate or has become obsolete.
+//!
+//! An *attachment* is a number that increases each time a session gets a new connection. It lets
+//! the state machine fence off commands that came over an earlier connection.
 
 use proto::request::{Reconfig, SetWatches, Write};
 use proto::{Attachment, ClusterId, Code, Id, Seq, SessionId, Text, ZnodePath, Zxid};
@@ -60,7 +67,7 @@ impl Machine {
 
     /// Applies a command. This is the only way to change the state.
     pub fn apply(&mut self, command: &Command) -> Applied {
-        // Time comes from the log, because each member's own clock would give another `mtime`.
+        // Time comes from the log, because each member's own clock would give a different `mtime`.
         self.globals.now = advance_clock(self.globals.now, command.time);
 
         let (outcome, effects) = match &command.action {
@@ -90,8 +97,8 @@ impl Machine {
 
         let Effects { changes, over_quota } = effects;
         if !changes.is_empty() {
-            // No event is sent here. But from the history and the fired watches, any member can
-            // compute later what a returning client has missed.
+            // Apply sends no events. From the history and the fired watches, any member can later
+            // compute which events a reconnecting client has missed.
             let dropped = self.history.record(&mut self.tree, self.globals.last_zxid, &changes);
             for change in &changes {
                 self.watches.fire(self.globals.last_zxid, change);
@@ -107,15 +114,17 @@ impl Machine {
         self.globals.feature_level.features()
     }
 
-    /// Panics if an invariant does not hold. Reads everything: for tests.
+    /// Panics if an invariant does not hold. Scans the whole state, so it is for tests only.
     pub fn assert_invariants(&self) {
         self.tree.assert_invariants();
         self.sessions.assert_invariants();
         self.history.assert_invariants(&self.tree);
         self.watches.assert_invariants();
+
         for session in self.watches.sessions() {
             assert!(self.sessions.get(session).is_some(), "ended session {session} still has watches");
         }
+
         assert_eq!(self.history.pruned_to(), self.globals.pruned_to, "start of the history");
         for record in self.history.records() {
             assert!(
@@ -124,6 +133,7 @@ impl Machine {
                 record.zxid
             );
         }
+
         for owner in self.tree.ephemeral_owners() {
             assert!(self.sessions.get(owner).is_some(), "ended session {owner} still has ephemeral znodes");
         }
@@ -142,14 +152,15 @@ impl Machine {
         timeout_ms: u32,
         address: &Text,
     ) -> Outcome {
-        // A member sends its proposals again to a new leader, so this one may be in the log twice.
+        // A member resends its proposals to a new leader, so this open may be in the log twice.
         if self.sessions.has_connection(connection) {
             return Outcome::Duplicate;
         }
 
         let zxid = self.globals.next_zxid();
         let mut time = if self.features().has_time_in_session_ids { self.globals.now } else { 0 };
-        // A session may have this id if it is from ZooKeeper, or if the clock was set back.
+        // The id may be taken by a session imported from ZooKeeper, or because the clock was set
+        // back.
         while self.sessions.get(SessionId::opened_at(connection.member, zxid, time)).is_some() {
             time = time.wrapping_add(1);
         }
@@ -234,8 +245,8 @@ impl Machine {
     }
 
     fn expire_session(&mut self, session: SessionId, attachment: Attachment) -> (Outcome, Effects) {
-        // The leader decided with the information that it had. If the session has been attached
-        // since, its client is alive.
+        // The leader's decision may be out of date. If the session has been attached again since,
+        // its client is alive.
         match self.sessions.get(session) {
             Some(live_session) if live_session.attachment == attachment => self.close_session(session, None),
             _ => (Outcome::Obsolete, Effects::default()),
@@ -271,6 +282,7 @@ impl Machine {
         let Some(live_session) = self.sessions.get(session) else { return Outcome::Obsolete };
         let identities = Identities { address: &live_session.address, authenticated };
         let is_pending = self.pending_reconfig.get().is_some();
+
         match reconfig(&self.tree, self.features(), identities, flags, is_pending, request) {
             Ok(lines) => {
                 self.pending_reconfig.start(Reconfiguration { session, attachment, seq, lines });
@@ -307,8 +319,8 @@ impl Machine {
         (Outcome::Answered { session, attachment, seq, result }, Effects { changes, over_quota: None })
     }
 
-    /// Applies a watch update, in order. An update about an earlier attachment may
-    /// have been applied before, and may contain information that is out of date: see [`Watches`].
+    /// Applies the changes of a watch update in order. An update from an earlier attachment may be
+    /// a duplicate, or may be out of date: see [`Watches`].
     fn update_watches(
         &mut self,
         id: SessionId,
@@ -346,9 +358,9 @@ impl Machine {
             newest_answer = newest_answer.max(zxid);
             let path = self.tree.find(&change.path).map_or(&change.path, |(path, _)| path);
             if !change.is_set {
-                // A removal over an earlier attachment changes nothing. If it had been answered, it
-                // would have been replicated before the session moved. So the client still has its
-                // watch, or has set it again.
+                // Ignore a removal from an earlier attachment. Had it been answered, it would have
+                // been replicated before the session moved. So the client still has its watch, or
+                // has set it again.
                 if attachment == current {
                     self.watches.remove_watch(id, path, change.kind, zxid, update);
                 }
@@ -411,10 +423,10 @@ impl Machine {
     fn close_session(&mut self, id: SessionId, seq: Option<Seq>) -> (Outcome, Effects) {
         let Some(ended) = self.sessions.remove(id) else { return (Outcome::Obsolete, Effects::default()) };
         let has_expired = seq.is_none();
-        let first_watches = self.telling_watches(id, has_expired);
+        let first_watches = self.watches_to_record(id, has_expired);
         let watches = self.watches.count_of(id);
 
-        // First, so that the session's own watches do not fire for its ephemeral znodes.
+        // Remove the watches first, so that they do not fire for the session's own ephemerals.
         self.watches.remove_session(id);
         let zxid = self.globals.next_zxid();
         let anonymous = Identities { address: &ended.address, authenticated: &[] };

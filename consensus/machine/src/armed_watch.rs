@@ -1,4 +1,4 @@
-//! Defines one watch of a session, and the event that has used it up.
+//! Defines one watch of a session, and the event that has fired it.
 
 use proto::{EventKind, Zxid};
 
@@ -13,8 +13,8 @@ pub struct ArmedWatch {
     pub set_at: Zxid,
     /// For a one-shot watch: the first event after `set_at`.
     pub fired: Option<FiredEvent>,
-    /// For a persistent or recursive watch: the last deletion of its own znode that has left the
-    /// history before the client had received it.
+    /// For a persistent or recursive watch: the last deletion of its own znode that left the
+    /// history before the client had received the event.
     pub missed_deletion: Option<Zxid>,
 }
 

@@ -1,4 +1,6 @@
-//! Builds a state from records that change over time, as those of a server that is being followed.
+//! Builds a state incrementally from a stream of changed records.
+//!
+//! This suits a source that keeps changing, such as a server that is being followed.
 
 use proto::ZnodePath;
 
@@ -7,12 +9,12 @@ use crate::history::{History, HistoryLimits};
 use crate::records::{Record, RecordKey, RestoreError, from_record};
 use crate::tree::RESERVED;
 
-/// A state without history and watches, which is complete only in the end. Unlike
-/// [`Machine::restore`], that end takes no time that grows with the state.
+/// A state under construction, without history and watches. It need not be consistent until
+/// [`Self::finish`], which, unlike [`Machine::restore`], takes no longer for a large state.
 #[derive(Default)]
 pub struct MachineBuilder {
     machine: Machine,
-    /// The first change that did not fit.
+    /// The error of the first change that could not be applied.
     error: Option<RestoreError>,
 }
 
@@ -24,6 +26,7 @@ impl MachineBuilder {
             let written = self.write_one(key, record);
             self.error = self.error.take().or(written.err());
         }
+
         // The records are on disk already.
         self.machine.tree.take_changed();
         self.machine.sessions.take_changed();
@@ -32,7 +35,7 @@ impl MachineBuilder {
     /// Returns the state, whose records must be complete and consistent by now.
     ///
     /// # Errors
-    /// The first change that did not fit.
+    /// The error of the first change that could not be applied.
     pub fn finish(self) -> Result<Machine, RestoreError> {
         self.error.map_or(Ok(self.machine), Err)
     }

@@ -1,10 +1,11 @@
 //! Predicts whether commands take long to apply.
 //!
 //! A small command can have a large effect: the end of a session deletes all its ephemeral znodes.
-//! The prediction only selects the thread that applies the commands. It changes no outcome, so
-//! members may differ in it, and it may err on the high side.
+//! The prediction only selects the thread that applies the commands. It affects no outcome, so it
+//! may differ between members, and it may overestimate.
 //!
-//! Another thread for every apply would need no prediction, but two more wake-ups for each write.
+//! Handing every apply to a separate thread would need no prediction, but would cost two more
+//! wake-ups for each write.
 
 use proto::request::{KeeperWrite, Write};
 use proto::{SessionId, limits, path};
@@ -17,12 +18,12 @@ const BULK: usize = limits::APPLY_BULK_ITEMS + 1;
 
 impl Machine {
     /// Tells whether applying `commands` may touch more than [`limits::APPLY_BULK_ITEMS`] znodes
-    /// and watches. The prediction stops counting there.
+    /// and watches. Counting stops at that limit.
     pub fn is_bulk(&self, commands: &[Command]) -> bool {
         capped_sum(commands.iter().map(|command| self.items_of_action(&command.action))) == BULK
     }
 
-    /// The watches and ephemeral znodes of a session, up to [`limits::ENDING_ITEMS_MAX`].
+    /// Counts the watches and ephemeral znodes of a session, up to [`limits::ENDING_ITEMS_MAX`].
     pub fn items_of_session(&self, session: SessionId) -> usize {
         (self.watches.count_of(session) + self.tree.ephemerals_count_of(session))
             .min(limits::ENDING_ITEMS_MAX)
@@ -76,8 +77,8 @@ impl Machine {
         self.watches.count_of(session) + capped_sum(ephemerals)
     }
 
-    /// The znode, its ancestors, and the one-shot watches that it fires. `path` is not validated
-    /// yet.
+    /// Counts the znode, its ancestors, and the one-shot watches that a change fires. `path` is not
+    /// validated yet.
     fn items_of_change(&self, path: &str) -> usize {
         // A change of a quota counts the znodes below the path that it limits.
         if path.starts_with(QUOTAS) {
@@ -90,6 +91,7 @@ impl Machine {
         if self.watches.is_empty() {
             return 1;
         }
+
         let parent = path::ancestors(path).next();
         1 + path::ancestors(path).count() + self.watches.waiting_for_change(path, parent)
     }

@@ -107,8 +107,8 @@ pub enum Action {
         /// The attachment over which the watches were set. It may be an older one: a client relies
         /// on a watch once the read that set it is answered, even if it has reconnected since.
         attachment: Attachment,
-        /// The number of the update within that attachment. By it, the proposing member sees that
-        /// the update was applied.
+        /// The number of the update within that attachment. It lets the proposing member recognize
+        /// the update when it is applied.
         number: u64,
         /// The changes, in order.
         changes: Vec<WatchChange>,
@@ -116,10 +116,10 @@ pub enum Action {
         /// fired until then are removed.
         seen: Zxid,
     },
-    /// Records how far idle listeners have come, so that they stay within the history. Takes no
+    /// Records the progress of idle watchers, so that they stay within the history. Takes no
     /// zxid.
     ConfirmEvents {
-        /// By this number, the proposing member sees that the command was applied.
+        /// Lets the proposing member recognize the command when it is applied.
         id: u64,
         /// Sessions, each with the zxid up to which its client has received all events.
         received: Vec<(SessionId, Zxid)>,
@@ -157,12 +157,12 @@ pub enum Action {
         attachment: Attachment,
     },
     /// Deletes a container or TTL znode that the leader has found to be expired. The condition is
-    /// checked again on apply, because the znode may have been written or may have got children
+    /// checked again on apply, because the znode may have been written or may have gained children
     /// since.
     ExpireZnode {
         /// The znode.
         path: ZnodePath,
-        /// Milliseconds after which a container is deleted that never had a child; 0 for never.
+        /// Milliseconds after which a container that never had a child is deleted; 0 for never.
         never_used_ms: Millis,
     },
     /// Raises the feature level by one. Takes no zxid. The leader proposes it when all members

@@ -39,7 +39,7 @@ pub(crate) struct PendingReconfig {
 }
 
 impl PendingReconfig {
-    /// Restores it from a record.
+    /// Restores the pending reconfiguration from a record.
     pub(crate) const fn from_record(current: Option<Reconfiguration>) -> Self {
         Self { current, changed: false }
     }
@@ -97,6 +97,7 @@ pub(crate) fn parse_published(tree: &Tree, features: &Features) -> Option<(BTree
     let mut members = BTreeMap::new();
     let mut version = 0;
     let text = text(tree);
+
     for line in text.lines() {
         if let Some(hex) = line.strip_prefix(VERSION_PREFIX) {
             version = i64::from_str_radix(hex, 16).unwrap_or_default();
@@ -104,6 +105,7 @@ pub(crate) fn parse_published(tree: &Tree, features: &Features) -> Option<(BTree
             members.insert(id, line);
         }
     }
+
     // Before the first publication, the super user may write any text there.
     (!members.is_empty()).then_some((members, version))
 }
@@ -146,6 +148,7 @@ pub(crate) fn publish(tree: &mut Tree, lines: &[Text], zxid: Zxid, time: Millis)
         text.push('\n');
     }
     text.push_str(&format!("{VERSION_PREFIX}{:x}", zxid.get()));
+
     tree.set_config(text.into_bytes().into(), zxid, time);
     let acl = tree.get(CONFIG).expect("reserved znodes exist").acl.clone();
     let path = ZnodePath::parse(CONFIG).expect("reserved paths are legal");

@@ -1,4 +1,4 @@
-//! Lets one state replace another without having both histories in memory.
+//! Lets a new state replace the current one without holding both histories in memory.
 
 use crate::apply::Machine;
 use crate::history::{History, HistoryLimits, HistoryRecord};

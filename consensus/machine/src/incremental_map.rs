@@ -137,13 +137,14 @@ mod tests {
 
     #[test]
     fn entries_are_found_counted_and_removed() {
-        // A growth in steps begins at 28,672 entries: while it lasts, and when it is complete.
+        // An incremental resize begins at 28,672 entries. Test during it, and after it.
         for count in [28_700, 40_000] {
             let mut map: IncrementalMap<u64, u64> = IncrementalMap::default();
             (0..count).for_each(|key| map.insert(key, key));
             (0..100).for_each(|key| map.insert(key, key + 1));
             *map.get_or_default(&count) += 5;
             *map.get_or_default(&7) += 1;
+
             assert_eq!((map.len(), map.get(&7), map.get(&count)), (count as usize + 1, Some(&9), Some(&5)));
             assert_eq!((map.remove(&7), map.remove(&7), map.get(&7)), (Some(9), None, None));
             assert_eq!((map.len(), map.keys().count()), (count as usize, count as usize));

@@ -1,16 +1,16 @@
 //! Stores elements in a hash table that grows in small steps.
 //!
-//! An ordinary hash table that is full moves all of its elements into a larger one. With ten
-//! million elements, that takes more than a second, in which the member answers no heartbeat. All
-//! members would pause at the same entry of the log. Here, each insertion moves a few elements.
+//! An ordinary hash table that is full rehashes all of its elements into a larger one. With ten
+//! million elements, that takes more than a second, during which the member answers no heartbeat.
+//! All members would pause at the same log entry. Here, each insertion moves only a few elements.
 //!
-//! Independent parts, selected by the hash, would pause as briefly. But reads would be slower,
-//! because the right part is seldom in the CPU caches.
+//! Sharding the table by hash would keep the pauses just as short. But reads would be slower,
+//! because the right shard is seldom in the CPU caches.
 
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 
-/// The number of elements from which a table grows in steps. Fewer are moved within a millisecond
+/// The size from which a table grows incrementally. A smaller one is rehashed within a millisecond
 /// or two.
 const STEPWISE_FROM: usize = 1 << 14;
 
@@ -136,7 +136,7 @@ impl<T> IncrementalTable<T> {
         self.table.reserve(elements, rehash);
     }
 
-    /// Releases memory that was reserved for more elements than have come. May take long.
+    /// Releases memory that was reserved but not used. May take long.
     pub(crate) fn shrink_to_fit(&mut self, rehash: impl Fn(&T) -> u64) {
         self.table.shrink_to_fit(rehash);
     }
@@ -236,6 +236,7 @@ mod tests {
                 numbers.check(0..=number);
             }
         }
+
         numbers.check(0..1_000_000);
         assert!(numbers.longest <= STEPWISE_FROM, "{} elements moved", numbers.longest);
     }
@@ -244,10 +245,12 @@ mod tests {
     fn table_that_has_lost_most_elements_moves_few_at_once() {
         let mut numbers = Numbers::default();
         (0..900_000).for_each(|number| numbers.insert(number));
+
         for number in 0..880_000 {
             assert_eq!(numbers.table.remove(hash(number), |other| *other == number), Some(number));
         }
         (900_000..1_900_000).for_each(|number| numbers.insert(number));
+
         numbers.check(880_000..1_900_000);
         assert!(numbers.longest <= STEPWISE_FROM, "{} elements moved", numbers.longest);
     }
@@ -256,10 +259,12 @@ mod tests {
     fn table_shrinks_and_keeps_its_elements() {
         let mut numbers = Numbers::default();
         (0..400_000).for_each(|number| numbers.insert(number));
+
         for number in 0..399_000 {
             assert_eq!(numbers.table.remove(hash(number), |other| *other == number), Some(number));
             numbers.table.shrink(|number| hash(*number));
         }
+
         let IncrementalTable { table, old, .. } = &numbers.table;
         assert!(table.num_buckets() + old.num_buckets() < 8 * STEPWISE_FROM);
         numbers.check(399_000..400_000);

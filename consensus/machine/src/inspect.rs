@@ -1,5 +1,6 @@
-//! Reads the state for operators, regardless of ACLs. Each query can be made in portions, so that
-//! the caller releases the lock between them.
+//! Reads the state for operators, regardless of ACLs.
+//!
+//! Each query can be made in batches, so that the caller can release the lock between them.
 
 use proto::limits::{ENDED_SESSION_PATHS_MAX, ITEMS_PER_LOCK_MAX, LOCK_CHILDREN_MAX, NEAR_LIMIT_ZNODES_MAX};
 use proto::{SessionId, Stat, ZnodePath, Zxid};
@@ -53,6 +54,7 @@ impl Machine {
             is_restricted: self.history.acls(position).is_some(),
         });
         let found: Vec<_> = found.collect();
+
         // A snapshot changes the positions. The zxid keeps the order if one arrives meanwhile.
         let until = found.last().map_or(from.until, |oldest| oldest.zxid);
         (found, next.map(|before| HistoryCursor { until, before }))
@@ -63,7 +65,8 @@ impl Machine {
         self.history.pruned_to()
     }
 
-    /// Some znodes that are near a limit, worst first. `bytes_max` is that of values and lists.
+    /// Some znodes that are near a limit, worst first. `bytes_max` is the limit for values and
+    /// child lists.
     pub fn near_limits(&self, bytes_max: usize) -> Vec<NearLimit> {
         let mut near = Vec::from_iter(self.tree.near_limits(bytes_max).take(ITEMS_PER_LOCK_MAX));
         near.sort_unstable_by(|one, other| other.cmp(one));
@@ -107,22 +110,23 @@ impl Machine {
         self.tree.ephemerals_from(session, first)
     }
 
-    /// The few watches that are recorded at the end of a session, ordered by path. At an expiry,
-    /// those that may have an event for its client are preferred, which takes a search.
-    pub(crate) fn telling_watches(
+    /// Picks the few watches that are recorded at the end of a session, ordered by path. At an
+    /// expiry, it searches for those that may have an event for the client, and prefers them.
+    pub(crate) fn watches_to_record(
         &self,
         session: SessionId,
         is_expiry: bool,
     ) -> Vec<(ZnodePath, ArmedWatch)> {
-        let is_telling =
+        let is_preferred =
             |watch: &ArmedWatch| !is_expiry || watch.fired.is_some() || !watch.kind.is_one_shot();
         let part = |wanted| {
             self.watches
                 .of_session(session)
                 .take(LOCK_CHILDREN_MAX)
                 .enumerate()
-                .filter(move |(_, (_, watch))| is_telling(watch) == wanted)
+                .filter(move |(_, (_, watch))| is_preferred(watch) == wanted)
         };
+
         let mut chosen = Vec::from_iter(part(true).chain(part(false)).take(ENDED_SESSION_PATHS_MAX));
         chosen.sort_unstable_by_key(|(place, _)| *place);
         chosen.into_iter().map(|(_, (path, watch))| (path.clone(), watch)).collect()

@@ -1,15 +1,16 @@
 //! Defines feature levels, which select the rules by which commands are applied.
 //!
-//! All members must apply a log entry alike, whatever build they run. So every build keeps the
-//! rules of all released levels, and the replicated state holds the level in force. A command
+//! All members must apply a log entry identically, whatever build they run. So every build keeps
+//! the rules of all released levels, and the replicated state holds the level in force. A command
 //! raises it, at the same log position on every member.
 //!
 //! No other file compares levels. A change of an outcome needs a field in [`Features`], which is
 //! named after the behaviour, and a new row in `LEVELS`. A released row never changes.
 //!
-//! The level is not a field of each entry. Builds from before feature levels would skip such a
-//! field and apply the entry by the old rules, whereas they stop at an unknown command. The level
-//! is never lowered, because each level would need a migration of the data to the one before.
+//! The level is not a field of each entry, because builds that predate feature levels would skip
+//! such a field and apply the entry by the old rules. They do stop at an unknown command. The level
+//! is never lowered, because each level would then need a migration of its data to the previous
+//! one.
 
 use std::fmt;
 

@@ -29,7 +29,7 @@
 //! # Reading the state
 //!
 //! `query` answers reads ([`Machine::read`]). `catch_up` computes from watches and history which
-//! events a returning client has missed ([`EventSearch`]). `records` converts the state
+//! events a reconnecting client has missed ([`EventSearch`]). `records` converts the state
 //! to and from [`Record`]s, which `consensus` encodes for the disk and for snapshots.
 
 mod acl;
@@ -170,7 +170,7 @@ impl Machine {
     }
 
     /// The watches of one session that follow the path `after`, or from the first one on, ordered
-    /// by path. `after` need not exist any more, so a caller can read many watches in portions and
+    /// by path. `after` need not exist any more, so a caller can read many watches in batches and
     /// release the lock between them.
     pub fn watches_of(
         &self,
@@ -185,7 +185,7 @@ impl Machine {
         self.sessions.get(id)
     }
 
-    /// Whether a client has all of these permissions at a path. Each is checked by itself.
+    /// Whether a client has all of these permissions at a path. Each is checked separately.
     pub fn permits_all(&self, path: &str, identities: Identities<'_>, permissions: Permissions) -> bool {
         let bits = (0..i32::BITS).map(|bit| 1 << bit).filter(|bit| permissions.bits() & bit != 0);
         self.tree.get(path).is_some_and(|znode| {
@@ -204,7 +204,7 @@ impl Machine {
     }
 
     /// The container and TTL znodes that follow the path `after`, or from the first one on, ordered
-    /// by path. A caller can read them in portions and release the lock between them.
+    /// by path. A caller can read them in batches and release the lock between them.
     pub fn expirable_znodes(&self, after: Option<&ZnodePath>) -> impl Iterator<Item = &ZnodePath> {
         self.tree.expirable_znodes(after)
     }
@@ -270,15 +270,18 @@ impl Machine {
         let mut sessions: Vec<(SessionId, Attachment)> =
             self.sessions().map(|session| (session.id, session.attachment)).collect();
         sessions.sort_unstable();
+
         for (session, attachment) in sessions {
             let action = Action::ExpireSession { session, attachment };
             self.apply(&Command { time: self.globals.now, flags: EntryFlags::default(), action });
         }
-        // The session that requested it belonged to the old ensemble.
+
+        // A pending reconfiguration was requested by a session of the old ensemble.
         self.pending_reconfig = config_znode::PendingReconfig::default();
         // The first leader publishes the new list. Clients connect to the addresses that they read
         // here.
         self.tree.set_config([].into(), Zxid::ZERO, 0);
+
         self.globals.cluster = Some(cluster);
         self.globals.last_zxid = epoch_start;
     }
@@ -332,7 +335,7 @@ impl Machine {
         Self::restore_sorted(records.len(), [records])
     }
 
-    /// As [`Self::restore`], from records that arrive in portions, so that not all of them are in
+    /// As [`Self::restore`], from records that arrive in batches, so that not all of them are in
     /// memory at once. They must be ordered by key; it is enough if transactions are in order and
     /// come after the znodes. `znodes` is the expected number of znodes, for which memory is
     /// reserved: a hash table that grows step by step would rehash them many times.

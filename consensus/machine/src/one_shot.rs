@@ -1,4 +1,7 @@
 //! Finds the first event that a one-shot watch has missed.
+//!
+//! The history has the exact event if it reaches back far enough. Otherwise there is a *gap* before
+//! the start of the history, and the event is inferred from the znode's stat.
 
 use proto::{EventKind, Zxid};
 
@@ -67,8 +70,8 @@ impl FirstEventSearch<'_> {
     }
 
     /// The first event of a replicated watch. The client may have set the watch several times at
-    /// this path, and may have seen neither the event nor the reply of the last time. So the first
-    /// event that the client has not seen counts, not the first one since the watch was set last.
+    /// this path, and may have seen neither the last event nor the last reply. So this returns the
+    /// first event that the client has not seen, not the first one since the watch was last set.
     pub(crate) fn first_of_replicated(&self, path: &str, watch: &ArmedWatch) -> FirstEvent {
         let pruned_to = self.history.pruned_to();
         match watch.fired {
@@ -118,7 +121,7 @@ impl FirstEventSearch<'_> {
     }
 
     fn first_deletion<'a>(&'a self, path: &'a str) -> Option<(ChangePosition, &'a StoredChange)> {
-        // This spares a walk through all writes of a busy znode.
+        // This avoids a walk through all writes of a busy znode.
         if self.tree.get(path).is_some_and(|znode| znode.czxid <= self.since) {
             return None;
         }

@@ -91,7 +91,7 @@ pub enum Outcome {
         connection: ConnectionId,
         /// The client's close request, or `None` if the session expired.
         seq: Option<Seq>,
-        /// What the state has forgotten with it.
+        /// Details of the session, which are gone from the state.
         ended: Box<EndedSession>,
     },
     /// A watch update was applied. Takes no zxid.
@@ -113,7 +113,7 @@ pub enum Outcome {
         /// connection knows them, so they are lost when the session moves.
         rejected: usize,
     },
-    /// The progress of idle listeners was recorded. Takes no zxid.
+    /// The progress of idle watchers was recorded. Takes no zxid.
     EventsConfirmed,
     /// A reconfiguration passed all checks. The leader now changes the membership, and the session
     /// is answered when that is done. Takes no zxid yet.
@@ -152,7 +152,7 @@ pub enum Outcome {
     Obsolete,
 }
 
-/// A session as it was at its end, for explanations.
+/// A session as it was at its end, for `corral explain`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndedSession {
     /// The client's last IP address.

@@ -76,6 +76,7 @@ impl StatsTrack {
         let mut track = Self { count: MISSING, bytes: MISSING, others: Vec::new() };
         let data = data.filter(|data| data.len() <= QUOTA_TEXT_BYTES_MAX)?;
         let text = std::str::from_utf8(data).ok()?;
+
         for pair in text.trim().split([',', ';']).filter(|pair| !pair.is_empty()) {
             let mut parts = pair.split('=');
             let name = parts.next()?;
@@ -90,6 +91,7 @@ impl StatsTrack {
                 },
             }
         }
+
         Some(track)
     }
 
@@ -199,7 +201,7 @@ mod tests {
     fn hard_limit_overrides_soft_one() {
         let limits = |text: &str| {
             let QuotaLimits { count, bytes } = QuotaLimits::parse(Some(text.as_bytes()));
-            (count.map(|it| (it.max, it.hard)), bytes.map(|it| (it.max, it.hard)))
+            (count.map(|limit| (limit.max, limit.hard)), bytes.map(|limit| (limit.max, limit.hard)))
         };
         assert_eq!(limits("count=4,bytes=-1"), (Some((4, false)), None));
         assert_eq!(limits("count=4,bytes=5=;countHardLimit=9"), (Some((9, true)), Some((5, false))));

@@ -15,7 +15,7 @@ const ITEM_BYTES: usize = 32;
 
 impl Machine {
     /// Does a bounded part of the work for a long list of children in advance, so that the caller
-    /// can release the lock in between. Returns the number of children if more is left.
+    /// can release the lock in between. Returns the number of children if work remains.
     pub fn prepare_read(&self, read: &Read, identities: Identities<'_>) -> Option<usize> {
         let (Read::GetChildren { path, .. } | Read::GetChildren2 { path, .. }) = read else { return None };
         let znode = find(&self.tree, path, &PermissionCheck::new(identities), Permissions::READ).ok()?;

@@ -1,4 +1,8 @@
-//! Keeps listeners within the history, and notes the deletions that the others have missed.
+//! Tracks which events each session has received, and remembers the deletions that it has missed.
+//!
+//! Idle watchers have their progress confirmed, so that they stay within the history. When the
+//! history drops a deletion that a watcher has not received, the deletion is recorded on its
+//! persistent watch, because the tree cannot show it.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +14,7 @@ use crate::history::DroppedDeletions;
 use crate::{Machine, Outcome};
 
 impl Machine {
-    /// The zxid up to which an idle listener should be known to have received all events.
+    /// The zxid up to which an idle watcher should be known to have received all events.
     pub fn confirmation_due_at(&self) -> Zxid {
         self.history.zxid_before_last(IDLE_WATCHER_HISTORY_DIVISOR)
     }
@@ -26,8 +30,8 @@ impl Machine {
         Outcome::EventsConfirmed
     }
 
-    /// Follows each change of the history. Deletions are noted only when they leave it, because
-    /// nearly all clients have received them by then.
+    /// Must be called after each change of the history. Deletions are recorded only when the
+    /// history drops them, because nearly all clients have received them by then.
     pub(crate) fn history_changed(&mut self, mut dropped: DroppedDeletions) {
         self.globals.pruned_to = self.history.pruned_to();
         if dropped.is_empty() || !self.features().remembers_deletions {
@@ -43,15 +47,16 @@ impl Machine {
         }
     }
 
-    /// Begins to remember deletions. None was noted until now, which proves nothing for the clients
-    /// that are beyond the history already. They get the event that the lower levels would send.
+    /// Runs when the feature level starts to remember deletions. None has been recorded so far, so
+    /// a missing record proves nothing for clients that are already behind the history. They get
+    /// the event that the lower levels would send.
     pub(crate) fn presume_missed_deletions(&mut self) {
         let pruned_to = self.history.pruned_to();
         let behind = self.sessions().filter(|session| session.received < pruned_to);
         let watches = behind.flat_map(|session| self.watches.of_session(session.id));
-        let lasting = watches.filter(|(_, watch)| !watch.kind.is_one_shot());
+        let persistent = watches.filter(|(_, watch)| !watch.kind.is_one_shot());
 
-        for path in lasting.map(|(path, _)| path.clone()).collect::<BTreeSet<_>>() {
+        for path in persistent.map(|(path, _)| path.clone()).collect::<BTreeSet<_>>() {
             if !self.history.was_missing_at(&self.tree, &path, pruned_to) {
                 continue;
             }
@@ -64,7 +69,7 @@ impl Machine {
     }
 
     fn note_deletion(&mut self, path: &ZnodePath, zxid: Zxid) {
-        let lacks = |id| self.sessions.get(id).is_some_and(|session| session.received < zxid);
-        self.watches.note_deletion(path, zxid, lacks);
+        let has_missed = |id| self.sessions.get(id).is_some_and(|session| session.received < zxid);
+        self.watches.note_deletion(path, zxid, has_missed);
     }
 }

@@ -1,4 +1,8 @@
-//! Tracks live sessions and decides which write of each is the next one.
+//! Tracks live sessions, and decides which write of each session is the next to apply.
+//!
+//! A member may resend a write, and a session may move to another connection while writes are in
+//! flight. So each write carries the session's *attachment*, which counts its connections, and a
+//! sequence number within that attachment. A write applies only if both are the expected ones.
 
 use std::fmt;
 

@@ -189,7 +189,7 @@ impl Znode {
         self.uncommon.as_ref().map_or(0, |uncommon| uncommon.children.len())
     }
 
-    /// Its part of the number of descendants that are not children. The tree has the rest.
+    /// The stored count of descendants below its children. The tree may hold a pending delta to it.
     pub(crate) fn deeper_descendants(&self) -> u32 {
         self.uncommon.as_ref().map_or(0, |uncommon| uncommon.deeper_descendants)
     }

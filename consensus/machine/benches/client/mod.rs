@@ -59,7 +59,7 @@ impl Client {
         self.watch_as(WatchKind::Data, paths, seen)
     }
 
-    /// Does the same for any kind of watch.
+    /// Like [`Self::watch`], for any kind of watch.
     pub(crate) fn watch_as(
         &mut self,
         kind: WatchKind,
@@ -99,7 +99,7 @@ pub(crate) fn create(path: &str) -> Create {
     }
 }
 
-/// A command without settings of the leader.
+/// Wraps an action in a command with the default entry flags.
 pub(crate) fn command(action: Action) -> Command {
     Command { time: 1, flags: EntryFlags::default(), action }
 }

@@ -28,7 +28,7 @@ pub const ANY_SASL_USER: &str = "sasl*";
 /// The SASL user that matches every ACL entry of the scheme `sasl`, whatever its id.
 const SASL_SUPER_USER: &str = "super";
 
-/// Buckets of the table of ACLs that are searched for unused ones whenever an ACL is added.
+/// How many hash buckets are swept for unused ACLs each time an ACL is added.
 const BUCKETS_PER_SWEEP: usize = 4;
 
 /// Whether the client has this permission on a znode with this ACL (`docs/protocol.md`,
@@ -64,6 +64,7 @@ pub(crate) fn expand(
     let mut list = Vec::with_capacity(requested.len());
     let mut seen: HashSet<&Acl, RandomState> = HashSet::default();
     let mut expanded = 0;
+
     for entry in requested {
         if requested.len() > 1 && !seen.insert(entry) {
             continue;
@@ -83,6 +84,7 @@ pub(crate) fn expand(
             _ => return Err(Code::InvalidAcl),
         }
     }
+
     *entries_left = entries_left.checked_sub(expanded).ok_or(Code::InvalidAcl)?;
     if list.is_empty() { Err(Code::InvalidAcl) } else { Ok(list) }
 }
@@ -93,6 +95,7 @@ pub(crate) fn masked(acl: &[Acl], identities: Identities<'_>) -> Vec<Acl> {
     if permits(acl, identities, Permissions::ADMIN) {
         return acl.to_vec();
     }
+
     let mask = |entry: &Acl| match (&*entry.id.scheme, entry.id.id.split_once(':')) {
         ("digest", Some((user, _))) => {
             Acl { permissions: entry.permissions, id: Id::new("digest", format!("{user}:x")) }
@@ -112,8 +115,8 @@ const ENTRY_BYTES: u64 = 96;
 /// * the ACL of every znode is stored here.
 #[derive(Debug, Default)]
 pub(crate) struct AclCache {
-    /// With the number of znodes that have it. Others may hold references too: the history, or a
-    /// transaction in progress.
+    /// Each ACL with the number of znodes that have it. The history or a transaction in progress
+    /// may hold further references.
     by_content: IncrementalMap<ArcSlice<Acl>, usize>,
     /// The ACL that was requested last, which is usually requested again. Its count is here and not
     /// in `by_content`, so that a write needs no lookup.
@@ -130,6 +133,7 @@ impl AclCache {
         if let Some((last, _)) = self.last.as_ref().filter(|(last, _)| **last == *list) {
             return last.clone();
         }
+
         if let Some((last, znodes)) = self.last.take() {
             self.by_content.insert(last, znodes);
         }
@@ -137,11 +141,13 @@ impl AclCache {
             self.last = Some((known.clone(), *znodes));
             return known.clone();
         }
+
         // Remove unused ACLs from a few buckets for each new one. The result depends on temporary
         // references, so it may differ between members. That is harmless, because no outcome
         // depends on it.
         let is_used = |list: &ArcSlice<Acl>, _: &usize| list.strong_count() > 1;
         self.next_swept = self.by_content.retain_in_buckets(self.next_swept, BUCKETS_PER_SWEEP, is_used);
+
         let copied = |text: &Text| Text::from(&**text);
         let list: ArcSlice<Acl> = list
             .iter()
@@ -150,6 +156,7 @@ impl AclCache {
                 id: Id { scheme: copied(&entry.id.scheme), id: copied(&entry.id.id) },
             })
             .collect();
+
         self.by_content.insert(list.clone(), 0);
         self.last = Some((list.clone(), 0));
         list
@@ -246,6 +253,7 @@ mod tests {
             let id = Id::new("digest", format!("{user}:x"));
             drop(cache.intern(&[Acl { permissions: Permissions::ALL, id }]));
         }
+
         assert!(cache.by_content.len() <= 16, "{} lists", cache.by_content.len());
         assert!(kept.ptr_eq(&cache.intern(&[Acl::open()])));
     }
@@ -256,16 +264,19 @@ mod tests {
         let readable = Acl { permissions: Permissions::READ, id: Id::anyone() };
         let (open, other) = (cache.intern(&[Acl::open()]), cache.intern(&[Acl::open(), readable.clone()]));
         assert_eq!(cache.bytes(), 0, "no znode has one of them");
+
         cache.add_znode(&open);
-        // The first is the last one requested, then it is not; its count must survive that.
+        // `open` enters `last` and leaves it again. Its count must survive both moves.
         assert!(open.ptr_eq(&cache.intern(&[Acl::open()])));
         cache.add_znode(&open);
         cache.add_znode(&other);
         assert!(other.ptr_eq(&cache.intern(&[Acl::open(), readable])));
         cache.add_znode(&other);
+
         let open_bytes = 64 + 96 + "worldanyone".len() as u64;
         let other_bytes = 64 + 2 * (96 + "worldanyone".len() as u64);
         assert_eq!(cache.bytes(), open_bytes + other_bytes);
+
         cache.remove_znode(&open);
         cache.remove_znode(&other);
         assert_eq!(cache.bytes(), open_bytes + other_bytes, "one znode still has each of them");

@@ -84,6 +84,7 @@ mod tests {
         });
         let address = Text::from("10.0.0.1");
         let check = PermissionCheck::new(Identities { address: &address, authenticated: &[] });
+
         for _ in 0..2 {
             assert!(check.permits(&own, Permissions::READ));
             assert!(!check.permits(&own, Permissions::WRITE));

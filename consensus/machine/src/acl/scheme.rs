@@ -38,6 +38,7 @@ impl IpRange {
             None => (text, None),
         };
         let address = if address.contains(':') { v6(address)? } else { v4(address)? };
+
         let width = if address.is_ipv4() { 32 } else { 128 };
         let bits = bits.unwrap_or(width);
         (bits <= width).then_some(Self { address, bits })
@@ -75,6 +76,7 @@ fn v6(text: &str) -> Option<IpAddr> {
     let groups = |half: &str| -> Option<Vec<u16>> {
         if half.is_empty() { Some(Vec::new()) } else { half.split(':').map(group).collect() }
     };
+
     let mut all = [0; 8];
     match text.split_once("::") {
         None => all = groups(text)?.try_into().ok()?,
@@ -132,7 +134,7 @@ mod tests {
         check("::/0", "10.0.0.1", false);
     }
 
-    /// The answers of ZooKeeper 3.9.5 to a create with each of them.
+    /// The expected results are those of ZooKeeper 3.9.5 for a create with each id.
     #[test]
     fn ip_ranges_parse_as_in_zookeeper() {
         for range in
@@ -140,6 +142,7 @@ mod tests {
         {
             assert!(IpRange::parse(range).is_some(), "{range}");
         }
+
         for range in [
             "",
             "ten",

@@ -40,6 +40,7 @@ fn split<'a>(name: &'a str, separators: &[char]) -> Option<Vec<&'a str>> {
     let mut start = 0;
     let mut quoted = false;
     let mut escaped = false;
+
     for (at, c) in name.char_indices() {
         match c {
             _ if escaped => escaped = false,
@@ -52,6 +53,7 @@ fn split<'a>(name: &'a str, separators: &[char]) -> Option<Vec<&'a str>> {
             _ => {}
         }
     }
+
     parts.push(&name[start..]);
     (!quoted && !escaped).then_some(parts)
 }
@@ -72,9 +74,11 @@ fn is_object_identifier(text: &str) -> bool {
     let is_number = |arc: &str| !arc.is_empty() && arc.bytes().all(|byte| byte.is_ascii_digit());
     let mut arcs = text.split('.');
     let (Some(first), Some(second)) = (arcs.next(), arcs.next()) else { return false };
-    let root = ["0", "1", "2"].contains(&first);
-    let below = is_number(second) && (first == "2" || second.parse::<u8>().is_ok_and(|second| second < 40));
-    root && below && arcs.all(is_number)
+
+    let is_first_valid = ["0", "1", "2"].contains(&first);
+    let is_second_valid =
+        is_number(second) && (first == "2" || second.parse::<u8>().is_ok_and(|second| second < 40));
+    is_first_valid && is_second_valid && arcs.all(is_number)
 }
 
 /// Checks a value, given without and with the surrounding whitespace, because a trailing space may
@@ -120,6 +124,7 @@ fn is_encoded(hex: &str) -> bool {
         hex.chars().map(|c| c.to_digit(16).and_then(|digit| u8::try_from(digit).ok())).collect();
     let Some(digits) = digits.filter(|digits| digits.len() % 2 == 0) else { return false };
     let bytes: Vec<u8> = digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect();
+
     let Some((&length, rest)) = bytes.get(1..).and_then(|bytes| bytes.split_first()) else { return false };
     match length {
         0..=0x7f => rest.len() == usize::from(length),
@@ -136,7 +141,7 @@ fn is_encoded(hex: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// The answers of ZooKeeper 3.9.5 on Java 17 to a create with each of them.
+    /// The expected results are those of ZooKeeper 3.9.5 on Java 17 for a create with each name.
     #[test]
     fn names_that_java_accepts_are_legal() {
         for name in [

@@ -13,12 +13,13 @@ use crate::history::{ChangePosition, History, StoredChange};
 /// Estimated memory of an entry besides its path.
 pub(super) const ENTRY_BYTES: usize = 64;
 
-/// What the replays of a connection cover. A client may send its watches in several lists that
-/// overlap. The caller begins a new record when the client may have set the same watches again.
+/// The events that the replays of one connection cover. A client may send its watches in several
+/// overlapping lists. The caller starts afresh when the client may have set the same watches again.
 #[derive(Debug, Default)]
 pub struct DeliveredEvents {
-    /// Shared, because each replay must see only those before it, and a copy for each would take
-    /// quadratic time. Each is more than twice as large as the next, so they are few.
+    /// The coverage of earlier replays. Each replay needs its own view of those before it, and
+    /// copying them would take quadratic time, so they are shared. Each entry is more than twice as
+    /// large as the next, which keeps the list short.
     pub(super) earlier: Vec<Arc<Coverage>>,
     /// One-shot watches that were left waiting and receive their event when it happens. A data
     /// watch and an exist watch at the same path are separate: the data watch may have fired
@@ -31,7 +32,7 @@ pub struct DeliveredEvents {
 /// The events of one or more replays.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Coverage {
-    /// They receive all events after their zxids, missed and live ones.
+    /// Persistent watches, which receive all events after their zxids, missed and live ones.
     pub(super) watches: WatchedPaths,
     /// Events of one-shot watches from the history.
     pub(super) one_shot: HashSet<EventId, RandomState>,
@@ -47,7 +48,7 @@ pub struct EventId {
     pub zxid: Zxid,
     /// The number of changes before this one in the transaction.
     pub ordinal: u32,
-    /// Tells the event of the znode from that of its parent.
+    /// Distinguishes the znode's own event from its parent's.
     pub kind: EventKind,
 }
 
@@ -68,8 +69,8 @@ impl EventId {
         }
     }
 
-    /// The id of the znode's own event, for the change at `position`. The id of the change right
-    /// before it saves a binary search.
+    /// The id of the znode's own event, for the change at `position`. Passing the id of the
+    /// preceding change as `previous` saves a binary search.
     pub(super) fn of_change(
         history: &History,
         position: ChangePosition,
@@ -125,7 +126,7 @@ impl DeliveredEvents {
 }
 
 impl Coverage {
-    /// Whether this event from the history is among them.
+    /// Whether this event from the history is covered.
     pub(super) fn contains(&self, id: EventId, path: &str) -> bool {
         self.one_shot.contains(&id) || self.watches.covers(id.zxid, id.kind, path)
     }

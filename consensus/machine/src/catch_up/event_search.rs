@@ -1,4 +1,4 @@
-//! Takes the watches of a returning client, and prepares the replay of their events.
+//! Collects the watches of a reconnecting client, and prepares the replay of their missed events.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::command::WatchKind;
 use crate::one_shot::{FirstEvent, FirstEventSearch};
 use crate::watch::ArmedWatch;
 
-/// The watches whose missed events a client receives in one order.
+/// A set of watches whose missed events are sent to the client as one ordered replay.
 ///
 /// Each method that adds watches returns those of them that still wait. The caller registers these
 /// under the same lock, so that their live events begin where the replay ends. The state does not
@@ -43,7 +43,7 @@ enum WatchFate {
 }
 
 impl<'a> EventSearch<'a> {
-    /// Begins a search for the events that are not `delivered`.
+    /// Begins a search for the events that `delivered` does not cover yet.
     pub fn new(machine: &'a Machine, recipient: Recipient, delivered: &'a mut DeliveredEvents) -> Self {
         Self {
             machine,
@@ -55,8 +55,8 @@ impl<'a> EventSearch<'a> {
         }
     }
 
-    /// Checks the zxid of each list before it relies on it, because the lists come from a client.
-    /// A zxid below `current_from` is stale.
+    /// Makes the search validate the zxid of each list, because the lists come from a client. A
+    /// zxid below `current_from` is stale.
     #[must_use]
     pub const fn for_client_lists(mut self, current_from: Zxid) -> Self {
         self.current_from = Some(current_from);
@@ -126,7 +126,7 @@ impl<'a> EventSearch<'a> {
         self.found.iter().map(|event| &event.path)
     }
 
-    /// Whether the watches so far can have no event.
+    /// Whether the watches added so far have no events to replay.
     pub fn is_empty(&self) -> bool {
         self.coverage.len() == 0
     }

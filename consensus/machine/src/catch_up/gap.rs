@@ -1,7 +1,9 @@
 //! Infers the events of persistent watches for transactions that the history no longer has.
 //!
-//! A zxid in the tree proves a creation or a write. But a missing znode may never have existed, so
-//! a deletion needs a witness: the replicated watch, or the member that followed ZooKeeper.
+//! The *gap* is the range between the last zxid that a client has seen and the start of the
+//! history. The zxids in a znode's stat prove a creation or a write in that range. A missing znode,
+//! however, may never have existed, so a deletion needs a witness: either the replicated watch, or
+//! the member that followed ZooKeeper during a migration.
 
 use std::collections::VecDeque;
 
@@ -58,8 +60,8 @@ impl Gap {
         paths.dedup_by_key(|(path, _)| *path);
 
         for (path, watched_since) in paths {
-            let lasting = gap.infer_deletion(machine, recipient, path, watched_since.max(since), sent);
-            let Some(znode) = lasting else { continue };
+            let surviving = gap.infer_deletion(machine, recipient, path, watched_since.max(since), sent);
+            let Some(znode) = surviving else { continue };
 
             // `compare_next` walks the subtrees of recursive watches from their outermost roots.
             let is_walked = |path: &str| watches.covers_recursively(until, path);
@@ -116,7 +118,7 @@ impl Gap {
             add_event(znode.pzxid(), EventKind::ChildrenChanged);
         }
 
-        // A stat has only the last change of each kind.
+        // A stat records only the last change of each kind, so earlier ones may be hidden.
         self.may_hide_events |= is_new(znode.newest_zxid(), EventKind::DataChanged);
     }
 
@@ -137,7 +139,7 @@ impl Gap {
 
         let deletion = match evidence {
             Deletion::At(zxid) if zxid <= self.until => Some(zxid),
-            // Without any witness, a superfluous event is better than a missing one.
+            // At this level no watch is a witness, and a spurious event is better than a lost one.
             Deletion::Unknown if !machine.features().remembers_deletions => {
                 (was_missing && since >= recipient.imported.until).then_some(self.until)
             }
@@ -151,17 +153,17 @@ impl Gap {
             self.found.push_back((zxid, event));
         }
 
-        let lasting = znode.filter(|znode| znode.czxid <= self.until);
+        let surviving = znode.filter(|znode| znode.czxid <= self.until);
         let was_missing_throughout = was_missing && evidence == Deletion::None;
-        self.may_hide_events |= lasting.is_none() && !was_missing_throughout;
-        lasting
+        self.may_hide_events |= surviving.is_none() && !was_missing_throughout;
+        surviving
     }
 }
 
 /// What is known about the deletions of a znode that the history lacks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Deletion {
-    /// This was the last one.
+    /// The znode was last deleted at this zxid.
     At(Zxid),
     /// The znode was certainly not deleted.
     None,

@@ -1,12 +1,12 @@
-//! Finds the missed event of a one-shot watch that a client lists, whatever zxid the list names.
+//! Finds the missed event of a one-shot watch in a `setWatches` list, whose zxid may be wrong.
 //!
-//! A list normally names a zxid at which all its watches were waiting. The kind of a watch then
+//! A list normally carries a zxid at which all its watches were waiting. The kind of a watch then
 //! tells whether its znode existed at that zxid, and the history has the first event after it.
 //!
-//! But aiozk always names 0, and other clients name a zxid of an earlier session. A data watch then
-//! belongs to a znode that was missing at that zxid, which would read as a deletion. So the zxid
-//! counts only if nothing contradicts it. Otherwise the event comes from the replicated watch, or
-//! from the stat of the znode as in ZooKeeper.
+//! But aiozk always sends 0, and other clients send a zxid of an earlier session. A data watch may
+//! then be on a znode that did not exist yet at that zxid, which would look like a deletion. So the
+//! zxid is trusted only if nothing contradicts it. Otherwise the event comes from the replicated
+//! watch, or from the stat of the znode as in ZooKeeper.
 
 use proto::{EventKind, SessionId, Zxid};
 
@@ -66,7 +66,7 @@ impl ListedWatch<'_> {
             _ => (znode.mzxid, EventKind::DataChanged),
         };
 
-        // A creation is no change for this watch, unless the client has watched a predecessor.
+        // A creation does not fire this watch, unless it was set on an earlier znode at this path.
         let has_changed =
             changed_at > self.since && (changed_at != znode.czxid || self.may_have_been_deleted());
         has_changed.then_some(event)

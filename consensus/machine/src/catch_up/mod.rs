@@ -1,13 +1,13 @@
 //! Computes the events that the watches of a session have missed since a zxid.
 //!
-//! A client may have missed a million events, and a thousand clients may return together. So the
+//! A client may have missed a million events, and a thousand clients may reconnect at once. So the
 //! work has two parts:
 //!
-//! 1. An [`EventSearch`] takes the watches, under one lock. It finds the event of each one-shot
-//!    watch (`one_shot`), and tells the caller which watches still wait. Its time and its memory
-//!    follow the number of watches.
-//! 2. It ends with a [`Replay`], which is a cursor into the history. Each step of the cursor does a
-//!    bounded amount of work, and the state may change between two steps.
+//! 1. An [`EventSearch`] collects the watches, under one lock. It finds the event of each one-shot
+//!    watch (`one_shot`), and tells the caller which watches still wait. Its time and memory are
+//!    proportional to the number of watches.
+//! 2. The search yields a [`Replay`], which is a cursor into the history. Each step of the cursor
+//!    does a bounded amount of work, and the state may change between two steps.
 //!
 //! The history contains every change back to its oldest transaction. Older changes are in the
 //! [`gap`]. Their events are inferred, and only from evidence: the zxids in the tree, and the

@@ -16,21 +16,22 @@ pub struct Recipient {
     pub session: SessionId,
     /// Its IP address.
     pub address: Text,
-    /// The identities that it has proved.
+    /// Its authenticated identities.
     pub identities: Arc<[Id]>,
-    /// Its identities before a login. If set, it receives only the events that these were denied.
+    /// Its identities before a login. If set, it receives only the events that were withheld from
+    /// those identities.
     pub identities_before: Option<Arc<[Id]>>,
-    /// What it may have missed at ZooKeeper.
+    /// The deletions that it may have missed while it was a client of ZooKeeper.
     pub imported: Arc<ImportedDeletions>,
 }
 
 /// The last deletions of the ZooKeeper ensemble that this one has replaced. Each member has seen
-/// its own stretch of them, so they are not part of the replicated state.
+/// a different range of them, so they are not part of the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ImportedDeletions {
     /// All deletions after this zxid are known.
     pub since: Zxid,
-    /// They are known up to this zxid, which is mostly the first one of this ensemble.
+    /// They are known up to this zxid, which is usually the first one of this ensemble.
     pub until: Zxid,
     /// The last deletion at each path.
     pub paths: BTreeMap<ZnodePath, Zxid>,
@@ -49,18 +50,18 @@ pub struct MissedEvent<'a> {
     pub is_withheld: bool,
 }
 
-/// An event that was found before its turn.
+/// An event that has been found, and waits for its place in the replay.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct FoundEvent {
     pub(super) id: Option<EventId>,
     pub(super) kind: EventKind,
     pub(super) path: ZnodePath,
-    /// `None` if everybody may see it. So it is for an inferred deletion, whose ACL is gone, and
-    /// which `exists` would show to any client.
+    /// `None` if everybody may see the event. That includes an inferred deletion: its ACL is gone,
+    /// and `exists` would reveal it to any client.
     pub(super) acl: Option<ArcSlice<Acl>>,
 }
 
-/// Takes the events of one step, and counts its work in the bytes that it could have sent.
+/// Receives the events of one step and enforces its budget. All work is charged in bytes of output.
 pub(super) struct Output<'a> {
     permission: PermissionCheck<'a>,
     permission_before: Option<PermissionCheck<'a>>,

@@ -13,13 +13,13 @@ use super::watched_paths::WatchedPaths;
 use crate::Machine;
 use crate::history::{FILTERED_ROOTS_MAX, History};
 
-/// The work of reading a change or skipping a chunk, as bytes of a step.
+/// The cost of reading a change or skipping a chunk, in bytes of a step's budget.
 const CHANGE_COST: usize = 8;
-/// The work of comparing a znode.
+/// The cost of comparing a znode.
 const ZNODE_COST: usize = 64;
 
-/// A cursor over the missed events of some watches. Its memory follows the number of watches, and
-/// not that of the events. It names its place by zxid, so it outlasts a snapshot.
+/// A cursor over the missed events of some watches. Its memory grows with the number of watches,
+/// not of events. It stores its position as a zxid, so it stays valid when a snapshot is installed.
 ///
 /// Inferred events come first, and those from the history follow. If the history drops changes
 /// before the cursor has reached them, their events are inferred at the end.
@@ -37,12 +37,12 @@ pub struct Replay {
     next: EventId,
     last: EventId,
     gap: Option<Gap>,
-    /// The transactions in which the history has dropped changes ahead of the cursor.
+    /// The range of zxids that the history dropped before the cursor had reached them.
     overtaken: Option<(Zxid, Zxid)>,
     possible_loss: Option<(Zxid, Zxid)>,
     /// See [`Self::skip`].
     sent: BTreeSet<EventId>,
-    /// The znodes with an event that was not among `sent`.
+    /// The znodes for which an event outside `sent` was replayed. Their later events must follow.
     rewound: BTreeSet<Box<str>>,
 }
 
@@ -129,8 +129,8 @@ impl Replay {
         self.gap.is_some() || (!self.roots.is_empty() && self.next.zxid <= machine.history.pruned_to())
     }
 
-    /// The zxids after and up to which persistent watches may have lost events. `None` at the end
-    /// proves that they have lost none.
+    /// The range of zxids (start excluded) in which persistent watches may have lost events. `None`
+    /// from a finished replay proves that they have lost none.
     pub const fn possible_loss(&self) -> Option<(Zxid, Zxid)> {
         self.possible_loss
     }
@@ -142,8 +142,8 @@ impl Replay {
         size_of::<Self>() + paths.map(|path| ENTRY_BYTES + path.len()).sum::<usize>()
     }
 
-    /// Yields the next events, whose frames take about `bytes`, or fewer if the search for them is
-    /// as much work. The state must [have its history](Machine::has_history).
+    /// Yields the next events, up to about `bytes` of frames. Searching counts against the same
+    /// budget, so a step may yield less. The state must [have its history](Machine::has_history).
     pub fn step(&mut self, machine: &Machine, bytes: usize, send: &mut dyn FnMut(MissedEvent<'_>)) {
         let scope = self.scope.clone();
         let out = &mut Output::new(&scope.recipient, bytes, send);
@@ -274,7 +274,7 @@ impl Replay {
         CursorStop::AtEnd
     }
 
-    /// Whether a watch of this replay receives the event. A one-shot watch is used up by it.
+    /// Whether a watch of this replay receives the event. The event consumes a one-shot watch.
     fn is_due(&mut self, id: EventId, path: &str) -> bool {
         let fires_one_shot = self.found.pop_front_if(|event| event.id == Some(id)).is_some();
         if fires_one_shot {

@@ -7,9 +7,10 @@ use crate::incremental_map::IncrementalMap;
 /// Estimated memory of an ACL entry besides its text.
 const ACL_ENTRY_BYTES: usize = 64;
 
-/// Counts references in two steps. One transaction may refer to an ACL of ten thousand entries tens
-/// of thousands of times, so a reference is counted by the address of its copy, without reading the
-/// entries. Members share copies differently, so only the content decides about the memory.
+/// Counts references first by address, and then by content. One transaction may refer to an ACL of
+/// ten thousand entries tens of thousands of times, so counting a reference must not read the
+/// entries. But members share copies differently, so the estimated memory depends only on the
+/// content.
 #[derive(Debug, Default)]
 pub(super) struct AclReferences {
     /// References by address. Each of them keeps the copy alive, so the address is not reused.
@@ -34,6 +35,7 @@ impl AclReferences {
             return 0;
         }
         self.references.remove(&address);
+
         if !decrement(self.copies.get_or_default(acl)) {
             return 0;
         }
@@ -41,7 +43,7 @@ impl AclReferences {
         acl_bytes(acl)
     }
 
-    /// The memory of all ACLs, counted anew.
+    /// The memory of all ACLs, recounted from scratch.
     pub(super) fn bytes(&self) -> u64 {
         self.copies.keys().map(|acl| acl_bytes(acl)).sum()
     }
@@ -73,6 +75,7 @@ mod tests {
         let second = ArcSlice::from(vec![Acl::open()]);
         let bytes = acl_bytes(&first);
         let mut acls = AclReferences::default();
+
         let order = [&first, &second, &first, &second];
         assert_eq!(order.map(|acl| acls.add(acl)), [bytes, 0, 0, 0]);
         assert_eq!(acls.copies.get(&first), Some(&2));

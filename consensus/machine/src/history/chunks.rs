@@ -73,15 +73,15 @@ pub(super) struct Chunks {
 #[derive(Debug)]
 struct Chunk {
     changes: Vec<StoredChange>,
-    /// With the positions of their changes, in order.
+    /// The ACLs of restricted changes, ordered by the position of the change.
     acls: Vec<(ChangePosition, Box<ChangeAcls>)>,
     filter: PathFilter,
 }
 
 impl Default for Chunks {
     fn default() -> Self {
-        // Links have the low 32 bits of a position. With this start they wrap in nearly every test,
-        // and not first after four billion changes.
+        // Links hold the low 32 bits of a position. Starting here makes them wrap around in nearly
+        // every test, instead of only after four billion changes.
         let start = (1 << u32::BITS) - CHUNK_CHANGES;
         Self { chunks: VecDeque::new(), first: start, next: start, hasher: RandomState::default() }
     }
@@ -124,6 +124,7 @@ impl Chunks {
             let changes = Vec::with_capacity(CHUNK_CHANGES as usize);
             self.chunks.push_back(Chunk { changes, acls: Vec::new(), filter: PathFilter::default() });
         }
+
         let position = self.next;
         self.next += 1;
         let hash = |path: &str| PathHash(self.hasher.hash_one(path));
@@ -172,8 +173,8 @@ impl Chunks {
         PathHash(self.hasher.hash_one(path))
     }
 
-    /// The start of the next chunk, if one begins at `position` that has no change at or below any
-    /// of these paths.
+    /// Returns the start of the next chunk, if `position` begins a chunk that has no change at or
+    /// below any of `roots`.
     pub(super) fn skip(&self, position: ChangePosition, roots: &[PathHash]) -> Option<ChangePosition> {
         if !position.is_multiple_of(CHUNK_CHANGES) {
             return None;
@@ -238,9 +239,9 @@ impl Chunks {
 }
 
 impl Chunk {
-    /// Dropping a path writes to its reference count, in memory that has long left the CPU caches.
-    /// Drops wait for memory one after the other, while plain reads overlap: so read all of them
-    /// first.
+    /// Frees the chunk. Dropping a path writes to its reference count, which has long left the CPU
+    /// caches. The drops would stall on these cache misses one at a time, whereas plain reads
+    /// overlap, so read all paths first.
     fn free(self) {
         let paths = self.changes.iter().map(|stored| stored.path.as_bytes());
         std::hint::black_box(paths.map(|path| path.first().copied().map_or(0, usize::from)).sum::<usize>());

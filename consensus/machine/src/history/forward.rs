@@ -7,10 +7,10 @@ use super::{Chain, ChangePosition, History, StoredChange, parent_with_changed_ch
 use crate::outcome::ChangeKind;
 use crate::tree::Tree;
 
-/// With more paths than these, reading a chunk is faster than testing its filter for each.
+/// With more paths than this, reading a chunk is faster than testing its filter for each.
 pub(crate) const FILTERED_ROOTS_MAX: usize = 64;
 
-/// The changes of a path up to which following their chain is always the fastest search.
+/// Up to this length, following a path's chain of changes is always the fastest search.
 const SHORT_CHAIN: usize = 32;
 
 /// The subtrees that a reader wants; `None` for all.
@@ -58,8 +58,8 @@ impl History {
 
     /// The oldest change of a chain after `since`.
     ///
-    /// The chain leads backwards, and is long for a busy znode. But then a reader from `since` on
-    /// soon meets it. So both searches take turns.
+    /// The chain leads backwards, and is long for a busy znode. But a forward scan from `since`
+    /// soon hits a change of such a znode, so the two searches alternate.
     pub(crate) fn first_change(
         &self,
         tree: &Tree,
@@ -98,7 +98,7 @@ impl History {
         }
     }
 
-    /// The zxid after which the changes fill `1 / divisor` of the history's limits.
+    /// The zxid such that all later changes together fill `1 / divisor` of the history's capacity.
     pub(crate) fn zxid_before_last(&self, divisor: u64) -> Zxid {
         let bytes_per_change = (self.bytes / self.len().max(1) as u64).max(1);
         let capacity = (self.limits.bytes / bytes_per_change).min(self.limits.changes as u64);

@@ -1,8 +1,8 @@
 //! Keeps the latest changes of all znodes, ordered by zxid and linked by path, up to a limit.
 //!
-//! Sessions that reconnect need it: the tree shows the current state, but not that a znode was
-//! deleted and created again, or created and deleted again. Every member drops the same changes at
-//! the same time, because replicated results depend on the content.
+//! Sessions that reconnect need this history: the tree shows the current state, but not that a
+//! znode was deleted and created again, or created and deleted again. Every member drops the same
+//! changes at the same time, because replicated results depend on the content.
 
 mod acl_references;
 mod chunks;
@@ -177,7 +177,8 @@ impl History {
         self.chain(tree.last_changes(path).children, Chain::Children, path, since)
     }
 
-    /// One portion of a search for the changes of a subtree, newest first, and where it continues.
+    /// Returns one batch of a search for the changes of a subtree, newest first, and where it
+    /// continues.
     pub(crate) fn search(
         &self,
         root: &str,

@@ -64,11 +64,13 @@ impl Cost {
         if self.bytes + examined > KEEPER_REPLY_BYTES_MAX {
             return Err(Code::BadArguments);
         }
+
         let result = answer();
         let (all, data) =
             result.as_ref().map_or((0, 0), |reply| (reply.estimated_bytes(), reply.data_bytes()));
         self.bytes += examined.max(all - data);
         self.data_bytes += data;
+
         let fits = self.bytes <= KEEPER_REPLY_BYTES_MAX && self.data_bytes <= KEEPER_DATA_BYTES_MAX;
         if fits { Ok(result) } else { Err(Code::BadArguments) }
     }
@@ -77,6 +79,7 @@ impl Cost {
 fn list_unchecked(tree: &Tree, request: &List, permissions: &PermissionCheck<'_>) -> Result<Reply, Code> {
     let parent = find(tree, &request.path, permissions, Permissions::READ)?;
     let details = request.details.unwrap_or_default();
+
     let mut selected = Vec::new();
     for child in parent.children().filter_map(|child| tree.get(child)) {
         // Whether a child is ephemeral is a part of its stat.
@@ -87,6 +90,7 @@ fn list_unchecked(tree: &Tree, request: &List, permissions: &PermissionCheck<'_>
             selected.push(child);
         }
     }
+
     let names = selected.iter().map(|child| child.path.name()).collect();
     if request.details.is_none() {
         return Ok(Reply::ChildrenStat(names, parent.stat()));

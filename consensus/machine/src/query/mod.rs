@@ -1,4 +1,4 @@
-//! Answers reads.
+//! Answers the read requests of clients from the tree.
 
 mod keeper;
 
@@ -45,6 +45,7 @@ pub(crate) fn answer(
         Read::MultiRead(reads) => {
             let kinds: Vec<OpCode> =
                 reads.iter().map(result_opcode).collect::<Option<_>>().ok_or(Code::MarshallingError)?;
+
             let mut bytes = 0;
             let mut results = Vec::with_capacity(reads.len());
             for (kind, read) in kinds.into_iter().zip(reads) {
@@ -124,8 +125,8 @@ fn ephemerals(tree: &Tree, session: SessionId, prefix: Option<&Text>) -> Vec<Zno
     tree.ephemerals_from(session, prefix).take_while(|path| path.starts_with(prefix)).cloned().collect()
 }
 
-/// Treats a blank prefix and the root as no prefix. Only this test ignores what Java takes for
-/// whitespace; any other prefix is compared unchanged.
+/// Treats a blank prefix and the root as no prefix. Whitespace, as Java defines it, is trimmed only
+/// for this test. Any other prefix is compared unchanged.
 fn effective_prefix(prefix: &str) -> &str {
     match prefix.trim_matches(|c| c <= ' ') {
         "" | "/" => "",

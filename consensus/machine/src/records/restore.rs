@@ -28,7 +28,7 @@ pub(crate) fn transactions_last(records: impl IntoIterator<Item = Record>) -> Ve
     records
 }
 
-/// Builds a state from records that arrive in portions. `znodes` is the expected number of znodes.
+/// Builds a state from records that arrive in batches. `znodes` is the expected number of znodes.
 /// Transactions must be ordered by zxid and come after the znodes.
 pub(crate) fn restore(
     portions: impl IntoIterator<Item = Vec<Record>>,
@@ -44,6 +44,8 @@ pub(crate) fn restore(
     let mut newest = Zxid::ZERO;
     let mut reader = RecordReader::new(portions.into_iter());
     let mut transaction = None;
+
+    // Everything up to the first transaction: the history needs the complete tree.
     while let Some(record) = reader.next(&tree) {
         match record {
             Record::History(first) => {
@@ -76,6 +78,7 @@ pub(crate) fn restore(
             other => keep_unordered(other, &mut watch_records, &mut reconfiguration)?,
         }
     }
+
     tree.shrink_to_fit();
     let globals = globals.ok_or(RestoreError::Missing(RecordKey::Globals))?;
     if let Some(orphan) = pending_children.finish(&mut tree) {
@@ -83,6 +86,8 @@ pub(crate) fn restore(
     }
     check_invariants(globals, newest, &tree, &sessions)?;
     sessions.take_changed();
+
+    // The transactions, and the records that may follow them.
     let mut history = History::new(HistoryLimits::default(), globals.pruned_to);
     if let Some(first) = transaction {
         restore_transaction(globals, &mut tree, &mut history, first)?;
@@ -93,6 +98,7 @@ pub(crate) fn restore(
             other => keep_unordered(other, &mut watch_records, &mut reconfiguration)?,
         }
     }
+
     let watches = restore_watches(globals, &tree, &sessions, watch_records)?;
     Ok((globals, tree, sessions, history, watches, PendingReconfig::from_record(reconfiguration)))
 }
@@ -101,7 +107,7 @@ pub(crate) fn restore(
 struct RecordReader<P> {
     portions: P,
     portion: vec::IntoIter<Record>,
-    /// The number of next records whose znodes were prefetched.
+    /// The number of upcoming records whose znodes were prefetched.
     prefetched: usize,
 }
 
@@ -114,6 +120,7 @@ impl<P: Iterator<Item = Vec<Record>>> RecordReader<P> {
         while self.portion.len() == 0 {
             self.portion = self.portions.next()?.into_iter();
         }
+
         if self.prefetched == 0 {
             let next = self.portion.as_slice().iter().take(PREFETCH_BATCH);
             self.prefetched = next.len();
@@ -123,6 +130,7 @@ impl<P: Iterator<Item = Vec<Record>>> RecordReader<P> {
                 _ => None,
             }));
         }
+
         self.prefetched -= 1;
         self.portion.next()
     }
@@ -166,6 +174,7 @@ impl PendingChildren {
             Some((run_parent, run)) if *run_parent.as_str() == *parent => return run.push(child),
             _ => self.add_run(tree),
         }
+
         match tree.find(parent) {
             Some((parent, _)) => self.run = Some((parent.clone(), vec![child])),
             None => self.by_missing_parent.entry_ref(parent).or_default().push(child),
@@ -186,6 +195,7 @@ impl PendingChildren {
         for (parent, children) in self.added_runs {
             tree.count_in_ancestors(&parent, as_int(children));
         }
+
         let mut orphan: Option<ZnodePath> = None;
         for (parent, children) in self.by_missing_parent {
             if tree.get(&parent).is_none() {
@@ -218,6 +228,7 @@ fn restore_watches(
         let is_past = |tombstone: &WatchTombstone| {
             session.is_some_and(|session| tombstone.by.attachment <= session.attachment)
         };
+
         if session.is_none()
             || record.watches.is_empty() && record.tombstones.is_empty()
             || !record.watches.iter().all(is_valid)
@@ -225,6 +236,7 @@ fn restore_watches(
         {
             return Err(RestoreError::InvalidWatch(record.session, record.path));
         }
+
         let path = tree.find(&record.path).map_or(&record.path, |(path, _)| path);
         if !watches.restore(&record, path) {
             return Err(RestoreError::Duplicate(record_key(record)));
@@ -254,6 +266,7 @@ pub(crate) fn restore_transaction(
     {
         return Err(RestoreError::InvalidHistory(zxid));
     }
+
     for change in &mut record.changes {
         change.path = tree.share_path(&change.path);
         if let Some(acls) = &mut change.acls {
@@ -261,6 +274,7 @@ pub(crate) fn restore_transaction(
             acls.parent = tree.intern_acl(&acls.parent);
         }
     }
+
     history.restore(tree, record);
     Ok(())
 }
@@ -279,6 +293,7 @@ fn check_invariants(
             return Err(RestoreError::Missing(RecordKey::Znode(path)));
         }
     }
+
     if newest > globals.last_zxid {
         let newer_znodes =
             tree.iter().filter(|(_, znode)| znode.newest_zxid() > globals.last_zxid).map(|(path, _)| path);
@@ -286,6 +301,7 @@ fn check_invariants(
             newer_znodes.min().cloned().unwrap_or_else(ZnodePath::root),
         ));
     }
+
     for owner in tree.ephemeral_owners() {
         for path in tree.ephemerals(owner) {
             if sessions.get(owner).is_none() {

@@ -47,6 +47,7 @@ impl Tree {
         if self.znodes.find(hash, |other| other.path == znode.path).is_some() {
             return false;
         }
+
         self.data_bytes += data_size(&znode);
         self.indexes.add(&znode.path, znode.kind());
         self.acls.add_znode(&znode.acl);
@@ -66,6 +67,7 @@ impl Tree {
             self.link(&path);
             return;
         };
+
         *data_bytes = *data_bytes - data_size(old) + data_size(&znode);
         indexes.remove(&path, old.kind());
         indexes.add(&path, znode.kind());
@@ -73,6 +75,7 @@ impl Tree {
         acls.remove_znode(&old.acl);
         extents.remove(old);
         extents.add(&znode);
+
         znode.adopt_children(old);
         **old = znode;
     }
@@ -109,7 +112,7 @@ impl Tree {
         self.znodes.reserve(znodes, |znode| hasher.hash_one(znode.path.as_str()));
     }
 
-    /// Releases memory that was reserved for more znodes than have come.
+    /// Releases memory that was reserved but not used.
     pub(crate) fn shrink_to_fit(&mut self) {
         let hasher = &self.hasher;
         self.znodes.shrink_to_fit(|znode| hasher.hash_one(znode.path.as_str()));

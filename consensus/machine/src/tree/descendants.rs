@@ -1,15 +1,17 @@
 //! Keeps the number of descendants in each znode, so that no read has to count them.
 //!
-//! A change concerns all ancestors, and a path can have a thousand. But most changes are near the
-//! one before. So the ancestors of the last changed parent share one number that they all lack, and
-//! a change visits only the znodes between its parent and that one.
+//! A create or delete affects the counts of all ancestors, and a path can have a thousand of them.
+//! But most changes are close to the previous one. So the update is deferred: the ancestors of the
+//! last changed parent share one pending delta, and a change visits only the znodes between its own
+//! parent and that one.
 
 use proto::path::ancestors;
 
 use super::Tree;
 use crate::znode::Znode;
 
-/// What the ancestors of a znode have not counted. Counts wrap, because only their sum has meaning.
+/// The pending delta of the ancestors of `below`. Counts wrap, because only their sum is
+/// meaningful.
 #[derive(Debug, Default)]
 pub(super) struct Uncounted {
     /// The parent that changed last.
@@ -23,6 +25,7 @@ impl Tree {
         if path == "/" {
             return self.len() - 1;
         }
+
         let Uncounted { below, descendants } = &self.uncounted;
         let uncounted = if is_ancestor(path, below) { *descendants } else { 0 };
         let count = |znode: &Znode| {
@@ -42,7 +45,7 @@ impl Tree {
         self.uncounted = Uncounted { below, descendants: descendants.wrapping_add_signed(children) };
     }
 
-    /// Adds to the count of those ancestors of `path` that `other` does not have.
+    /// Adds to the count of those ancestors of `path` that are not ancestors of `other`.
     fn add_to_own_ancestors(&mut self, path: &str, other: &str, descendants: u32) {
         let is_own = |ancestor: &&str| *ancestor != "/" && !is_ancestor(ancestor, other);
         for ancestor in ancestors(path).take_while(is_own) {

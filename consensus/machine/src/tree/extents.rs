@@ -1,7 +1,8 @@
 //! Indexes the few znodes with a large value, a long list of children or a high sequence counter.
 //!
-//! Warnings about them then need no walk through the tree. The index changes no outcome, and
-//! members may differ in the small znodes that it has.
+//! Warnings about such znodes then need no walk through the tree. The index affects no outcome, and
+//! members may differ in which of the smaller znodes it contains.
+
 use std::collections::BTreeSet;
 
 use proto::ZnodePath;
@@ -16,7 +17,7 @@ use crate::znode::Znode;
 pub enum Extent {
     /// The bytes of its data.
     Value,
-    /// The bytes of the names of its children, as a reply has them.
+    /// The bytes of the names of its children, as encoded in a reply.
     List,
     /// The number of its next sequential child.
     Sequence,
@@ -25,7 +26,7 @@ pub enum Extent {
 /// A znode that has nearly reached a limit, or is beyond it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NearLimit {
-    /// The part of the limit that it uses.
+    /// The percentage of the limit that it uses.
     pub percent: u64,
     /// Its path.
     pub path: ZnodePath,
@@ -77,7 +78,8 @@ impl Extents {
         }
     }
 
-    /// A short list is counted only when it would be long if all names were like the new one.
+    /// Notes a new child. An unindexed list is measured only if it would be long with all names as
+    /// long as the new one.
     pub(super) fn child_added(&mut self, parent: &Znode, child: &ZnodePath) {
         match self.list_bytes.get_mut(&parent.path) {
             Some(bytes) => *bytes += listed_bytes(child),
@@ -108,10 +110,11 @@ impl Extents {
 }
 
 impl Tree {
-    /// The znodes near a limit, in no order. `bytes_max` is that of values and lists.
+    /// The znodes near a limit, in no order. `bytes_max` is the limit for values and child lists.
     pub(crate) fn near_limits(&self, bytes_max: usize) -> impl Iterator<Item = NearLimit> {
         let Extents { values, list_bytes, sequences } = &self.extents;
         let percent = move |bytes: usize| bytes as u64 * 100 / bytes_max.max(1) as u64;
+
         let values =
             values.iter().rev().take_while(move |(class, _)| percent(2 << class) >= NEAR_LIMIT_PERCENT);
         let values = values
@@ -120,6 +123,7 @@ impl Tree {
         let sequences = sequences.iter().map(|path| {
             (sequence_percent(self.get(path).map_or(0, Znode::children_created)), path, Extent::Sequence)
         });
+
         let near =
             sequences.chain(lists).chain(values).filter(|(percent, ..)| *percent >= NEAR_LIMIT_PERCENT);
         near.map(|(percent, path, extent)| NearLimit { percent, path: path.clone(), extent })
@@ -132,6 +136,7 @@ impl Tree {
             self.extents.values,
             large.map(|(path, znode)| (znode.data_len().ilog2(), path.clone())).collect()
         );
+
         for (path, bytes) in self.extents.list_bytes.iter() {
             assert_eq!(
                 self.get(path).map(|znode| znode.children().map(listed_bytes).sum()),

@@ -16,7 +16,7 @@ use crate::znode::ZnodeKind;
 pub(super) struct Indexes {
     ephemerals: IncrementalMap<SessionId, BTreeSet<ZnodePath>>,
     ephemerals_count: usize,
-    /// Container and TTL znodes. Ordered, so that a caller can read them in portions.
+    /// Container and TTL znodes. Ordered, so that a caller can read them in batches.
     expirable: BTreeSet<ZnodePath>,
     ttl_count: usize,
     /// The paths that have a quota, which means that a znode with its limits exists.
@@ -36,6 +36,7 @@ impl Indexes {
             }
             ZnodeKind::Container | ZnodeKind::Ttl(_) => drop(self.expirable.insert(path.clone())),
         }
+
         self.ttl_count += usize::from(matches!(kind, ZnodeKind::Ttl(_)));
         if let Some(quota_path) = quota::limits_subject(path) {
             self.quotas.insert(quota_path.into(), ());
@@ -57,6 +58,7 @@ impl Indexes {
             }
             ZnodeKind::Container | ZnodeKind::Ttl(_) => drop(self.expirable.remove(path)),
         }
+
         self.ttl_count -= usize::from(matches!(kind, ZnodeKind::Ttl(_)));
         if let Some(quota_path) = quota::limits_subject(path) {
             self.quotas.remove(quota_path);
@@ -83,7 +85,7 @@ impl Indexes {
         self.ephemerals.get(&owner).into_iter().flatten()
     }
 
-    /// Those whose path is at least `first`.
+    /// A session's ephemeral znodes whose path is at least `first`.
     pub(super) fn ephemerals_from(&self, owner: SessionId, first: &str) -> impl Iterator<Item = &ZnodePath> {
         let range = (Bound::Included(first), Bound::Unbounded);
         self.ephemerals.get(&owner).map(|owned| owned.range::<str, _>(range)).into_iter().flatten()
@@ -127,6 +129,7 @@ impl Indexes {
         let mut ephemerals = 0;
         let mut expirable = 0;
         let mut quotas = 0;
+
         for (path, kind) in znodes {
             match kind {
                 ZnodeKind::Persistent => {}
@@ -148,6 +151,7 @@ impl Indexes {
                 quotas += 1;
             }
         }
+
         assert_eq!(ephemerals, self.ephemerals_count, "count of ephemeral znodes");
         let listed: usize = self.ephemerals.values().map(BTreeSet::len).sum();
         assert_eq!(ephemerals, listed, "count of listed ephemeral znodes");

@@ -11,6 +11,7 @@ impl Tree {
     /// Panics if an invariant does not hold.
     pub(crate) fn assert_invariants(&self) {
         self.assert_extents();
+
         let mut children = 0;
         let mut bytes = 0;
         for (path, znode) in self.iter() {
@@ -23,13 +24,16 @@ impl Tree {
             children += znode.children_count();
             bytes += data_size(znode);
         }
+
         // Every znode is listed by its parent. If the counts are equal too, no parent lists a
         // missing child.
         assert_eq!(children + 1, self.znodes.len(), "count of listed children");
+
         self.indexes.assert_invariants(self.iter().map(|(path, znode)| (path, znode.kind())));
         assert_eq!(bytes, self.data_bytes, "bytes of data");
         self.assert_memory_bytes();
         self.assert_descendants();
+
         for path in RESERVED {
             assert!(self.get(path).is_some(), "the reserved znode {path} is missing");
         }

@@ -1,8 +1,8 @@
 //! Keeps long lists of children encoded, so that a read need not visit each child.
 //!
-//! The names of children lie all over the memory, and visiting 100,000 takes many milliseconds. A
-//! cache of whole replies would not help a queue, which changes between any two reads. So a list is
-//! kept in *runs* of neighbouring names. A change drops the encoding of one run, and the next read
+//! The names of children are scattered across memory, and visiting 100,000 takes many milliseconds.
+//! Caching whole replies would not help a queue znode, which changes between any two reads. So a
+//! list is kept in *runs* of adjacent names. A change invalidates one run, and the next read
 //! encodes only that run again.
 //!
 //! This is not part of the replicated state: each member keeps the lists that its clients read.
@@ -37,7 +37,7 @@ impl Tree {
         })
     }
 
-    /// Does a bounded part of the work of [`Self::names`] in advance. Returns whether more is left.
+    /// Does a bounded part of the work of [`Self::names`] in advance. Returns whether work remains.
     pub(crate) fn prepare_names(&self, parent: &Znode) -> bool {
         parent.children_count() > CHILDREN_PER_LOCK_MAX
             && self.listings.with(parent, |listing| {
@@ -62,7 +62,7 @@ struct Cache {
 impl Listings {
     /// Records that `parent` has gained or lost this child.
     pub(super) fn child_changed(&mut self, parent: &Znode, child: &ZnodePath) {
-        // A list leaves when it becomes short, so none outlives its znode.
+        // A list is evicted when it becomes short, so none outlives its znode.
         if parent.children_count() + 1 < RUN_NAMES {
             return;
         }
@@ -76,7 +76,8 @@ impl Listings {
         }
     }
 
-    /// Uses the list of `parent`. Other lists make room for it, the longest unused first.
+    /// Runs `access` on the list of `parent`, and evicts the least recently used lists to make
+    /// room.
     fn with<T>(&self, parent: &Znode, access: impl FnOnce(&mut Listing) -> T) -> T {
         let cache = &mut *self.0.lock();
         let last_use = cache.by_use.last_key_value().map_or(0, |(newest, _)| newest + 1);
@@ -161,7 +162,7 @@ impl Listing {
                     self.stale.insert(children[RUN_NAMES].clone());
                     return RUN_NAMES;
                 }
-                // A queue would leave ever more empty runs behind.
+                // Merge a short run with the next one, or a queue would leave empty runs behind.
                 Some(next) if count < RUN_NAMES / 2 => {
                     self.mark_stale(&next);
                     self.stale.remove(&next);
@@ -208,6 +209,7 @@ mod tests {
         let names = tree.names(parent);
         assert!(names.iter().eq(parent.children().map(ZnodePath::name)));
         assert_eq!(names.count(), parent.children_count());
+
         let cache = tree.listings.0.lock();
         let runs = cache.by_parent.values().flat_map(|listing| &listing.runs);
         assert_eq!(cache.bytes, runs.clone().map(|(first, run)| memory_bytes(first, run)).sum());
@@ -239,11 +241,13 @@ mod tests {
         let item = |number: usize| format!("/queue/{number:06}");
         create(&mut tree, "/queue");
         (0..1_000).for_each(|number| create(&mut tree, &item(number)));
+
         for number in 0..10_000 {
             create(&mut tree, &item(number + 1_000));
             delete(&mut tree, &item(number));
             assert!(number % 50 != 0 || check(&tree, "/queue") <= 2 * 1_000 / RUN_NAMES + 1);
         }
+
         (10_000..10_900).for_each(|number| delete(&mut tree, &item(number)));
         assert_eq!(check(&tree, "/queue"), 0);
     }
@@ -253,6 +257,7 @@ mod tests {
         let mut tree = Tree::new();
         (0..3 * CHILDREN_PER_LOCK_MAX).for_each(|number| create(&mut tree, &format!("/{number}")));
         let portions = |tree: &Tree| (1..).find(|_| !tree.prepare_names(tree.get("/").unwrap()));
+
         assert!(portions(&tree) >= Some(3));
         delete(&mut tree, "/777");
         assert_eq!(portions(&tree), Some(1));
@@ -267,6 +272,7 @@ mod tests {
             create(&mut tree, parent);
             (0..RUN_NAMES).for_each(|number| create(&mut tree, &format!("{parent}/{number}{name}")));
         }
+
         for parent in ["/a", "/b", "/a", "/c"] {
             check(&tree, parent);
         }

@@ -2,7 +2,7 @@
 //!
 //! The estimate depends only on the znodes, not on how they came into the tree, so it is the same
 //! after a restore. It uses constants instead of `size_of`: the estimate decides which writes are
-//! rejected at the memory limit, and members of all releases must decide alike.
+//! rejected at the memory limit, and members of all releases must decide identically.
 
 use foldhash::fast::RandomState;
 use hashbrown::HashSet;
@@ -39,6 +39,7 @@ impl Tree {
         let mut lists: HashSet<&[Acl], RandomState> = HashSet::default();
         let mut bytes = 0;
         let mut parents = 0;
+
         for (path, znode) in self.iter() {
             bytes += ZNODE_BYTES + (path.len() + znode.data_len()) as u64;
             if znode.kind() != ZnodeKind::Persistent {
@@ -52,6 +53,7 @@ impl Tree {
                 bytes += acl::memory_bytes(&znode.acl);
             }
         }
+
         assert_eq!(parents, self.parents, "znodes with children");
         assert_eq!(bytes, self.memory_bytes(), "memory of znodes");
     }

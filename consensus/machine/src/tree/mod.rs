@@ -76,6 +76,7 @@ impl Tree {
         let mut tree = Self::empty();
         let open = tree.intern_acl(&[Acl::open()]);
         let readable = tree.intern_acl(&[Acl { permissions: Permissions::READ, id: Id::anyone() }]);
+
         for path in RESERVED {
             let path = ZnodePath::parse(path).expect("reserved paths are legal");
             let is_config = path.as_str() == CONFIG;
@@ -174,6 +175,7 @@ impl Tree {
         let mut count = 0;
         let mut bytes = 0;
         let mut to_visit: Vec<&Znode> = self.get(path).into_iter().collect();
+
         while let Some(znode) = to_visit.pop() {
             if let Some((subtree_count, subtree_bytes)) = known_subtrees.get(&*znode.path) {
                 count += subtree_count;
@@ -272,10 +274,10 @@ impl Tree {
         self.put_acl(path, SavedAcl { acl, aversion })
     }
 
-    /// Raises those numbers of a znode that are lower, if it exists.
+    /// Raises the counters of a znode to at least the given values. Ignores a missing znode.
     pub(crate) fn raise_counters(&mut self, least: &ZnodeCounters) {
         let Some(znode) = self.get_mut(&least.path) else { return };
-        // A number that has overflowed is negative, and stays.
+        // A counter that has overflowed is negative, and is left unchanged.
         let raised = |now: i32, least: i32| if now < 0 { now } else { now.max(least) };
         znode.version = raised(znode.version, least.version);
         znode.set_aversion(raised(znode.aversion(), least.aversion));

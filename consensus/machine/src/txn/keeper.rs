@@ -65,7 +65,7 @@ fn create_if_not_exists(txn: &mut Txn<'_>, request: &Create) -> Result<Reply, Co
 
 /// Checks the whole subtree first, so that a refusal changes nothing. Children go before parents.
 fn remove_recursive(txn: &mut Txn<'_>, root: &ZnodePath, znodes_max: usize) -> Result<(), Code> {
-    // Each deleted quota may count a tree of any size, so these are deleted one by one.
+    // Deleting a quota may recount a tree of any size, so quotas must be deleted one by one.
     let is_reserved =
         root.strip_prefix("/zookeeper").is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     if is_reserved {

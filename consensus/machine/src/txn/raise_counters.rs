@@ -1,13 +1,14 @@
-//! Raises the versions and sequence counters of znodes that return from a dump.
+//! Raises the versions and sequence counters of znodes that are restored from a dump.
 //!
-//! No number is ever lowered. So none is given twice, and a repeated request changes nothing.
+//! No counter is ever lowered, so no value is issued twice, and the request is idempotent.
+
 use proto::request::ZnodeCounters;
 use proto::{Code, Permissions, Reply};
 
 use super::Txn;
 use crate::znode::Znode;
 
-/// Causes no watch event. Passes over missing znodes, because a container may have expired.
+/// Causes no watch event. Skips missing znodes, because a container may have expired.
 pub(super) fn raise_counters(txn: &mut Txn<'_>, all: &[ZnodeCounters]) -> Result<Reply, Code> {
     if !txn.features.raises_counters {
         return Err(Code::Unimplemented);

@@ -61,6 +61,7 @@ fn requested_members(mut members: Members, features: &Features, request: &Reconf
         let lines = lines.filter(|line| !line.is_empty() && !line.starts_with("version="));
         return lines.map(|line| parse_member(line, features)).collect();
     }
+
     for id in list_items(request.leaving.as_deref()) {
         members.remove(&id.parse().ok()?);
     }
@@ -84,6 +85,7 @@ fn has_duplicate_address(members: &Members) -> bool {
         let PeerAddress { host, peer_port, election_port } = address;
         [peer_port, election_port].map(|port| format!("{}:{port}", with_brackets(host)))
     });
+
     let clients = members.iter().flat_map(|(id, line)| {
         // A wildcard stands for the member's own host.
         let own =
@@ -93,5 +95,6 @@ fn has_duplicate_address(members: &Members) -> bool {
             .flatten()
             .map(move |client| format!("{}:{}", own(&client.host), client.port))
     });
+
     !peers.chain(clients).all(|address| taken.insert(address))
 }

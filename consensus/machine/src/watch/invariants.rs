@@ -6,16 +6,19 @@ impl Watches {
     /// Panics if an invariant does not hold.
     pub(crate) fn assert_invariants(&self) {
         self.tombstones.assert_invariants();
+
         let mut bytes = 0;
         let mut pairs = 0;
         let mut watches = 0;
         let mut fired_watches = 0;
+
         for (path, path_watches) in self.paths.iter() {
             assert!(self.live(path_watches.sessions()).next().is_some(), "no watch at {path}");
             assert!(
                 path_watches.sessions().flatten().is_sorted_by(|one, other| one.key() < other.key()),
                 "order of the watches at {path}"
             );
+
             for packed in self.live(path_watches.sessions()).flatten() {
                 let paths = self.sessions.get(&packed.session()).map(|listed| &listed.paths);
                 assert!(
@@ -37,6 +40,7 @@ impl Watches {
                     );
                     fired_watches += 1;
                 }
+
                 assert!(
                     fired.is_none_or(|fired| fired.zxid > set_at),
                     "a watch at {path} fired before it was set"
@@ -46,6 +50,7 @@ impl Watches {
             }
             pairs += self.live(path_watches.sessions()).count();
         }
+
         assert_eq!(bytes, self.bytes, "memory of watches");
         assert_eq!(
             bytes,
@@ -63,6 +68,7 @@ impl Watches {
             self.sessions.values().map(|listed| listed.paths.len()).sum(),
             "count of watched paths by session"
         );
+
         let known: usize = self.sessions.values().map(|listed| listed.fired.len()).sum();
         assert_eq!(fired_watches, known, "count of watches that have fired, by session");
         for (session, session_watches) in self.sessions.iter() {

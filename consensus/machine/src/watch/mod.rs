@@ -1,10 +1,12 @@
 //! Replicates the watches of all sessions, so that a session can move to another member.
 //!
-//! The member that holds a connection sends events from its own, live table. The replicated table
+//! The member that holds a connection sends events from its own local table. The replicated table
 //! serves sessions that reconnect: it records the zxid at which each watch was set and, for a
-//! one-shot watch, the first event since. Members report watches late, because no read waits for an
-//! update. Therefore the result must not depend on the time of an update: each one carries the zxid
-//! at which it was true, a newer one wins over an older one, and the client drops events of watches
+//! one-shot watch, the first event since.
+//!
+//! Members report watches asynchronously, because no read waits for its watch to be replicated. The
+//! result must therefore not depend on when an update arrives. Each update carries the zxid at
+//! which it was true, a newer one wins over an older one, and the client drops events for watches
 //! that it does not have.
 
 mod invariants;
@@ -69,14 +71,14 @@ impl Default for WatchLimits {
 /// at the same watch.
 const WATCH_BYTES: u64 = 88;
 
-/// Watched paths from which the records of an ended session are removed as one range. A range costs
-/// the state on disk more than a few single records.
+/// With at least this many watched paths, the records of an ended session are removed by one range
+/// deletion. On disk, a range deletion costs more than a few single ones.
 const RANGE_PATHS_MIN: usize = 16;
 
 /// The watches of one session.
 #[derive(Debug, Default)]
 struct SessionWatches {
-    // Ordered, so that a caller can read many in portions and release the lock between them.
+    // Ordered, so that a caller can read many in batches and release the lock between them.
     paths: BTreeSet<ZnodePath>,
     /// One-shot watches that have fired, ordered by the zxid of their event, as the client
     /// acknowledges events in this order.
@@ -221,10 +223,16 @@ impl Watches {
     }
 
     /// Notes a deletion at the persistent watches of its znode whose clients may lack the event.
-    pub(crate) fn note_deletion(&mut self, path: &ZnodePath, zxid: Zxid, lacks: impl Fn(SessionId) -> bool) {
+    pub(crate) fn note_deletion(
+        &mut self,
+        path: &ZnodePath,
+        zxid: Zxid,
+        has_missed: impl Fn(SessionId) -> bool,
+    ) {
         let watches = self.at(path, SessionId::from_wire(i64::MIN));
-        let behind = watches
-            .filter(|(session, watch)| !watch.kind.is_one_shot() && watch.set_at < zxid && lacks(*session));
+        let behind = watches.filter(|(session, watch)| {
+            !watch.kind.is_one_shot() && watch.set_at < zxid && has_missed(*session)
+        });
         for (session, watch) in behind.collect::<Vec<_>>() {
             let watch = ArmedWatch { missed_deletion: Some(zxid), ..watch };
             self.paths.get_or_default(path).insert(PackedWatch::new(session, watch));
@@ -265,12 +273,12 @@ impl Watches {
         self.sessions.get(&session).map_or(0, |of_session| of_session.fired.len())
     }
 
-    /// The number of watches at a path, with some of ended sessions.
+    /// The number of watches at a path, including any that ended sessions have left behind.
     pub(crate) fn count_at(&self, path: &str) -> usize {
         self.paths.get(path).map_or(0, |path_watches| path_watches.len())
     }
 
-    /// About how many watches a change at `path` fires. Persistent watches cost it nothing.
+    /// Estimates how many one-shot watches a change at `path` fires. Persistent ones cost nothing.
     pub(crate) fn waiting_for_change(&self, path: &str, parent: Option<&str>) -> usize {
         let own = self.paths.get(path).map_or(0, |own| own.waiting(Mode::Data) + own.waiting(Mode::Child));
         let parent = parent.and_then(|parent| self.paths.get(parent));
@@ -401,7 +409,7 @@ impl Watches {
         self.list_if_fired(path, packed);
     }
 
-    /// Removes one watch of a session that lives on.
+    /// Removes one watch of a live session.
     fn remove(&mut self, session: SessionId, path: &ZnodePath, mode: Mode) {
         let at_path = self.packed(session, path);
         let Some(removed) = at_path.iter().find(|packed| packed.mode() == mode).copied() else { return };

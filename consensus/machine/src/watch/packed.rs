@@ -40,7 +40,7 @@ impl Mode {
 pub(super) struct PackedWatch {
     session: SessionId,
     set_at: Zxid,
-    /// The zxid of `event`. Without one, it is that of the missed deletion, or zero.
+    /// The zxid of `event`. Without an event, the zxid of the missed deletion, or zero.
     fired_at: Zxid,
     event: Option<EventKind>,
     kind: WatchKind,

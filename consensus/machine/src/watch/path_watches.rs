@@ -1,11 +1,11 @@
 //! Keeps the watches of one path in order, however many sessions watch it.
 //!
-//! A sorted vector takes the least memory, but each change moves the rest of it. If thousands of
-//! sessions leave together, that takes quadratic time. So many watches are split into short
-//! vectors, which a tree finds.
+//! A sorted vector takes the least memory, but each change shifts its tail. If thousands of
+//! sessions end together, that takes quadratic time. So a long list of watches is split into short
+//! vectors, which are indexed by a B-tree.
 //!
-//! Even so, finding one session among them misses the CPU caches several times. So the watches of
-//! sessions that have ended stay until they are half of all, and then go in one pass. Until then,
+//! Even so, finding one session misses the CPU caches several times. So the watches of ended
+//! sessions are removed lazily, in one pass, once those sessions are the majority. Until then,
 //! readers must skip them.
 
 use std::collections::BTreeMap;
@@ -50,7 +50,8 @@ pub(super) struct Chunks {
 #[derive(Debug, Default)]
 struct Waiting {
     count: usize,
-    /// The sessions of the first ones. The list is complete while there are fewer than chunks.
+    /// The sessions of the first of these watches. The list is complete while there are fewer
+    /// watches than chunks.
     sessions: Vec<SessionId>,
 }
 
@@ -69,7 +70,7 @@ impl PathWatches {
         }
     }
 
-    /// About how many watches a change visits that fires this one-shot mode.
+    /// Estimates how many watches a change visits when it fires this one-shot mode.
     pub(super) fn waiting(&self, mode: Mode) -> usize {
         match self {
             Self::Few(chunk) => chunk.iter().filter(|packed| packed.mode() == mode).count(),
@@ -157,15 +158,15 @@ impl PathWatches {
         }
     }
 
-    /// Removes the watches of ended sessions if these are the majority. Returns whether a session
-    /// that lives has a watch here.
-    pub(super) fn sweep(&mut self, lives: impl Fn(SessionId) -> bool) -> bool {
+    /// Removes the watches of ended sessions if these are the majority. Returns whether a live
+    /// session has a watch here.
+    pub(super) fn sweep(&mut self, is_live: impl Fn(SessionId) -> bool) -> bool {
         if let Self::Many(chunks) = self
             && chunks.ended * 2 > chunks.sessions
         {
             let mut by_last_session = std::mem::take(&mut chunks.by_last_session);
             by_last_session.retain(|key, chunk| {
-                chunk.retain(|packed| lives(packed.session()));
+                chunk.retain(|packed| is_live(packed.session()));
                 chunk.shrink_to_fit();
                 !chunk.is_empty() || *key == LAST
             });
@@ -174,7 +175,7 @@ impl PathWatches {
         self.len() > 0
     }
 
-    /// Fires the watches of these one-shot modes that wait, and returns them.
+    /// Fires the waiting watches of these one-shot modes, and returns them.
     pub(super) fn fire(&mut self, event: FiredEvent, modes: &[Mode]) -> SmallVec<[PackedWatch; 4]> {
         let mut fired = SmallVec::new();
         let mut fire_in = |chunk: &mut Chunk| {
@@ -195,8 +196,8 @@ impl PathWatches {
             Self::Many(chunks) => chunks,
         };
 
-        // Watches that have fired stay for a while, and persistent ones for ever. A write must not
-        // visit them all for nothing. No watch is as new as the event, so none is left waiting.
+        // Fired watches stay for a while, and persistent ones forever, so a write must not visit
+        // them all. Every watch is older than the event, so none is left waiting afterwards.
         for mode in modes {
             let Waiting { count, sessions } = std::mem::take(&mut chunks.waiting[*mode as usize]);
             if count > sessions.len() {
@@ -296,11 +297,13 @@ mod tests {
                 ArmedWatch { kind: mode.kind(), set_at: Zxid::ZERO, fired: None, missed_deletion: None };
             watches.insert(PackedWatch::new(session(id), watch));
         }
+
         for ended in 0..999 {
             watches.end_session(session(ended));
             assert!(watches.sweep(|id| id > session(ended)));
             assert!(watches.sessions().count() <= 2 * (999 - ended as usize));
         }
+
         for (mode, is_watched) in [(Mode::Data, true), (Mode::Child, false)] {
             watches.remove(session(999), mode);
             assert_eq!(watches.sweep(|id| id == session(999)), is_watched);
@@ -312,6 +315,7 @@ mod tests {
         let mut watches = PathWatches::default();
         let mut model = BTreeMap::new();
         let mut rng = SmallRng::seed_from_u64(1);
+
         for step in 0..20_000 {
             let session = SessionId::from_wire(rng.random_range(-200..200));
             let mode = MODES[rng.random_range(0..4)];
@@ -320,7 +324,7 @@ mod tests {
                 let watch =
                     ArmedWatch { kind: mode.kind(), set_at: zxid, fired: None, missed_deletion: None };
                 let replaced = watches.insert(PackedWatch::new(session, watch));
-                assert_eq!(replaced.map(|it| it.watch()), model.insert((session, mode), watch));
+                assert_eq!(replaced.map(|packed| packed.watch()), model.insert((session, mode), watch));
             } else if rng.random_bool(0.7) {
                 model.remove(&(session, mode));
                 watches.remove(session, mode);
@@ -331,7 +335,8 @@ mod tests {
                 let count = waiting.map(|(_, watch)| watch.fired = Some(event)).count();
                 assert_eq!(watches.fire(event, &[mode]).len(), count);
             }
-            let found = watches.sessions_from(session).flatten().map(|it| (it.key(), it.watch()));
+
+            let found = watches.sessions_from(session).flatten().map(|packed| (packed.key(), packed.watch()));
             assert!(found.eq(model.range((session, Mode::Data)..).map(|(key, watch)| (*key, *watch))));
             let own = model.range((session, Mode::Data)..=(session, Mode::Recursive)).count();
             assert_eq!((watches.len(), watches.of(session).len()), (model.len(), own));

@@ -41,6 +41,7 @@ fn ordinary_writes_are_not_bulk() {
     let mut client = Client::open(&mut machine, 1);
     create_ephemerals(&mut machine, &mut client, "", 10);
     add_watchers(&mut machine, "/e0", 10);
+
     let writes: Vec<_> = (0..APPLY_TRANSACTIONS_PER_LOCK_MAX).map(|_| client.write(set("/e0"))).collect();
     assert!(!machine.is_bulk(&writes));
     assert!(!machine.is_bulk(&[expiry(&client)]));
@@ -51,6 +52,7 @@ fn end_of_a_session_with_many_ephemerals_is_bulk_and_so_is_a_quota_above_them() 
     let mut machine = Machine::new();
     let mut client = Client::open(&mut machine, 1);
     create_ephemerals(&mut machine, &mut client, "", APPLY_BULK_ITEMS + 1);
+
     assert!(machine.is_bulk(&[expiry(&client)]));
     assert!(machine.is_bulk(&[client.write(Write::CloseSession)]));
     let limits = Write::Create(create("/zookeeper/quota/e0/zookeeper_limits"));
@@ -64,6 +66,7 @@ fn end_of_a_session_with_many_watches_is_bulk() {
     let mut client = Client::open(&mut machine, 1);
     let seen = machine.last_zxid();
     apply(&mut machine, &client.watch((0..=APPLY_BULK_ITEMS).map(|number| format!("/w{number}")), seen));
+
     assert!(machine.is_bulk(&[expiry(&client)]));
 }
 
@@ -74,6 +77,7 @@ fn one_shot_watches_count_for_each_change_that_may_fire_them() {
     apply(&mut machine, &client.write(Write::Create(create("/hosts"))));
     create_ephemerals(&mut machine, &mut client, "/hosts", 2);
     add_watchers(&mut machine, "/hosts", APPLY_BULK_ITEMS / 2);
+
     assert!(!machine.is_bulk(&[client.write(set("/hosts"))]));
     assert!(machine.is_bulk(&[client.write(set("/hosts")), client.write(set("/hosts"))]));
     assert!(!machine.is_bulk(&[expiry(&client)]), "a data watch ignores children");
@@ -99,21 +103,23 @@ fn child_watches_make_a_write_bulk_and_persistent_ones_do_not() {
 
 /// Among many watchers, the watches of an ended session are removed later.
 #[test]
-fn crowd_that_leaves_is_gone_at_once_for_readers_and_on_disk() {
+fn watches_of_ended_sessions_are_gone_at_once_for_readers_and_on_disk() {
     let mut machine = Machine::new();
     let paths = || (0..20).map(|number| format!("/w{number}"));
     let mut writer = Client::open(&mut machine, 1);
-    let mut crowd: Vec<_> = (0..200).map(|number| Client::open(&mut machine, 100 + number)).collect();
-    for watcher in &mut crowd {
+    let mut watchers: Vec<_> = (0..200).map(|number| Client::open(&mut machine, 100 + number)).collect();
+    for watcher in &mut watchers {
         let seen = machine.last_zxid();
         apply(&mut machine, &watcher.watch(paths(), seen));
     }
+
     let mut stored = BTreeMap::new();
-    for (left, watcher) in (0..200).rev().zip(&crowd) {
+    for (left, watcher) in (0..200).rev().zip(&watchers) {
         apply(&mut machine, &expiry(watcher));
         if left % 30 == 0 {
             apply(&mut machine, &writer.write(Write::Create(create(&format!("/w{}", left / 30)))));
         }
+
         for (key, record) in machine.take_changes() {
             match record {
                 Some(record) => drop(stored.insert(key, record)),
@@ -123,6 +129,7 @@ fn crowd_that_leaves_is_gone_at_once_for_readers_and_on_disk() {
                 None => drop(stored.remove(&key)),
             }
         }
+
         machine.assert_invariants();
         let restored = Machine::restore(stored.values().cloned()).unwrap();
         assert_eq!((restored.digest(), restored.stats()), (machine.digest(), machine.stats()));

@@ -38,6 +38,7 @@ fn catch_up_returns_exactly_the_missed_events() {
                 workload.machine.set_history_limits(HISTORY_LIMITS);
             }
         }
+
         workload.machine.assert_invariants();
         assert!(
             workload.events_missed > 1_000 && workload.waiting > 100,
@@ -68,6 +69,7 @@ fn replicated_watches_receive_all_missed_events() {
                 workload.machine.set_history_limits(HISTORY_LIMITS);
             }
         }
+
         workload.machine.assert_invariants();
         assert!(missed_events > 50, "too little variety: only {missed_events} events were missed");
     }
@@ -84,6 +86,7 @@ fn persistent_watch_in_a_later_list_receives_all_events_after_the_one_shot_event
         let writes = std::iter::repeat_with(|| workload.single_write());
         let creates = writes.filter(|write| matches!(write, Write::Create(_))).take(2).collect();
         workload.apply(Write::Multi(creates));
+
         let one_shot = SetWatches { child: root.clone(), ..none.clone() };
         let persistent = SetWatches { persistent: root.clone(), ..none };
         let all = CatchUp::of_list(
@@ -143,14 +146,16 @@ fn replay_invents_nothing_and_reports_each_loss() {
                 action: Action::RaiseFeatureLevel { to },
             });
         }
+
         (0..40).for_each(|_| workload.write());
         let path = workload.path();
         let since = workload.machine.last_zxid();
         let kind = if workload.rng.random() { WatchKind::Persistent } else { WatchKind::Recursive };
         workload.unreported.push(WatchChange { path: path.clone(), kind, zxid: since, is_set: true });
         workload.update_watches();
+
         (0..150).for_each(|_| workload.write());
-        let owed = workload.events_since(since, &path, |event| match kind {
+        let expected = workload.events_since(since, &path, |event| match kind {
             WatchKind::Persistent => event.path == path,
             _ => event.kind != EventKind::ChildrenChanged,
         });
@@ -167,30 +172,37 @@ fn replay_invents_nothing_and_reports_each_loss() {
         }
 
         for event in &events {
-            let is_it = |it: &Event| {
-                (it.kind, &it.path) == (event.kind, &event.path) && event.zxid.or(it.zxid) == it.zxid
+            let is_same = |other: &Event| {
+                (other.kind, &other.path) == (event.kind, &event.path)
+                    && event.zxid.or(other.zxid) == other.zxid
             };
-            assert!(owed.iter().any(is_it), "seed {seed}: {event:?} is invented");
+            assert!(expected.iter().any(is_same), "seed {seed}: {event:?} is invented");
         }
         assert!(events.iter().filter_map(|event| event.zxid).is_sorted(), "seed {seed}");
+
         let is_own = |event: &Event| event.path == path && event.kind != EventKind::ChildrenChanged;
         let live = workload.events_since(until, &path, is_own);
         let ends_deleted = |all: &[Event]| {
-            all.iter().chain(&live).rfind(|it| is_own(it)).map(|it| it.kind == EventKind::Deleted)
+            all.iter().chain(&live).rfind(|event| is_own(event)).map(|event| event.kind == EventKind::Deleted)
         };
-        assert_eq!(ends_deleted(&events), ends_deleted(&owed), "seed {seed}: {events:?}, not {owed:?}");
+        assert_eq!(
+            ends_deleted(&events),
+            ends_deleted(&expected),
+            "seed {seed}: {events:?}, not {expected:?}"
+        );
+
         if replay.possible_loss().is_none() {
-            assert_eq!(events, owed, "seed {seed}");
+            assert_eq!(events, expected, "seed {seed}");
             whole += 1;
         } else {
             assert!(
-                !owed.is_empty() || workload.machine.last_zxid() > until,
+                !expected.is_empty() || workload.machine.last_zxid() > until,
                 "seed {seed}: nothing can be lost"
             );
             lossy += 1;
         }
         inferred_deletions +=
-            events.iter().filter(|it| it.zxid.is_none() && it.kind == EventKind::Deleted).count();
+            events.iter().filter(|event| event.zxid.is_none() && event.kind == EventKind::Deleted).count();
     }
     assert!(whole > 300 && lossy > 300 && inferred_deletions > 100, "{whole} {lossy} {inferred_deletions}");
 }
@@ -223,7 +235,7 @@ fn list_with_a_stale_zxid_invents_nothing_and_loses_no_more_than_zookeeper() {
         };
 
         let has_happened = |kind, after| {
-            !workload.events_since(after, &path, |it| it.path == path && it.kind == kind).is_empty()
+            !workload.events_since(after, &path, |other| other.path == path && other.kind == kind).is_empty()
         };
         let is_true = if matches!(event.kind, EventKind::Created | EventKind::Deleted) {
             has_happened(event.kind, set_at)
@@ -337,6 +349,7 @@ impl RandomWorkload {
                 (SetWatches { exist: list(!existed), ..none.clone() }, true, false),
                 (SetWatches { child: list(existed), ..none.clone() }, false, true),
             ];
+
             for (watches, own, children) in one_shots {
                 let is_set =
                     !(watches.data.is_empty() && watches.exist.is_empty() && watches.child.is_empty());
@@ -349,6 +362,7 @@ impl RandomWorkload {
                 let first: Vec<_> = wanted.into_iter().take(usize::from(is_set)).collect();
                 self.check(&watches, &first);
             }
+
             let persistent = self.events_since(since, &path, |event| event.path == path);
             self.check(&SetWatches { persistent: list(true), ..none.clone() }, &persistent);
             let recursive = self.events_since(since, &path, |event| {
@@ -397,6 +411,7 @@ impl RandomWorkload {
         let CatchUp { events, waiting, .. } =
             CatchUp::of_session(&self.machine, self.recipient(), seen, &mut DeliveredEvents::default());
         assert!(events.is_sorted_by_key(|event| event.zxid), "{events:?}");
+
         let mut missed_events = 0;
         // Only the last answer that the client has received counts for each path and mode.
         for (path, kind, set_at) in self.watches.iter().filter(|(.., set_at)| *set_at <= seen) {
@@ -407,7 +422,7 @@ impl RandomWorkload {
                 WatchKind::Child => &waiting.child,
                 other => unreachable!("the workload sets no {other:?} watch"),
             };
-            let is_waiting = waiting_of_kind.iter().any(|it| it == path.as_str());
+            let is_waiting = waiting_of_kind.iter().any(|listed| listed == path.as_str());
             match first {
                 Some(event) if event.zxid > Some(seen) => {
                     assert!(
@@ -422,6 +437,7 @@ impl RandomWorkload {
                 }
             }
         }
+
         // In half of the cases, the client acknowledges what it has received.
         let action = Action::UpdateWatches {
             session: self.session,
@@ -452,10 +468,12 @@ impl RandomWorkload {
             CatchUp::of_client_list(&self.machine, self.recipient(), watches, watches.relative_zxid);
         self.events_missed += events.len();
         self.waiting += waiting.data.len() + waiting.exist.len() + waiting.child.len();
+
         if watches.relative_zxid >= self.pruned_to() {
             assert_eq!(events, expected, "{watches:?}");
             return;
         }
+
         for event in &events {
             match event.zxid {
                 Some(_) => assert!(self.events(event.zxid).contains(event), "{event:?} never happened"),
@@ -463,8 +481,9 @@ impl RandomWorkload {
                 None if event.kind == EventKind::Deleted => {}
                 None => {
                     let mut past = self.log.iter().filter(|(zxid, _)| *zxid > watches.relative_zxid);
-                    let touched =
-                        past.any(|(_, it)| it.path == event.path || it.path.parent() == Some(&event.path));
+                    let touched = past.any(|(_, change)| {
+                        change.path == event.path || change.path.parent() == Some(&event.path)
+                    });
                     assert!(touched || !watches.exist.is_empty(), "{event:?} has no matching change");
                 }
             }

@@ -76,16 +76,19 @@ fn run(seed: u64) -> RunResult {
             action: Action::RaiseFeatureLevel { to },
         });
     }
+
     let mut stored = StoredRecords::default();
     stored.write(original.take_changes());
     let mut restored = restore(&stored);
     let mut tombstones_max = 0;
+
     for step in 0..700 {
         let expirable: Vec<_> = original.expirable_znodes(None).cloned().collect();
         let command = client.next(&expirable);
         let before = znodes(&original);
         let bytes_before = original.state_bytes();
         let applied = original.apply(&command);
+
         if command.flags.contains(EntryFlags::MEMORY_FULL) && matches!(command.action, Action::Write { .. }) {
             let grown = original.state_bytes() > bytes_before;
             assert!(!grown, "seed {seed}, step {step}: grew at the memory limit: {command:?}");
@@ -103,9 +106,11 @@ fn run(seed: u64) -> RunResult {
                 "seed {seed}, step {step}: a rejected command changed the tree: {command:?}"
             );
         }
+
         assert_eq!(applied, restored.apply(&command), "seed {seed}, step {step}: {command:?}");
         assert_eq!(original.state_bytes(), restored.state_bytes(), "seed {seed}, step {step}: {command:?}");
         client.learn(&applied);
+
         if step % 29 == 0 {
             stored.write(original.take_changes());
             restored = restore(&stored);
@@ -123,6 +128,7 @@ fn run(seed: u64) -> RunResult {
             tombstones_max = tombstones_max.max(most_tombstones(&original));
         }
     }
+
     assert!(
         client.rejected > 30 && client.done > 40,
         "too little variety: {} writes rejected, {} done",
@@ -132,6 +138,7 @@ fn run(seed: u64) -> RunResult {
     assert!(client.multis_done > 3 && client.multis_failed > 3, "too few multis succeeded or failed");
     assert!(client.closed > 3, "too few sessions ended");
     assert!(client.watch_updates > 10, "too few watch updates were applied");
+
     RunResult {
         digest: original.digest(),
         znodes_expired: client.znodes_expired,
@@ -255,6 +262,7 @@ impl Client {
         };
         // Usually the limit is not reached, or there would be no data to reject.
         let flags = flags | EntryFlags::MEMORY_FULL.when(self.rng.random_ratio(1, 8));
+
         let action = match self.rng.random_range(0..106) {
             _ if self.sessions.is_empty() => self.open(),
             0..4 => self.open(),
@@ -415,6 +423,7 @@ impl Client {
             0 => Version::new(0),
             _ => Version::ANY,
         };
+
         if self.has_keeper_writes && self.rng.random_ratio(1, 4) {
             return Write::Keeper(match self.create(path.clone(), in_multi) {
                 Write::Create(create) if self.rng.random_ratio(2, 3) => {
@@ -424,6 +433,7 @@ impl Client {
                 _ => KeeperWrite::RemoveRecursive { path, znodes_max: self.rng.random_range(0..12) },
             });
         }
+
         match self.rng.random_range(0..10) {
             0..5 => self.create(path, in_multi),
             5..7 => Write::SetData { path, data: self.data(), version },
@@ -440,6 +450,7 @@ impl Client {
             _ if in_multi => (self.rng.random_range(1..4), None, false),
             _ => (self.rng.random_range(0..5), None, false),
         };
+
         let data = self.data();
         let acl = Some(self.acl());
         let with_stat = self.rng.random();
@@ -456,6 +467,7 @@ impl Client {
         let bytes = self.rng.random_range(-1..8);
         let quota_text = format!("count=-1,bytes=-1=;byteHardLimit={bytes};countHardLimit={count}");
         let data = Some(Bytes::from(quota_text));
+
         match self.rng.random_range(0..12) {
             0..8 => {
                 let acl = Some(vec![Acl::open()]);

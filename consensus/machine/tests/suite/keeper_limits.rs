@@ -13,6 +13,7 @@ fn machine_with(paths: impl IntoIterator<Item = String>) -> (Machine, Client) {
     for to in (1..).map_while(FeatureLevel::from_number) {
         machine.apply(&command(Action::RaiseFeatureLevel { to }));
     }
+
     let mut client = Client::open(&mut machine, 1);
     for path in paths {
         apply(&mut machine, &client.write(Write::Create(create(&path))));
@@ -44,9 +45,11 @@ fn perform((machine, client): &mut (Machine, Client), write: Write) -> (Option<C
 fn removals_of_one_transaction_share_a_limit_above_which_nothing_changes() {
     let mut state = machine_with(subtree("/a", REMOVED_ZNODES_MAX + 1).chain(subtree("/b", 1)));
     let refused = (Some(Code::NotEmpty), 0);
+
     assert_eq!(perform(&mut state, remove("/a")), refused);
     assert_eq!(perform(&mut state, remove("/a/1")), (None, 1));
     assert_eq!(perform(&mut state, Write::Multi(vec![remove("/a"), remove("/b")])), refused);
+
     let removal = state.1.write(remove("/a"));
     assert!(state.0.is_bulk(std::slice::from_ref(&removal)));
     assert_eq!(state.0.apply(&removal).changes.len(), REMOVED_ZNODES_MAX);
@@ -65,9 +68,11 @@ fn reads_are_limited_by_their_bytes_and_by_the_children_that_they_examine() {
     let (mut machine, mut client) = machine_with(subtree("/a", CHILDREN + 1));
     let large = Create { data: Some(vec![0; 1 << 20].into()), ..create("/a/1/large") };
     apply(&mut machine, &client.write(Write::Create(large)));
+
     let list = |path: &str, ephemeral, details| {
         Read::List(List { path: path.into(), watch: false, ephemeral, details })
     };
+
     for (read, count_max) in [
         (list("/a", Some(true), None), KEEPER_REPLY_BYTES_MAX / LISTED_CHILD_BYTES / CHILDREN),
         (list("/a/1", None, Some(Details { stats: false, data: true })), 1_536),
