@@ -1,8 +1,8 @@
-//! Runs one member: its start and stop, and its interfaces for operators.
+//! Runs one member: its startup, its shutdown and its operator interfaces.
 //!
-//! [`server`] joins `node_core` with `consensus` and opens the ports. [`admin`] answers four-letter
-//! words and serves the AdminServer with its console. [`maintenance`] carries out the orders that
-//! change something.
+//! [`server`] wires `node_core` to `consensus` and opens the ports. [`admin`] answers four-letter
+//! words and serves the AdminServer with its console. [`maintenance`] executes the admin commands
+//! that move the leader, drain a member or end a session.
 
 pub mod admin;
 pub mod maintenance;

@@ -1,4 +1,4 @@
-//! Sends one request to an AdminServer.
+//! Implements the HTTP client with which commands talk to an AdminServer.
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -39,7 +39,7 @@ pub(super) async fn get(
     send(Request::get(path), address, authorization).await
 }
 
-/// The same with `POST path`.
+/// Like [`get`], but sends `POST path`.
 ///
 /// # Errors
 /// Connection and HTTP errors.
@@ -51,7 +51,7 @@ pub(super) async fn post(
     send(Request::post(path), address, authorization).await
 }
 
-/// The same as [`get`] for a route of the console, which answers in the type `accept`.
+/// Like [`get`], for a route of the console. `accept` selects the format of the answer.
 ///
 /// # Errors
 /// Connection and HTTP errors.
@@ -64,10 +64,10 @@ pub(super) async fn ask(
     send(Request::get(path).header(header::ACCEPT, accept), address, authorization).await
 }
 
-/// The JSON document in the answer of a command.
+/// Reads the JSON document in a command's response.
 ///
 /// # Errors
-/// The answer is no JSON, or reports an error.
+/// If the body is not JSON, or reports an error.
 pub(super) async fn read_json(response: Response<Incoming>) -> anyhow::Result<Value> {
     let status = response.status();
     let body = response.into_body().collect().await?.to_bytes();
@@ -79,7 +79,7 @@ pub(super) async fn read_json(response: Response<Incoming>) -> anyhow::Result<Va
     }
 }
 
-/// What to do if an AdminServer asks for a login.
+/// The advice to print if an AdminServer asks for a login.
 pub(super) const LOGIN_ADVICE: &str = "Use --auth or CORRAL_AUTH: `digest:USER:PASSWORD`, or `x509` for a certificate. The AdminServer has no SASL";
 
 /// The `Authorization` header for credentials such as `digest:super:password`, which default to
@@ -113,16 +113,18 @@ async fn send(request: Builder, address: &str, authorization: &str) -> anyhow::R
         })
     };
     let stream = timeout(CONNECT_WAIT, connect).await.context("connection timed out")??;
+
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // The task ends with the connection, which ends after the response.
     tokio::spawn(connection);
+
     let request = request.header(header::HOST, address).header(header::AUTHORIZATION, authorization);
     let response = sender.send_request(request.body(Empty::<Bytes>::new())?).await;
     response.context("no HTTP response: this may be ZooKeeper, an older Corral, or a port with TLS")
 }
 
-/// Performs the handshake with the stores in the [`defaults`], or else with those of the member on
-/// this host that `own_stores` chooses.
+/// Performs a TLS handshake with the stores named in the [`defaults`]. Falls back to the stores of
+/// this host's member, which `own_stores` selects from its configuration.
 pub(super) async fn start_tls(
     stream: TcpStream,
     address: &str,
@@ -136,6 +138,7 @@ pub(super) async fn start_tls(
             password_file: None,
         })
     };
+
     let (trusted, identity) = match (store("CORRAL_TRUST_STORE"), store("CORRAL_KEY_STORE")) {
         (Some(trusted), identity) => (trusted, identity),
         (None, identity) => {
@@ -144,9 +147,11 @@ pub(super) async fn start_tls(
             (own.trust_store.unwrap_or_else(|| own.key_store.clone()), identity.or(Some(own.key_store)))
         }
     };
+
     let connector = Connector::load(&trusted, identity.as_ref())?;
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    // Certificates rarely name the loopback address, and no other host can answer there.
+    // Skip the name check on loopback: certificates rarely name that address, and no other host can
+    // answer there.
     let is_loopback = stream.peer_addr()?.ip().to_canonical().is_loopback();
     connector.connect(stream, (!is_loopback).then_some(host)).await.context("TLS handshake failed")
 }
@@ -156,9 +161,11 @@ pub(super) fn with_admin_port(address: &str) -> String {
     if let Some(rest) = address.strip_prefix(HTTPS) {
         return format!("{HTTPS}{}", with_admin_port(rest));
     }
+
     let address = address.trim_start_matches("http://").trim_end_matches('/');
-    let bare_v6 = address.parse::<std::net::Ipv6Addr>().is_ok();
-    match (bare_v6, address.ends_with(']') || !address.contains(':')) {
+    let is_bare_v6 = address.parse::<std::net::Ipv6Addr>().is_ok();
+    let lacks_port = address.ends_with(']') || !address.contains(':');
+    match (is_bare_v6, lacks_port) {
         (true, _) => format!("[{address}]:8080"),
         (false, true) => format!("{address}:8080"),
         (false, false) => address.to_owned(),

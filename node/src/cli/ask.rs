@@ -1,5 +1,7 @@
-//! Asks a member's AdminServer a question, and prints its answer: `status`, `explain`, `top`,
-//! `sessions` and `locks`. The member writes the text, so it equals the console's.
+//! Implements `corral status`, `explain`, `top`, `sessions` and `locks`.
+//!
+//! Each command queries a member's AdminServer and prints the answer. The member renders the text,
+//! so it matches the console.
 use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::io::IsTerminal as _;
@@ -23,7 +25,7 @@ use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 /// Exit code of `status` if the ensemble serves, but something is wrong.
 const EXIT_DEGRADED: u8 = 3;
 
-/// Longest wait for one member. It waits a second for each other member that is silent.
+/// How long to wait for one member, which itself waits a second for each unresponsive peer.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 
 /// The server to query, and the format of the output.
@@ -157,16 +159,18 @@ pub(super) enum Question {
     },
 }
 
-/// Prints the answer.
+/// Runs the query and prints the answer.
 pub(super) fn run(command: &AskCommand) -> ExitCode {
     let runtime = match small_runtime() {
         Ok(runtime) => runtime,
         Err(code) => return code,
     };
+
     let (options, target) = target(command);
     let redraws = matches!(command, AskCommand::Top { once: false, .. })
         && !options.json
         && std::io::stdout().is_terminal();
+
     loop {
         match runtime.block_on(request(options, &target)) {
             Ok(Reply { status: 200, text, .. }) if redraws => {
@@ -204,7 +208,7 @@ fn print_refusal(reply: &Reply) -> ExitCode {
     ExitCode::from(if reply.status == 400 { EXIT_USAGE } else { EXIT_FAILURE })
 }
 
-/// The options of a command, and its route with the query.
+/// Returns the options of a command, and the route and query string to request.
 fn target(command: &AskCommand) -> (&AskOptions, String) {
     let url = |route: &str, parameters: &[(&str, Option<&String>)]| {
         let present = parameters.iter().filter_map(|(name, value)| Some((name, (*value)?)));
@@ -213,6 +217,7 @@ fn target(command: &AskCommand) -> (&AskOptions, String) {
             form_urlencoded::Serializer::new(String::new()).extend_pairs(present).finish()
         )
     };
+
     match command {
         AskCommand::Status(options) => (options, url("ensemble", &[])),
         AskCommand::Top { by, window, depth, options, .. } => {
@@ -231,7 +236,7 @@ fn target(command: &AskCommand) -> (&AskOptions, String) {
             (options, url("sessions", &filters.map(|(name, value)| (name, value.as_ref()))))
         }
         AskCommand::Explain { question, options } => {
-            let whole = |path: &str| match path.starts_with('/') {
+            let with_chroot = |path: &str| match path.starts_with('/') {
                 true => format!("{}{path}", chroot(options.server.as_deref())),
                 false => path.to_owned(),
             };
@@ -239,7 +244,7 @@ fn target(command: &AskCommand) -> (&AskOptions, String) {
                 Question::Event { path, session, zxid, time } => url(
                     "explain/event",
                     &[
-                        ("path", Some(&whole(path))),
+                        ("path", Some(&with_chroot(path))),
                         ("session", Some(session)),
                         ("zxid", zxid.as_ref()),
                         ("time", time.as_ref()),
@@ -252,11 +257,11 @@ fn target(command: &AskCommand) -> (&AskOptions, String) {
                     ),
                     &[],
                 ),
-                Question::Lock { path } => url("explain/lock", &[("path", Some(&whole(path)))]),
+                Question::Lock { path } => url("explain/lock", &[("path", Some(&with_chroot(path)))]),
                 Question::Znode { path, recursive, after } => url(
                     "explain/znode",
                     &[
-                        ("path", Some(&whole(path))),
+                        ("path", Some(&with_chroot(path))),
                         ("recursive", Some(&recursive.to_string())),
                         ("after", after.as_ref()),
                     ],
@@ -269,18 +274,18 @@ fn target(command: &AskCommand) -> (&AskOptions, String) {
     }
 }
 
-/// What a member has answered.
+/// A member's reply.
 struct Reply {
     status: u16,
     headers: HeaderMap,
     verdict: String,
     text: String,
-    /// If its state may be old: how far that state reaches.
+    /// The last zxid of the member's state, if that state may be stale.
     old_state: Option<u64>,
 }
 
-/// Asks the members in turn until one answers from a current state. If none does, returns the
-/// answer from the newest state.
+/// Tries each member until one answers from up-to-date state. If none does, returns the answer that
+/// is based on the newest state.
 async fn request(options: &AskOptions, target: &str) -> Result<Reply> {
     let authorization = authorization(options.auth.as_deref())?;
     let accept = if options.json { "application/json" } else { "text/plain" };
@@ -320,6 +325,6 @@ async fn request(options: &AskOptions, target: &str) -> Result<Reply> {
     let newest = old_replies
         .into_inner()
         .into_iter()
-        .min_by_key(|it| (it.verdict == "unknown", Reverse(it.old_state)));
+        .min_by_key(|reply| (reply.verdict == "unknown", Reverse(reply.old_state)));
     current.or_else(|error| newest.ok_or(error))
 }

@@ -54,8 +54,9 @@ fn use_login_of_environment(servers: &[String]) {
     // Kerberos needs the name of a server.
     let names: HashMap<_, _> = servers
         .iter()
-        .flat_map(|name| name.to_socket_addrs().into_iter().flatten().map(|it| (it, name.clone())))
+        .flat_map(|name| name.to_socket_addrs().into_iter().flatten().map(|address| (address, name.clone())))
         .collect();
+
     bench::log_in_with(move |server, call| {
         let name = names.get(&server).cloned().unwrap_or_else(|| server.to_string());
         let result = log_in(&auth, &name, async |request| Ok(call(request)?)).now_or_never();

@@ -1,4 +1,6 @@
-//! Performs the actions that operators can request.
+//! Performs the side effects of four-letter words and AdminServer commands.
+//!
+//! The functions that choose an answer are pure, so they return an action for the caller to run.
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::admin::AdminState;
@@ -8,9 +10,9 @@ use crate::admin::AdminState;
 pub(crate) enum OperatorAction {
     /// Resets the statistics of each connection.
     ResetConnections,
-    /// Resets the statistics of the server and the metrics with ZooKeeper's names.
+    /// Resets the server statistics and the ZooKeeper-compatible metrics.
     ResetStats,
-    /// Sets the trace mask. It is stored and returned, but traces nothing.
+    /// Sets the trace mask. The mask is stored and reported, but has no effect.
     SetTraceMask(i64),
 }
 

@@ -1,4 +1,4 @@
-//! Remembers when a backup from this member was last saved, also through restarts.
+//! Tracks when a backup from this member was last saved, across restarts.
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use node_telemetry::metrics::Metrics;
 
-/// The file with the time of the last backup, or else of the first start. A member without any
-/// backup must grow overdue too.
+/// Holds the time of the last backup. Until there is one, it holds the time of the first start, so
+/// that a member that was never backed up also becomes overdue.
 const SINCE_FILE: &str = "last-backup";
 
 /// The file with the time of the last backup, if there was one.
@@ -21,7 +21,7 @@ pub(super) struct BackupAge {
 }
 
 impl BackupAge {
-    /// Reads the times from a directory of the member.
+    /// Loads the timestamps from `directory`.
     pub(super) fn read(directory: &Path, metrics: Arc<Metrics>) -> Self {
         let read = |name| fs::read_to_string(directory.join(name)).ok()?.trim().parse::<i64>().ok();
         let known = read(SINCE_FILE);
@@ -32,15 +32,16 @@ impl BackupAge {
         if known.is_none() {
             age.write(&[SINCE_FILE], since_ms);
         }
+
         age
     }
 
-    /// The age in seconds. After the clock was set back, a time in the future counts as old.
+    /// The age in seconds. If the clock was set back, a timestamp in the future also counts as old.
     pub(super) fn seconds(&self) -> u64 {
         consensus::wall().abs_diff(self.since_ms.load(Relaxed)) / 1_000
     }
 
-    /// Notes that a backup was saved now. It does not wait for the disk.
+    /// Records that a backup has just been saved. Does not wait for the disk.
     pub(super) fn reset(&self) {
         let now = consensus::wall();
         self.since_ms.store(now, Relaxed);
@@ -53,7 +54,7 @@ impl BackupAge {
         let write =
             move || names.iter().try_for_each(|name| fs::write(directory.join(name), format!("{time}\n")));
 
-        // Without the thread or the files, only a restart makes the age wrong.
+        // Errors are ignored: at worst, the age is wrong after the next restart.
         let _ = std::thread::Builder::new().spawn(write);
     }
 }

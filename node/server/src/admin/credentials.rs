@@ -1,4 +1,4 @@
-//! Checks the credentials of operators.
+//! Authenticates and authorizes the callers of the AdminServer.
 use std::net::IpAddr;
 
 use axum::http::{HeaderMap, header};
@@ -9,17 +9,17 @@ use node_security::auth;
 use proto::request::Auth;
 use proto::{Permissions, Text};
 
-/// The other side of a connection to the AdminServer.
+/// The client of an AdminServer connection.
 #[derive(Clone, Debug)]
 pub(super) struct Caller {
     pub(super) address: IpAddr,
-    /// Whether it has connected to `localhost`. Its own address says less: a service mesh forwards
-    /// the requests of other hosts from a loopback address.
+    /// Whether the caller connected to `localhost`. The source address is weaker evidence, because
+    /// a service mesh forwards remote requests from a loopback address.
     pub(super) is_local: bool,
-    /// Whether it runs on this member's host, by whichever name it has connected.
+    /// Whether the caller runs on this member's host, whichever name it connected to.
     pub(super) is_on_own_host: bool,
     pub(super) uses_tls: bool,
-    /// The subject of its verified certificate.
+    /// The subject of the caller's verified certificate.
     pub(super) subject: Option<String>,
 }
 
@@ -33,16 +33,17 @@ pub(super) enum CredentialCheck {
     Invalid,
     /// The caller is authenticated, but is not an administrator.
     Unauthorized,
-    /// The caller is an administrator. If a login is required, the configuration names it.
-    /// Otherwise it has all permissions on the root znode, as in ZooKeeper.
+    /// The caller is an administrator. If a login is required, that means a user named in the
+    /// configuration. Otherwise it means anyone with all permissions on the root znode, as in
+    /// ZooKeeper.
     Authorized,
 }
 
-/// Characters of a user's name that the log shows.
+/// User names are truncated to this length in the log.
 const LOGGED_USER_CHARS_MAX: usize = 128;
 
-/// The `Authorization` header in ZooKeeper's form. `Basic`, which browsers and `curl --user` send,
-/// stands for the scheme `digest`.
+/// The `Authorization` header in ZooKeeper's format. `Basic`, which browsers and `curl --user`
+/// send, is translated to the `digest` scheme.
 fn authorization(headers: &HeaderMap) -> Option<String> {
     let text = headers.get(header::AUTHORIZATION)?.to_str().unwrap_or_default();
     let basic = text.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
@@ -51,8 +52,8 @@ fn authorization(headers: &HeaderMap) -> Option<String> {
     Some(decoded.map_or_else(|| text.to_owned(), |credentials| format!("digest {credentials}")))
 }
 
-/// Returns the scheme and the user that a request names, for the log. It never has a password: text
-/// that is not in the place of a name may be one.
+/// Returns the scheme and the user that a request claims, for the log. Any other part of the header
+/// is omitted, because it may be a password.
 pub(super) fn claimed_user(headers: &HeaderMap, caller: &Caller) -> Option<String> {
     let authorization = authorization(headers)?;
     let user = match authorization.split_once(' ').unwrap_or((&authorization, "")) {
@@ -74,7 +75,8 @@ pub(super) fn check_credentials(
     authorize(context, headers, caller).err().unwrap_or(CredentialCheck::Authorized)
 }
 
-/// The same check. Returns the address and the identities of an administrator, for ACLs.
+/// Like [`check_credentials`], but returns the administrator's address and identities for ACL
+/// checks.
 pub(super) fn authorize(
     context: &ServerContext,
     headers: &HeaderMap,
@@ -83,8 +85,8 @@ pub(super) fn authorize(
     authorize_by(context, headers, caller, !context.config.admin_security.requires_login)
 }
 
-/// The check for commands that disturb clients. As for ZooKeeper's `reconfig`, an open root znode
-/// is not enough, except at `localhost`: see `docs/security.md`, "AdminServer".
+/// Authorizes a command that disrupts clients. As with ZooKeeper's `reconfig`, an open root znode
+/// is not enough, except on `localhost`: see `docs/security.md`, "AdminServer".
 pub(super) fn authorize_maintenance(
     context: &ServerContext,
     headers: &HeaderMap,
@@ -95,7 +97,8 @@ pub(super) fn authorize_maintenance(
         .or_else(|check| if caller.is_local { authorize(context, headers, caller) } else { Err(check) })
 }
 
-/// Finds an administrator by the ACL of the root, or else by the users in the configuration.
+/// Authorizes the caller against the root znode's ACL if `uses_root_acl` is set, and otherwise
+/// against the users in the configuration.
 fn authorize_by(
     context: &ServerContext,
     headers: &HeaderMap,
@@ -105,6 +108,7 @@ fn authorize_by(
     let Some(authorization) = authorization(headers) else { return Err(CredentialCheck::Missing) };
     let (scheme, secret) = authorization.split_once(' ').unwrap_or((&authorization, ""));
     let auth = Auth { scheme: scheme.into(), credentials: secret.to_owned().into() };
+
     let mut identities = Vec::new();
     // The console sends `ip x509`, because a script cannot know if its browser has a certificate.
     if let (("x509", _) | ("ip", "x509"), Some(subject)) = ((scheme, secret), &caller.subject) {
@@ -112,11 +116,13 @@ fn authorize_by(
     } else if auth::authenticate(&auth, &context.config.auth, &mut identities).is_err() {
         return Err(CredentialCheck::Invalid);
     }
+
     // The address authenticates only clients of the `ip` scheme.
     let address = if scheme == "ip" { Text::from(caller.address.to_string()) } else { Text::default() };
     if identities.is_empty() && address.is_empty() {
         return Err(CredentialCheck::Invalid);
     }
+
     let security = &context.config.admin_security;
     let is_permitted = if uses_root_acl {
         let identities = Identities { address: &address, authenticated: &identities };

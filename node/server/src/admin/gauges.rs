@@ -1,5 +1,6 @@
-//! Computes the gauges that `mntr`, the AdminServer and Prometheus show. Those that ZooKeeper's
-//! dashboards use have ZooKeeper's names (`docs/protocol.md`, "Metrics").
+//! Computes the gauges that `mntr`, the AdminServer and Prometheus report.
+//!
+//! Gauges that ZooKeeper's dashboards use keep ZooKeeper's names (`docs/protocol.md`, "Metrics").
 use std::fmt;
 use std::time::Duration;
 
@@ -8,11 +9,11 @@ use super::report::{Latency, Report, last_min_max};
 /// A named value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Gauge {
-    /// The name, without the `zk_` of `mntr`.
+    /// The name, without the `zk_` prefix that `mntr` adds.
     pub(super) name: &'static str,
     /// Description for Prometheus.
     pub(super) help: &'static str,
-    /// Its value.
+    /// The current value.
     pub(super) value: GaugeValue,
 }
 
@@ -43,6 +44,7 @@ pub(super) fn zookeeper_gauges(report: &Report<'_>) -> Vec<Gauge> {
     let Latency { min, average, max } = report.latency;
     let stats = &report.state_stats;
     let host = &report.host;
+
     put("avg_latency", GaugeValue::Float(average), "Mean request latency in milliseconds");
     put("max_latency", integer(max), "Largest request latency in milliseconds");
     put("min_latency", integer(min), "Smallest request latency in milliseconds");
@@ -61,16 +63,19 @@ pub(super) fn zookeeper_gauges(report: &Report<'_>) -> Vec<Gauge> {
     put("local_sessions", count(report.local_sessions), "Local read-only sessions of this member");
     let help = "Probability that a new connection is rejected, from 0 to 1";
     put("connection_drop_probability", GaugeValue::Float(report.drop_chance), help);
+
     let [last, min, max] = last_min_max(report.replies);
     put("last_client_response_size", GaugeValue::Integer(last), "Bytes of the last response, -1 for none");
     put("max_client_response_size", GaugeValue::Integer(max), "Bytes of the largest response, -1 for none");
     put("min_client_response_size", GaugeValue::Integer(min), "Bytes of the smallest response, -1 for none");
     put("outstanding_tls_handshake", GaugeValue::Integer(0), "TLS handshakes in progress");
+
     let members = &report.status.members;
     if !report.config.standalone {
         let voters = members.values().filter(|(_, votes)| *votes).count();
         put("quorum_size", count(voters), "Voting members");
     }
+
     if report.is_leader() {
         let learners = report.status.responding;
         put("learners", count(learners), "Followers and observers that respond to the leader");
@@ -98,6 +103,7 @@ pub(super) fn corral_gauges(report: &Report<'_>) -> Vec<Gauge> {
     let state = &report.state_stats;
     let status = &report.status;
     let gauge = |name, value, help| Gauge { name, help, value };
+
     let mut gauges = vec![
         gauge(
             "corral_log_new",
@@ -130,10 +136,12 @@ pub(super) fn corral_gauges(report: &Report<'_>) -> Vec<Gauge> {
             "Seconds since a backup from this member was saved, or else since its first start",
         ),
     ];
+
     gauges.extend(report.supported_feature_level.map(|level| {
         let help = "Newest feature level that all members support, as the leader knows it";
         gauge("corral_feature_level_supported", integer(level.into()), help)
     }));
+
     let is_low = integer(u64::from(report.disk.is_low));
     gauges.push(gauge("corral_disk_low", is_low, "1 while a disk has less free space than it should keep"));
     let is_full = integer(u64::from(report.disk.is_full));
@@ -146,6 +154,7 @@ pub(super) fn corral_gauges(report: &Report<'_>) -> Vec<Gauge> {
         let help = "Free bytes of the disk with the log or the state, whichever has less";
         gauge("corral_disk_free_bytes", integer(free), help)
     }));
+
     gauges.extend(report.config.consensus.state_bytes_max.map(|max| {
         let help = "Memory limit above which this member as the leader rejects writes that add data";
         gauge("corral_world_bytes_max", integer(max), help)

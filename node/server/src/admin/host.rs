@@ -6,11 +6,11 @@ use node_telemetry::metrics::process;
 use rustix::process::{Resource, getrlimit, getuid};
 use rustix::system::{sysinfo, uname};
 
-/// Depth to which directory sizes are summed. The data directories are flat.
+/// How deep to descend when summing the size of a directory. The data directories are flat.
 const DIRECTORY_DEPTH_MAX: usize = 4;
 
-/// Data about the process and its host at the time of an operator's request. Unknown values are
-/// zero or empty, because a request of an operator must not fail for them.
+/// Data about the process and its host at the time of an operator's request. Values that cannot be
+/// determined are zero or empty, so that they never fail the request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct HostStats {
     /// Bytes of the state on disk.
@@ -53,6 +53,7 @@ impl HostStats {
         let system = uname();
         let memory = sysinfo();
         let unit = u64::from(memory.mem_unit);
+
         Self {
             data_bytes: directory_bytes(&config.consensus.data_dir, DIRECTORY_DEPTH_MAX),
             log_bytes: directory_bytes(&config.consensus.log_dir, DIRECTORY_DEPTH_MAX),
@@ -116,6 +117,7 @@ mod tests {
         std::fs::write(directory.path().join("a"), [0; 100]).expect("a file");
         std::fs::create_dir(directory.path().join("below")).expect("a directory");
         std::fs::write(directory.path().join("below/b"), [0; 11]).expect("a file");
+
         assert_eq!(directory_bytes(directory.path(), 4), 111);
         assert_eq!(directory_bytes(directory.path(), 0), 100);
         assert_eq!(directory_bytes(&directory.path().join("missing"), 4), 0);

@@ -1,4 +1,4 @@
-//! Names a running member, so that a command can check which server is behind a mapped port.
+//! Identifies a running member, so that a command can check which server is behind a mapped port.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use consensus::Status;
 use node_config::Config;
 use proto::ClusterId;
 
-/// What a member says about itself, on its client port and in each answer of its AdminServer.
+/// The identity that a member reports on its client port and in every AdminServer response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServerIdentity {
     /// The cluster id; 0 while it is unknown.
@@ -14,12 +14,12 @@ pub struct ServerIdentity {
     member: u64,
     /// Random for each run.
     process: u64,
-    /// The port to which that of the AdminServer is mapped, if the member knows it.
+    /// The port to which the AdminServer's port is mapped, if the member knows it.
     pub published_port: Option<u16>,
 }
 
 impl ServerIdentity {
-    /// The header of the AdminServer's answers.
+    /// The response header that carries the identity.
     pub const HEADER: &str = "corral-server";
 
     pub(super) fn of(config: &Config, status: &Status) -> Self {
@@ -28,10 +28,11 @@ impl ServerIdentity {
         Self { ensemble, member: config.member.get(), process: config.consensus.boot, published_port }
     }
 
-    /// Reads the text of [`fmt::Display`]. Later builds may add words.
+    /// Parses the output of [`fmt::Display`]. Ignores extra words, which later builds may add.
     pub fn parse(text: &str) -> Option<Self> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let ["ensemble", ensemble, "member", member, "process", process, ..] = words[..] else { return None };
+
         let hex = |number| u64::from_str_radix(number, 16).ok();
         let published_port = match words[6..] {
             ["published", port, ..] => port.parse().ok(),
@@ -45,11 +46,13 @@ impl ServerIdentity {
         })
     }
 
-    /// Whether a command for this server may use `other`. One name may lead to several members,
-    /// but two processes with one id are the original and a copy.
+    /// Whether a command meant for this server may be sent to `other`. One host name may lead to
+    /// several members of the ensemble, which is fine. But two processes with the same member id
+    /// are an original and its copy.
     pub fn is_served_by(self, other: Self) -> bool {
-        self.process == other.process
-            || (self.ensemble != 0 && self.ensemble == other.ensemble && self.member != other.member)
+        let is_same_process = self.process == other.process;
+        let is_same_ensemble = self.ensemble != 0 && self.ensemble == other.ensemble;
+        is_same_process || (is_same_ensemble && self.member != other.member)
     }
 }
 
@@ -69,6 +72,7 @@ mod tests {
         let identity =
             |ensemble, member, process| ServerIdentity { ensemble, member, process, published_port: None };
         let named = identity(7, 1, 100);
+
         assert_eq!(ServerIdentity::parse(&format!("{named} more\n")), Some(named));
         assert!(named.is_served_by(named) && named.is_served_by(identity(7, 2, 200)));
         assert!(!named.is_served_by(identity(8, 2, 200)) && !named.is_served_by(identity(7, 1, 200)));

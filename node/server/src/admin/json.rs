@@ -34,6 +34,7 @@ pub(super) fn environment(report: &Report<'_>) -> Value {
 pub(super) fn leader(report: &Report<'_>) -> Value {
     let status = &report.status;
     let Some(leader) = status.leader else { return json!({ "is_leader": false }) };
+
     // The peer address from the leader's server line. A standalone server has none.
     let host = status.members.get(&leader).and_then(|(address, _)| address.rsplit_once(':'));
     json!({
@@ -48,6 +49,7 @@ pub(super) fn monitor(report: &Report<'_>) -> Value {
     body.insert("version".to_owned(), Value::from(version::long()));
     body.insert("server_state".to_owned(), Value::from(report.mode()));
     body.extend(report.peer_state().map(|state| ("peer_state".to_owned(), Value::from(state))));
+
     for (name, value) in all_metrics(report) {
         let value = match value {
             gauges::GaugeValue::Integer(whole) => Value::from(whole),
@@ -66,6 +68,7 @@ pub(super) fn server_stats(report: &Report<'_>) -> Value {
         })
     };
     let replies = sizes(report.replies);
+
     let mut body = json!({
         "version": version::long(),
         "read_only": report.serving == Serving::ReadOnly,
@@ -92,6 +95,7 @@ pub(super) fn server_stats(report: &Report<'_>) -> Value {
         "client_response": replies,
         "node_count": report.znode_count(),
     });
+
     if report.is_leader() {
         body["proposal_stats"] = sizes(report.proposals);
     }
@@ -130,11 +134,12 @@ pub(super) fn connections(report: &Report<'_>) -> Value {
         }
         Value::Object(body)
     };
+
     let [plain, secure] = plain_and_secure(report, full);
     json!({ "connections": plain, "secure_connections": secure })
 }
 
-/// The list of the connections without TLS, and the list of those with it.
+/// Returns two lists: the connections without TLS, and those with TLS.
 fn plain_and_secure(report: &Report<'_>, describe: impl Fn(&ConnectionStats) -> Value) -> [Value; 2] {
     [false, true].map(|uses_tls| {
         report
@@ -149,8 +154,8 @@ fn plain_and_secure(report: &Report<'_>, describe: impl Fn(&ConnectionStats) -> 
 fn connection_summary(connection: &ConnectionStats) -> Map<String, Value> {
     let body = [
         ("remote_socket_address", Value::from(connection.address.to_string())),
-        // 1 means that the server waits to read a request. Connections with a four-letter word do
-        // not.
+        // 1 means that the server is waiting to read a request. It is 0 for a connection that sent
+        // a four-letter word.
         ("interest_ops", Value::from(u8::from(!connection.is_four_letter_word))),
         ("outstanding_requests", Value::from(connection.queued)),
         ("packets_received", Value::from(connection.received)),
@@ -187,12 +192,12 @@ pub(super) fn last_snapshot(report: &Report<'_>) -> Value {
 pub(super) fn voting_view(report: &Report<'_>) -> Value {
     let voters = report.servers().iter().filter(|(_, line)| !line.observer).map(|(id, line)| {
         let peers = line.addresses().iter();
-        let own = *id == report.config.member;
+        let is_own = *id == report.config.member;
         let client = line.client.as_ref().map(ToString::to_string);
         let member = json!({
             "server_addresses": peers.clone().map(peer_address).collect::<Vec<_>>(),
             "election_addresses": peers.map(election_address).collect::<Vec<_>>(),
-            "client_address": client.or_else(|| own.then(|| client_address(report))).unwrap_or_default(),
+            "client_address": client.or_else(|| is_own.then(|| client_address(report))).unwrap_or_default(),
             "learner_type": "participant",
         });
         (id.to_string(), member)
@@ -209,6 +214,7 @@ pub(super) fn zab_state(report: &Report<'_>) -> Value {
     let Some(line) = line.filter(|_| !config.standalone) else {
         return json!({ "voting": false, "zabstate": "" });
     };
+
     let status = &report.status;
     let state = match (status.leader, status.recovered) {
         (None, _) => "election",
@@ -216,6 +222,7 @@ pub(super) fn zab_state(report: &Report<'_>) -> Value {
         (Some(_), true) => "broadcast",
     };
     let zxid = report.zxid.get();
+
     json!({
         "myid": config.member.get(),
         "is_leader": report.is_leader(),
@@ -230,18 +237,19 @@ pub(super) fn zab_state(report: &Report<'_>) -> Value {
     })
 }
 
-/// The addresses of a member in the structure of ZooKeeper's JSON. All count as reachable, because
+/// A member's addresses, structured as in ZooKeeper's JSON. All are reported as reachable, because
 /// Corral does not probe them.
 fn addresses(all: &[PeerAddress], port: impl Fn(&PeerAddress) -> u16) -> Value {
     let address_text = |host: &str, port: u16| format!("{}:{port}", with_brackets(host));
-    let addresses: Vec<String> = all.iter().map(|it| address_text(&it.host, port(it))).collect();
+    let addresses: Vec<String> = all.iter().map(|peer| address_text(&peer.host, port(peer))).collect();
     let one = addresses.first().cloned().unwrap_or_default();
+
     json!({
         "empty": addresses.is_empty(),
         "all_addresses": addresses,
-        "wildcard_addresses": all.iter().map(|it| address_text("0.0.0.0", port(it))).collect::<Vec<_>>(),
+        "wildcard_addresses": all.iter().map(|peer| address_text("0.0.0.0", port(peer))).collect::<Vec<_>>(),
         "all_ports": all.iter().map(port).collect::<Vec<_>>(),
-        "all_host_strings": all.iter().map(|it| it.host.as_str()).collect::<Vec<_>>(),
+        "all_host_strings": all.iter().map(|peer| peer.host.as_str()).collect::<Vec<_>>(),
         "reachable_address": one,
         "all_reachable_addresses": addresses,
         "all_reachable_addresses_or_all": addresses,

@@ -1,4 +1,6 @@
-//! Checks and records an operator's order for maintenance, and has it carried out.
+//! Authorizes, audits and runs the AdminServer's maintenance commands.
+//!
+//! The work itself is done by [`crate::maintenance`].
 use std::sync::Arc;
 
 use axum::http::HeaderMap;
@@ -11,13 +13,13 @@ use super::credentials::{Caller, CredentialCheck, authorize_maintenance, claimed
 use crate::admin::AdminState;
 use crate::maintenance::{DRAIN_RATE_DEFAULT, DRAIN_RATE_MAX, drain, leader, session};
 
-/// A command of the AdminServer for maintenance.
+/// A maintenance command of the AdminServer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Task {
     MoveLeader,
     Drain,
     UndoDrain,
-    /// The only one that changes nothing.
+    /// The only read-only task.
     DrainProgress,
     EndSession,
 }
@@ -25,8 +27,8 @@ pub(super) enum Task {
 /// Performs a task with the parameters in `query`, and returns the body of the answer.
 ///
 /// # Errors
-/// Status 400 for a wrong parameter, 401 or 403 for another caller than an administrator, and 409
-/// if the task has failed.
+/// Status 400 for an invalid parameter, 401 or 403 if the caller is not an administrator, and 409
+/// if the task fails.
 pub(super) async fn perform(
     context: Arc<AdminState>,
     task: Task,
@@ -37,14 +39,16 @@ pub(super) async fn perform(
     let given = Parameters::parse(query);
     let Some(admin_command) = admin_command_of(task, &given)? else {
         let progress = drain::progress(&context, member(&given)?).await;
-        return progress.map(|it| json!(it)).map_err(|error| failed(&error));
+        return progress.map(|progress| json!(progress)).map_err(|error| failed(&error));
     };
+
     let rate =
         given.number("rate", 1..=DRAIN_RATE_MAX.into())?.map_or(DRAIN_RATE_DEFAULT, |rate| rate as u32);
     let identities = admit(&context, admin_command, headers, caller)?;
     let address = caller.address.to_string().into();
     let operator = describe_operator(headers, caller);
-    // In a task of its own, so that the result is recorded even if the caller disconnects.
+
+    // Run in a separate task, so that the result is audited even if the caller disconnects.
     let recorded = tokio::spawn(async move {
         let record = |result: AuditResult| {
             context
@@ -52,9 +56,11 @@ pub(super) async fn perform(
                 .iter()
                 .for_each(|audit| audit.admin_command(admin_command, result, &address, &identities));
         };
+
         record(AuditResult::Invoked);
         let result = carry_out(&context, admin_command, rate, &operator).await;
         record(result.is_ok().into());
+
         match &result {
             Ok(_) => {
                 tracing::warn!(command = admin_command.to_string(), operator, "admin command completed");
@@ -71,7 +77,8 @@ pub(super) async fn perform(
     recorded.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| failed(&error))
 }
 
-/// Returns the identities of a caller that may give this order. A refusal is audited.
+/// Checks that the caller may run this admin command, and returns its identities. A refusal is
+/// audited.
 pub(super) fn admit(
     context: &AdminState,
     admin_command: AdminCommand,
@@ -94,14 +101,15 @@ pub(super) fn audit_refused_task(context: &AdminState, task: Task, query: &str, 
     }
 }
 
-/// The line names only the address, because the caller has proved no other identity.
+/// Audits a refusal. The record has only the caller's address, because no other identity was
+/// proven.
 fn audit_refusal(context: &AdminState, admin_command: AdminCommand, caller: &Caller) {
     if let Some(audit) = &context.audit {
         audit.admin_command(admin_command, AuditResult::Failure, &caller.address.to_string().into(), &[]);
     }
 }
 
-/// `None` for the task that changes nothing.
+/// The admin command for a task, or `None` for the read-only task.
 fn admin_command_of(task: Task, given: &Parameters) -> Result<Option<AdminCommand>, Rejection> {
     Ok(match task {
         Task::MoveLeader => Some(AdminCommand::MoveLeader(member(given)?)),
@@ -137,7 +145,8 @@ fn member(given: &Parameters) -> Result<MemberId, Rejection> {
     number.map(MemberId::new).map_err(|_| Rejection::invalid("`member` must be the number of a member."))
 }
 
-/// The caller as the subject of a sentence, such as `The operator digest:alice at 10.0.0.7`.
+/// Describes the caller as the subject of a sentence, such as `The operator digest:alice at
+/// 10.0.0.7`.
 pub(super) fn describe_operator(headers: &HeaderMap, caller: &Caller) -> String {
     let user = claimed_user(headers, caller).filter(|user| !user.starts_with("ip:"));
     format!("The operator{} at {}", user.map(|user| format!(" {user}")).unwrap_or_default(), caller.address)

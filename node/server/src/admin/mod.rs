@@ -1,8 +1,8 @@
-//! Answers operators: four-letter words, AdminServer commands and metrics.
+//! Serves the operator interfaces: four-letter words, AdminServer commands and metrics.
 //!
 //! Existing scripts and dashboards parse these answers, so their names and formats are ZooKeeper's.
 //! Most answers are a pure function of a `Report`, which `report` collects from the replica, the
-//! statistics, the metrics and the `host`. Tests therefore check the exact texts without a server.
+//! statistics, the metrics and the `host`. Tests therefore check the exact output without a server.
 //!
 //! | interface | transport | chooses the answer | writes it |
 //! |---|---|---|---|
@@ -13,12 +13,12 @@
 //! All three take their metrics from the samples of the report, and from the values that `gauges`
 //! computes from it. `monitor` flattens them into the names and numbers of `mntr`.
 //!
-//! # One command
+//! # The path of a command
 //!
 //! 1. `http/server.rs` accepts `GET /commands/srst`, and `http/access.rs` checks that the caller
 //!    may use the command, if necessary by its `credentials`.
-//! 2. The handler collects a report, and `commands` chooses the answer. It has no side effect: an
-//!    answer that changes something names an `action`, here the reset of the statistics.
+//! 2. The handler collects a report, and `commands` chooses the answer without side effects. If the
+//!    command changes something, the answer names an `action`: here, resetting the statistics.
 //! 3. The handler performs the action and sends the JSON.
 //!
 //! The commands that move the leader, drain a member or end a session are in `maintenance`.

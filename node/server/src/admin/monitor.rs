@@ -1,22 +1,28 @@
-//! Lists all metrics as names and numbers, for `mntr` and the AdminServer's `monitor`
-//! (`docs/protocol.md`, "Kinds and naming").
+//! Flattens all metrics into names and numbers, for `mntr` and the AdminServer's `monitor`.
+//!
+//! See `docs/protocol.md`, "Kinds and naming".
 use node_telemetry::metrics::{Detail, Distribution, Quantiles, Sample, Unit, Value};
 
 use super::gauges::{Gauge, GaugeValue, corral_gauges, integer, zookeeper_gauges};
 use super::report::Report;
 
-/// All metrics by name: gauges, counters and summaries of ZooKeeper, then Corral's own.
+/// All metrics by name: first ZooKeeper's gauges, counters and summaries, then Corral's own.
 pub(super) fn all_metrics(report: &Report<'_>) -> Vec<(String, GaugeValue)> {
     let mut all = Vec::new();
     let named = |Gauge { name, value, .. }| (name.to_owned(), value);
+
     all.extend(zookeeper_gauges(report).into_iter().map(named));
     report.samples.iter().for_each(|sample| put_sample(&mut all, sample));
-    // ZooKeeper has only these names with that provider. Monitors of Corral may read the others.
+
+    // With the Prometheus provider, ZooKeeper reports only the Prometheus names. Corral reports
+    // both sets, because its monitors may read the others.
     if report.config.metrics.is_some() {
         all.extend(report.samples.iter().flat_map(with_prometheus_names));
     }
+
     all.extend(corral_gauges(report).into_iter().map(named));
-    // In ZooKeeper's form, the name of a keyed metric begins with the key and not with `corral_`.
+    // Skip keyed metrics: in ZooKeeper's format their names would begin with the key instead of
+    // `corral_`.
     let corral_samples =
         report.corral_samples.iter().filter(|sample| !matches!(sample.value, Value::KeyedLevel(_)));
     corral_samples.for_each(|sample| put_sample(&mut all, sample));
@@ -53,13 +59,14 @@ fn put_sample(all: &mut Vec<(String, GaugeValue)>, sample: &Sample) {
     }
 }
 
-/// The values that have other names with the Prometheus provider.
+/// The values of a sample that ZooKeeper's Prometheus provider names differently.
 fn with_prometheus_names(Sample { name, value, .. }: &Sample) -> Vec<(String, GaugeValue)> {
     let totals = |label: &str, unit: Unit, distribution: &Distribution| {
         [("count", distribution.count), ("sum", distribution.sum / divisor(unit))]
             .map(|(form, amount)| (format!("{name}_{form}{label}"), integer(amount)))
     };
     let keyed = |key: &str, value| (format!("{name}{}", key_label(key)), value);
+
     match value {
         Value::Count(_) | Value::LabelledCount { .. } | Value::Level(_) => Vec::new(),
         Value::KeyedCount(counts) => counts.iter().map(|(key, count)| keyed(key, integer(*count))).collect(),
@@ -119,7 +126,7 @@ fn put_quantiles(all: &mut Vec<(String, GaugeValue)>, name: &str, unit: Unit, qu
     }
 }
 
-/// Divisor from the unit of measurement to the unit that operators see.
+/// The divisor that converts from the measured unit to the unit that operators see.
 pub(super) const fn divisor(unit: Unit) -> u64 {
     match unit {
         Unit::Micros => 1_000,

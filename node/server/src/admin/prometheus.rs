@@ -4,7 +4,7 @@
 //! `corral.metricsTotalSuffix` is set. Corral's own names begin with `corral_`, and their counters
 //! end in `_total`.
 //!
-//! The text is written here and not by `prometheus-client`, whose encoder has neither summaries nor
+//! This file does not use `prometheus-client`, whose encoder supports neither summaries nor
 //! counters without `_total`. ZooKeeper's dashboards need both.
 use std::fmt::{self, Display, Formatter};
 
@@ -51,12 +51,14 @@ fn write_metrics(out: &mut Formatter<'_>, report: &Report<'_>) -> fmt::Result {
     } else {
         (CounterSuffix::NONE, CounterSuffix::TEXT_FORMAT)
     };
+
     for gauge in zookeeper_gauges(report) {
         write_gauge(out, gauge)?;
     }
     for sample in &report.samples {
         write_sample(out, sample, zookeeper_suffix)?;
     }
+
     for gauge in prometheus_gauges(report).into_iter().chain(corral_gauges(report)) {
         write_gauge(out, gauge)?;
     }
@@ -66,12 +68,15 @@ fn write_metrics(out: &mut Formatter<'_>, report: &Report<'_>) -> fmt::Result {
     for sample in &report.corral_samples {
         write_sample(out, sample, corral_suffix)?;
     }
+
     writeln!(out, "# EOF")
 }
 
-/// One series for each znode near a limit. The root always has one, so that the metric exists.
+/// One series for each znode that is near a limit. The root is always included, so that the metric
+/// always exists.
 fn near_limits(report: &Report<'_>) -> Sample {
-    let near = report.near_limits.iter().rev().map(|it| (it.path.as_str(), it.percent.cast_signed()));
+    let near =
+        report.near_limits.iter().rev().map(|znode| (znode.path.as_str(), znode.percent.cast_signed()));
     let worst = std::collections::BTreeMap::from_iter([("/", 0)].into_iter().chain(near));
     Sample {
         name: "corral_znode_limit_percent",
@@ -123,7 +128,7 @@ fn write_gauge(out: &mut Formatter<'_>, Gauge { name, help, value }: Gauge) -> f
     }
 }
 
-/// Writes a counter. Each series has its labels in braces, or an empty text, and its count.
+/// Writes a counter. Each series is a pair of its labels, in braces or empty, and its count.
 fn write_counter(
     out: &mut Formatter<'_>,
     name: &str,

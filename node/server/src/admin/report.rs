@@ -1,4 +1,4 @@
-//! Collects the data of a member that four-letter words, AdminServer commands and metrics show.
+//! Collects the member state that four-letter words, AdminServer commands and metrics report.
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use proto::{MemberId, Zxid};
 use super::host::HostStats;
 use crate::admin::AdminState;
 
-/// ZooKeeper's answer of a member that does not serve clients.
+/// What ZooKeeper answers when it is not serving clients.
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
-/// The data of a member at the time of an operator's request.
+/// The state of a member at the time of an operator's request.
 #[derive(Clone, Debug)]
 pub(crate) struct Report<'a> {
     /// The configuration of this member.
@@ -43,9 +43,10 @@ pub(crate) struct Report<'a> {
     pub(crate) drop_chance: f64,
     /// Local sessions, which only this member knows.
     pub(crate) local_sessions: usize,
-    /// Bytes that the buffers of connections count in their budget.
+    /// Bytes that connection buffers have charged to their memory budget.
     pub(crate) client_buffer_bytes: usize,
-    /// Seconds since a backup from this member was saved, or else since its first start.
+    /// Seconds since a backup from this member was last saved, or since its first start if there
+    /// was none.
     pub(crate) backup_age_seconds: u64,
     /// The znodes that are near a limit, worst first.
     pub(crate) near_limits: Vec<machine::NearLimit>,
@@ -61,11 +62,11 @@ pub(crate) struct Report<'a> {
     pub(crate) connections: Vec<ConnectionStats>,
     /// Packets received from clients since the start.
     pub(crate) packets_received: u64,
-    /// Packets sent to clients since the start, notifications among them.
+    /// Packets sent to clients since the start, including notifications.
     pub(crate) packets_sent: u64,
-    /// Log syncs that took longer than `fsync.warningthresholdms`.
+    /// Fsyncs of the log that took longer than `fsync.warningthresholdms`.
     pub(crate) slow_syncs: u64,
-    /// Requests that are received but not answered.
+    /// Requests that were received but not yet answered.
     pub(crate) outstanding: u64,
     /// Request latencies since the start.
     pub(crate) latency: Latency,
@@ -75,9 +76,9 @@ pub(crate) struct Report<'a> {
     pub(crate) replies: Option<Sizes>,
     /// How long the process has been running.
     pub(crate) uptime: Duration,
-    /// Time since this member became the leader, if it is.
+    /// On the leader: the time since it became the leader.
     pub(crate) leader_uptime: Option<Duration>,
-    /// The last time that the state was made durable since the start, if any.
+    /// The latest flush of the state to disk since the start, if any.
     pub(crate) last_flush: Option<Flush>,
     /// ZooKeeper's trace mask.
     pub(crate) trace_mask: i64,
@@ -97,9 +98,11 @@ impl<'a> Report<'a> {
             let level = machine.feature_level().number();
             (machine.last_zxid(), machine.stats(), quotas, machine.member_list_version(), level)
         });
+
         let (packets_received, packets_sent) = stats.packets();
         let latency = stats.latency();
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+
         Self {
             config,
             serving: *context.serving.borrow(),

@@ -1,4 +1,4 @@
-//! Holds the state that only the requests of operators share.
+//! Holds the state that is shared by operator requests only.
 use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -14,23 +14,22 @@ use tokio::sync::Semaphore;
 use super::action::TRACE_MASK;
 use super::backup_age::BackupAge;
 
-/// An operator's handle on a member: a pointer to its [`ServerContext`], with the limits for
-/// expensive commands.
+/// A member's [`ServerContext`], plus the limits for expensive admin commands.
 pub(crate) struct AdminState {
     context: Arc<ServerContext>,
-    /// Permits for operator requests that list all watches, because each holds the list in memory.
+    /// Limits concurrent listings of all watches, because each holds the whole list in memory.
     pub(super) listing_permits: Arc<Semaphore>,
-    /// Permits for the backups that are being sent.
+    /// Limits the number of backups in flight.
     pub(super) backup_permits: Arc<Semaphore>,
     /// When the last backup was requested.
     pub(super) last_backup: Mutex<Option<Instant>>,
     /// When the last backup was saved.
     pub(super) backup_age: Arc<BackupAge>,
-    /// Limits the lines about logins that the AdminServer rejects, by address.
+    /// Rate-limits the log lines about rejected AdminServer logins, per address.
     pub(super) rejected_login_log: LogLimiter<IpAddr>,
-    /// The permit to compare the state digests of all members.
+    /// Allows one comparison of the members' state digests at a time.
     pub(super) digest_permit: Semaphore,
-    /// ZooKeeper's trace mask. It is stored and returned, but traces nothing.
+    /// ZooKeeper's trace mask. It is stored and reported, but has no effect.
     pub(super) trace_mask: AtomicI64,
 }
 

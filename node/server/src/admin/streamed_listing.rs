@@ -1,4 +1,4 @@
-//! Streams large listings of watches and sessions, a few at a time.
+//! Streams large listings of watches and sessions, and limits how many exist at once.
 use std::sync::Arc;
 
 use tokio::sync::OwnedSemaphorePermit;
@@ -28,6 +28,6 @@ where
 {
     let permit = context.listing_permits.clone().acquire_owned().await.ok();
     let chunks = tokio::task::spawn_blocking(move || collect(&context)).await;
-    // The task fails only when the process ends.
+    // The task fails only if the process is exiting.
     StreamedListing { chunks: chunks.unwrap_or_else(|_| Box::new(std::iter::empty())), _permit: permit }
 }

@@ -22,6 +22,7 @@ pub(super) fn config(lines: &str) -> Config {
     std::fs::write(directory.path().join("myid"), "2\n").expect("myid");
     std::fs::write(&file, format!("dataDir={data}\nclientPort=2182\ntickTime=2000\n{lines}"))
         .expect("zoo.cfg");
+
     let mut config = node_config::load(&file, &LocalHost).expect("a configuration").config;
     config.consensus.data_dir = "/var/lib/corral".into();
     config.consensus.log_dir = "/var/log/corral".into();
@@ -36,13 +37,14 @@ pub(super) fn ensemble() -> Config {
     config("server.1=zoo1:2888:3888\nserver.2=zoo2:2889:3889\nserver.3=zoo3:2890:3890\n")
 }
 
-/// Metrics in which those that ZooKeeper does not have all differ in value.
+/// Metrics in which each Corral-specific one has a distinct value.
 fn metrics() -> Metrics {
     let metrics = Metrics::default();
     metrics.counts.connection_rejected.inc_by(3);
     for millis in [1, 2, 3, 40] {
         metrics.summaries.fsynctime.record_duration(Duration::from_millis(millis));
     }
+
     let watches = &metrics.watches;
     watches.armed_of(WatchKind::Data).inc_by(10);
     watches.armed_of(WatchKind::Child).inc_by(2);
@@ -55,6 +57,7 @@ fn metrics() -> Metrics {
     watches.left_out.inc_by(19);
     watches.refused.inc_by(20);
     watches.over_quota(true).inc_by(21);
+
     metrics.large_replies.inc_by(22);
     metrics.writes_rejected.inc_by(23);
     metrics.members_differ.set(1);

@@ -1,7 +1,8 @@
-//! Carries the calls between members that maintenance needs.
+//! Sends and handles the requests between members that maintenance commands need.
 //!
-//! They travel as JSON, on the way of the questions for explanations. An older release answers that
-//! it does not know them. Add fields only with a default.
+//! The requests are encoded as JSON, and share the `inspect` RPC with the questions of
+//! `node_explain`. An older release replies that it does not know them. For compatibility, every
+//! new field needs a default.
 use std::sync::{Arc, Weak};
 
 use anyhow::{Context as _, ensure};
@@ -16,20 +17,22 @@ use tokio::runtime::Handle;
 
 use super::{drain, leader, session};
 
-/// What one member asks of another. The names differ from those of the questions.
+/// A request from one member to another. The variant names must differ from those of the questions,
+/// which use the same RPC.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Call {
-    /// Whether it could lead now. The reply is the obstacle, if there is one.
+    /// Asks whether the receiver could lead now. The reply is the reason why not, if any.
     CanLead,
-    /// Asks the leader to transfer its leadership. The reply is its refusal, if it refuses.
+    /// Asks the leader to transfer its leadership. The reply is the reason if it refuses.
     TransferLeadership { successor: MemberId, operator: String },
-    /// Whether it accepts the clients of a draining member.
+    /// Asks whether the receiver can accept the clients of a draining member.
     AcceptsSessions,
-    /// Begins its drain at this rate, or ends it. The reply is the progress.
+    /// Starts draining the receiver at this rate, or stops if it is `None`. The reply is the
+    /// progress.
     SetDrain { rate: Option<u32>, operator: String },
-    /// The progress of its drain.
+    /// Asks for the progress of the receiver's drain.
     DrainProgress,
-    /// Asks the leader to end a session. The reply is whether it has proposed that.
+    /// Asks the leader to end a session. The reply is whether it proposed the expiry.
     EndSession { id: SessionId, operator: String },
 }
 
@@ -78,7 +81,8 @@ pub(super) async fn catch_up(context: &ServerContext) -> anyhow::Result<MemberId
     })
 }
 
-/// Answers the calls of other members, on the runtime for clients, and passes on their questions.
+/// Handles the calls of other members on the client runtime, and delegates all other requests to
+/// `questions`.
 pub(crate) struct CallHandler<Q> {
     /// Weak, because the context owns `consensus`, which owns this.
     context: Weak<ServerContext>,
@@ -87,7 +91,7 @@ pub(crate) struct CallHandler<Q> {
 }
 
 impl<Q> CallHandler<Q> {
-    /// Creates the handler on the present runtime.
+    /// Creates a handler that runs calls on the current runtime.
     pub(crate) fn new(context: &Arc<ServerContext>, questions: Q) -> Self {
         Self { context: Arc::downgrade(context), runtime: Handle::current(), questions }
     }
@@ -98,6 +102,7 @@ impl<Q: Inspector> Inspector for CallHandler<Q> {
         let Ok(call) = serde_json::from_slice::<Call>(&request) else {
             return self.questions.inspect(request);
         };
+
         Box::pin(async move {
             let stopping = || InspectError::Failed("it is stopping".to_owned());
             let context = self.context.upgrade().ok_or_else(stopping)?;
@@ -106,7 +111,7 @@ impl<Q: Inspector> Inspector for CallHandler<Q> {
     }
 }
 
-/// The types here have no maps, so this cannot fail.
+/// Encodes a value as JSON. This cannot fail, because none of the types contains a map.
 fn encode(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value).unwrap_or_default().into()
 }

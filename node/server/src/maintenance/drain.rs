@@ -1,4 +1,7 @@
 //! Drains a member: moves its leadership and its clients to the other members.
+//!
+//! [`begin`], [`undo`] and [`progress`] run on the member that received the admin command. [`run`]
+//! does the work on the draining member.
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -21,41 +24,43 @@ use tracing::{info, warn};
 use super::calls::{Call, check_member};
 use super::leader;
 
-/// The connections that a drain closes in each second, unless the operator names a rate.
+/// The number of connections that a drain closes per second by default.
 pub const DRAIN_RATE_DEFAULT: u32 = 100;
 
-/// The highest rate that an operator may name.
+/// The highest rate that an operator may request.
 pub const DRAIN_RATE_MAX: u32 = 10_000;
 
-/// The most batches of connections that are closed in each second.
+/// Connections are closed in at most this many batches per second.
 const BATCHES_PER_SECOND: u32 = 20;
 
-/// How often a draining member checks that another one accepts sessions, and an empty one that it
-/// still has no connection to close.
+/// How often a draining member checks that another member accepts sessions and, once it is empty,
+/// whether it has new connections to close.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Pause between two attempts to pass the leadership on.
+/// The pause between attempts to transfer the leadership.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(2);
 
-/// How far the drain of a member is.
+/// The progress of a member's drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainProgress {
     /// The draining member.
     pub member: MemberId,
-    /// What the drain waits for.
+    /// The phase of the drain.
     pub state: DrainState,
     /// The connections that are still to be closed.
     pub connections: usize,
     /// The sessions that have left, and have not arrived at another member yet.
     pub moving: usize,
-    /// The connections of clients that have found no other member, and stay.
+    /// The connections of clients that came back because they found no other member. They stay
+    /// open.
     pub returned: usize,
-    /// Whether the member is drained, but too few other voters work to go on without it.
+    /// Whether the member is drained, but too few other voters are healthy to keep a quorum without
+    /// it.
     #[serde(default)]
     pub is_needed: bool,
 }
 
-/// What a drain waits for.
+/// The phase of a drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DrainState {
@@ -74,7 +79,7 @@ pub enum DrainState {
 /// Begins the drain of a member.
 ///
 /// # Errors
-/// Its clients would have nowhere to go, or it does not answer.
+/// If its clients would have nowhere to go, or it does not respond.
 pub(crate) async fn begin(
     context: &ServerContext,
     member: MemberId,
@@ -92,33 +97,37 @@ pub(crate) async fn begin(
 /// Ends the drain of a member, if there is one.
 ///
 /// # Errors
-/// The member does not answer.
+/// If the member does not respond.
 pub(crate) async fn undo(context: &ServerContext, member: MemberId, operator: &str) -> Result<DrainProgress> {
     ask(context, member, Call::SetDrain { rate: None, operator: operator.to_owned() }).await
 }
 
-/// How far the drain of a member is.
+/// Returns the progress of a member's drain.
 ///
 /// # Errors
-/// The member does not answer.
+/// If the member does not respond.
 pub(crate) async fn progress(context: &ServerContext, member: MemberId) -> Result<DrainProgress> {
     let progress = ask(context, member, Call::DrainProgress).await?;
     let is_needed = progress.state == DrainState::Drained && !is_spare(context, member).await;
     Ok(DrainProgress { is_needed, ..progress })
 }
 
-/// Whether a majority of the voters is fit, apart from those that are drained and may be stopped.
+/// Whether the ensemble keeps a healthy quorum without `draining`. Other drained voters do not
+/// count, because they may be stopped too.
 async fn is_spare(context: &ServerContext, draining: MemberId) -> bool {
     let members = context.consensus.status().borrow().members.clone();
     let voters = Vec::from_iter(members.into_iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| id));
+
     let others = voters.iter().filter(|id| **id != draining);
     let checks = others.map(|id| async move {
-        // This call comes first, because it waits out the change of the leader that a drain causes.
-        let stays = Call::AcceptsSessions.send::<bool>(context, *id).await;
-        matches!(stays, Ok(true) | Err(InspectError::OtherVersion))
-            && context.consensus.is_member_fit(*id).await
+        // Ask this first, because the call waits out the leader change that a drain causes.
+        let reply = Call::AcceptsSessions.send::<bool>(context, *id).await;
+        let stays = matches!(reply, Ok(true) | Err(InspectError::OtherVersion));
+        stays && context.consensus.is_member_fit(*id).await
     });
-    join_all(checks).await.into_iter().filter(|counts| *counts).count() > voters.len() / 2
+
+    let healthy = join_all(checks).await.into_iter().filter(|is_healthy| *is_healthy).count();
+    healthy > voters.len() / 2
 }
 
 async fn ask(context: &ServerContext, member: MemberId, call: Call) -> Result<DrainProgress> {
@@ -129,14 +138,15 @@ async fn ask(context: &ServerContext, member: MemberId, call: Call) -> Result<Dr
     })
 }
 
-/// Whether any member except `draining` accepts sessions. An older release does not tell, and
-/// counts if it runs.
+/// Whether any member except `draining` accepts sessions. An older release cannot say, so it counts
+/// as long as it is running.
 async fn has_other_member(context: &ServerContext, draining: MemberId) -> bool {
     let members = Vec::from_iter(context.consensus.status().borrow().members.keys().copied());
     let mut replies = FuturesUnordered::new();
     for member in members.into_iter().filter(|member| *member != draining) {
         replies.push(Call::AcceptsSessions.send::<bool>(context, member));
     }
+
     while let Some(reply) = replies.next().await {
         if matches!(reply, Ok(true) | Err(InspectError::OtherVersion)) {
             return true;
@@ -145,14 +155,14 @@ async fn has_other_member(context: &ServerContext, draining: MemberId) -> bool {
     false
 }
 
-/// Whether this member accepts the clients of another one. It waits out a change of the leader.
+/// Whether this member can accept another member's clients. Waits out a leader change.
 pub(super) async fn accepts_sessions(context: &ServerContext) -> bool {
     !context.drain.is_on()
         && context.serves_within(INSPECT_TIMEOUT * 3 / 4).await
         && *context.serving.borrow() == Serving::ReadWrite
 }
 
-/// Begins the drain of this member at this rate, or ends it.
+/// Starts draining this member at `rate`, or stops if it is `None`.
 pub(super) fn set_own(context: &ServerContext, rate: Option<u32>, operator: &str) -> DrainProgress {
     match rate {
         Some(rate) => {
@@ -168,11 +178,13 @@ pub(super) fn set_own(context: &ServerContext, rate: Option<u32>, operator: &str
     own_progress(context)
 }
 
-/// How far the drain of this member is.
+/// Returns the progress of this member's drain.
 pub(super) fn own_progress(context: &ServerContext) -> DrainProgress {
     let ServerContext { consensus, drain, registry, .. } = context;
-    // Counted first, so that a connection which closes meanwhile counts twice rather than never.
+    // Count these first, so that a connection that closes meanwhile is counted twice rather than
+    // missed.
     let all_connections = registry.len();
+
     let mut moving = 0;
     let mut returned = 0;
     for (session, whereabouts) in drain.follow_sessions() {
@@ -182,9 +194,11 @@ pub(super) fn own_progress(context: &ServerContext) -> DrainProgress {
             returned += 1;
         }
     }
+
     let connections = all_connections.saturating_sub(returned);
-    // The last watches of the closed connections would be lost if the member were switched off.
+    // Stopping the member now would lose the last watches of the closed connections.
     let is_replicating = returned == 0 && consensus.pending_proposals() > 0;
+
     let state = if !drain.is_on() || context.shutdown.is_cancelled() {
         DrainState::Off
     } else if drain.is_suspended() {
@@ -199,7 +213,7 @@ pub(super) fn own_progress(context: &ServerContext) -> DrainProgress {
     DrainProgress { member: context.config.member, state, connections, moving, returned, is_needed: false }
 }
 
-/// Does the work of each drain of this member. Runs until it is cancelled.
+/// Drains this member whenever a drain is requested. Runs until it is cancelled.
 pub(crate) async fn run(context: Arc<ServerContext>) {
     let mut rates = context.drain.watch_rate();
     loop {
@@ -220,7 +234,8 @@ pub(crate) async fn run(context: Arc<ServerContext>) {
     }
 }
 
-/// The other members may fail or be drained at any time, and clients then need this one.
+/// Suspends the drain while no other member accepts sessions. The others may fail or be drained at
+/// any time, and clients then need this member.
 async fn suspend_while_alone(context: &ServerContext) {
     loop {
         let is_alone = !has_other_member(context, context.config.member).await;
@@ -233,17 +248,21 @@ async fn suspend_while_alone(context: &ServerContext) {
     }
 }
 
-/// A draining member still stands for election, because it may have the only complete log.
+/// Transfers the leadership whenever this member has it. A draining member still stands for
+/// election, because it may have the only complete log.
 async fn pass_leadership_on(context: &ServerContext) {
     let mut status = context.consensus.status();
     let leads = |now: &Status| now.role == Role::Leader && now.recovered;
     for attempt in 0_usize.. {
         let Ok(members) = status.wait_for(leads).await.map(|now| now.members.clone()) else { return };
+
         let others = members.into_iter().filter(|(id, (_, votes))| *votes && *id != context.config.member);
         let mut voters = Vec::from_iter(others.map(|(id, _)| id));
-        // In turn, so that a voter which fails after the tests is not chosen for ever.
+        // Rotate the candidates, so that a voter that passes the checks and then fails is not
+        // chosen forever.
         let first = attempt.checked_rem(voters.len()).unwrap_or(0);
         voters.rotate_left(first);
+
         for voter in voters {
             if leader::obstacle(context, voter).await.is_none()
                 && context.hand_over(voter, HandOver::Drained).await.is_ok()
@@ -264,6 +283,7 @@ async fn close_connections(context: &ServerContext, rate: u32) {
             drain.follow_sessions();
             waiting = registry.attached();
         }
+
         let mut batch = Vec::new();
         while batch.len() < batch_size as usize
             && !drain.is_suspended()
@@ -277,15 +297,18 @@ async fn close_connections(context: &ServerContext, rate: u32) {
                 batch.push(Arc::downgrade(&mailbox));
             }
         }
+
         if batch.is_empty() {
             sleep(CHECK_INTERVAL).await;
             continue;
         }
-        // In a task of its own, because these connections read no more requests even if the drain
-        // is undone. A client that does not read its replies would keep such a connection for ever.
+
+        // Force the connections closed after a timeout, or a client that does not read its replies
+        // would keep one open forever. This needs a separate task, because these connections read
+        // no more requests even if the drain is undone.
         tokio::spawn(async move {
             sleep(SHUTDOWN_TIMEOUT).await;
-            batch.iter().filter_map(Weak::upgrade).for_each(|it| it.close(CloseReason::Drained));
+            batch.iter().filter_map(Weak::upgrade).for_each(|mailbox| mailbox.close(CloseReason::Drained));
         });
         sleep(Duration::from_secs(batch_size.into()) / rate).await;
     }

@@ -1,4 +1,4 @@
-//! Moves the leadership to a certain member.
+//! Transfers the leadership to the member that an operator has chosen.
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -10,13 +10,13 @@ use tokio::time::timeout;
 
 use super::calls::{Call, catch_up, check_member};
 
-/// Longest wait for the next leader: a failed transfer, and the election after it.
+/// How long to wait for the next leader. Covers a failed transfer and the election after it.
 const NEXT_LEADER_WAIT: Duration = Duration::from_secs(5);
 
-/// Returns when `successor` leads, with the member that has led before.
+/// Makes `successor` the leader, and returns the previous leader.
 ///
 /// # Errors
-/// The successor cannot lead, or another member has won the election.
+/// If the successor cannot lead, or another member wins the election.
 pub(crate) async fn move_to(
     context: &ServerContext,
     successor: MemberId,
@@ -27,6 +27,7 @@ pub(crate) async fn move_to(
     if leader == successor {
         return Ok(leader);
     }
+
     let mut status = context.consensus.status();
     let term = status.borrow().term;
     let refusal = match obstacle(context, successor).await {
@@ -41,15 +42,16 @@ pub(crate) async fn move_to(
                     "the leader, member {leader}, runs an older version, which hands over only when it stops"
                 )
             }
-            // The transfer may have begun, and take longer than a call may.
+            // The transfer may have begun and outlasted the call's timeout.
             Err(_) => None,
         },
     };
     if let Some(refusal) = refusal {
         bail!("member {successor} cannot take over from member {leader}, because {refusal}");
     }
+
     let has_next_leader = |now: &Status| now.term > term && now.leader.is_some() && now.recovered;
-    // Whatever has ended the wait, the status tells the result.
+    // However the wait ends, the status shows the result.
     drop(timeout(NEXT_LEADER_WAIT, status.wait_for(has_next_leader)).await);
     let next = status.borrow().leader;
     match next {
@@ -61,11 +63,11 @@ pub(crate) async fn move_to(
     }
 }
 
-/// Why a member should not lead, by its own account.
+/// Asks a member why it should not lead. Returns `None` if it can.
 pub(super) async fn obstacle(context: &ServerContext, member: MemberId) -> Option<String> {
     match Call::CanLead.send(context, member).await {
         Ok(obstacle) => obstacle,
-        // An older release takes over too, but tells only whether it is in sync.
+        // An older release can take over too, but it only reports whether it is in sync.
         Err(InspectError::OtherVersion) => {
             let checked = context.consensus.check_in_sync(SyncScope::Running).await;
             checked.err().map(|reason| format!("it runs an older version, and {reason}"))
@@ -74,7 +76,7 @@ pub(super) async fn obstacle(context: &ServerContext, member: MemberId) -> Optio
     }
 }
 
-/// Why this member should not lead.
+/// Returns why this member should not lead, or `None` if it can.
 pub(super) async fn own_obstacle(context: &ServerContext) -> Option<String> {
     let consensus = &context.consensus;
     if context.drain.is_on() {

@@ -9,13 +9,13 @@ use tokio::time::timeout;
 
 use super::calls::{Call, catch_up};
 
-/// Longest wait until this member has applied the expiry.
+/// How long to wait for this member to apply the expiry.
 const END_WAIT: Duration = Duration::from_secs(5);
 
-/// Returns when the session has ended.
+/// Ends a session, and waits until it is gone.
 ///
 /// # Errors
-/// The session does not exist, or may live on.
+/// If the session does not exist, or may still be alive.
 pub(crate) async fn end(context: &ServerContext, id: SessionId, operator: &str) -> Result<()> {
     let attachment = || context.consensus.read(|machine| Some(machine.session(id)?.attachment));
     catch_up(context).await?;
@@ -43,17 +43,17 @@ pub(crate) async fn end(context: &ServerContext, id: SessionId, operator: &str) 
     Ok(())
 }
 
-/// Asks the leader to end a session. Returns whether it has proposed that.
+/// Asks the leader to end a session. Returns whether the leader proposed the expiry.
 ///
 /// # Errors
-/// There is no leader, or it does not answer.
+/// If there is no leader, or it does not respond.
 pub(crate) async fn request_end(context: &ServerContext, id: SessionId, operator: String) -> Result<bool> {
     let leader = context.consensus.status().borrow().leader.context("this member has no leader")?;
     let reply = Call::EndSession { id, operator }.send(context, leader).await;
     reply.with_context(|| format!("the leader, member {leader}"))
 }
 
-/// Answers that request on the leader.
+/// Handles [`request_end`] on the leader.
 pub(super) async fn propose_end(context: &ServerContext, id: SessionId, operator: String) -> bool {
     context.recorder.operator_ends(id, &operator, consensus::wall());
     let is_proposed = context.consensus.expire_session(id).await;

@@ -1,4 +1,4 @@
-//! Keeps the metrics about different histories and different data up to date.
+//! Updates the metrics that report diverged logs and diverged data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use node_core::context::ServerContext;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-/// Pause between two looks whether the operator has deleted a directory that was moved aside.
+/// How often to check whether the operator has deleted the directories that were moved aside.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs until consensus stops.
@@ -29,7 +29,8 @@ async fn follow_status(context: &ServerContext) {
     }
 }
 
-/// Such directories appear only between two runs of the member.
+/// Reports the directories that were moved aside, and returns once they are gone. New ones appear
+/// only between two runs of the member.
 async fn follow_directories_aside(context: &ServerContext) {
     let mut is_logged = false;
     loop {
@@ -38,7 +39,7 @@ async fn follow_directories_aside(context: &ServerContext) {
         let (histories, directories) = listing.await.unwrap_or_default();
 
         *context.metrics.directories_aside.lock() =
-            directories.iter().map(|it| it.display().to_string()).collect();
+            directories.iter().map(|path| path.display().to_string()).collect();
         context.metrics.histories_aside.set(histories.len().try_into().unwrap_or(i64::MAX));
         if directories.is_empty() {
             return;

@@ -1,17 +1,17 @@
 //! Starts and stops a member.
 //!
-//! This module joins the subsystems, and [`Server`] owns their tasks. [`ServerBuilder`] creates the
-//! state that all connections share.
+//! This module wires the subsystems together, and [`Server`] owns their tasks. [`ServerBuilder`]
+//! creates the state that all connections share.
 //!
 //! [`Server::start`] takes these steps:
 //!
 //! 1. It checks the audit file and the keytab, loads the certificates and binds the client ports.
 //!    So a wrong path or a port in use fails before the data on disk is opened.
-//! 2. It starts `consensus`, which loads the state. `consensus` receives the apply listener, and
-//!    from `peer_handshake` the protection of the connections between members.
+//! 2. It starts `consensus`, which loads the state. `consensus` is given the apply listener, and
+//!    the `peer_handshake` that secures the connections between members.
 //! 3. It starts the background tasks, such as the one that decides whether the member serves
 //!    clients, and those that reload certificates.
-//! 4. It opens the ports for operators. The member also runs if that fails.
+//! 4. It opens the operator ports. The member keeps running if that fails.
 //! 5. It accepts clients.
 //!
 //! [`Server::shutdown`] ends the connections first and `consensus` after them, because requests in
@@ -57,8 +57,9 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a member. It answers four-letter words at once. It accepts sessions as soon as it has
-    /// recovered its state and knows a leader. `in_memory` is the state after a takeover.
+    /// Starts a member. It answers four-letter words at once, and accepts sessions as soon as it
+    /// has recovered its state and knows a leader. `in_memory` is the state taken over from
+    /// ZooKeeper, if any.
     ///
     /// # Errors
     /// If an address cannot be bound, TLS cannot be configured, or the data on disk cannot be
@@ -67,14 +68,15 @@ impl Server {
         log_start(&config);
         let builder = ServerBuilder::new(config);
         let Some(audit) = builder.audit.clone() else { return Self::start_parts(builder, in_memory).await };
+
         audit.check_writable()?;
         let started = Self::start_parts(builder, in_memory).await;
         audit.server_started(started.is_ok()).await;
         started
     }
 
-    /// Checks the files that a start will need. Returns the means to ask the other members before
-    /// that start.
+    /// Checks the files that a start will need, and returns a probe for querying the other members
+    /// before the start.
     ///
     /// # Errors
     /// Names the file that cannot be used.
@@ -90,12 +92,14 @@ impl Server {
         let [client_tls, peer_tls, admin_tls] = load_certificates(config)?;
         TicketChecker::check(&config.auth)?;
         let sockets = bind_client_ports(config, client_tls.clone()).await?;
+
         let handshake = peer_handshake::configure(config, peer_tls.clone());
         let consensus =
             Consensus::start(config.consensus.clone(), handshake, builder.apply_listener(), in_memory)
                 .await?;
         let audit = builder.audit.clone();
         let (context, background_tasks) = builder.build(consensus);
+
         let tasks = TaskTracker::new();
         let shutdown = &context.shutdown;
         tasks.spawn(background_tasks);
@@ -105,9 +109,11 @@ impl Server {
         tasks.spawn(shutdown.clone().run_until_cancelled_owned(differences::report(context.clone())));
         tasks.spawn(shutdown.clone().run_until_cancelled_owned(maintenance::drain::run(context.clone())));
         context.consensus.set_inspector(Box::new(CallHandler::new(&context, Inspector::new(&context))));
+
         for tls in [client_tls, peer_tls, admin_tls.clone()].into_iter().flatten() {
             tasks.spawn(shutdown.clone().run_until_cancelled_owned(tls.run(context.metrics.clone())));
         }
+
         let probed = context.clone();
         tasks.spawn(shutdown.clone().run_until_cancelled_owned(async move {
             OptionFuture::from(probed.ticket_checker.as_ref().map(TicketChecker::probe)).await
@@ -115,6 +121,7 @@ impl Server {
         if let Some(audit) = audit.clone() {
             tasks.spawn(shutdown.clone().run_until_cancelled_owned(audit.run()));
         }
+
         let admin_state = Arc::new(AdminState::new(context.clone()));
         if let Some(admin) = &context.config.admin {
             let routes = admin_routes(admin_state.clone(), admin);
@@ -123,12 +130,14 @@ impl Server {
         if let Some(listen) = &context.config.metrics {
             open_port("metrics", listen, metrics_routes(admin_state.clone()), None, &tasks, shutdown).await;
         }
+
         for (listener, address) in sockets {
             let clients = if listener.is_keeper() { "ClickHouse" } else { "clients" };
             listener.spawn(context.clone(), Arc::new(FourLetterWords(admin_state.clone())), &tasks);
-            // Test containers wait for these words of ZooKeeper.
+            // Test containers wait for this exact ZooKeeper log message.
             tracing::info!("binding to port {address}: listening for {clients}");
         }
+
         Ok(Self { context, tasks, audit })
     }
 
@@ -142,12 +151,13 @@ impl Server {
         *self.context.serving.borrow() == Serving::ReadWrite
     }
 
-    /// Requests the members of these server lines, as a restart with them would.
+    /// Requests a membership change to these server lines, as a restart with them would.
     pub fn request_members(&self, members: &consensus::PublishedMembers) {
         self.context.consensus.request_members(members);
     }
 
-    /// The server lines that this member's file should have; `None` if the file decides.
+    /// The server lines that this member's configuration should contain, or `None` if the
+    /// configuration is authoritative.
     pub fn server_lines(&self) -> Option<BTreeMap<MemberId, ServerLine>> {
         self.context.consensus.server_lines()
     }
@@ -177,7 +187,8 @@ impl Server {
         self.context.metrics.zookeeper_serves.set(serves.into());
     }
 
-    /// Waits until a local fault stops this member's consensus, or a majority outvotes its history.
+    /// Waits until a local fault stops consensus, or this member finds that its log has diverged
+    /// from a majority's.
     pub async fn wait_for_fault(&self) {
         // An error means that the sender is gone, and with it consensus.
         let mut status = self.context.consensus.status();
@@ -191,9 +202,10 @@ impl Server {
         if self.context.consensus.status().borrow().role == consensus::Role::Leader {
             self.context.recorder.member_event(MemberEventKind::HandsOver(HandOver::Stopped));
         }
-        // The transfer comes first, while all clients are still served: they see a pause of a few
+        // Transfer first, while all clients are still being served. They see a pause of only a few
         // round trips.
         self.context.consensus.transfer_leadership().await;
+
         self.context.shutdown.cancel();
         self.tasks.close();
         if timeout(SHUTDOWN_TIMEOUT, self.tasks.wait()).await.is_err() {
@@ -202,6 +214,7 @@ impl Server {
                 tracing::warn!(connections = self.tasks.len(), "connections did not close in time");
             }
         }
+
         self.context.consensus.shutdown().await;
         if let Some(audit) = &self.audit {
             audit.server_stopped().await;
@@ -230,12 +243,14 @@ fn log_start(config: &Config) {
 fn load_certificates(config: &Config) -> anyhow::Result<[Option<Arc<ReloadingTls>>; 3]> {
     let peer_tls = config.peer_security.tls.as_ref();
     let load = |port, tls: &TlsConfig| {
-        // Ports that share their stores with the members accept and refuse a renewal together.
-        let is_shared =
-            peer_tls.is_some_and(|it| (&it.key_store, &it.trust_store) == (&tls.key_store, &tls.trust_store));
+        // A port that shares its stores with the peer port must accept or refuse a renewed
+        // certificate together with it.
+        let is_shared = peer_tls
+            .is_some_and(|peer| (&peer.key_store, &peer.trust_store) == (&tls.key_store, &tls.trust_store));
         let audience = if is_shared { peer_handshake::audience(config) } else { Audience::Clients };
         ReloadingTls::load(port, tls, audience)
     };
+
     Ok([
         config.tls.as_ref().map(|clients| load("client", &clients.tls)).transpose()?,
         peer_tls.map(|tls| load("peer", tls)).transpose()?,
@@ -243,7 +258,7 @@ fn load_certificates(config: &Config) -> anyhow::Result<[Option<Arc<ReloadingTls
     ])
 }
 
-/// Binds the TLS port, Keeper's port and the plain port, as far as they are configured.
+/// Binds whichever of the TLS port, the Keeper port and the plain port are configured.
 async fn bind_client_ports(
     config: &Config,
     certificates: Option<Arc<ReloadingTls>>,
@@ -252,34 +267,38 @@ async fn bind_client_ports(
     let tls = tls.map(|(config, certificates)| (Arc::new(ClientTls::new(config, certificates)), config));
     let secure = tls.as_ref().and_then(|(_, config)| config.listen.as_ref());
     let plain = config.client_listen.as_ref();
-    // Keeper's port accepts what the client ports accept at its address, and never more.
+    // The Keeper port accepts what the client ports accept at the same address, and never more.
     let keeper =
         config.keeper_port.zip(secure.or(plain)).map(|(port, like)| ListenAddress { port, ..like.clone() });
     let is_keeper_secure =
-        keeper.as_ref().is_some_and(|keeper| plain.is_none_or(|it| it.host != keeper.host));
+        keeper.as_ref().is_some_and(|keeper| plain.is_none_or(|plain| plain.host != keeper.host));
+
     let mut sockets = Vec::new();
     for (listen, is_secure, is_keeper) in
         [(secure, true, false), (keeper.as_ref(), is_keeper_secure, true), (plain, false, false)]
     {
         let Some(listen @ ListenAddress { host, port }) = listen else { continue };
+
         let socket = ClientListener::bind(listen, config.clients.backlog).await;
         let socket = socket.with_context(|| {
             let clients = if is_keeper { "ClickHouse (`corral.keeperPort`)" } else { "clients" };
             format!("cannot listen for {clients} on {host} port {port}")
         })?;
         let port = socket.address().context("cannot read the address of a client port")?.port();
+
         let socket = match &tls {
             Some((tls, _)) if is_secure => socket.with_tls(tls.clone()),
             Some((tls, config)) if config.unified || is_keeper => socket.with_optional_tls(tls.clone()),
             _ => socket,
         };
-        // As Java prints an address.
+
+        // Format the address as Java does.
         sockets.push((socket.for_keeper(is_keeper), format!("{host}/{}:{port}", with_brackets(host))));
     }
     Ok(sockets)
 }
 
-/// Opens a port for operators. The member also starts without it: the ensemble needs the member
+/// Opens an operator port. A failure does not stop the start, because the ensemble needs the member
 /// more than operators need the port.
 async fn open_port(
     name: &str,

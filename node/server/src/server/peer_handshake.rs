@@ -10,7 +10,8 @@ use node_security::auth::peer_secret;
 use node_security::tls::{Audience, ReloadingTls, starts_with_tls};
 use tokio::net::TcpStream;
 
-/// The configured handshake; `None` if there is no protection. Warns if the peer port is open.
+/// Returns the configured handshake, or `None` if peer connections are unprotected. Warns if other
+/// hosts can use the peer port without authentication.
 pub(super) fn configure(config: &Config, tls: Option<Arc<ReloadingTls>>) -> Option<Arc<dyn PeerHandshake>> {
     let address = config.consensus.listen.as_ref()?;
     let security = config.peer_security.clone();
@@ -23,6 +24,7 @@ pub(super) fn configure(config: &Config, tls: Option<Arc<ReloadingTls>>) -> Opti
              change all data. Require TLS (`sslQuorum`) or a secret (`corral.peerSecretFile`)"
         );
     }
+
     (security != PeerSecurity::default()).then(|| Arc::new(ConfiguredHandshake { security, tls }) as _)
 }
 
@@ -31,7 +33,8 @@ pub(super) fn audience(config: &Config) -> Audience {
     let own = [&config.consensus.members, &config.consensus.observers].map(|all| all.get(&config.member));
     let host = own.into_iter().flatten().find_map(|address| address.rsplit_once(':'));
     let host = host.map(|(host, _port)| host.trim_matches(['[', ']']));
-    // A member that calls itself `0.0.0.0` has another name in the files of the others.
+
+    // A member that lists itself as `0.0.0.0` has a different name in the others' configurations.
     let is_known = |host: &&str| !host.parse().is_ok_and(|address: IpAddr| address.is_unspecified());
     let host = host.filter(is_known).filter(|_| config.peer_security.checks_callees);
     Audience::Members { host: host.map(str::to_owned) }
@@ -57,6 +60,7 @@ impl PeerHandshake for ConfiguredHandshake {
                 let connected = connector.connect(stream, security.checks_callees.then_some(host)).await;
                 return Ok(Box::new(connected.map_err(|error| explain_tls_error(&error))?) as _);
             }
+
             if security.secret_stage >= RolloutStage::Send {
                 peer_secret::connect(&mut stream, &security.secrets[0]).await?;
             }
@@ -77,7 +81,8 @@ impl PeerHandshake for ConfiguredHandshake {
     }
 }
 
-/// A peer without TLS closes the connection, or answers in HTTP/2. Neither error would mention TLS.
+/// Adds context to a failed handshake. A peer without TLS closes the connection or answers in
+/// HTTP/2, and neither error mentions TLS.
 fn explain_tls_error(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("the TLS handshake has failed ({error})"))
 }
@@ -97,6 +102,7 @@ impl ConfiguredHandshake {
         if self.security.tls_stage == RolloutStage::Require {
             return Err(io::Error::other("the caller does not use TLS, which `sslQuorum` requires"));
         }
+
         let mut first = [0];
         let offers_secret = stream.peek(&mut first).await? == 1 && peer_secret::MAGIC.starts_with(&first);
         if offers_secret || self.security.secret_stage == RolloutStage::Require {

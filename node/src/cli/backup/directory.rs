@@ -1,4 +1,4 @@
-//! Names the backups in a directory by their time, and finds the old ones.
+//! Manages a directory of timestamped backups, and decides which old ones to delete.
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -13,22 +13,24 @@ pub(super) struct BackupDirectory<'a> {
 }
 
 impl<'a> BackupDirectory<'a> {
-    /// Creates the directory, and excludes other backups from it until the result is dropped.
+    /// Creates the directory, and locks it against other backups until the result is dropped.
     pub(super) fn lock(path: &'a Path) -> anyhow::Result<Self> {
         let lock = fs::create_dir_all(path).and_then(|()| File::open(path));
         let lock = lock.with_context(|| format!("cannot use {} as a directory", path.display()))?;
-        // Other errors come from network file systems without locks.
+        // Ignore other errors, which come from network file systems that do not support locks.
         let is_busy = matches!(lock.try_lock(), Err(TryLockError::WouldBlock));
         anyhow::ensure!(!is_busy, "another backup into {} is in progress", path.display());
         Ok(Self { path, _lock: lock })
     }
 
-    /// The file for an unfinished backup. It is always the same, so failures do not fill the disk.
-    pub(super) fn draft(&self) -> PathBuf {
+    /// The staging file for a backup in progress. The name is fixed, so that failed attempts do not
+    /// fill the disk.
+    pub(super) fn staging_file(&self) -> PathBuf {
         self.path.join("corral.part")
     }
 
-    /// The file for a backup of this time. `scp` and `tar` would take a colon for that of a host.
+    /// The file for a backup taken at `time`. The name has no colons, which `scp` and `tar` would
+    /// read as a host separator.
     pub(super) fn file_at(&self, time: SystemTime) -> PathBuf {
         self.path.join(format!("corral-{}.backup", humantime::format_rfc3339_seconds(time)).replace(':', "."))
     }
@@ -55,9 +57,9 @@ impl<'a> BackupDirectory<'a> {
     }
 }
 
-/// The backups to delete among `others`, which are ordered newest first: all but the newest
-/// `count`, and the first of each of the last `days` days that have one. Days begin at midnight
-/// UTC.
+/// Selects the backups to delete from `others`, which is sorted newest first. Keeps the newest
+/// `count`, and the first backup of each of the last `days` days that have one. Days begin at
+/// midnight UTC.
 pub(super) fn surplus(others: &[PathBuf], count: usize, days: usize) -> impl Iterator<Item = &PathBuf> {
     let day = |file: &PathBuf| Some(file.file_name()?.to_str()?.split_once('T')?.0.to_owned());
     let daily = Vec::from_iter(
@@ -79,12 +81,14 @@ mod tests {
         let name = |hour: u32| {
             PathBuf::from(format!("corral-2027-01-{:02}T{:02}.00.00Z.backup", 1 + hour / 24, hour % 24))
         };
+
         let mut kept = Vec::new();
         for hour in 0..30 * 24 {
             let deleted = Vec::from_iter(surplus(&kept, 23, 8).cloned());
             kept.retain(|file| !deleted.contains(file));
             kept.insert(0, name(hour));
         }
+
         assert_eq!(
             kept,
             Vec::from_iter((22..29).map(|day| 24 * day).chain(29 * 24..30 * 24).rev().map(name))
@@ -98,7 +102,8 @@ mod tests {
     fn with_three_backups(path: &Path) -> BackupDirectory<'_> {
         let directory = BackupDirectory::lock(path).unwrap();
         let backups = [1, 2, 3].map(|number| directory.file_at(hour(number)));
-        for file in backups.into_iter().chain([directory.draft(), path.join("corral-before-upgrade.backup")])
+        for file in
+            backups.into_iter().chain([directory.staging_file(), path.join("corral-before-upgrade.backup")])
         {
             fs::write(file, "").unwrap();
         }
@@ -110,6 +115,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let directory = with_three_backups(dir.path());
         let file = |number| directory.file_at(hour(number));
+
         assert_eq!(file(1), dir.path().join("corral-1970-01-01T01.00.00Z.backup"));
         assert_eq!(directory.others(&file(3)).unwrap(), [2, 1].map(file));
         assert_eq!(directory.others(&file(1)).unwrap(), [3, 2].map(file), "the clock went back");

@@ -22,32 +22,34 @@ use crate::cli::output::print_error;
 use crate::cli::scratch::{path_of, scratch_file};
 use crate::cli::servers::first_admin_server;
 
-/// Longest wait for a leader. An election takes less, also between distant members.
+/// How long to wait for a leader. An election takes less, even between distant members.
 const ELECTION_WAIT: Duration = Duration::from_secs(10);
 
-/// Longest wait for a member's rate limit, which is 300 ms by default.
+/// How long to wait out a member's rate limit, which is 300 ms by default.
 const RATE_LIMIT_WAIT: Duration = Duration::from_secs(2);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Saves a backup as `draft`, and renames it to `file` when it is verified. So a file with the
-/// final name is a complete backup.
+/// Downloads a backup to `staging_file`, verifies it, and renames it to `file`. A file with the
+/// final name is therefore always a complete backup.
 pub(super) async fn save(
     options: &BackupOptions,
-    draft: &Path,
+    staging_file: &Path,
     file: &Path,
 ) -> anyhow::Result<BackupDescription> {
     anyhow::ensure!(!file.is_dir(), "{} is a directory: name a file in it, or add --keep", file.display());
     anyhow::ensure!(!file.exists(), "{} already exists", file.display());
+
     let create = || {
-        // An existing file would keep its mode, and a backup contains session passwords. The
-        // creation reports a file that could not be removed.
-        let _ = fs::remove_file(draft);
-        OpenOptions::new().write(true).create_new(true).mode(0o600).open(draft)
+        // Backups contain session passwords, and an existing file would keep its old mode. If the
+        // removal fails, the creation reports it.
+        let _ = fs::remove_file(staging_file);
+        OpenOptions::new().write(true).create_new(true).mode(0o600).open(staging_file)
     };
-    let member = download(options, draft, create).await?;
-    let backup = offline::check_backup(draft)?;
-    consensus::durable::rename(draft, file)?;
+
+    let member = download(options, staging_file, create).await?;
+    let backup = offline::check_backup(staging_file)?;
+    consensus::durable::rename(staging_file, file)?;
     confirm(options, member.filter(|_| !backup.stale)).await;
     Ok(backup)
 }
@@ -55,19 +57,22 @@ pub(super) async fn save(
 /// Writes a backup to standard output, once it is verified.
 pub(super) async fn stream(options: &BackupOptions) -> anyhow::Result<BackupDescription> {
     anyhow::ensure!(!io::stdout().is_terminal(), "a backup is binary: redirect the output, or name a file");
+
     let file = scratch_file().context("cannot create a temporary file: set TMPDIR")?;
     let member = download(options, Path::new("a temporary file in TMPDIR"), || file.try_clone()).await?;
     let path = path_of(&file);
     let backup = offline::check_backup(&path)?;
-    // Here a closed pipe is a failure, because its reader lacks a part of the backup.
+
+    // A closed pipe is a failure here, because the reader is missing part of the backup.
     io::copy(&mut File::open(path)?, &mut io::stdout())
         .and_then(|_| io::stdout().flush())
         .context("cannot write the backup")?;
+
     confirm(options, member.filter(|_| !backup.stale)).await;
     Ok(backup)
 }
 
-/// Tells the member that has sent a backup that it is saved. Only then does its age begin.
+/// Tells the member that sent the backup that it was saved, which resets the member's backup age.
 async fn confirm(options: &BackupOptions, member: Option<String>) {
     let Some(address) = member else { return };
     let report = async {
@@ -79,8 +84,8 @@ async fn confirm(options: &BackupOptions, member: Option<String>) {
     }
 }
 
-/// Asks the members in turn for a backup. Asks again while they may be electing a leader. Returns
-/// the address of the member that sends it, and its response.
+/// Asks each member for a backup until one sends it, and retries while an election may be in
+/// progress. Returns that member's address and its response.
 async fn request(options: &BackupOptions) -> anyhow::Result<(String, Response<Incoming>)> {
     let authorization = authorization(options.auth.as_deref())?;
     let stale = if options.stale { "&stale=true" } else { "" };
@@ -95,13 +100,13 @@ async fn request(options: &BackupOptions) -> anyhow::Result<(String, Response<In
         }
 
         let (reason, why) = read_refusal(response).await?;
-        // The status comes from a member that lost its leader while it prepared the backup.
+        // A member returns 503 if it lost its leader while preparing the backup.
         if status == StatusCode::SERVICE_UNAVAILABLE || reason == RefusalReason::NotServing {
             lacks_leader.store(true, Relaxed);
         }
 
-        // An outer error tries the next member, which may have a leader. The inner error ends the
-        // search, because a fault of the caller, such as wrong credentials, would only repeat.
+        // An outer error moves on to the next member, which may have a leader. An inner error ends
+        // the search, because a client error such as wrong credentials would only repeat.
         anyhow::ensure!(status.is_client_error(), why);
         let needs_login = reason == RefusalReason::LoginNeeded;
         let remedy = if needs_login { format!(". {LOGIN_ADVICE}") } else { String::new() };
@@ -123,7 +128,8 @@ async fn request(options: &BackupOptions) -> anyhow::Result<(String, Response<In
     }
 }
 
-/// Asks again for a while if the member has just begun another backup, which may have failed.
+/// Sends the request, and retries for a while if it is rate-limited: the member has just begun
+/// another backup, which may have failed.
 async fn get_within_rate_limit(
     address: &str,
     path: &str,
@@ -139,8 +145,8 @@ async fn get_within_rate_limit(
     }
 }
 
-/// Writes a backup into the file that `create` opens. Returns its member, if that awaits a
-/// confirmation.
+/// Downloads a backup into the file that `create` opens. Returns the sender's address if it expects
+/// a confirmation.
 async fn download(
     options: &BackupOptions,
     name: &Path,
@@ -152,29 +158,31 @@ async fn download(
 
 async fn receive(
     options: &BackupOptions,
-    draft: &Path,
+    staging_file: &Path,
     create: impl FnOnce() -> io::Result<File>,
 ) -> anyhow::Result<Option<String>> {
     let (address, response) = request(options).await?;
     let length = response.headers().get(hyper::header::CONTENT_LENGTH);
     let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
-    let awaits_confirmation = response.headers().get("corral_saved").is_some_and(|it| it == "later");
+    let awaits_confirmation = response.headers().get("corral_saved").is_some_and(|value| value == "later");
+
     let mut body = response.into_body();
-    let mut file = create().with_context(|| format!("cannot write {}", draft.display()))?;
+    let mut file = create().with_context(|| format!("cannot write {}", staging_file.display()))?;
     let bar = ProgressBar::new(length.unwrap_or_default()).with_style(progress_style());
     while let Some(frame) = body.frame().await {
         let frame =
             frame.with_context(|| format!("the transfer from {address} was interrupted: try again"))?;
         let Ok(data) = frame.into_data() else { continue };
-        file.write_all(&data).with_context(|| format!("cannot write {}", draft.display()))?;
+        file.write_all(&data).with_context(|| format!("cannot write {}", staging_file.display()))?;
         bar.inc(data.len() as u64);
     }
+
     bar.finish_and_clear();
-    file.sync_all().with_context(|| format!("cannot sync {}", draft.display()))?;
+    file.sync_all().with_context(|| format!("cannot sync {}", staging_file.display()))?;
     Ok(awaits_confirmation.then_some(address))
 }
 
-/// The reason in an answer that is not a backup, and its text with advice.
+/// Reads a response that is not a backup. Returns the reason, and the error text with advice.
 async fn read_refusal(response: Response<Incoming>) -> anyhow::Result<(RefusalReason, String)> {
     let status = response.status();
     let (head, body) = response.into_parts();

@@ -71,6 +71,7 @@ pub(super) fn backup(options: &BackupOptions) -> ExitCode {
         Ok(runtime) => runtime,
         Err(code) => return code,
     };
+
     let is_streamed = options.path.as_os_str() == "-";
     let saved = match (options.every, options.keep) {
         (None, None) if is_streamed => runtime
@@ -82,12 +83,13 @@ pub(super) fn backup(options: &BackupOptions) -> ExitCode {
         (Some(interval), _) => runtime.block_on(schedule::repeat(options, interval)),
         (None, Some(_)) => runtime.block_on(schedule::save_and_prune(options)),
         (None, None) => {
-            let draft = options.path.with_added_extension("part");
+            let staging_file = options.path.with_added_extension("part");
             runtime
-                .block_on(download::save(options, &draft, &options.path))
+                .block_on(download::save(options, &staging_file, &options.path))
                 .map(|backup| print_backup(&backup))
         }
     };
+
     match saved {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

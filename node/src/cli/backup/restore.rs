@@ -60,8 +60,8 @@ pub(crate) fn parse_zxid(text: &str) -> Result<Zxid, String> {
 
 /// Restores a member from a backup, or only verifies the backup.
 pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
-    let stored = match (options.file.as_os_str() == "-").then(|| scratch::store(std::io::stdin())).transpose()
-    {
+    let reads_stdin = options.file.as_os_str() == "-";
+    let stored = match reads_stdin.then(|| scratch::store(std::io::stdin())).transpose() {
         Ok(stored) => stored,
         Err(error) => {
             print_error(format_args!("{error:#}"));
@@ -73,6 +73,7 @@ pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
         print_error("the backup is compressed: use `zcat FILE | corral restore -`");
         return ExitCode::from(EXIT_FAILURE);
     }
+
     if options.check {
         return match offline::check_backup(&file) {
             Ok(backup) => {
@@ -85,6 +86,7 @@ pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
             }
         };
     }
+
     let config = match load_config(options.zoo_cfg.as_deref()) {
         Ok(loaded) => loaded.config.consensus,
         Err(error) => {
@@ -92,6 +94,7 @@ pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
             return ExitCode::from(EXIT_USAGE);
         }
     };
+
     let restore_options = offline::RestoreOptions {
         replace: options.replace,
         zxids_above: options.zxids_above.unwrap_or_default(),
@@ -113,9 +116,9 @@ pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
 
 fn is_gzip(file: &Path) -> bool {
     let mut start = [0; 2];
-    // Reading from a pipe would take these bytes away.
+    // Only look at regular files, because reading from a pipe would consume the bytes.
     file.is_file()
-        && File::open(file).and_then(|mut it| it.read_exact(&mut start)).is_ok()
+        && File::open(file).and_then(|mut opened| opened.read_exact(&mut start)).is_ok()
         && start == [0x1f, 0x8b]
 }
 

@@ -12,10 +12,11 @@ use super::directory::{BackupDirectory, surplus};
 use super::{BackupOptions, download, print_backup};
 use crate::cli::output::{print, print_error};
 
-/// Longest wait after a failed backup.
+/// The longest wait before a failed backup is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// Parses the value of `--every`. The names of backups have whole seconds.
+/// Parses the value of `--every`. It must be at least a second, the resolution of the backups' file
+/// names.
 pub(super) fn parse_interval(text: &str) -> Result<Duration, &'static str> {
     let interval = humantime::parse_duration(text).ok().filter(|interval| interval.as_secs() > 0);
     interval.ok_or("must be a time of at least one second, such as `15m`, `1h` or `1d`")
@@ -23,14 +24,16 @@ pub(super) fn parse_interval(text: &str) -> Result<Duration, &'static str> {
 
 /// Saves backups until SIGTERM or SIGINT. A failed one is reported and tried again.
 pub(super) async fn repeat(options: &BackupOptions, interval: Duration) -> anyhow::Result<()> {
-    // The first process of a container ignores signals that it does not handle.
+    // PID 1 of a container ignores the signals that it does not handle.
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    // Frequent restarts must not replace all backups with equal ones.
+
+    // Continue the schedule, or frequent restarts would replace all backups with identical ones.
     let mut delay = BackupDirectory::lock(&options.path)?.time_until_due(interval, SystemTime::now())?;
     if !delay.is_zero() {
         print(format_args!("the next backup is due in {} s", delay.as_secs()));
     }
+
     loop {
         let next = async {
             sleep(delay).await;
@@ -49,14 +52,15 @@ pub(super) async fn repeat(options: &BackupOptions, interval: Duration) -> anyho
     }
 }
 
-/// Saves one backup. Old ones are deleted only after it is verified and durable, and only those of
-/// the same ensemble: after a loss of all data, the members are a new and empty one.
+/// Saves one backup, and deletes old ones once it is verified and durable. Only backups of the same
+/// ensemble are deleted, because members that have lost all data form a new, empty ensemble.
 pub(super) async fn save_and_prune(options: &BackupOptions) -> anyhow::Result<()> {
     let directory = BackupDirectory::lock(&options.path)?;
     let file = directory.file_at(SystemTime::now());
     let backup = download::save(options, &directory.draft(), &file).await?;
     print_backup(&backup);
     print(format_args!("saved       {}", file.display()));
+
     let Some(keep) = options.keep else { return Ok(()) };
     let is_own = |old: &PathBuf| ensemble_of_backup(old).is_ok_and(|id| id.is_some() && id == backup.cluster);
     let (own, foreign): (Vec<_>, Vec<_>) = directory.others(&file)?.into_iter().partition(is_own);
@@ -67,6 +71,7 @@ pub(super) async fn save_and_prune(options: &BackupOptions) -> anyhow::Result<()
             newest.display()
         ));
     }
+
     let days = options.keep_daily.filter(|days| *days > 0).map_or(0, |days| days.saturating_add(1));
     for old in surplus(&own, keep.get() - 1, days) {
         std::fs::remove_file(old).with_context(|| format!("cannot delete {}", old.display()))?;

@@ -1,7 +1,7 @@
-//! Says how to run a command on the data of a member in a Docker container.
+//! Tells the operator how to run an offline command on the data of a member in a Docker container.
 //!
 //! `docker exec` needs a running member, and `docker compose run` gets new anonymous volumes. So
-//! the command runs in a second container, with the volumes and variables of the first.
+//! the command has to run in a second container, with the volumes and environment of the first.
 use std::{env, fs};
 
 use rustix::process::{getgid, getpid, getppid, getuid};
@@ -12,13 +12,13 @@ use crate::cli::output::print_note;
 /// The commands that need the directories of a stopped member.
 const OFFLINE_COMMANDS: [&str; 5] = ["export", "import", "inspect", "recover", "restore"];
 
-/// Logs how to run the commands that later lines of the log may name.
+/// Logs how to run the commands that later log lines may recommend.
 pub(crate) fn log_usage() {
     let Some(id) = own_container() else { return };
     tracing::info!("to run a command in this container, use `docker exec {id} corral COMMAND`");
 }
 
-/// Prints the Docker command for each command that the last message of a member names.
+/// Prints the Docker equivalent of each offline command that a member's exit message mentions.
 pub(crate) fn print_for_message(message: &str) {
     let Some(id) = own_container() else { return };
     for arguments in offline_commands(message) {
@@ -29,11 +29,11 @@ pub(crate) fn print_for_message(message: &str) {
     }
 }
 
-/// Follows the failure of a command, if it has run beside the member, or on volumes that lack this
-/// directory of `dataDir`.
+/// Prints advice after a command has failed, if it ran next to the live member, or on volumes whose
+/// `dataDir` lacks the subdirectory `needed`.
 pub(crate) fn print_for_failure(needed: &str) {
     let Some([data_dir, _]) = own_container().and_then(|_| data_directories(None)) else { return };
-    // The parent of `docker exec` is outside the container.
+    // A process started by `docker exec` has its parent outside the container.
     let is_beside_member = getppid().is_none() && !getpid().is_init();
 
     if is_beside_member || !data_dir.join(needed).exists() {
@@ -52,7 +52,7 @@ fn offline_commands(message: &str) -> impl Iterator<Item = &str> {
 }
 
 fn docker_run(container: &str, arguments: &str) -> String {
-    // A value in a file of variables has only one line.
+    // Values in an env file must fit on one line.
     let variables = r#"{{range .Config.Env}}{{println (join (split . "\n") " ")}}{{end}}"#;
     let image = "{{.Image}}";
     let user = getuid().as_raw();
@@ -63,7 +63,7 @@ fn docker_run(container: &str, arguments: &str) -> String {
     )
 }
 
-/// The short id of this container, if it has one of Corral's images and Docker runs it.
+/// The short id of this container, if it is a Docker container with one of Corral's images.
 fn own_container() -> Option<String> {
     if !is_in_image() || env::var_os("KUBERNETES_SERVICE_HOST").is_some() {
         return None;
@@ -72,5 +72,5 @@ fn own_container() -> Option<String> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
     let (before, _) = mounts.split_once("/hostname /etc/hostname ")?;
     let (_, id) = before.rsplit_once("/containers/")?;
-    (id.len() == 64 && id.bytes().all(|it| it.is_ascii_hexdigit())).then(|| id[..12].to_owned())
+    (id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit())).then(|| id[..12].to_owned())
 }

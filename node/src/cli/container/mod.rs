@@ -1,4 +1,4 @@
-//! Adapts the commands to a container: which user runs them, and how an operator calls them.
+//! Adapts the commands to containers: which user they run as, and how an operator invokes them.
 pub(super) mod advice;
 mod ownership;
 pub(super) mod user;

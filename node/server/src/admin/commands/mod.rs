@@ -1,5 +1,8 @@
-//! Defines the AdminServer's commands and chooses their answers (`docs/protocol.md`,
-//! "AdminServer").
+//! Defines the AdminServer's commands and chooses their answers.
+//!
+//! [`answer`] is a pure function of the request and a [`Report`]. If a command needs I/O or has a
+//! side effect, the [`CommandAnswer`] tells the HTTP handler what to do. See `docs/protocol.md`,
+//! "AdminServer".
 use consensus::{LeaderRequestError, MemberDigest, StaleBackup};
 use node_core::serving::Serving;
 use proto::peer::{FeatureLevelsReply, MemberFeatureLevel};
@@ -24,7 +27,7 @@ pub(super) enum Command {
     Connections,
     /// Compares the state digests of all members. ZooKeeper has no such command.
     Digest,
-    /// Returns the bytes of the state and the log on disk.
+    /// Returns the size of the state and the log on disk.
     Dirs,
     /// Lists sessions and ephemeral znodes.
     Dump,
@@ -41,7 +44,7 @@ pub(super) enum Command {
     InitialConfiguration,
     /// Tells whether the member is read-only.
     IsReadOnly,
-    /// Returns zxid and time of the last durable state.
+    /// Returns the zxid and the time of the last durable state.
     LastSnapshot,
     /// Returns the leader.
     Leader,
@@ -49,7 +52,7 @@ pub(super) enum Command {
     Maintenance(Task),
     /// Returns all metrics.
     Monitor,
-    /// Resets the statistics of observers. Corral has none.
+    /// Resets the observer statistics, which Corral does not keep.
     ObserverStatReset,
     /// Lists observers.
     Observers,
@@ -57,7 +60,7 @@ pub(super) enum Command {
     RaiseFeatureLevel,
     /// Restores a backup. Always rejected, because members must be stopped for that.
     Restore,
-    /// Answers if the process runs.
+    /// Succeeds if the process is running.
     Ruok,
     /// Returns version, statistics and mode.
     ServerStats,
@@ -69,7 +72,7 @@ pub(super) enum Command {
     StatReset,
     /// Returns version, statistics and mode, with all connections.
     Stats,
-    /// Returns Java's system properties, as far as they apply.
+    /// Returns those Java system properties that apply to Corral.
     SystemProperties,
     /// Lists the voters.
     VotingView,
@@ -79,7 +82,8 @@ pub(super) enum Command {
     ZabState,
 }
 
-/// All commands in the order of their primary names. The first name is the one in the answer.
+/// All commands with their names, sorted by primary name. The primary name comes first, and is the
+/// one that the answer reports.
 pub(super) const COMMANDS: [(Command, &[&str]); 36] = [
     (Command::Configuration, &["configuration", "conf", "config"]),
     (Command::ConnectionStatReset, &["connection_stat_reset", "crst"]),
@@ -134,35 +138,36 @@ pub(super) struct CommandRequest<'a> {
     pub(super) credentials: CredentialCheck,
 }
 
-/// The answer to a command.
+/// The answer to a command, or the work that the caller must do to produce it.
+///
+/// In all variants, the `&'static str` is the primary name of the command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum CommandAnswer {
     /// A complete JSON document with an HTTP status.
     Json(u16, String),
-    /// The same for a refusal whose reason the client can act on.
+    /// A JSON document for a refusal, with a reason that the client can act on.
     Refused(u16, String, RefusalReason),
     /// A JSON document to send after performing the action.
     Action(OperatorAction, String),
-    /// A list of watches, which the caller must collect; with the name of the command.
+    /// A list of watches, which the caller must collect.
     Watching(&'static str, WatchFormat),
-    /// A list of sessions and ephemeral znodes, which the caller must collect; with the name of the
-    /// command.
+    /// A list of sessions and ephemeral znodes, which the caller must collect.
     Dump(&'static str),
-    /// The digests of all members, which the caller must collect; with the name of the command.
+    /// The digests of all members, which the caller must collect.
     Digest(&'static str),
-    /// The feature levels, which the caller must request from the leader; with the name of the
-    /// command and whether to raise the level.
+    /// The feature levels, which the caller must request from the leader. The flag says whether to
+    /// raise the level.
     FeatureLevels(&'static str, bool),
-    /// A backup, which the caller must create; with the name of the command, whether the data is
-    /// wanted or only the headers, and what to do without a leader.
+    /// A backup, which the caller must create. The flag says whether to send the data or only the
+    /// headers, and the last field what to do without a leader.
     Snapshot(&'static str, bool, StaleBackup),
-    /// A task that the caller must check and carry out; with the name of the command.
+    /// A maintenance task, which the caller must authorize and perform.
     Maintenance(&'static str, Task),
     /// The HTTP method is not allowed.
     MethodNotAllowed,
 }
 
-/// The task of the command with this name, if it is one for maintenance.
+/// The task of the named command, if it is a maintenance command.
 pub(super) fn maintenance_task(name: &str) -> Option<Task> {
     match COMMANDS.iter().find(|(_, names)| names.contains(&name))? {
         (Command::Maintenance(task), _) => Some(*task),
@@ -170,26 +175,30 @@ pub(super) fn maintenance_task(name: &str) -> Option<Task> {
     }
 }
 
-/// Answers a command by name. An unknown command and a member that does not serve clients are
-/// answers too.
+/// Answers the named command. Refuses unknown commands, and most commands while the member is not
+/// serving clients.
 pub(super) fn answer(name: &str, request: CommandRequest<'_>, report: &Report<'_>) -> CommandAnswer {
     let found = COMMANDS.iter().find(|(_, names)| names.contains(&name));
     let Some((command, [primary, ..])) = found else {
         let text = failure(name, &format!("Unknown command: {name}"));
         return CommandAnswer::Refused(200, text, RefusalReason::UnknownCommand);
     };
+
     // After the permanent loss of a majority, a stale backup of this member may be the only copy.
     let is_last_resort = *command == Command::Snapshot && request.leaderless() == StaleBackup::Accepted;
     if report.serving == Serving::No && command.needs_serving() && !is_last_resort {
         return CommandAnswer::Refused(200, failure(name, NOT_SERVING), RefusalReason::NotServing);
     }
+
     if matches!(command, Command::Snapshot | Command::Restore | Command::RaiseFeatureLevel) {
         return answer_privileged(*command, primary, request, report);
     }
+
     let needs_post = matches!(command, Command::Maintenance(task) if *task != Task::DrainProgress);
     if request.is_post != needs_post {
         return CommandAnswer::MethodNotAllowed;
     }
+
     let body = match command {
         Command::Watching(format) => return CommandAnswer::Watching(primary, *format),
         Command::Maintenance(task) => return CommandAnswer::Maintenance(primary, *task),
@@ -246,7 +255,8 @@ pub(super) fn digests(command: &str, comparison: Result<Vec<MemberDigest>, Leade
         Ok(members) => members,
         Err(error) => return failure(command, &error.to_string()),
     };
-    let found = |compared: &MemberDigest| match &compared.digest {
+
+    let describe = |compared: &MemberDigest| match &compared.digest {
         Ok(found) => json!({
             "member": compared.member.get(),
             "term": found.term,
@@ -257,7 +267,7 @@ pub(super) fn digests(command: &str, comparison: Result<Vec<MemberDigest>, Leade
         }),
         Err(error) => json!({ "member": compared.member.get(), "error": error }),
     };
-    success(command, json!({ "members": members.iter().map(found).collect::<Vec<_>>() }))
+    success(command, json!({ "members": members.iter().map(describe).collect::<Vec<_>>() }))
 }
 
 /// The JSON answer of `feature_level` and `raise_feature_level`.
@@ -266,6 +276,7 @@ pub(super) fn feature_levels(command: &str, reply: Result<FeatureLevelsReply, Le
         Ok(reply) => reply,
         Err(error) => return failure(command, &error.to_string()),
     };
+
     let member = |member: &MemberFeatureLevel| {
         json!({
             "member": member.member,
@@ -344,6 +355,7 @@ fn is_true(text: &str) -> bool {
 fn set_trace_mask(name: &str, mask: Option<&str>) -> CommandAnswer {
     let missing = "setTraceMask requires long traceMask argument";
     let Some(text) = mask else { return rejected(200, name, missing) };
+
     match text.parse() {
         Ok(mask) => CommandAnswer::Action(
             OperatorAction::SetTraceMask(mask),
@@ -371,6 +383,7 @@ fn to_json(command: &str, error: Value, body: Value) -> String {
         Value::Object(body) => body,
         _ => Map::new(),
     };
+
     answer.insert("command".to_owned(), Value::from(command));
     answer.insert("error".to_owned(), error);
     format!("{:#}\n", Value::Object(answer))

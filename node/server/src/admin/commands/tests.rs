@@ -30,6 +30,7 @@ fn parsed(answer: &CommandAnswer) -> (u16, Value) {
 fn answers_of_a_leader() {
     let config = ensemble();
     let report = report(&config, Role::Leader);
+
     for name in [
         "configuration",
         "connection_stat_reset",
@@ -61,10 +62,12 @@ fn answers_of_a_leader() {
 fn standalone_server_has_no_ensemble_state() {
     let config = config("");
     let report = report(&config, Role::Leader);
+
     assert_eq!(
         parsed(&answer("lead", CommandRequest::default(), &report)),
         (200, json!({ "command": "leader", "error": "server is not initialized" }))
     );
+
     let body = |name| parsed(&answer(name, CommandRequest::default(), &report)).1;
     assert_eq!(
         body("zabstate"),
@@ -77,8 +80,10 @@ fn standalone_server_has_no_ensemble_state() {
 fn answers_contain_the_primary_command_name() {
     let config = ensemble();
     let report = report(&config, Role::Follower);
+
     let primary: Vec<&str> = COMMANDS.iter().filter_map(|(_, names)| names.first().copied()).collect();
     assert!(primary.is_sorted(), "{primary:?}");
+
     for (command, names) in COMMANDS {
         for name in names {
             assert_eq!(COMMANDS.iter().filter(|(_, others)| others.contains(name)).count(), 1, "{name}");
@@ -138,18 +143,22 @@ fn older_builds_find_the_reason_of_a_refusal_in_its_text() {
 fn rejected_commands_have_an_error() {
     let config = ensemble();
     let serving = report(&config, Role::Follower);
+
     assert_eq!(
         ask("wchx", &serving),
         "{\n  \"command\": \"wchx\",\n  \"error\": \"Unknown command: wchx\"\n}\n"
     );
+
     let not_serving = Report { serving: Serving::No, ..report(&config, Role::Looking) };
     for name in ["srvr", "wchs", "ruok", "snapshot"] {
         let answer: Value = serde_json::from_str(&ask(name, &not_serving)).expect("JSON");
         assert_eq!(answer, json!({ "command": name, "error": NOT_SERVING }));
     }
+
     for name in ["env", "gtmk", "mntr", "sysp", "zabstate"] {
         assert!(ask(name, &not_serving).contains("\"error\": null"), "{name}");
     }
+
     let posted = CommandRequest { is_post: true, ..CommandRequest::default() };
     assert_eq!(answer("ruok", posted, &serving), CommandAnswer::MethodNotAllowed);
 }
@@ -160,11 +169,13 @@ fn trace_mask_must_be_a_number() {
     let report = report(&config, Role::Follower);
     let ask =
         |trace_mask| answer("stmk", CommandRequest { trace_mask, ..CommandRequest::default() }, &report);
+
     let CommandAnswer::Action(OperatorAction::SetTraceMask(5), text) = ask(Some("5")) else {
         panic!("{:?}", ask(Some("5")))
     };
     let body: Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!(body, json!({ "command": "set_trace_mask", "error": null, "tracemask": 5 }));
+
     let missing = "setTraceMask requires long traceMask argument";
     for (mask, error) in [(None, missing.to_owned()), (Some("x"), format!("{missing}, got x"))] {
         assert_eq!(parsed(&ask(mask)), (200, json!({ "command": "set_trace_mask", "error": error })));
@@ -175,6 +186,7 @@ fn trace_mask_must_be_a_number() {
 fn backups_need_all_permissions_on_the_root() {
     let config = ensemble();
     let report = report(&config, Role::Follower);
+
     for (name, is_post) in [("snapshot", false), ("restore", true)] {
         for (credentials, status) in [
             (CredentialCheck::Missing, 401),
@@ -186,6 +198,7 @@ fn backups_need_all_permissions_on_the_root() {
             assert_eq!((found, &answer["command"]), (status, &json!(name)));
             assert!(answer["error"].is_string(), "{answer}");
         }
+
         let request = CommandRequest {
             is_post: !is_post,
             credentials: CredentialCheck::Authorized,
@@ -193,6 +206,7 @@ fn backups_need_all_permissions_on_the_root() {
         };
         assert_eq!(answer(name, request, &report), CommandAnswer::MethodNotAllowed);
     }
+
     let authorized = CommandRequest { credentials: CredentialCheck::Authorized, ..CommandRequest::default() };
     for (streaming, sends_data) in [(None, true), (Some("true"), true), (Some("false"), false)] {
         let request = CommandRequest { streaming, ..authorized };
@@ -201,13 +215,17 @@ fn backups_need_all_permissions_on_the_root() {
             CommandAnswer::Snapshot("snapshot", sends_data, StaleBackup::Refused)
         );
     }
+
     let stale = CommandRequest { stale: Some("true"), ..authorized };
     let stale_backup = CommandAnswer::Snapshot("snapshot", true, StaleBackup::Accepted);
     assert_eq!(answer("snap", stale, &report), stale_backup);
+
     let leaderless = Report { serving: Serving::No, ..report.clone() };
     assert_eq!(answer("snap", stale, &leaderless), stale_backup);
     assert!(parsed(&answer("snap", authorized, &leaderless)).1["error"].is_string());
+
     assert_eq!(parsed(&answer("rest", CommandRequest { is_post: true, ..authorized }, &report)).0, 503);
+
     let backups_disabled = crate::admin::test_report::config("admin.snapshot.enabled=false\n");
     let report = crate::admin::test_report::report(&backups_disabled, Role::Follower);
     assert_eq!(parsed(&answer("snapshot", authorized, &report)).0, 503);

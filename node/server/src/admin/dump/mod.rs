@@ -14,10 +14,10 @@ use super::watch_listing::{Chunks, in_chunks};
 /// Expiry times are grouped by whole seconds.
 const EXPIRY_GROUP: Duration = Duration::from_secs(1);
 
-/// The collected data.
+/// A copy of the sessions, ephemeral znodes and connections, ready to be formatted.
 pub(crate) struct SessionDump {
     sessions: Sessions,
-    /// Ephemeral znodes in order of sessions.
+    /// Ephemeral znodes, sorted by session.
     ephemerals: Vec<(SessionId, Vec<ZnodePath>)>,
     connections: BTreeMap<u64, Vec<ConnectionStats>>,
 }
@@ -26,11 +26,11 @@ pub(crate) struct SessionDump {
 enum Sessions {
     /// On the leader: sessions by expiry time, in seconds since 1970.
     ByExpiry(BTreeMap<u64, Vec<SessionId>>),
-    /// On other members: sessions in order of ids, with their timeouts in milliseconds.
+    /// On other members: sessions sorted by id, with their timeouts in milliseconds.
     WithTimeouts(Vec<(SessionId, u32)>),
 }
 
-/// Reads the ephemeral znodes of a session in portions.
+/// Reads the ephemeral znodes of a session in batches, releasing the lock between them.
 fn ephemerals_of(context: &ServerContext, session: SessionId) -> Vec<ZnodePath> {
     let mut paths: Vec<ZnodePath> = Vec::new();
     loop {
@@ -41,6 +41,7 @@ fn ephemerals_of(context: &ServerContext, session: SessionId) -> Vec<ZnodePath> 
             let rest = rest.filter(|path| Some(*path) != last.as_ref());
             paths.extend(rest.take(limits::LISTING_WATCHES_PER_LOCK_MAX).cloned());
         });
+
         if paths.len() - before < limits::LISTING_WATCHES_PER_LOCK_MAX {
             return paths;
         }
@@ -57,15 +58,18 @@ impl SessionDump {
             timeouts.extend(machine.sessions().map(|session| (session.id, session.timeout_ms)));
         });
         timeouts.sort_unstable();
+
         let mut ephemerals = Vec::new();
         for (session, _) in &timeouts {
             let paths = ephemerals_of(context, *session);
             ephemerals.extend((!paths.is_empty()).then_some((*session, paths)));
         }
+
         let sessions = match context.consensus.session_deadlines() {
             Some(deadlines) => Sessions::ByExpiry(group_by_second(wall, deadlines)),
             None => Sessions::WithTimeouts(timeouts),
         };
+
         let due = |connection: ConnectionStats| {
             let timeout = connection
                 .session
@@ -73,6 +77,7 @@ impl SessionDump {
             (timeout.saturating_sub(connection.silent), connection)
         };
         let connections = group_by_second(wall, context.stats.connections().into_iter().map(due));
+
         Self { sessions, ephemerals, connections }
     }
 
@@ -92,10 +97,12 @@ impl SessionDump {
                 ))
             }
         };
+
         let with_ephemerals = format!("Sessions with Ephemerals ({}):\n", ephemerals.len());
         let ephemerals = ephemerals.into_iter().flat_map(|(session, paths)| {
             once(format!("{session}:\n")).chain(paths.into_iter().map(|path| format!("\t{path}\n")))
         });
+
         let sets = heading("Connections Sets", &connections);
         let connections = connections.into_iter().flat_map(|(second, group)| {
             once(expiry_heading(group.len(), second)).chain(group.into_iter().map(|connection| {
@@ -103,6 +110,7 @@ impl SessionDump {
                 format!("\tip: /{} sessionId: {session}\n", connection.address)
             }))
         });
+
         in_chunks(
             once("SessionTracker dump:\n".to_owned())
                 .chain(sessions)
@@ -129,6 +137,7 @@ impl SessionDump {
                 .collect(),
             Sessions::WithTimeouts(_) => serde_json::Map::new(),
         };
+
         let ephemerals: serde_json::Map<String, Value> = self
             .ephemerals
             .iter()
@@ -137,6 +146,7 @@ impl SessionDump {
                 (session.to_wire().to_string(), paths.into())
             })
             .collect();
+
         json!({ "expiry_time_to_session_ids": due, "session_id_to_ephemeral_paths": ephemerals })
     }
 }

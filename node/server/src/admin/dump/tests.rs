@@ -72,6 +72,7 @@ fn dump_as_json() {
         "expiry_time_to_session_ids": { "784111021000": [a, b] },
         "session_id_to_ephemeral_paths": ephemerals,
     });
+
     assert_eq!(dump(by_expiry()).json(), expected);
     assert_eq!(dump(Sessions::WithTimeouts(vec![])).json()["expiry_time_to_session_ids"], json!({}));
 }

@@ -1,4 +1,7 @@
 //! Parses four-letter words and chooses their answers.
+//!
+//! A four-letter word is a command, such as `ruok`, that is sent to the client port in place of the
+//! first frame. `serve` handles the connection, and `text` formats the answers.
 
 mod serve;
 pub(super) mod text;
@@ -16,9 +19,10 @@ use super::watch_listing::WatchFormat;
 /// A four-letter word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FourLetterWord {
-    /// Tells by which identity its AdminServer is recognised. ZooKeeper has no such word.
+    /// Prints the identity by which this member's AdminServer can be recognised. ZooKeeper has no
+    /// such word.
     Adid,
-    /// Tells the port of the AdminServer. ZooKeeper has no such word.
+    /// Prints the port of the AdminServer. ZooKeeper has no such word.
     Admn,
     /// Prints the configuration.
     Conf,
@@ -26,7 +30,7 @@ pub(crate) enum FourLetterWord {
     Cons,
     /// Resets the statistics of each connection.
     Crst,
-    /// Prints the bytes of the state and the log on disk.
+    /// Prints the size of the state and the log on disk.
     Dirs,
     /// Lists sessions, ephemeral znodes and connections.
     Dump,
@@ -42,13 +46,13 @@ pub(crate) enum FourLetterWord {
     InSync(SyncScope),
     /// Prints all metrics.
     Mntr,
-    /// Answers `imok` if the process runs.
+    /// Answers `imok` if the process is running.
     Ruok,
     /// Resets the statistics of the server.
     Srst,
     /// Prints version, statistics and mode.
     Srvr,
-    /// Prints the same with all connections.
+    /// Like `srvr`, but also lists all connections.
     Stat,
     /// Sets the trace mask to the eight bytes after the word.
     Stmk,
@@ -102,7 +106,8 @@ pub(crate) enum WordAnswer {
 }
 
 impl FourLetterWord {
-    /// Parses the first four bytes of a connection. Any other bytes are the length of a frame.
+    /// Parses the first four bytes of a connection. If they are not a word, they are the length of
+    /// a frame.
     pub(crate) fn from_bytes(bytes: [u8; 4]) -> Option<Self> {
         WORDS.into_iter().find(|(_, name)| name.as_bytes() == bytes).map(|(word, _)| word)
     }
@@ -113,13 +118,14 @@ impl FourLetterWord {
     }
 }
 
-/// The answer that does not depend on the state of the member; `None` if there is none. Every
-/// client may send words without authentication, so this must be cheap.
+/// Returns the answer if it does not depend on the member's state. Any client can send words
+/// without authentication, so this must be cheap.
 pub(crate) fn answer_at_once(word: FourLetterWord, allowed: &Whitelist) -> Option<String> {
     let name = word.name();
     if !allowed.allows(name) {
         return Some(format!("{name} is not executed because it is not in the whitelist.\n"));
     }
+
     (word == FourLetterWord::Ruok).then(|| "imok".to_owned())
 }
 
@@ -132,11 +138,8 @@ pub(crate) fn answer_word(word: FourLetterWord, report: &Report<'_>) -> WordAnsw
             let security = &report.config.admin_security;
             let scheme =
                 if security.requires_tls || security.requires_certificate { "https" } else { "http" };
-            report
-                .config
-                .admin
-                .as_ref()
-                .map_or("off\n".to_owned(), |it| format!("{scheme} {}\n", it.listen.port))
+            let admin = report.config.admin.as_ref();
+            admin.map_or("off\n".to_owned(), |admin| format!("{scheme} {}\n", admin.listen.port))
         }
         (FourLetterWord::Envi, _) => text::envi(report),
         (FourLetterWord::Gtmk, _) => report.trace_mask.to_string(),

@@ -31,7 +31,7 @@ impl WordHandler for FourLetterWords {
         let context = &self.0;
         let word = FourLetterWord::from_bytes(bytes)?;
         Some(Box::pin(async move {
-            // As in ZooKeeper, the operator's connection appears among the others meanwhile.
+            // As in ZooKeeper, this connection is listed with the others while it is open.
             let mut traffic = context.stats.add_connection(peer, consensus::wall());
             traffic.four_letter_word_received();
             let result = write_answer(context, word, &mut stream).await;
@@ -49,14 +49,17 @@ async fn write_answer(
     if let Some(text) = answer_at_once(word, &context.config.four_letter_words) {
         return stream.write_all(text.as_bytes()).await;
     }
+
     let mut answer = answer_word(word, &Report::collect(context));
     let mut _permit = None;
     if matches!(&answer, WordAnswer::Text(text) if text.len() > LISTING_CHUNK_BYTES) {
-        // It lists many connections, and each of them may ask for that and never read.
+        // The answer lists many connections, and every one of them could request it and never read.
+        // A permit bounds the number of such answers in memory.
         drop(answer);
         _permit = context.listing_permits.acquire().await.ok();
         answer = answer_word(word, &Report::collect(context));
     }
+
     let answer = match answer {
         WordAnswer::Text(text) => return stream.write_all(text.as_bytes()).await,
         WordAnswer::Action(action, text) => {
@@ -75,6 +78,7 @@ async fn write_answer(
         }
         answer @ (WordAnswer::Watching(_) | WordAnswer::Dump) => answer,
     };
+
     let listing = async {
         let chunks = stream_listing(context.clone(), move |context| match answer {
             WordAnswer::Watching(format) => WatchListing::of_replica(context).text(format),
@@ -92,14 +96,17 @@ async fn write_answer(
     }
 }
 
-/// `corral health` mentions a drain. It holds up no rolling restart, because the member still
-/// votes.
+/// Fails if the check for `scope` should report that this member is draining.
 ///
-/// It fails the readiness probe only after the last session has left. A load balancer then stops
-/// forwarding, and it may be a client's only way back, as the Service of a pod is.
+/// `corral health` always reports a drain. A rolling restart does not wait for one, because the
+/// member still votes. The readiness probe fails only after the last session has left: the load
+/// balancer then stops forwarding, and it may be a client's only way back, as with the Service of a
+/// pod.
 fn check_drain(context: &AdminState, scope: SyncScope) -> Result<(), String> {
     let drain = &context.drain;
-    let is_reported = || scope == SyncScope::Differences || scope == SyncScope::Own && !drain.has_sessions();
+    let is_reported =
+        || scope == SyncScope::Differences || (scope == SyncScope::Own && !drain.has_sessions());
+
     if drain.is_on() && !drain.is_suspended() && is_reported() {
         return Err("this member is draining, and accepts no new sessions".to_owned());
     }

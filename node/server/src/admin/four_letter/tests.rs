@@ -11,6 +11,7 @@ fn ask(word: &[u8; 4], report: &Report<'_>) -> String {
     if let Some(text) = answer_at_once(word, &Whitelist::parse("*")) {
         return text;
     }
+
     let answer = answer_word(word, report);
     let WordAnswer::Text(text) = answer else { panic!("{answer:?} is not a text") };
     text.replace(&version::long(), "3.9.5-corral-x.y.z, built on a day")
@@ -84,6 +85,7 @@ fn envi_of_a_follower() {
 fn short_words_end_without_a_line_break() {
     let config = ensemble();
     let serving = |serving| Report { serving, ..report(&config, Role::Follower) };
+
     assert_eq!(ask(b"ruok", &serving(Serving::No)), "imok");
     assert_eq!(ask(b"isro", &serving(Serving::No)), "null");
     assert_eq!(ask(b"isro", &serving(Serving::ReadOnly)), "ro");
@@ -95,12 +97,14 @@ fn short_words_end_without_a_line_break() {
 fn member_that_does_not_serve_rejects_words() {
     let config = ensemble();
     let report = Report { serving: Serving::No, ..report(&config, Role::Looking) };
+
     for word in [
         b"srvr", b"stat", b"mntr", b"conf", b"cons", b"crst", b"dirs", b"dump", b"srst", b"wchc", b"wchp",
         b"wchs",
     ] {
         assert_eq!(ask(word, &report), "This ZooKeeper instance is not currently serving requests\n");
     }
+
     assert_eq!(ask(b"hash", &report), "This ZooKeeper instance is not currently serving requests");
     assert_eq!(ask(b"gtmk", &report), "306");
     assert!(ask(b"envi", &report).starts_with("Environment:\nzookeeper.version=3.9.5-corral-"));
@@ -121,6 +125,7 @@ fn words_outside_the_whitelist_are_rejected() {
 fn watch_words_select_their_format() {
     let config = ensemble();
     let report = report(&config, Role::Follower);
+
     for (word, format) in
         [(b"wchc", WatchFormat::BySession), (b"wchp", WatchFormat::ByPath), (b"wchs", WatchFormat::Summary)]
     {
@@ -135,6 +140,7 @@ fn frame_lengths_are_no_words() {
         let bytes = name.as_bytes().try_into().expect("four letters");
         assert_eq!((FourLetterWord::from_bytes(bytes), word.name()), (Some(word), name));
     }
+
     // `lsnp` is only a command of the AdminServer.
     for length in [[0, 0, 0, 44], *b"GET ", *b"RUOK", *b"lsnp"] {
         assert_eq!(FourLetterWord::from_bytes(length), None);
@@ -151,6 +157,7 @@ fn reset_words_perform_their_action() {
     let config = ensemble();
     let report = report(&config, Role::Follower);
     let ask = |word| answer_word(word, &report);
+
     assert_eq!(
         ask(FourLetterWord::Crst),
         WordAnswer::Action(OperatorAction::ResetConnections, "Connection stats reset.\n")
@@ -159,6 +166,7 @@ fn reset_words_perform_their_action() {
         ask(FourLetterWord::Srst),
         WordAnswer::Action(OperatorAction::ResetStats, "Server stats reset.\n")
     );
+
     assert_eq!(ask(FourLetterWord::Stmk), WordAnswer::TraceMask);
     assert_eq!(ask(FourLetterWord::Dump), WordAnswer::Dump);
     assert_eq!(ask(FourLetterWord::Hash), WordAnswer::Text(String::new()));

@@ -1,7 +1,7 @@
 //! Writes the text answers of the four-letter words.
 //!
-//! Tools parse these texts. Names, order and separators are ZooKeeper's (`docs/protocol.md`,
-//! "Four-letter words").
+//! Tools parse this output, so the names, order and separators match ZooKeeper's
+//! (`docs/protocol.md`, "Four-letter words").
 use std::fmt::{Display, Write as _};
 
 use node_config::version;
@@ -13,7 +13,7 @@ use crate::admin::gauges::GaugeValue;
 use crate::admin::monitor::all_metrics;
 use crate::admin::report::{Latency, Report, last_min_max};
 
-/// ZooKeeper's value of a missing system property.
+/// What ZooKeeper prints for a missing system property.
 const MISSING_PROPERTY: &str = "<NA>";
 
 /// `isyn`: `in sync`, or why a rolling restart must wait.
@@ -29,7 +29,7 @@ pub(crate) fn srvr(report: &Report<'_>) -> String {
     format!("{}{}", header(report), statistics(report))
 }
 
-/// `stat`: the same with all connections.
+/// `stat`: like `srvr`, with all connections.
 pub(crate) fn stat(report: &Report<'_>) -> String {
     let mut clients = String::new();
     for connection in &report.connections {
@@ -46,6 +46,7 @@ pub(crate) fn cons(report: &Report<'_>) -> String {
             line(&mut text, format_args!("{})", connection_prefix(connection)));
             continue;
         };
+
         let [last, min, mean, max] = session.latency_ms;
         let cxid = session.last_cxid.map_or(String::new(), |cxid| format!(",lcxid={cxid:#x}"));
         line(
@@ -93,6 +94,7 @@ fn statistics(report: &Report<'_>) -> String {
     line(&mut text, format_args!("Zxid: {}", report.zxid));
     line(&mut text, format_args!("Mode: {}", report.mode()));
     line(&mut text, format_args!("Node count: {}", report.znode_count()));
+
     if report.is_leader() {
         let [last, min, max] = last_min_max(report.proposals);
         line(&mut text, format_args!("Proposal sizes last/min/max: {last}/{min}/{max}"));
@@ -104,11 +106,13 @@ fn statistics(report: &Report<'_>) -> String {
 pub(crate) fn mntr(report: &Report<'_>) -> String {
     let mut text = String::new();
     let mut put = |key: &str, value: &dyn Display| line(&mut text, format_args!("zk_{key}\t{value}"));
+
     put("version", &version::long());
     put("server_state", &report.mode());
     if let Some(state) = report.peer_state() {
         put("peer_state", &state);
     }
+
     for (name, value) in all_metrics(report) {
         put(&name, &value);
     }
@@ -120,6 +124,7 @@ pub(crate) fn conf(report: &Report<'_>) -> String {
     let config = report.config;
     let mut text = String::new();
     let mut put = |key: &str, value: &dyn Display| line(&mut text, format_args!("{key}={value}"));
+
     put("clientPort", &config.client_port());
     let secure = config.tls.as_ref().and_then(|tls| tls.listen.as_ref());
     put("secureClientPort", &secure.map_or(-1, |listen| i32::from(listen.port)));
@@ -133,16 +138,19 @@ pub(crate) fn conf(report: &Report<'_>) -> String {
     put("maxSessionTimeout", &config.session.timeout_max.as_millis());
     put("clientPortListenBacklog", &config.clients.backlog);
     put("serverId", &config.member);
+
     let Some(ensemble) = &config.ensemble else { return text };
     put("initLimit", &ensemble.init_limit);
     put("syncLimit", &ensemble.sync_limit);
     put("electionAlg", &3);
+
     let own = report.servers().get(&config.member);
     if let Some(own) = own {
         put("electionPort", &own.address().election_port);
         put("quorumPort", &own.address().peer_port);
     }
     put("peerType", &u8::from(own.is_some_and(|own| own.observer)));
+
     line(&mut text, "membership: ");
     for (id, server) in report.servers() {
         line(&mut text, format_args!("server.{id}={server}"));
@@ -160,16 +168,18 @@ pub(crate) fn envi(report: &Report<'_>) -> String {
     text
 }
 
-/// The same as key-value pairs, in ZooKeeper's order.
+/// The contents of `envi` as key-value pairs, in ZooKeeper's order.
 pub(crate) fn environment(report: &Report<'_>) -> Vec<(String, String)> {
     let host = &report.host;
     let mut all = vec![
         ("zookeeper.version".to_owned(), version::long()),
         ("host.name".to_owned(), host.host_name.clone()),
     ];
+
     for key in ["version", "vendor", "home", "class.path", "library.path", "io.tmpdir", "compiler"] {
         all.push((format!("java.{key}"), MISSING_PROPERTY.to_owned()));
     }
+
     for (key, value) in [
         ("os.name", &host.os_name),
         ("os.arch", &host.os_arch),
@@ -180,6 +190,7 @@ pub(crate) fn environment(report: &Report<'_>) -> Vec<(String, String)> {
     ] {
         all.push((key.to_owned(), value.clone()));
     }
+
     for (key, bytes) in [
         ("os.memory.free", host.memory_free_bytes),
         ("os.memory.max", host.memory_max_bytes),
@@ -187,10 +198,11 @@ pub(crate) fn environment(report: &Report<'_>) -> Vec<(String, String)> {
     ] {
         all.push((key.to_owned(), format!("{}MB", bytes >> 20)));
     }
+
     all
 }
 
-/// `dirs`: bytes of the state and the log on disk.
+/// `dirs`: the size of the state and the log on disk.
 pub(crate) fn dirs(report: &Report<'_>) -> String {
     format!("datadir_size: {}\nlogdir_size: {}\n", report.host.data_bytes, report.host.log_bytes)
 }

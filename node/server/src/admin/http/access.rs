@@ -15,11 +15,11 @@ use crate::admin::commands;
 use crate::admin::credentials::{Caller, CredentialCheck, check_credentials, claimed_user};
 use crate::admin::maintenance::audit_refused_task;
 
-/// Commands for probes and scrapers. They need neither a certificate nor a login, and all others
-/// may: a new command is protected by default.
+/// Commands for probes and scrapers, which never need a certificate or a login. Every other command
+/// may need both, so a new command is protected by default.
 const OPEN_COMMANDS: [&str; 5] = ["ruok", "is_read_only", "isro", "monitor", "mntr"];
 
-/// Passes on the requests that the configuration allows.
+/// Middleware that rejects the requests that the configuration does not allow.
 pub(super) async fn restrict(
     State(context): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
@@ -27,13 +27,17 @@ pub(super) async fn restrict(
     next: Next,
 ) -> Response {
     let Some(admin) = &context.config.admin else { return StatusCode::NOT_FOUND.into_response() };
+
     let uri = request.uri().clone();
     let command = uri.path().strip_prefix(&admin.commands_url).and_then(|rest| rest.strip_prefix('/'));
     let command = command.unwrap_or_default();
     let is_open = OPEN_COMMANDS.contains(&command) || uri.path() == "/metrics";
-    // A certificate proves the name. Other hosts use names that the member cannot know.
-    let checks_host =
-        !caller.uses_tls && (caller.is_local || !admin.serves_other_hosts || !admin.hosts.is_empty());
+
+    // With TLS, the certificate proves the host name. Remote callers may use names that this member
+    // cannot know.
+    let knows_host_names = caller.is_local || !admin.serves_other_hosts || !admin.hosts.is_empty();
+    let checks_host = !caller.uses_tls && knows_host_names;
+
     let failure = |rejection: Rejection| {
         if let Some(task) = commands::maintenance_task(command) {
             audit_refused_task(&context, task, uri.query().unwrap_or_default(), &caller);
@@ -41,8 +45,9 @@ pub(super) async fn restrict(
         rejection_response(command, &rejection)
     };
 
-    // The other commands reveal data, and by default need no login.
-    if !(caller.is_on_own_host || admin.serves_other_hosts || command == "ruok") {
+    // All commands but `ruok` reveal data, and by default they need no login.
+    let is_reachable = caller.is_on_own_host || admin.serves_other_hosts;
+    if !is_reachable && command != "ruok" {
         let reason = "other hosts may use only `ruok`, unless `admin.serverAddress` is set";
         return failure(Rejection::new(403, reason));
     }
@@ -51,7 +56,7 @@ pub(super) async fn restrict(
             "the request names another host; if this is a name of the member, add it to `corral.adminHosts`";
         return failure(Rejection::new(421, reason));
     }
-    // A link may lead to the list of commands.
+    // Other sites may link to the command index, but not to a command.
     if !is_open && !command.is_empty() && is_from_another_origin(request.headers()) {
         let reason = "a page of another site has sent this request; enter the address yourself";
         return failure(Rejection::new(403, reason));
@@ -62,7 +67,8 @@ pub(super) async fn restrict(
         Ok(()) => next.run(request).await,
         Err(rejection) => failure(rejection),
     };
-    // Some commands check the login themselves.
+
+    // Look at the response, because some commands check the login themselves.
     let is_rejected = matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
     if is_rejected && user.is_some() && context.rejected_login_log.allows(&caller.address) {
         tracing::warn!(

@@ -1,8 +1,8 @@
 //! Sends backups, and records when one was saved.
 //!
-//! The metrics show the age of the last saved backup. But a backup that was sent can still fail on
-//! the disk of its receiver. So `corral backup` makes two requests: it downloads with
-//! `saved=later`, and confirms with `saved=true`.
+//! The metrics show the age of the last saved backup, but a backup that was sent may still fail to
+//! reach the receiver's disk. So `corral backup` makes two requests: it downloads with
+//! `saved=later`, and then confirms with `saved=true`.
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -16,21 +16,21 @@ use super::json_response;
 use super::slots::{Slot, Stage};
 use crate::admin::{AdminState, commands};
 
-/// Tells the receiver whether this member awaits its confirmation.
+/// Tells the receiver whether this member expects a confirmation.
 const SAVED: HeaderName = HeaderName::from_static("corral_saved");
 
 /// What the caller of the command `snapshot` wants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BackupStep {
-    /// A backup that counts as saved when it is sent, as for tools that were made for ZooKeeper.
+    /// A backup that counts as saved once it is sent. Tools written for ZooKeeper request this.
     Download,
-    /// A backup that counts only after its confirmation.
+    /// A backup that counts as saved only after the caller confirms it.
     DownloadThenConfirm,
-    /// No backup: the caller has saved its download.
+    /// The confirmation that the caller has saved its download. No backup is sent.
     Confirm,
 }
 
-/// A request of the command `snapshot`, from a caller that may use it.
+/// A request for the `snapshot` command from an authorized caller.
 pub(super) struct BackupRequest {
     /// The name of the command in the answer.
     pub(super) name: &'static str,
@@ -118,7 +118,7 @@ fn failure(name: &str, error: &BackupError) -> Response {
     }
 }
 
-/// Returns whether the rate limit allows a backup now. If so, the backup counts as requested.
+/// Returns whether the rate limit allows a backup now, and if so counts this one against it.
 fn allows_backup(context: &AdminState) -> bool {
     let interval = context.config.admin.as_ref().map_or(Duration::ZERO, |admin| admin.backup_interval);
     let mut last = context.last_backup.lock();

@@ -1,8 +1,9 @@
-//! Keeps the pages of other sites from using the AdminServer through an operator's browser.
+//! Prevents other sites from using the AdminServer through an operator's browser.
 //!
-//! Such a page has two ways. It can send a request that it cannot read the answer to, which the
-//! browser marks with `Origin` or `Sec-Fetch-Site`. Or it can make its own name resolve to the
-//! member (DNS rebinding), and then only `Host` tells the request apart.
+//! There are two such attacks. In cross-site request forgery, a page sends a request whose answer
+//! it cannot read; the browser marks that request with `Origin` or `Sec-Fetch-Site`. In DNS
+//! rebinding, a page makes its own name resolve to the member, and only `Host` gives the request
+//! away.
 use std::net::IpAddr;
 
 use axum::Extension;
@@ -12,21 +13,23 @@ use node_config::Config;
 
 use crate::admin::credentials::Caller;
 
-/// Returns whether a browser has sent the request for a page of another origin.
+/// Returns whether a browser sent the request on behalf of a page from another origin.
 pub(super) fn is_from_another_origin(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     match (text("sec-fetch-site"), text("origin")) {
-        // This header stays true behind a proxy that rewrites `Host`.
+        // Prefer this header, which stays accurate behind a proxy that rewrites `Host`.
         (Some(site), _) => !matches!(site, "same-origin" | "none"),
         (None, Some(origin)) => origin.split_once("://").map(|(_, authority)| authority) != text("host"),
         (None, None) => false,
     }
 }
 
-/// Returns whether `Host` is an address or one of this member's names. Browsers always send it.
+/// Returns whether `Host` is an IP address or one of this member's names. A request without the
+/// header passes, because browsers always send it.
 pub(super) fn names_this_member(headers: &HeaderMap, config: &Config) -> bool {
     let Some(authority) = headers.get(header::HOST) else { return true };
     let host = without_port(authority.to_str().unwrap_or_default()).trim_end_matches('.');
+
     let system = rustix::system::uname();
     let members = config.consensus.members.get(&config.member);
     let server_line = members.or(config.consensus.observers.get(&config.member));
@@ -35,11 +38,12 @@ pub(super) fn names_this_member(headers: &HeaderMap, config: &Config) -> bool {
         .into_iter()
         .chain(server_line.map(|address| without_port(address)))
         .chain(configured.map(String::as_str));
+
     host.parse::<IpAddr>().is_ok() || names.any(|name| name.trim_end_matches('.').eq_ignore_ascii_case(host))
 }
 
-/// Tells browsers not to store an answer, run it, or show it in a frame, to stay with HTTPS, and
-/// how to log in.
+/// Adds the headers that forbid browsers to cache, execute or frame a response, that keep them on
+/// HTTPS, and that tell them how to log in.
 pub(super) async fn add_protective_headers(
     Extension(caller): Extension<Caller>,
     mut response: Response,
@@ -47,16 +51,19 @@ pub(super) async fn add_protective_headers(
     const POLICY: &str = "default-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'self'";
     let needs_login = response.status() == StatusCode::UNAUTHORIZED;
     let headers = response.headers_mut();
+
     if needs_login {
-        // A browser asks for a password only at `Basic`, and must not send it over a network in
-        // plain text.
+        // A browser prompts for a password only on a `Basic` challenge. Do not invite it to send
+        // one over the network in plain text.
         let is_private = caller.uses_tls || caller.is_local;
         let challenge = if is_private { r#"Basic realm="Corral", charset="UTF-8""# } else { "Corral" };
         headers.entry(header::WWW_AUTHENTICATE).or_insert(HeaderValue::from_static(challenge));
     }
+
     if caller.uses_tls {
         headers.insert(header::STRICT_TRANSPORT_SECURITY, HeaderValue::from_static("max-age=86400"));
     }
+
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));

@@ -1,4 +1,8 @@
-//! Routes the HTTP requests of the AdminServer and of the metrics.
+//! Routes the HTTP requests for the AdminServer and the metrics.
+//!
+//! `server` accepts connections, and `slots` limits their number. `access` and `browsers` decide
+//! who may make a request. Commands are dispatched in this file, and `console` serves all other
+//! paths.
 mod access;
 mod backup;
 mod browsers;
@@ -42,6 +46,7 @@ pub(crate) fn admin_routes(context: Arc<AdminState>, config: &AdminConfig) -> Ro
     let commands_url = &config.commands_url;
     let links = commands::links(commands_url);
     let index = get(async move || Html(links));
+
     Router::new()
         .route(commands_url, index.clone())
         .route(&format!("{commands_url}/"), index)
@@ -49,7 +54,7 @@ pub(crate) fn admin_routes(context: Arc<AdminState>, config: &AdminConfig) -> Ro
         .with_state(context.clone())
         .merge(metrics_routes(context.clone()))
         .layer(middleware::from_fn_with_state(context.clone(), access::restrict))
-        // As the fallback, so that no `admin.commandURL` can collide with its routes.
+        // The console is the fallback, so that no `admin.commandURL` can collide with its routes.
         .fallback(move |request: Request| console.serve(request))
         .layer(middleware::from_fn(answer_by_method))
         .layer(middleware::map_response(browsers::add_protective_headers))

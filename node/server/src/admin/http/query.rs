@@ -1,4 +1,6 @@
-//! Parses the query of a command. The commands for maintenance read their own parameters.
+//! Parses the query string of a command.
+//!
+//! Maintenance commands parse their own parameters.
 use super::backup::BackupStep;
 
 /// The parameters in the URL of a command.
@@ -11,7 +13,7 @@ pub(super) struct CommandQuery<'a> {
 }
 
 impl<'a> CommandQuery<'a> {
-    /// Nothing is decoded, because all values are numbers or plain words.
+    /// Does no percent-decoding, because all values are numbers or plain words.
     pub(super) fn parse(query: &'a str) -> Self {
         let parameter =
             |name: &str| query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));

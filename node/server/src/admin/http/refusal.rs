@@ -1,7 +1,8 @@
-//! Names why the AdminServer has refused a request, so that a command need not read the error text.
+//! Tells the command line why the AdminServer refused a request, in a machine-readable form.
 //!
-//! The reason travels in a header, because the bodies are ZooKeeper's. The commands of older builds
-//! ignore the header and search the text, so the phrases in this file must stay in the errors.
+//! The reason is sent in a header, because the bodies must match ZooKeeper's. Older builds of the
+//! command line ignore the header and search the error text instead, so the errors must keep the
+//! phrases that this file looks for.
 use axum::http::HeaderMap;
 use node_explain::Rejection;
 
@@ -21,7 +22,7 @@ pub enum RefusalReason {
 }
 
 impl RefusalReason {
-    /// Reads the reason of a response with this error text.
+    /// Reads the reason from a response's header, or else infers it from the `error` text.
     pub fn of_response(status: u16, headers: &HeaderMap, error: &str) -> Self {
         let Some(word) = headers.get(HEADER) else { return Self::of_text(status, error) };
 
@@ -48,7 +49,7 @@ impl RefusalReason {
         [(HEADER, self.word())]
     }
 
-    /// These words are permanent.
+    /// The value of the header. These strings must never change.
     const fn word(self) -> &'static str {
         match self {
             Self::LoginNeeded => "login_needed",

@@ -58,11 +58,12 @@ impl HttpServer {
         self.listener.local_addr()
     }
 
-    /// Accepts connections until `shutdown` is cancelled. Each runs in its own task in `tasks`.
+    /// Accepts connections until `shutdown` is cancelled, and spawns a task in `tasks` for each.
     pub(crate) async fn accept(mut self, tasks: TaskTracker, shutdown: CancellationToken) {
         let mut slots = Slots::new();
         let accept_log = LogLimiter::default();
         let handshake_log = LogLimiter::default();
+
         loop {
             let accepted = async {
                 let (stream, peer) = self.listener.accept().await?;
@@ -72,8 +73,8 @@ impl HttpServer {
                 None => return,
                 Some(Ok(accepted)) => accepted,
                 Some(Err(error)) => {
-                    // Usually the process has no free file descriptor. Closed connections release
-                    // some.
+                    // Usually the process has run out of file descriptors. Wait for connections to
+                    // close.
                     if accept_log.allows(&()) {
                         tracing::warn!(%error, "cannot accept an AdminServer connection");
                     }
@@ -81,6 +82,7 @@ impl HttpServer {
                     continue;
                 }
             };
+
             let routes = self.routes.clone();
             let tls = self.tls.clone();
             let handshake_log = handshake_log.clone();
@@ -108,8 +110,9 @@ async fn handshake(
 ) -> io::Result<(HttpStream, Caller)> {
     let own = stream.local_addr()?.ip().to_canonical();
     let is_local = LOCALHOST.contains(&own);
-    // Debian gives the name of a host the address 127.0.1.1.
-    let is_on_own_host = is_local || own == address || (own.is_loopback() && LOCALHOST.contains(&address));
+    // Debian maps the host's own name to 127.0.1.1.
+    let is_loopback_pair = own.is_loopback() && LOCALHOST.contains(&address);
+    let is_on_own_host = is_local || own == address || is_loopback_pair;
 
     let caller = Caller { address, is_local, is_on_own_host, uses_tls: false, subject: None };
     match tls {
@@ -122,8 +125,8 @@ async fn handshake(
     }
 }
 
-/// Answers one request. Each connection has only one, so the connection's time limit also bounds
-/// how long an answer stays in memory when the client reads slowly.
+/// Answers one request. There is no keep-alive, so the connection's time limit also bounds how long
+/// an answer stays in memory when the client reads slowly.
 async fn serve(stream: HttpStream, caller: Caller, routes: Router, slot: Slot, started: Instant) {
     let begin_answer = async |Extension(slot): Extension<Slot>, request: Request| {
         slot.enter(Stage::Answering);
@@ -131,11 +134,13 @@ async fn serve(stream: HttpStream, caller: Caller, routes: Router, slot: Slot, s
     };
     let routes = routes.layer(middleware::map_request(begin_answer));
     let service = TowerToHyperService::new(routes.layer(Extension(caller)).layer(Extension(slot.clone())));
+
     let connection = http1::Builder::new()
         .keep_alive(false)
         .max_buf_size(ADMIN_BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
+
     let limits = [
         (Stage::Waiting, ADMIN_HEAD_TIMEOUT),
         (Stage::Answering, ADMIN_REQUEST_TIMEOUT),

@@ -1,4 +1,7 @@
-//! Limits the number of HTTP connections, so that idle and slow ones cannot keep others out.
+//! Limits the number of HTTP connections, without letting idle or slow ones lock others out.
+//!
+//! Each connection occupies a slot. When all are taken, a new connection evicts the oldest one in
+//! the earliest [`Stage`], once that one is overdue. A backup is never evicted.
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -14,7 +17,7 @@ pub(super) struct Slots {
     open: Vec<Slot>,
 }
 
-/// The place of one connection. Clones share it.
+/// The slot of one connection. Clones share it.
 #[derive(Clone, Debug)]
 pub(super) struct Slot {
     since: Instant,
@@ -23,13 +26,13 @@ pub(super) struct Slot {
     pub(super) closed: CancellationToken,
 }
 
-/// How far a connection is. Those of the earliest stage are closed first.
+/// How far a connection has progressed. Connections in the earliest stage are evicted first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
-    /// The head of its request has not arrived.
+    /// The request head has not arrived yet.
     Waiting,
     Answering,
-    /// An authorized operator receives a backup.
+    /// An authorized operator is receiving a backup.
     Backup,
 }
 
@@ -38,8 +41,8 @@ impl Slots {
         Self { permits: Arc::new(Semaphore::new(ADMIN_CONNECTIONS_MAX)), open: Vec::new() }
     }
 
-    /// Waits for a free place, and makes one if it can. The place is free again when the permit is
-    /// dropped.
+    /// Waits for a free slot, evicting an overdue connection if necessary. Dropping the permit
+    /// frees the slot.
     pub(super) async fn take(&mut self, shutdown: &CancellationToken) -> (Slot, OwnedSemaphorePermit) {
         loop {
             self.open.retain(|slot| !slot.closed.is_cancelled());
@@ -49,6 +52,7 @@ impl Slots {
             {
                 slot.closed.cancel();
             }
+
             if let Ok(Ok(permit)) = timeout(ADMIN_IDLE_AFTER / 4, self.permits.clone().acquire_owned()).await
             {
                 let stage = Arc::new(Mutex::new(Stage::Waiting));
@@ -88,8 +92,10 @@ mod tests {
         let shutdown = CancellationToken::new();
         let closed = Arc::new(Mutex::new(Vec::new()));
         let stages = [Stage::Backup, Stage::Answering, Stage::Waiting, Stage::Waiting];
+
         for number in 0..ADMIN_CONNECTIONS_MAX + 3 {
-            let ((slot, permit), closed) = (slots.take(&shutdown).await, closed.clone());
+            let (slot, permit) = slots.take(&shutdown).await;
+            let closed = closed.clone();
             slot.enter(stages.get(number).copied().unwrap_or(Stage::Backup));
             tokio::spawn(async move {
                 slot.closed.cancelled().await;
@@ -97,6 +103,7 @@ mod tests {
                 drop(permit);
             });
         }
+
         assert_eq!(*closed.lock(), [2, 3, 1]);
         assert!(timeout(10 * ADMIN_SLOW_AFTER, slots.take(&shutdown)).await.is_err());
     }

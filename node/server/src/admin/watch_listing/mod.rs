@@ -4,8 +4,8 @@
 //! one-shot watch that has fired stays in the table until its client has confirmed the
 //! notification. Such watches are left out.
 //!
-//! The member of a session appears only where parsers of ZooKeeper's formats do not fail: in
-//! additional lines of `wchs`, and in additional keys of the JSON.
+//! Corral also reports the member of each session, but only where that cannot break a parser of
+//! ZooKeeper's formats: in extra lines of `wchs`, and in extra keys of the JSON.
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::iter::once;
@@ -16,11 +16,11 @@ use node_core::context::ServerContext;
 use proto::{MemberId, SessionId, ZnodePath, limits};
 use serde_json::{Value, json};
 
-/// The watches of all sessions. The table shares its paths with this list, which takes 16 bytes for
-/// each.
+/// The watches of all sessions. Paths are shared with the watch table, so each costs only 16 bytes
+/// here.
 #[derive(Debug, Default)]
 pub(crate) struct WatchListing {
-    /// Sessions with watches, in order of ids.
+    /// Sessions with watches, sorted by id.
     sessions: Vec<SessionWatches>,
 }
 
@@ -28,10 +28,10 @@ pub(crate) struct WatchListing {
 #[derive(Debug)]
 struct SessionWatches {
     session: SessionId,
-    /// The member that the client is connected to, or was last.
+    /// The member that the client is, or was last, connected to.
     member: MemberId,
     watches: usize,
-    /// Watched paths in order, without duplicates.
+    /// The watched paths, sorted and without duplicates.
     paths: Vec<ZnodePath>,
 }
 
@@ -46,14 +46,13 @@ pub(crate) enum WatchFormat {
     ByPath,
 }
 
-/// An answer that is generated while it is sent, because all watches of an ensemble take many
-/// bytes.
+/// An answer that is generated while it is sent, because a list of all watches can be very large.
 pub(crate) type Chunks = Box<dyn Iterator<Item = String> + Send>;
 
 impl WatchListing {
-    /// Collects the watches in several steps. `read_state` calls its argument with the state
-    /// machine while it holds the replica's lock, and releases the lock afterwards. The result is
-    /// therefore no snapshot, but contains every watch that exists during the whole time.
+    /// Collects the watches in several steps. `read_state` must take the replica's lock, call its
+    /// argument with the state machine, and release the lock. The result is therefore not a
+    /// snapshot, but it contains every watch that exists for the whole duration.
     ///
     /// Each step is bounded. The first copies the ids of all sessions, 8 bytes each. Every other
     /// step visits [`limits::LISTING_WATCHES_PER_LOCK_MAX`] watches and copies references to their
@@ -62,6 +61,7 @@ impl WatchListing {
         let mut sessions: Vec<SessionId> = Vec::new();
         read_state(&mut |machine| sessions.extend(machine.sessions().map(|session| session.id)));
         sessions.sort_unstable();
+
         let mut listing = Self::default();
         let mut rest = sessions.into_iter();
         // The current session, and the path after which to continue.
@@ -74,6 +74,7 @@ impl WatchListing {
                     let next =
                         next.or_else(|| rest.next().map(|session| (SessionWatches::new(session), None)));
                     let Some((mut watcher, after)) = next else { break };
+
                     // Looking up a session without watches counts too.
                     budget -= 1;
                     match watcher.visit(machine, after.as_ref(), &mut budget) {
@@ -91,9 +92,9 @@ impl WatchListing {
         Self::collect(|read| context.consensus.read(read))
     }
 
-    /// The text answers of `wchs`, `wchc` and `wchp`. `wchs` adds a line for each member after
-    /// ZooKeeper's lines. The other two have exactly ZooKeeper's format, because scripts take every
-    /// line for a session or a path.
+    /// The text answers of `wchs`, `wchc` and `wchp`. `wchs` appends a line for each member to
+    /// ZooKeeper's lines. The other two match ZooKeeper's format exactly, because scripts treat
+    /// every line as a session or a path.
     pub(crate) fn text(self, format: WatchFormat) -> Chunks {
         match format {
             WatchFormat::Summary => Box::new(once(self.summary_text())),
@@ -115,8 +116,8 @@ impl WatchListing {
         }
     }
 
-    /// The JSON answers of the AdminServer. As in ZooKeeper, session ids are decimal numbers. The
-    /// member of each session is added.
+    /// The JSON answers of the AdminServer. As in ZooKeeper, session ids are decimal numbers.
+    /// Corral adds the member of each session.
     pub(crate) fn json(self, command: &str, format: WatchFormat) -> Chunks {
         let head = format!("{{\n  \"command\": {},\n  \"error\": null,\n", Value::from(command));
         match format {
@@ -158,12 +159,14 @@ impl WatchListing {
     fn summary(&self) -> (usize, usize, usize, BTreeMap<MemberId, [usize; 2]>) {
         let paths: HashSet<&ZnodePath, foldhash::fast::RandomState> =
             self.sessions.iter().flat_map(|watcher| &watcher.paths).collect();
+
         let mut members: BTreeMap<MemberId, [usize; 2]> = BTreeMap::new();
         for watcher in &self.sessions {
             let [sessions, watches] = members.entry(watcher.member).or_default();
             *sessions += 1;
             *watches += watcher.watches;
         }
+
         (self.sessions.len(), paths.len(), members.values().map(|[_, watches]| watches).sum(), members)
     }
 
@@ -185,6 +188,7 @@ impl WatchListing {
                 (member.to_string(), json!({ "num_connections": sessions, "num_total_watches": watches }))
             })
             .collect();
+
         let answer = json!({
             "command": command,
             "error": null,
@@ -207,14 +211,15 @@ impl WatchListing {
         format!("  \"session_id_to_home_member\": {{{}\n  }},\n", members.join(","))
     }
 
-    /// All pairs of path and session in order of paths. Only the first pair of a path contains the
-    /// path.
+    /// All pairs of path and session, sorted by path. The path is `None` where it repeats the
+    /// previous one.
     fn by_path(self) -> impl Iterator<Item = (Option<ZnodePath>, SessionId)> + Send {
         let mut pairs: Vec<(ZnodePath, SessionId)> = Vec::new();
         for SessionWatches { session, paths, .. } in self.sessions {
             pairs.extend(paths.into_iter().map(|path| (path, session)));
         }
         pairs.sort_unstable();
+
         let mut last: Option<ZnodePath> = None;
         pairs.into_iter().map(move |(path, session)| {
             if last.as_ref() == Some(&path) {
@@ -231,9 +236,9 @@ impl SessionWatches {
         Self { session, member: MemberId::new(0), watches: 0, paths: Vec::new() }
     }
 
-    /// Adds the session's watches after `after`, or from the first one on. Stops when `budget` is
-    /// used up, but not before one path is complete. Returns the path after which to continue, if
-    /// watches are left.
+    /// Adds the session's watches that follow the path `after`, or all of them if it is `None`.
+    /// Stops when `budget` runs out, but always completes at least one path. If watches remain,
+    /// returns the path after which to continue.
     fn visit(
         &mut self,
         machine: &Machine,
@@ -242,19 +247,22 @@ impl SessionWatches {
     ) -> Option<ZnodePath> {
         let Some(session) = machine.session(self.session) else {
             // The session has ended since its id was copied.
-            (self.watches, self.paths) = (0, Vec::new());
+            self.watches = 0;
+            self.paths = Vec::new();
             return None;
         };
         self.member = session.connection.member;
+
         let mut last: Option<&ZnodePath> = None;
         for (path, watch) in machine.watches_of(self.session, after) {
-            // Watches of one path are adjacent and stay in one step.
+            // The watches of one path are adjacent, and are never split across steps.
             if last != Some(path) {
                 if *budget == 0 && last.is_some() {
                     return last.cloned();
                 }
                 last = Some(path);
             }
+
             *budget = budget.saturating_sub(1);
             if watch.fired.is_some() {
                 continue;
@@ -268,8 +276,8 @@ impl SessionWatches {
     }
 }
 
-/// A JSON object of lists: its opening text, its entries, and its end. Each entry after the first
-/// closes the list before it.
+/// Completes a JSON object of lists by appending the closing brackets to `open` and `entries`. The
+/// entries must close all lists but the last themselves.
 fn close_lists(
     open: impl Iterator<Item = String> + Send + 'static,
     entries: impl Iterator<Item = String> + Send + 'static,
@@ -279,7 +287,7 @@ fn close_lists(
     open.chain(entries).chain(once(end.to_owned()))
 }
 
-/// Joins lines to larger chunks, so that lines are not sent one by one.
+/// Joins lines into larger chunks, so that they are not sent one by one.
 pub(super) fn in_chunks(lines: impl Iterator<Item = String> + Send + 'static) -> Chunks {
     let mut lines = lines;
     Box::new(std::iter::from_fn(move || {

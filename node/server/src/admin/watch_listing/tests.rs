@@ -58,6 +58,7 @@ impl WatchedState {
         let changes = watches.iter().map(change).collect();
         let attachment = Attachment::new(1);
         let number = self.machine.session(session).map_or(1, |session| session.last_watch_update + 1);
+
         let outcome =
             self.apply(Action::UpdateWatches { session, attachment, number, changes, seen: Zxid::ZERO });
         assert!(matches!(outcome, Outcome::WatchesUpdated { rejected: 0, .. }), "{outcome:?}");
@@ -68,10 +69,12 @@ impl WatchedState {
         let acl = Some(vec![Acl::open()]);
         let create =
             Create { path: path.into(), data, acl, flags: 0, ttl: None, container: false, with_stat: false };
+
         let operation = Operation { op: OpCode::Create, write: Some(Write::Create(create)) };
         let attachment = Attachment::new(1);
         let seq = self.writes;
         self.writes = seq.next();
+
         let outcome =
             self.apply(Action::Write { session, attachment, seq, identities: Vec::new(), operation });
         assert!(matches!(outcome, Outcome::Answered { result: Ok(_), .. }), "{outcome:?}");
@@ -98,12 +101,15 @@ fn watched_state() -> WatchedState {
     let one = state.open(1);
     let two = state.open(2);
     let fired = state.open(2);
+
     state.watch(one, &[("/b", WatchKind::Exist), ("/a", WatchKind::Child), ("/a", WatchKind::Exist)]);
     state.watch(two, &[("/a", WatchKind::Recursive), ("/\"c\"", WatchKind::Persistent)]);
     state.watch(fired, &[("/gone", WatchKind::Exist)]);
+
     let moved = state.open(1);
     state.watch(moved, &[("/gone", WatchKind::Exist), ("/b", WatchKind::Data)]);
     state.attach(moved, 2);
+
     state.create(one, "/gone");
     state
 }
@@ -140,6 +146,7 @@ fn watch_commands_answer_json() {
 fn listings_without_watches_are_valid() {
     let mut state = WatchedState::new();
     state.open(1);
+
     assert_eq!(state.text(WatchFormat::Summary), "0 connections watching 0 paths\nTotal watches:0\n");
     assert_eq!(state.text(WatchFormat::BySession), "\n");
     assert_eq!(state.text(WatchFormat::ByPath), "\n");
@@ -162,11 +169,13 @@ fn each_lock_covers_a_limited_number_of_watches() {
     for _ in 0..limits::LISTING_WATCHES_PER_LOCK_MAX + 1 {
         state.open(1);
     }
+
     let locks = Cell::new(0);
     let listing = WatchListing::collect(|read| {
         locks.set(locks.get() + 1);
         read(&state.machine);
     });
+
     assert_eq!((listing.sessions.len(), listing.summary().2), (10, 10 * each));
     // One step for the ids, then steps for the watches and for the lookup of each session.
     let work = 10 * each + 10 + limits::LISTING_WATCHES_PER_LOCK_MAX + 1;
@@ -182,18 +191,22 @@ fn session_with_many_watches_takes_several_locks() {
     let watches: Vec<_> = paths.iter().map(|path| (path.as_str(), WatchKind::Persistent)).collect();
     state.watch(session, &watches);
     state.watch(session, &[("/many/0000", WatchKind::Child), ("/many/1023", WatchKind::Child)]);
+
     let state = RefCell::new(state);
     let locks = Cell::new(0);
     let listing = WatchListing::collect(|read| {
         read(&state.borrow().machine);
-        // Changes before the position do not affect where the next step continues.
+        // Watches added before the cursor do not affect where the next step continues.
         locks.set(locks.get() + 1);
         let path = format!("/a/{}", locks.get());
         state.borrow_mut().watch(session, &[(&path, WatchKind::Data)]);
     });
+
     assert_eq!(locks.get(), 1 + 4);
     let found = &listing.sessions[0];
-    assert!(paths.iter().all(|path| found.paths.iter().filter(|it| it.as_str() == path).count() == 1));
+    assert!(
+        paths.iter().all(|path| found.paths.iter().filter(|listed| listed.as_str() == path).count() == 1)
+    );
     // The first additional watch was set after the ids were copied and before the watches were.
     assert_eq!((found.paths.len(), found.watches), (paths.len() + 1, paths.len() + 2 + 1));
 }
@@ -205,13 +218,15 @@ fn sessions_that_end_meanwhile_are_left_out() {
     let ends = state.open(1);
     state.watch(stays, &[("/a", WatchKind::Data)]);
     state.watch(ends, &[("/a", WatchKind::Data)]);
+
     let state = RefCell::new(state);
     let listing = WatchListing::collect(|read| {
         read(&state.borrow().machine);
         let attachment = Attachment::new(1);
         state.borrow_mut().apply(Action::ExpireSession { session: ends, attachment });
     });
-    assert_eq!(listing.sessions.iter().map(|it| it.session).collect::<Vec<_>>(), [stays]);
+
+    assert_eq!(listing.sessions.iter().map(|watcher| watcher.session).collect::<Vec<_>>(), [stays]);
 }
 
 #[test]
@@ -221,6 +236,7 @@ fn listings_are_sent_in_chunks() {
     let long = "x".repeat(limits::LISTING_CHUNK_BYTES / 4);
     let paths: Vec<String> = (0..10).map(|n| format!("/{long}{n}")).collect();
     state.watch(session, &paths.iter().map(|path| (path.as_str(), WatchKind::Data)).collect::<Vec<_>>());
+
     let chunks: Vec<String> = state.listing().text(WatchFormat::BySession).collect();
     assert_eq!(chunks.len(), 3);
     assert!(chunks.iter().all(|chunk| chunk.len() < 2 * limits::LISTING_CHUNK_BYTES));

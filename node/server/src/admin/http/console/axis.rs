@@ -8,18 +8,18 @@ const VALUE_STEPS_MAX: f64 = 5.0;
 /// A time axis has at most this many steps, because more labels overlap on a phone.
 const TIME_STEPS_MAX: Millis = 5;
 
-/// Round distances between two times, in seconds.
+/// The intervals that a time axis may use, in seconds.
 const TIME_STEPS: [Millis; 11] = [2, 5, 10, 15, 30, 60, 120, 180, 300, 600, 900];
 
 /// A mark on an axis.
 pub(super) struct Tick {
-    /// Its distance from the start of the axis, in percent.
+    /// The distance from the start of the axis, in percent.
     pub(super) position: f64,
     pub(super) label: String,
 }
 
-/// The ticks from 0 to the first one that is at least `highest`, and the value of that one. `cell`
-/// gives a value its unit.
+/// Returns the ticks from 0 up to the first one at or above `highest`, and the value of that top
+/// tick. `cell` determines the unit.
 pub(super) fn values(highest: f32, cell: fn(f32) -> Cell) -> (Vec<Tick>, f32) {
     let units: &[(f64, &str)] = match cell(0.0) {
         Cell::Bytes(_) => &[(1.0, " B"), (1_024.0, " KiB"), (1_048_576.0, " MiB"), (1_073_741_824.0, " GiB")],
@@ -27,14 +27,17 @@ pub(super) fn values(highest: f32, cell: fn(f32) -> Cell) -> (Vec<Tick>, f32) {
         Cell::Rate(_) => &[(1.0, "/s"), (1e3, "k/s"), (1e6, "M/s")],
         _ => &[(1.0, ""), (1e3, "k"), (1e6, "M")],
     };
+
     // Counts have no fractions, and a plot without values still needs an axis.
     let highest = f64::from(highest).max(VALUE_STEPS_MAX);
     let (size, unit) = units.iter().rfind(|(size, _)| highest >= *size).unwrap_or(&units[0]);
+
     let shortest = highest / size / VALUE_STEPS_MAX;
     let power = 10_f64.powf(shortest.log10().floor());
     let round = [1.0, 2.0, 5.0].map(|factor| factor * power).into_iter().find(|step| *step >= shortest);
     let step = round.unwrap_or(10.0 * power);
     let steps = (highest / size / step).ceil();
+
     let ticks = (0..=steps as u8).map(f64::from).map(|at| Tick {
         position: at / steps * 100.0,
         label: if at == 0.0 { "0".to_owned() } else { format!("{}{unit}", (at * step) as f32) },
@@ -42,11 +45,13 @@ pub(super) fn values(highest: f32, cell: fn(f32) -> Cell) -> (Vec<Tick>, f32) {
     (ticks.collect(), (steps * step * size) as f32)
 }
 
-/// The round times from `first` to `last`. Labels have seconds only if the times differ in them.
+/// Returns ticks at round times from `first` to `last`. Labels show seconds only if the ticks are
+/// less than a minute apart.
 pub(super) fn times(first: Millis, last: Millis) -> Vec<Tick> {
     let span = (last - first).max(1);
     let step = TIME_STEPS.iter().map(|seconds| seconds * 1_000).find(|step| span / step < TIME_STEPS_MAX);
     let step = step.unwrap_or(span);
+
     let digits = if step < 60_000 { "00:00:00" } else { "00:00" }.len();
     let ticks = ((first + step - 1) / step..=last / step).map(|at| Tick {
         position: (at * step - first) as f64 / span as f64 * 100.0,
@@ -71,7 +76,8 @@ mod tests {
     #[test]
     fn values_are_round_in_their_unit_and_cover_the_highest() {
         let [rate, micros, bytes, count]: [fn(f32) -> Cell; 4] =
-            [Cell::Rate, Cell::Micros, |it| Cell::Bytes(it as u64), |it| Cell::Count(it as i64)];
+            [Cell::Rate, Cell::Micros, |value| Cell::Bytes(value as u64), |value| Cell::Count(value as i64)];
+
         for (highest, cell, expected, top) in [
             (0.0, rate, "0, 1/s, 2/s, 3/s, 4/s, 5/s", 5.0),
             (71_000.0, rate, "0, 20k/s, 40k/s, 60k/s, 80k/s", 8e4),

@@ -1,6 +1,6 @@
 // @ts-check
-// Loads the view that the URL's fragment names, refreshes it, and sends its forms. The member
-// writes all HTML.
+// Loads the view named by the URL's fragment, refreshes it, and submits its forms. All HTML is
+// rendered by the member.
 import { showCursor } from "./cursor.js";
 import { arrangeTables, fitTables, forgetLayouts, forgetOrders } from "./table.js";
 import { loadTree, selectInTree } from "./tree.js";
@@ -16,12 +16,12 @@ let loginName = "";
 let shownView = "";
 let newestRequest = 0;
 let isLoading = false;
-// Whether the view may be loaded again. The result of a change must stay, and so must a preview.
+// Whether the view may be refreshed. The result of a change and a preview must stay on screen.
 let isLive = true;
 
 const route = () => location.hash.slice(1) || "ensemble";
 
-// A form that is in use must keep its text, and the version that it replaces.
+// A refresh must not touch a form in use: it would lose its text and the version that it replaces.
 function isInUse() {
   return main.querySelector("form[data-edited], form:focus-within") || !getSelection()?.isCollapsed;
 }
@@ -33,11 +33,13 @@ async function load(isRefresh) {
   try {
     const [{ status, content }] = await Promise.all([request(route()), loadTree()]);
     if (number !== newestRequest || (isRefresh && (status === 429 || isInUse()))) return;
+
     if (!isRefresh) forgetLayouts();
     arrangeTables(content);
     if (isRefresh) update(main, content);
     else main.replaceChildren(content);
     fitTables();
+
     const { costly, certificate } = main.querySelector("footer")?.dataset ?? {};
     isLive = costly === undefined && !route().startsWith("preview") && ![400, 401, 403].includes(status);
     user.textContent = loginName || certificate || "Log in";
@@ -59,7 +61,7 @@ function report(consequence, error) {
   notice.textContent = `${consequence} ${error instanceof Error ? error.message : error}`;
 }
 
-/** The entry of the navigation for routes that begin with another word. */
+/** The navigation entry for each route that does not begin with the name of its entry. */
 const VIEW_OF = {
   "explain/lock": "locks",
   "explain/session": "sessions",
@@ -81,8 +83,10 @@ async function navigate() {
   for (const link of document.querySelectorAll("nav a")) {
     link.ariaCurrent = view(link.getAttribute("href") ?? "") === `#${current}` ? "page" : null;
   }
+
   const parameters = new URLSearchParams(route().replace(/^[^?]*/, ""));
   selectInTree(current === "znode" ? parameters.get("path") ?? parameters.get("q") : null);
+
   if (current !== shownView) forgetOrders();
   shownView = current;
   isLive = true;
@@ -90,8 +94,8 @@ async function navigate() {
   recoverFocus();
 }
 
-// The focus is lost when its element is replaced. It then goes to the editor if one has opened, and
-// otherwise Tab continues at the start of the new view.
+// Focus is lost when its element is replaced. Move it to the editor if one has opened, and otherwise
+// to the start of the new view, so that Tab continues from there.
 function recoverFocus() {
   if (document.activeElement !== document.body) return;
   const editor = main.querySelector("form:has(textarea) :is(input, textarea)");
@@ -108,11 +112,13 @@ async function submit(form) {
   const parameters = new URLSearchParams(query);
   for (const { name, value } of form.querySelectorAll("input")) if (value) parameters.set(name, value);
   const target = `${path}?${parameters}`;
+
   if (method === "GET") {
     if (route() === target) navigate();
     else location.hash = target;
     return;
   }
+
   try {
     const { status, content } = await request(target, method, form.querySelector("textarea")?.value);
     newestRequest++;
@@ -134,6 +140,7 @@ function logIn() {
   loginName = name.value;
   setLogin(loginName, password.value);
   password.value = "";
+
   user.click();
   user.focus();
   navigate();

@@ -4,7 +4,7 @@
 // The position of the cursor, from 0 (oldest values) to 1 (newest values).
 let position = 1;
 
-/** Draws the cursor. Each answer of the member has it at the newest values. */
+/** Draws the cursor. Call it after each refresh: the member renders it at the newest values. */
 export function showCursor() {
   for (const line of document.querySelectorAll(".cursor")) {
     for (const end of ["x1", "x2"]) line.setAttribute(end, String(position * 100));

@@ -1,4 +1,6 @@
-//! Writes an answer as a fragment of HTML. `maud` escapes all text, and nothing here bypasses that.
+//! Renders an answer as an HTML fragment.
+//!
+//! `maud` escapes all text, and nothing here bypasses that.
 use maud::{Markup, html};
 use node_explain::Rejection;
 use node_explain::answer::{Answer, Block, Cell, Conclusion, Form, Link, Panel, Tile, Tone};
@@ -10,17 +12,18 @@ use super::plot::{plots, sparkline};
 use super::table::table;
 use super::tree::tree;
 
-/// The view of an answer. `certificate` is the subject of the caller's certificate.
+/// Renders an answer. `certificate` is the subject of the caller's certificate.
 pub(super) fn answer(answer: &Answer, certificate: Option<&str>) -> Markup {
     let source = &answer.source;
     let has_headline = answer.conclusion.as_ref().is_some_and(|found| found.headline.is_some());
     let command = shlex::try_join(answer.command.iter().map(String::as_str)).unwrap_or_default();
+
     html! {
         h1 { @match &answer.path {
             Some(path) => (breadcrumbs(path)),
             None => (visible(&answer.title)),
         } }
-        // A part that comes and goes has a container that stays, so that a refresh keeps the focus.
+        // Optional parts sit in permanent containers, so that a refresh keeps the focus.
         div { @if let Some(old) = source.old_state.filter(|_| !has_headline) { p.stale role="alert" { (old) } } }
         div.controls { @for control in &answer.controls { (block(control)) } }
         div { @if let Some(found) = &answer.conclusion { (conclusion(found)) } }
@@ -46,7 +49,7 @@ pub(super) fn answer(answer: &Answer, certificate: Option<&str>) -> Markup {
     }
 }
 
-/// The view of a rejection.
+/// Renders a rejection.
 pub(super) fn rejection(rejection: &Rejection) -> Markup {
     let title = match rejection.status {
         400 => "Invalid request",
@@ -54,13 +57,14 @@ pub(super) fn rejection(rejection: &Rejection) -> Markup {
         404 => "Not found",
         _ => "Request failed",
     };
+
     html! {
         h1 { (title) }
         section.conclusion.bad role="alert" { p.sentence { (prose(&rejection.text)) } }
     }
 }
 
-/// A path in which each ancestor leads to its znode.
+/// Renders a path in which each ancestor links to its znode.
 fn breadcrumbs(path: &ZnodePath) -> Markup {
     let to = |path: &str| Link::to("znode").with("path", path);
     let mut parents: Vec<&str> = ancestors(path).filter(|parent| *parent != "/").collect();
@@ -74,7 +78,7 @@ fn breadcrumbs(path: &ZnodePath) -> Markup {
 }
 
 fn conclusion(Conclusion { verdict, tone, headline, text, evidence, advice }: &Conclusion) -> Markup {
-    // The headline or the label says it already.
+    // Drop the prefix that the headline or the label already shows.
     let text = text.strip_prefix(&format!("{}: ", headline.unwrap_or("Unknown"))).unwrap_or(text);
     html! {
         section class={ "conclusion " (class(*tone)) } {
@@ -102,7 +106,7 @@ fn conclusion(Conclusion { verdict, tone, headline, text, evidence, advice }: &C
     }
 }
 
-/// Text that has commands and keys between backticks.
+/// Renders text, with the parts between backticks as code.
 fn prose(text: &str) -> Markup {
     html! { @for (at, part) in visible(text).split('`').enumerate() {
         @if at % 2 == 1 { code { (part) } } @else { (part) }
@@ -149,11 +153,11 @@ fn panel(Panel { name, controls, blocks }: &Panel) -> Markup {
 }
 
 fn code(text: &str) -> Markup {
-    // A parser drops the first line feed.
+    // HTML parsers drop the first line feed of a `pre` element.
     html! { pre tabindex="0" { "\n" (visible_lines(text)) } }
 }
 
-/// A value, with its link or its colour.
+/// Renders a value, with its link or colour.
 pub(super) fn cell(cell: &Cell) -> Markup {
     html! { @match (cell, cell.link()) {
         (Cell::State(text, tone), _) => span class={ "state " (class(*tone)) } { (text) },
@@ -168,7 +172,7 @@ fn form(Form { method, target, fields, button }: &Form) -> Markup {
         form data-method=(method) data-target=(target.url()) {
             @for (name, text, value) in fields {
                 label.wide[*name == "data"] { (text)
-                    // A parser drops the first line feed of a text area.
+                    // HTML parsers drop the first line feed of a text area.
                     @if *name == "data" { textarea name=(name) rows="16" spellcheck="false" { "\n" (value) } }
                     @else { input name=(name) value=(value) autocomplete="off" spellcheck="false"; }
                 }

@@ -1,11 +1,11 @@
-//! Serves the console: its static files below `/console/`, and answers below `/api/v1/`.
+//! Serves the web console: its static files under `/console/`, and its API under `/api/v1/`.
 //!
-//! The page is one static file. Its script loads each view as a fragment of HTML from the route
-//! that also gives JSON and plain text, by the `Accept` header.
+//! The page is one static file, whose script loads each view as an HTML fragment. The same routes
+//! also return JSON or plain text, depending on the `Accept` header.
 //!
-//! The script sends an `Authorization` header, which pages of other sites cannot add, and there are
-//! no cookies. So every route with data requires that header. A client certificate does not replace
-//! it, because a browser presents the certificate for the requests of every site.
+//! There are no cookies. Instead, every route that returns data requires an `Authorization` header,
+//! which the script sends and pages of other sites cannot add. A client certificate is no
+//! substitute, because a browser presents it no matter which site made the request.
 
 mod axis;
 mod html;
@@ -31,13 +31,13 @@ use super::browsers::{is_from_another_origin, names_this_member};
 use crate::admin::AdminState;
 use crate::admin::credentials::{Caller, CredentialCheck, authorize, claimed_user};
 
-/// Marks the responses of these routes. Its value is the verdict, if there is one.
+/// Marks a response as coming from the console's routes. The value is the verdict, if any.
 const VERDICT: HeaderName = HeaderName::from_static("corral-verdict");
 
-/// Marks an answer from a state that may be old. Its value is the last zxid of that state.
+/// Marks an answer that is based on possibly stale state. The value is that state's last zxid.
 const OLD_STATE: HeaderName = HeaderName::from_static("corral-old-state");
 
-/// The style sheets as one file, because each file costs a connection.
+/// All style sheets in one file, because each request needs its own connection.
 const STYLE: &str = concat!(
     include_str!("console.css"),
     include_str!("overview.css"),
@@ -65,7 +65,7 @@ pub(super) struct Console {
     permits: Arc<Semaphore>,
 }
 
-/// The form of a response.
+/// The format of a response.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Format {
     Json,
@@ -78,19 +78,22 @@ impl Console {
         Self { context, permits: Arc::new(Semaphore::new(CONSOLE_REQUESTS_MAX)) }
     }
 
-    /// Answers a request that is neither a command nor one for the metrics.
+    /// Serves every request that is not for a command or the metrics.
     pub(super) async fn serve(self, request: Request) -> Response {
         let Some(caller) = request.extensions().get::<Caller>().cloned() else {
             return StatusCode::INTERNAL_SERVER_ERROR.into_response();
         };
+
         let path = request.uri().path().to_owned();
         let reachable = self.check_reachable(request.headers(), &caller);
         let Some(route) = path.strip_prefix("/api/v1/") else { return self.file(&path, reachable) };
+
         let format = match request.headers().get(header::ACCEPT).map(HeaderValue::as_bytes) {
             Some(accepted) if accepted.starts_with(b"text/html") => Format::Html,
             Some(accepted) if accepted.starts_with(b"text/plain") => Format::Text,
             _ => Format::Json,
         };
+
         let answer = match reachable {
             Ok(()) => self.answer(route, request, &caller, format).await,
             Err(rejection) => Err(rejection),
@@ -103,6 +106,7 @@ impl Console {
         if file.is_none() && !matches!(path, "/" | "/console") {
             return StatusCode::NOT_FOUND.into_response();
         }
+
         match (reachable.and_then(|()| self.check_on()), file) {
             (Err(rejection), _) => respond(Err(rejection), Format::Text, None),
             (Ok(()), Some((_, kind, content))) => ([(header::CONTENT_TYPE, *kind)], *content).into_response(),
@@ -120,12 +124,15 @@ impl Console {
         let is_read = request.method() == Method::GET;
         let viewer = self.viewer(request.headers(), caller, is_read && node_explain::is_overview(route))?;
         let viewer = Viewer { wants_details: format != Format::Text, ..viewer };
+
         let busy = |_| Rejection::new(429, "This member is busy with other queries. Try again.");
         let permit = self.permits.clone().try_acquire_owned().map_err(busy)?;
+
         let given = Parameters::parse(request.uri().query().unwrap_or_default());
         if !is_read {
             return write::perform(self, route, &given, request, caller, &viewer).await;
         }
+
         let context = self.context.clone();
         let route = route.to_owned();
         let answer = tokio::task::spawn_blocking(move || {
@@ -139,32 +146,34 @@ impl Console {
         answer.await.map_err(|_| Rejection::new(503, "This member is stopping."))?
     }
 
-    /// The rules of the AdminServer's commands, but `Host` is checked for all callers.
+    /// Applies the same rules as for the AdminServer's commands, except that `Host` is checked for
+    /// all callers.
     fn check_reachable(&self, headers: &HeaderMap, caller: &Caller) -> Result<(), Rejection> {
         let config = &self.context.config;
         let security = &config.admin_security;
-        Err(
-            if !caller.is_on_own_host && !config.admin.as_ref().is_some_and(|admin| admin.serves_other_hosts)
-            {
-                Rejection::new(
-                    403,
-                    "The AdminServer accepts only local requests. Run the command on the member's host. If you \
-                     open it with `admin.serverAddress`, also set `corral.adminLoginRequired=true`, or \
-                     anyone may be able to download a backup.",
-                )
-            } else if !caller.uses_tls && !names_this_member(headers, config) {
-                Rejection::new(
-                    421,
-                    "The request names another host. If this is a name of the member, add it to `corral.adminHosts`.",
-                )
-            } else if security.requires_tls && !caller.uses_tls {
-                Rejection::invalid("HTTPS is required.")
-            } else if security.requires_certificate && caller.subject.is_none() {
-                Rejection::new(403, "A client certificate is required.")
-            } else {
-                return Ok(());
-            },
-        )
+        let serves_other_hosts = config.admin.as_ref().is_some_and(|admin| admin.serves_other_hosts);
+
+        if !caller.is_on_own_host && !serves_other_hosts {
+            return Err(Rejection::new(
+                403,
+                "The AdminServer accepts only local requests. Run the command on the member's host. If you \
+                 open it with `admin.serverAddress`, also set `corral.adminLoginRequired=true`, or \
+                 anyone may be able to download a backup.",
+            ));
+        }
+        if !caller.uses_tls && !names_this_member(headers, config) {
+            return Err(Rejection::new(
+                421,
+                "The request names another host. If this is a name of the member, add it to `corral.adminHosts`.",
+            ));
+        }
+        if security.requires_tls && !caller.uses_tls {
+            return Err(Rejection::invalid("HTTPS is required."));
+        }
+        if security.requires_certificate && caller.subject.is_none() {
+            return Err(Rejection::new(403, "A client certificate is required."));
+        }
+        Ok(())
     }
 
     fn access(&self) -> ConsoleAccess {
@@ -176,13 +185,14 @@ impl Console {
         if self.access() == ConsoleAccess::Off { Err(Rejection::new(403, text)) } else { Ok(()) }
     }
 
-    /// Decides what a caller may do. An operator needs what a backup needs.
+    /// Decides what a caller may do. Operator access needs the same permissions as a backup.
     fn viewer(&self, headers: &HeaderMap, caller: &Caller, is_overview: bool) -> Result<Viewer, Rejection> {
         let context = &self.context;
         if is_from_another_origin(headers) {
             return Err(Rejection::new(403, "A page of another site has sent this request."));
         }
-        let nobody = Viewer {
+
+        let anonymous = Viewer {
             address: Default::default(),
             identities: Vec::new(),
             is_operator: false,
@@ -190,12 +200,13 @@ impl Console {
             is_writer: false,
         };
         let is_open = is_overview && !context.config.admin_security.requires_login;
+
         match authorize(context, headers, caller) {
             Err(CredentialCheck::Missing) => Err(Rejection::new(
                 401,
                 "Send the header `Authorization: ip`, or `Authorization: digest USER:PASSWORD`.",
             )),
-            Ok(_) if is_overview && self.access() == ConsoleAccess::Off => Ok(nobody),
+            Ok(_) if is_overview && self.access() == ConsoleAccess::Off => Ok(anonymous),
             Ok((address, mut identities)) => {
                 self.check_on()?;
                 identities.extend(auth::initial_identities(&context.config.auth));
@@ -204,10 +215,10 @@ impl Console {
                     identities,
                     is_operator: true,
                     is_writer: self.access() == ConsoleAccess::Write,
-                    ..nobody
+                    ..anonymous
                 })
             }
-            Err(_) if is_open => Ok(nobody),
+            Err(_) if is_open => Ok(anonymous),
             Err(check) => {
                 if context.rejected_login_log.allows(&caller.address) {
                     tracing::warn!(
@@ -215,6 +226,7 @@ impl Console {
                         "AdminServer login rejected; further ones from this address are not logged for a minute"
                     );
                 }
+
                 let needed = if context.config.admin_security.requires_login {
                     "an administrator"
                 } else {
@@ -224,6 +236,7 @@ impl Console {
                 let is_certificate = |user: &String| caller.subject.is_some() && user.starts_with("x509:");
                 let who = claimed_user(headers, caller).filter(is_certificate);
                 let who = who.map(|user| format!(" `{user}` is not one.")).unwrap_or_default();
+
                 Err(Rejection::login_needed(
                     if check == CredentialCheck::Invalid { 401 } else { 403 },
                     format!("Log in as {needed}.{who}"),
@@ -235,11 +248,14 @@ impl Console {
 
 fn respond(answer: Result<Answer, Rejection>, format: Format, certificate: Option<&str>) -> Response {
     let (status, verdict) = match &answer {
-        Ok(answer) => (StatusCode::OK, answer.conclusion.as_ref().map_or("none", |it| it.verdict)),
+        Ok(answer) => {
+            (StatusCode::OK, answer.conclusion.as_ref().map_or("none", |conclusion| conclusion.verdict))
+        }
         Err(rejection) => (StatusCode::from_u16(rejection.status).unwrap_or(StatusCode::BAD_REQUEST), "none"),
     };
-    let source = answer.as_ref().ok().map(|it| &it.source).filter(|it| it.old_state.is_some());
-    let old_state = source.map(|it| [(OLD_STATE, it.zxid.get().to_string())]);
+    let source =
+        answer.as_ref().ok().map(|answer| &answer.source).filter(|source| source.old_state.is_some());
+    let old_state = source.map(|source| [(OLD_STATE, source.zxid.get().to_string())]);
     let refusal = answer.as_ref().err().map(|rejection| RefusalReason::of_rejection(rejection).header());
 
     let json = |value: serde_json::Value| format::visible_json(&format!("{value:#}\n"));
@@ -259,7 +275,9 @@ fn respond(answer: Result<Answer, Rejection>, format: Format, certificate: Optio
             ("text/html; charset=utf-8", html::rejection(&rejection).into_string())
         }
     };
-    // With the challenge `Basic`, a browser would ask for a password beside the page's own form.
+
+    // A `Basic` challenge would make the browser prompt for a password on top of the page's own
+    // form.
     let challenge = (status == StatusCode::UNAUTHORIZED).then_some([(header::WWW_AUTHENTICATE, "Corral")]);
     (status, [(header::CONTENT_TYPE, kind), (VERDICT, verdict)], challenge, old_state, refusal, body)
         .into_response()

@@ -1,4 +1,6 @@
-//! Draws plots as SVG. The style sheet has their colours, so they follow the theme.
+//! Draws plots as SVG.
+//!
+//! The colours come from the style sheet, so that they follow the theme.
 use maud::{Markup, html};
 use node_explain::answer::{Cell, Plot, Plots};
 use node_explain::format::label;
@@ -8,7 +10,7 @@ use super::axis::{self, Tick};
 /// The number of line colours in the style sheet.
 const COLOURS: usize = 5;
 
-/// All plots of an answer. The attributes `data-values` have the texts that the cursor shows.
+/// Draws all plots of an answer. The `data-values` attributes hold the labels for the cursor.
 pub(super) fn plots(all: &Plots) -> Markup {
     let times: Vec<String> = all.times.iter().copied().map(axis::clock).collect();
     let first = all.times.first().copied().unwrap_or_default();
@@ -19,6 +21,7 @@ pub(super) fn plots(all: &Plots) -> Markup {
         .map(|time| (time - first) as f32 / (last - first).max(1) as f32 * 100.0)
         .collect();
     let time_ticks = axis::times(first, last);
+
     html! {
         p.caveat {
             "Values at " span data-values=(times.join("|")) { (times.last().map_or("", String::as_str)) }
@@ -33,8 +36,10 @@ fn plot(Plot { name, cell, lines }: &Plot, times: &[Tick], elections: &[f32]) ->
         lines.iter().flat_map(|(_, values)| values.iter().flatten()).fold(0.0, |max, value| value.max(max));
     let (levels, top) = axis::values(highest, *cell);
     let percent = |position: f64| format!("{position:.1}%");
-    let texts =
-        |values: &[Option<f32>]| Vec::from_iter(values.iter().map(|it| Cell::from(it.map(cell)).to_string()));
+    let texts = |values: &[Option<f32>]| {
+        Vec::from_iter(values.iter().map(|value| Cell::from(value.map(cell)).to_string()))
+    };
+
     html! { figure {
         figcaption { (label(name)) small { "highest " (cell(highest)) } }
         svg.plot role="img" aria-label=(label(name)) {
@@ -62,7 +67,7 @@ fn plot(Plot { name, cell, lines }: &Plot, times: &[Tick], elections: &[f32]) ->
     } }
 }
 
-/// A small plot without axes, which leads to the large ones.
+/// Draws a small plot without axes, which links to the full plots.
 pub(super) fn sparkline(name: &str, values: &[Option<f32>]) -> Markup {
     let top = values.iter().flatten().fold(1.0, |max, value| value.max(max));
     html! { a href="#series" aria-label={ (label(name)) " in the last 5 minutes" } title="Last 5 minutes" {
@@ -70,7 +75,8 @@ pub(super) fn sparkline(name: &str, values: &[Option<f32>]) -> Markup {
     } }
 }
 
-/// A line with gaps where values are missing. A single value between gaps is a dot.
+/// Returns the SVG path of a line, with gaps where values are missing. An isolated value becomes a
+/// dot.
 fn path(values: &[Option<f32>], top: f32) -> String {
     let step = 100.0 / values.len().saturating_sub(1).max(1) as f32;
     let point = |(at, value): (usize, &Option<f32>)| {

@@ -18,7 +18,7 @@ const collator = new Intl.Collator("en", { numeric: true });
 /** @param {ParentNode} view */
 const tablesOf = (view) => /** @type {NodeListOf<HTMLElement>} */ (view.querySelectorAll(".table"));
 
-/** Returns to the member's order, for another view. */
+/** Restores the member's row order. Called when the user switches to another view. */
 export function forgetOrders() {
   orders.clear();
 }
@@ -37,7 +37,7 @@ export function arrangeTables(view) {
   }
 }
 
-/** Narrows the tables that do not fit. They stay so, or they would jump with their values. */
+/** Narrows the tables that do not fit. They stay narrow, or they would jump as values change. */
 export function fitTables() {
   for (const table of tablesOf(document)) {
     const frame = /** @type {Element} */ (table.querySelector(".scroll"));
@@ -78,8 +78,10 @@ addEventListener("click", ({ target }) => {
   const header = target instanceof Element ? target.closest("th") : null;
   const table = header?.closest(".table");
   if (!header || !(table instanceof HTMLElement)) return;
+
   const [name, column] = [table.dataset.name ?? "", header.textContent ?? ""];
   const [order, isNumber] = [orders.get(name), header.matches(".number")];
+
   if (order?.column !== column) orders.set(name, { column, isDescending: isNumber });
   else if (order.isDescending === isNumber) order.isDescending = !isNumber;
   else orders.delete(name);

@@ -1,17 +1,18 @@
-//! Writes a table as HTML, with what `table.js` needs to sort it and to fit it into the window.
+//! Renders a table as HTML, with the attributes that `table.js` needs to sort and resize it.
 use maud::{Markup, html};
 use node_explain::answer::{Cell, Table};
 use node_explain::format::label;
 
 use super::html::cell;
 
-/// A text with more characters may wrap. Ids, addresses and times are shorter.
+/// Text longer than this may wrap. Ids, addresses and times are shorter.
 const UNBROKEN_CHARS_MAX: usize = 24;
 
-/// The table, or a note that it is empty.
+/// Renders the table, or a note if it is empty.
 pub(super) fn table(table: &Table) -> Markup {
     let columns = table.columns.iter().enumerate();
     let columns: Vec<_> = columns.map(|(at, key)| (label(key), table.has_numbers(at))).collect();
+
     html! {
         @if table.rows.is_empty() { p.caveat { "None." } } @else {
             div.table data-name=(table.name) {
@@ -34,7 +35,7 @@ pub(super) fn table(table: &Table) -> Markup {
     }
 }
 
-/// What a cell is sorted by, if that is not its text. Empty cells have the empty key.
+/// The key to sort a cell by, if it differs from the cell's text. Empty cells have an empty key.
 fn sort_key(cell: &Cell) -> Option<String> {
     Some(match cell {
         Cell::Empty => String::new(),

@@ -1,9 +1,9 @@
 // @ts-check
-// Shows the tree beside the pages of znodes, and remembers which znodes are open. The keys are
-// those of WAI-ARIA's tree view.
+// Shows the znode tree next to the znode pages, and remembers which znodes are expanded. The
+// keyboard controls follow WAI-ARIA's tree view.
 import { request, update } from "./view.js";
 
-// The member accepts this many open branches, so the oldest one closes for a further one.
+// The member accepts this many open branches. Opening another one closes the oldest.
 const OPEN_MAX = 32;
 
 const aside = /** @type {HTMLElement} */ (document.querySelector("aside"));
@@ -11,7 +11,7 @@ const drawer = /** @type {HTMLDetailsElement} */ (aside.querySelector("details")
 const frame = /** @type {HTMLElement} */ (document.getElementById("tree"));
 const isWide = matchMedia("(width >= 60rem)");
 
-/** @type {string[]} The znodes that show their children. So do all their ancestors. */
+/** @type {string[]} The expanded znodes. All their ancestors are expanded too. */
 let open = [];
 let selected = "";
 let isSelectionNew = false;
@@ -45,18 +45,20 @@ export function selectInTree(path) {
   openBranch(selected);
 }
 
-/** Loads the tree if it is shown. After a failure it stays, and the page reports the cause. */
+/** Loads the tree if it is shown. On failure the old tree stays, and the page reports the cause. */
 export async function loadTree() {
   if (aside.hidden) return;
+
   const number = ++newestRequest;
   const query = new URLSearchParams({ path: selected, open: open.join("\n") });
   const answer = await request(`tree?${query}`).catch(() => null);
   if (number !== newestRequest || !answer || answer.status === 429) return;
   // A viewer who must log in first gets no tree.
   if (answer.status !== 200) aside.hidden = true;
+
   const fresh = new DocumentFragment();
   fresh.append(...answer.content.querySelectorAll("[role=tree], .caveat"));
-  // Lines are updated by their place, so the focus must follow its znode.
+  // Lines are updated by position, so the focus has to be moved along with its znode.
   const focused = lines().find((line) => line === document.activeElement)?.hash;
   update(frame, fresh);
 
@@ -86,6 +88,7 @@ frame.addEventListener("click", (event) => {
 frame.addEventListener("keydown", (event) => {
   const { target: line, key } = event;
   if (!(line instanceof HTMLAnchorElement) || event.altKey || event.ctrlKey || event.metaKey) return;
+
   const all = lines();
   const [place, level] = [all.indexOf(line), Number(line.ariaLevel)];
   const moveTo = (/** @type {HTMLElement | undefined} */ other) => {
@@ -96,6 +99,7 @@ frame.addEventListener("keydown", (event) => {
   };
   const parent = all.slice(0, place).findLast((other) => Number(other.ariaLevel) < level);
   const firstChild = Number(all[place + 1]?.ariaLevel) > level ? all[place + 1] : undefined;
+
   const action = {
     ArrowDown: () => moveTo(all[place + 1]),
     ArrowUp: () => moveTo(all[place - 1]),
@@ -104,6 +108,7 @@ frame.addEventListener("keydown", (event) => {
     Home: () => moveTo(all[0]),
     End: () => moveTo(all.at(-1)),
   }[key];
+
   if (!action) return;
   event.preventDefault();
   action();

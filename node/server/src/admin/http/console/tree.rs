@@ -1,12 +1,12 @@
-//! Writes the tree of znodes as a flat list of links, which `tree.js` lets the user open and close.
+//! Renders the znode tree as a flat list of links, which `tree.js` expands and collapses.
 use maud::{Markup, html};
 use node_explain::answer::{Cell, Link, TreeRow, TreeRowKind};
 use node_explain::format::visible;
 
-/// Deeper levels are indented no further, so that their names stay in view.
+/// Indentation stops at this level, so that the names of deeper znodes stay visible.
 const INDENT_MAX: usize = 10;
 
-/// All lines of the tree.
+/// Renders all lines of the tree.
 pub(super) fn tree(rows: &[TreeRow]) -> Markup {
     html! { div role="tree" aria-label="Znodes" { @for row in rows { (line(row)) } } }
 }
@@ -15,6 +15,7 @@ fn line(TreeRow { path, level, kind }: &TreeRow) -> Markup {
     let href = |route| format!("#{}", Link::to(route).with("path", path).url());
     let indent = html! { @for _ in 1..(*level).min(INDENT_MAX) { span.indent {} } span.toggle {} };
     let count = |count: usize| Cell::Count(count as i64);
+
     html! { @match *kind {
         TreeRowKind::Znode { children, is_open } => {
             @let name = visible(if *level == 1 { "/" } else { path.name() });

@@ -1,7 +1,7 @@
 // @ts-check
-// Requests views from the member, and brings them into the page. The credentials stay in memory.
+// Fetches views from the member and merges them into the page. Credentials are kept only in memory.
 
-// The caller's address, and its certificate if the browser has presented one.
+// Authenticates by the caller's address, and by its certificate if the browser presented one.
 const WITHOUT_PASSWORD = "ip x509";
 
 let authorization = WITHOUT_PASSWORD;
@@ -23,19 +23,21 @@ export function setLogin(name, password) {
 export async function request(target, method = "GET", body) {
   const api = new URL("../api/v1/", location.href).href;
   const url = new URL(api + target);
-  // A link could name another command of the AdminServer by `..`.
+  // A link could use `..` to reach another command of the AdminServer.
   if (!url.href.startsWith(api)) throw new Error("There is no such view.");
+
   const headers = { Accept: "text/html", Authorization: authorization };
   const response = await fetch(url, { method, body, headers, signal: AbortSignal.timeout(15000) });
   if (!response.headers.has("corral-verdict")) throw new Error(`Status ${response.status}.`);
+
   const template = document.createElement("template");
   template.innerHTML = await response.text();
   return { status: response.status, content: template.content };
 }
 
 /**
- * Makes the children of `old` equal to those of `fresh`, and keeps the nodes that it can. So focus
- * and scroll positions stay.
+ * Updates the children of `old` to match those of `fresh`. Reuses nodes where it can, which
+ * preserves the focus and scroll positions.
  * @param {Element} old
  * @param {ParentNode} fresh
  */

@@ -1,4 +1,4 @@
-//! Changes znodes and ends sessions for an operator.
+//! Performs the console's writes: changing znodes and ending sessions.
 //!
 //! A change goes through a real session, so ACLs, quotas and the audit log apply to it.
 use axum::extract::Request;
@@ -29,6 +29,7 @@ pub(super) async fn perform(
     if !viewer.is_writer {
         return Err(Rejection::new(403, "The console is read-only. `corral.console=write` allows changes."));
     }
+
     let method = request.method().clone();
     let operator = describe_operator(request.headers(), caller);
     let (text, link) = match (route, route.strip_prefix("sessions/")) {
@@ -44,6 +45,7 @@ pub(super) async fn perform(
         }
         _ => return Err(Rejection::new(405, "This route has no such method.")),
     };
+
     let conclusion = Some(Conclusion::new("done", Tone::Good, text));
     let blocks = vec![Block::Links(vec![("Continue".to_owned(), link)])];
     Ok(Inquiry::new(&console.context, viewer).finish(Answer {
@@ -66,23 +68,28 @@ async fn change_znode(
         let version = given.number("version", i32::MIN.into()..=i32::MAX.into())?;
         version.map(|version| version as i32).ok_or_else(|| Rejection::invalid("`version` is missing."))
     };
-    // The request has a path and an ACL besides the data.
+
+    // Leave room for the path and the ACL, which the request carries too.
     let bytes_max = console.context.config.clients.frame_bytes.saturating_sub(path.len() + 64);
     let data = axum::body::to_bytes(request.into_body(), bytes_max).await;
     let data = data.map_err(|_| Rejection::new(413, "The data is larger than `jute.maxbuffer` allows."))?;
+
     let (write, done, shown) = match method {
         Method::POST => (Op::create(&path, &data, PERSISTENT), "created", path.as_str()),
         Method::PUT => (Op::set_data(&path, &data, version()?), "saved", path.as_str()),
         Method::DELETE => (Op::delete_version(&path, version()?), "deleted", path.parent().unwrap_or("/")),
         _ => return Err(Rejection::new(405, "This route has no such method.")),
     };
+
     let stream = connect_in_memory(Arc::clone(&console.context), caller.address, viewer.identities.clone());
     let session = RemoteConnection::open(stream, None).await.ok().flatten();
     let mut session = session
         .ok_or_else(|| Rejection::new(503, "This member does not serve clients, so nothing was changed."))?;
+
     let result = session.call(&write).await;
     // If this fails, the session expires.
     let _ = session.call(&Op::close_session()).await;
+
     match result {
         Ok(Ok(_)) => Ok((format!("{path} was {done}."), Link::to("znode").with("path", shown))),
         Ok(Err(code)) => Err(Rejection::new(
