@@ -16,18 +16,22 @@ pub fn build_once(output: &Path, sources: &[PathBuf], commands: &mut [&mut Comma
     for source in sources {
         inputs.extend(std::fs::read(source).with_context(|| format!("read {}", source.display()))?);
     }
+
     let lock = File::create(output.with_added_extension("lock")).context("create the lock file")?;
     lock.lock().context("wait for the lock file")?;
+
     let stamp = output.with_added_extension("stamp");
     if output.exists() && std::fs::read(&stamp).is_ok_and(|built_from| built_from == inputs) {
         return Ok(());
     }
+
     // A build that fails may have overwritten a part of the previous output.
     std::fs::write(&stamp, "").context("clear the stamp")?;
     for command in commands {
         let status = command.status().with_context(|| format!("run {command:?}"))?;
         ensure!(status.success(), "{command:?}: {status}");
     }
+
     std::fs::write(&stamp, inputs).context("write the stamp")
 }
 
@@ -45,6 +49,7 @@ mod tests {
             append.args(["-c", "cat source >> output && ! grep -q ! source"]).current_dir(directory.path());
             build_once(&output, &sources, &mut [&mut append])
         };
+
         for content in ["a", "b", "!", "b"] {
             std::fs::write(&sources[0], content).unwrap();
             std::thread::scope(|scope| {
@@ -53,6 +58,7 @@ mod tests {
                 }
             });
         }
+
         assert_eq!(std::fs::read_to_string(output).unwrap(), "ab!!!b");
     }
 }

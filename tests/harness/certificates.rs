@@ -29,6 +29,7 @@ impl Certificates {
             .unwrap_or_else(|error| {
                 panic!("create a directory for certificates: {error}");
             });
+
         let certificates = Self { directory };
         certificates.openssl("ecparam -name prime256v1 -genkey -noout -out authority.key");
         certificates
@@ -44,8 +45,8 @@ impl Certificates {
         self.issue_for(name, subject, "DNS:localhost,IP:127.0.0.1", 2)
     }
 
-    /// The same for other hosts, and with this many days left, which may be negative. Further
-    /// lines of `hosts` are other extensions.
+    /// Like [`Self::issue`], for other hosts and with a validity of `days`, which may be negative.
+    /// Any further lines in `hosts` are added as other extensions.
     #[track_caller]
     pub fn issue_for(&self, name: &str, subject: &str, hosts: &str, days: i32) -> PathBuf {
         self.write("extensions", &format!("basicConstraints=CA:FALSE\nsubjectAltName={hosts}\n"));
@@ -56,13 +57,14 @@ impl Certificates {
             "x509 -req -in {name}.csr -CA authority.pem -CAkey authority.key -CAcreateserial -days {days} \
              -extfile extensions -out {name}.crt"
         ));
+
         let parts = [".key", ".crt"].map(|end| std::fs::read_to_string(self.file(&format!("{name}{end}"))));
         let parts: String = parts.into_iter().map(Result::unwrap_or_default).collect();
         self.write(&format!("{name}.pem"), &parts);
         self.file(&format!("{name}.pem"))
     }
 
-    /// Writes `revoked.crl`, the authority's list with exactly these certificates.
+    /// Writes `revoked.crl`, a revocation list with exactly these certificates.
     #[track_caller]
     pub fn revoke(&self, names: &[&str]) -> PathBuf {
         self.write("ca.cnf", "[own]\ndatabase=index\ncrlnumber=number\ndefault_md=sha256\n");
@@ -70,6 +72,7 @@ impl Certificates {
         if !self.file("number").exists() {
             self.write("number", "01\n");
         }
+
         let authority = "ca -config ca.cnf -name own -cert authority.pem -keyfile authority.key";
         for name in names {
             self.openssl(&format!("{authority} -revoke {name}.crt"));
@@ -85,6 +88,7 @@ impl Certificates {
         self.openssl(&format!("ecparam -name prime256v1 -genkey -noout -out {name}.ec"));
         self.openssl(&format!("pkcs8 -topk8 -nocrypt -in {name}.ec -out {name}.key"));
         self.openssl(&format!("req -new -x509 -key {name}.key -subj /CN={name} -days 2 -out {name}.crt"));
+
         let read = |file: &str| std::fs::read_to_string(self.file(file)).unwrap_or_default();
         let certificate = read(&format!("{name}.crt"));
         self.write("authority.pem", &(read("authority.pem") + &certificate));
@@ -102,12 +106,14 @@ impl Certificates {
         self.file(&format!("{name}.p12"))
     }
 
-    /// Writes a PEM file whose key is encrypted with [`PASSWORD`], by these options of `openssl`.
+    /// Writes a PEM file whose key is encrypted with [`PASSWORD`], using the `openssl` options in
+    /// `scheme`.
     #[track_caller]
     pub fn encrypt_key(&self, name: &str, scheme: &str) -> PathBuf {
         self.openssl(&format!(
             "pkcs8 -topk8 -in {name}.key -passout pass:{PASSWORD} {scheme} -out {name}-sealed.key"
         ));
+
         let parts = [format!("{name}-sealed.key"), format!("{name}.crt")];
         let parts: String =
             parts.iter().filter_map(|file| std::fs::read_to_string(self.file(file)).ok()).collect();
@@ -136,7 +142,8 @@ impl Certificates {
         ]
     }
 
-    /// The same for connections between members and to the AdminServer, as one text.
+    /// Like [`Self::config_lines`], for connections between members and to the AdminServer, as one
+    /// string.
     pub fn quorum_lines(&self, key_store: &Path) -> String {
         let lines = self.config_lines(key_store).into_iter();
         lines.map(|line| line.replacen("ssl.", "ssl.quorum.", 1) + "\n").collect()
@@ -157,6 +164,7 @@ impl Certificates {
             .stdin(Stdio::null())
             .output()
             .unwrap_or_else(|error| panic!("openssl: {error} (`apt-get install openssl`)"));
+
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "openssl {arguments}: {stderr}");
     }

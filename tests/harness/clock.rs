@@ -1,4 +1,4 @@
-//! Shifts the clocks of members.
+//! Shifts the clocks of members, through a file that the preloaded `clock_shift.c` reads.
 
 use std::fs::File;
 use std::io;
@@ -19,7 +19,7 @@ pub(crate) fn write_shift(file: &Path, millis: i64) -> io::Result<()> {
     write_nanos(file, millis.saturating_mul(1_000_000), 0)
 }
 
-/// Sets how far both clocks are ahead. That must never decrease.
+/// Sets how far both clocks are ahead of the real ones. The value must never decrease.
 pub(crate) fn write_ahead(file: &Path, ahead: Duration) -> io::Result<()> {
     let nanos = i64::try_from(ahead.as_nanos()).map_err(io::Error::other)?;
     write_nanos(file, nanos, nanos)

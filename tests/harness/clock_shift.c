@@ -33,6 +33,7 @@ __attribute__((constructor)) static void open_shift(void) {
   if (path == NULL) return;
   int fd = open(path, O_RDONLY | O_CLOEXEC);
   if (fd < 0) return;
+
   void *mapping = mmap(NULL, 2 * sizeof(int64_t), PROT_READ, MAP_SHARED, fd, 0);
   close(fd);
   if (mapping != MAP_FAILED) shift = mapping;
@@ -51,6 +52,7 @@ static void add(struct timespec *time, int64_t nanos) {
 int clock_gettime(clockid_t clock, struct timespec *time) {
   static int (*real)(clockid_t, struct timespec *);
   if (real == NULL) real = (int (*)(clockid_t, struct timespec *))dlsym(RTLD_NEXT, "clock_gettime");
+
   int result = real(clock, time);
   if (result == 0 && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) add(time, shifted());
   if (result == 0 && clock == CLOCK_MONOTONIC) add(time, skipped());
@@ -83,21 +85,24 @@ int pthread_cond_timedwait(pthread_cond_t *restrict condition, pthread_mutex_t *
   if (real == NULL)
     real = (int (*)(pthread_cond_t *, pthread_mutex_t *, const struct timespec *))dlvsym(
         RTLD_NEXT, "pthread_cond_timedwait", COND_TIMEDWAIT_VERSION);
+
   struct timespec real_until = *until;
   add(&real_until, -shifted());
   return real(condition, lock, &real_until);
 }
 
-// Rust's standard library gives the kernel its deadlines on the monotonic clock in this way. They
+// Rust's standard library passes its monotonic deadlines to the kernel through this call. They
 // need the same correction.
 long syscall(long number, ...) {
   static long (*real)(long, ...);
   if (real == NULL) real = (long (*)(long, ...))dlsym(RTLD_NEXT, "syscall");
+
   long argument[6];
   va_list list;
   va_start(list, number);
   for (int index = 0; index < 6; index++) argument[index] = va_arg(list, long);
   va_end(list);
+
   struct timespec until;
   if (number == SYS_futex && (int)argument[1] == FUTEX_WAIT_BITSET_PRIVATE && argument[3] != 0) {
     until = *(const struct timespec *)argument[3];
@@ -105,5 +110,6 @@ long syscall(long number, ...) {
     if (until.tv_sec < 0) until.tv_sec = 0;
     argument[3] = (long)&until;
   }
+
   return real(number, argument[0], argument[1], argument[2], argument[3], argument[4], argument[5]);
 }

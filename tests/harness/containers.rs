@@ -1,4 +1,4 @@
-//! Runs containers and networks that are removed when they are dropped.
+//! Runs Docker containers and networks that are removed when they are dropped.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -28,7 +28,8 @@ impl Container {
     pub fn wait_for(&self, command: &[&str]) {
         let mut exec = Command::new("docker");
         exec.args(["exec", &self.0]).args(command);
-        let passed = wait::within(wait::TIMEOUT, || exec.output().ok().filter(|it| it.status.success()));
+        let passed =
+            wait::within(wait::TIMEOUT, || exec.output().ok().filter(|output| output.status.success()));
         assert!(passed.is_some(), "{command:?} fails: {:?}\n{}", exec.output(), docker_log(&self.0));
     }
 
@@ -50,7 +51,7 @@ impl Drop for Container {
 pub struct Network(pub String);
 
 impl Network {
-    /// Creates a network with a name of its own.
+    /// Creates a network with a unique name.
     pub fn create() -> Self {
         Self(docker(&["network", "create", &format!("corral-test-{:x}", fastrand::u64(..))]))
     }
@@ -71,7 +72,7 @@ pub fn docker(arguments: &[&str]) -> String {
 /// The end of a container's log.
 pub fn docker_log(container: &str) -> String {
     let output = Command::new("docker").args(["logs", "--tail", "30", container]).output();
-    output.map_or_else(|error| error.to_string(), |it| text(&[it.stdout, it.stderr].concat()))
+    output.map_or_else(|error| error.to_string(), |logs| text(&[logs.stdout, logs.stderr].concat()))
 }
 
 /// Runs a command that must succeed, and returns its output.
@@ -84,7 +85,7 @@ pub fn run_successfully(command: &mut Command) -> String {
     printed
 }
 
-/// The top of the repository.
+/// The root of the repository.
 pub fn root() -> &'static Path {
     crate::tests_directory().parent().expect("the crate has a parent directory")
 }

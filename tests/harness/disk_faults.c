@@ -1,12 +1,15 @@
 // Injects disk errors and delays into the process it is preloaded into.
 //
-// CORRAL_DISK_FAULTS names a file with one line: the call that fails (`write` or `sync`), the error
-// number, and a part of the path of the affected files. Or `slow`, the delay of each sync in
-// microseconds, and a part of the path. Or `hang 1` and a part of the path: writes and syncs wait
-// for as long as the line is there. The file is read at each call, so a test can change it.
+// CORRAL_DISK_FAULTS names a file with one of these lines. The fault applies to the files whose path
+// contains PART. The file is read on each call, so a test can change it.
 //
-// If a file exists with this name and the ending `.synced`, the path of each synced file is added
-// to it.
+//   write ERRNO PART    writes fail with this error number
+//   sync ERRNO PART     fsyncs fail with this error number
+//   slow MICROS PART    each fsync is delayed by this many microseconds
+//   hang 1 PART         writes and fsyncs block for as long as the line is there
+//
+// If a file with the same name and the suffix `.synced` exists, the path of each fsynced file is
+// appended to it.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -25,17 +28,20 @@ static int number(const char *operation, int fd) {
   const char *script = getenv("CORRAL_DISK_FAULTS");
   if (script == NULL) return 0;
   int saved_errno = errno;
+
   // Network traffic must not be affected, nor slowed down by reading the fault file.
   struct stat status;
   if (fstat(fd, &status) != 0 || S_ISSOCK(status.st_mode) || S_ISFIFO(status.st_mode)) {
     errno = saved_errno;
     return 0;
   }
+
   int in = open(script, O_RDONLY | O_CLOEXEC);
   if (in < 0) {
     errno = saved_errno;
     return 0;
   }
+
   char line[256], call[16], part[200], link[64], path[PATH_MAX];
   int found = 0;
   ssize_t bytes = read(in, line, sizeof(line) - 1);
@@ -43,7 +49,9 @@ static int number(const char *operation, int fd) {
   errno = saved_errno;
   if (bytes <= 0) return 0;
   line[bytes] = 0;
+
   if (sscanf(line, "%15s %d %199s", call, &found, part) != 3 || strcmp(call, operation) != 0) return 0;
+
   snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
   bytes = readlink(link, path, sizeof(path) - 1);
   errno = saved_errno;
@@ -67,11 +75,12 @@ static void delay(int fd) {
 
 #define REAL(name, type) ((type)dlsym(RTLD_NEXT, #name))
 
-// Records a successful sync.
+// Records a successful fsync.
 static void record(int fd) {
   const char *script = getenv("CORRAL_DISK_FAULTS");
   if (script == NULL) return;
   int saved_errno = errno;
+
   char list[PATH_MAX], link[64], path[PATH_MAX];
   snprintf(list, sizeof(list), "%s.synced", script);
   int out = open(list, O_WRONLY | O_APPEND | O_CLOEXEC);
@@ -84,6 +93,7 @@ static void record(int fd) {
     }
     close(out);
   }
+
   errno = saved_errno;
 }
 

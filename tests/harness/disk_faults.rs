@@ -1,4 +1,4 @@
-//! Injects disk errors and delays.
+//! Injects disk errors and delays, through a file that the preloaded `disk_faults.c` reads.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,15 +12,15 @@ pub(crate) const SOURCE: &str = "disk_faults.c";
 pub enum DiskFault {
     /// Writes fail with "no space left on device".
     NoSpace,
-    /// Syncs fail with "no space left on device", as on a copy-on-write file system.
+    /// Fsyncs fail with "no space left on device", as on a copy-on-write file system.
     NoSpaceAtSync,
     /// Writes fail with an I/O error.
     WriteError,
-    /// Syncs fail with an I/O error.
+    /// Fsyncs fail with an I/O error.
     SyncError,
-    /// Each sync takes longer by this time, as on a network disk.
+    /// Each fsync takes this much longer, as on a network disk.
     SlowSync(Duration),
-    /// No write and no sync ends until the fault is removed.
+    /// All writes and fsyncs block until the fault is removed.
     Hang,
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn set_fault(zoo_cfg: &Path, fault: Option<(DiskFault, &str)>) -> io:
     std::fs::write(script_path(zoo_cfg), text)
 }
 
-/// File to which a member adds the path of each file that it syncs, if it exists.
+/// If this file exists, a member appends to it the path of each file that it fsyncs.
 pub(crate) fn synced_path(zoo_cfg: &Path) -> PathBuf {
     script_path(zoo_cfg).with_extension("synced")
 }

@@ -1,8 +1,8 @@
-//! Gives a test of upgrades the data of an ensemble that has run for long.
+//! Gives upgrade tests the data of a long-running ensemble.
 //!
 //! Each member keeps a bounded history of recent znode changes, from which a client that reconnects
 //! receives its missed watch events. This module fills that history until it drops old changes, and
-//! leaves a disconnected listener. After the upgrade, the listener's events show that it is intact.
+//! leaves a disconnected watcher. After the upgrade, its events show that the history is intact.
 
 use std::net::SocketAddr;
 
@@ -12,7 +12,7 @@ use crate::tree::pipeline;
 use crate::watches::{ReconnectBehavior, Watch};
 use crate::{ConnectResponse, Connection, Op};
 
-/// The session timeout of a listener that stays away. The members must allow it.
+/// The session timeout of a watcher that stays disconnected. The members must allow it.
 pub const ABSENCE_MS: i32 = 1_800_000;
 
 /// A disconnected session that watches all znodes below `/topics`.
@@ -23,24 +23,26 @@ pub struct AbsentListener {
 }
 
 impl AbsentListener {
-    /// Makes more changes than the history holds. Then a listener sets its watch, and leaves.
+    /// Makes more changes than the history holds. Then a watcher sets its watch and disconnects.
     #[track_caller]
     pub fn after_full_history(member: SocketAddr) -> Self {
         create(member, "/busy");
         create(member, "/topics");
         churn(member, proto::limits::HISTORY_CHANGES_MAX / 1_000 + 50);
-        let (mut listener, session) = Connection::open(member, ABSENCE_MS);
-        listener.call(&Watch::Recursive.set_request("/topics"));
-        Self { session, seen_zxid: listener.call(&Op::set_data("/busy", b"", -1)).zxid }
+
+        let (mut watcher, session) = Connection::open(member, ABSENCE_MS);
+        watcher.call(&Watch::Recursive.set_request("/topics"));
+        Self { session, seen_zxid: watcher.call(&Op::set_data("/busy", b"", -1)).zxid }
     }
 
     /// Reconnects, and returns the paths of the events that it has missed.
     #[track_caller]
     pub fn missed_paths(self, member: SocketAddr) -> Vec<String> {
         let request = ConnectRequest::resume(&self.session, self.seen_zxid);
-        let (mut listener, _) = Connection::connect(member, &request);
+        let (mut watcher, _) = Connection::connect(member, &request);
+
         let list = ReconnectBehavior::SetWatches2.request(self.seen_zxid, [(Watch::Recursive, "/topics")]);
-        let (events, _) = listener.call_with_events(&list.expect("this behaviour sends a list"));
+        let (events, _) = watcher.call_with_events(&list.expect("this behaviour sends a list"));
         events.into_iter().map(|(_, path)| path).collect()
     }
 }
@@ -52,12 +54,12 @@ pub fn create(member: SocketAddr, path: &str) {
     assert_eq!(writer.call(&Op::create(path, b"", PERSISTENT)).err, 0, "{path}");
 }
 
-/// Makes thousands of changes that the listener does not watch.
+/// Makes `thousands` × 1,000 changes that the watcher does not watch.
 #[track_caller]
 pub fn churn(member: SocketAddr, thousands: usize) {
     let (mut writer, _) = Connection::open(member, 30_000);
-    for some in vec![Op::multi(&vec![Op::set_data("/busy", b"", -1); 1_000]); thousands].chunks(4) {
-        let replies = pipeline(&mut writer, some).expect("the member answers");
+    for multis in vec![Op::multi(&vec![Op::set_data("/busy", b"", -1); 1_000]); thousands].chunks(4) {
+        let replies = pipeline(&mut writer, multis).expect("the member answers");
         assert!(replies.iter().all(|reply| reply.multi_errors()[0] == 0));
     }
 }

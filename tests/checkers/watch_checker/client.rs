@@ -63,6 +63,7 @@ impl RecordingClient {
             ignores_ping_zxid: rng.bool(),
             seed: rng.u64(..),
         };
+
         let mut client = Self {
             context: context.clone(),
             log: SessionLog {
@@ -77,6 +78,7 @@ impl RecordingClient {
             last_opcode: 0,
             rng,
         };
+
         client.connect()?;
         client.log.session = client.session.id();
         Ok(client)
@@ -92,6 +94,7 @@ impl RecordingClient {
         self.session
             .connect()
             .inspect_err(|lost| self.log.violations.push(format!("the session was lost: {lost:?}")))?;
+
         self.log.observations.push(Observation::Connected {
             member: self.session.member() + 1,
             last_zxid: self.session.last_zxid(),
@@ -105,6 +108,7 @@ impl RecordingClient {
         let end = Instant::now() + self.session.silence_limit();
         let xid = self.session.send(op).map_err(|_| self.disconnect())?;
         self.last_opcode = op.opcode;
+
         loop {
             if let Some(reply) = self.receive(end)? {
                 if reply.xid != xid {
@@ -120,7 +124,7 @@ impl RecordingClient {
         }
     }
 
-    /// Receives events for this time.
+    /// Receives events for the given duration.
     pub(super) fn receive_events(&mut self, duration: Duration) -> Result<(), Disconnected> {
         let end = Instant::now() + duration;
         while Instant::now() < end {
@@ -155,6 +159,7 @@ impl RecordingClient {
                 None => return Ok(None),
             }
         };
+
         let at = self.context.now();
         match packet {
             Packet::Reply(reply) => {

@@ -90,7 +90,7 @@ impl EventCounts {
         total.sessions += 1;
     }
 
-    /// Adds the counts of another history.
+    /// Adds the counts of `other`.
     pub fn merge(&mut self, other: &Self) {
         for (behavior, counts) in &other.by_behavior {
             self.by_behavior.entry(*behavior).or_default().add(counts);
@@ -122,6 +122,7 @@ impl fmt::Display for EventCounts {
             "replaced",
             "missing"
         )?;
+
         let line = |f: &mut fmt::Formatter<'_>, behavior: &str, watch: &str, count: &WatchCounts| {
             let WatchCounts { expected, received, late, unreplicated, overtaken, replaced, missing } = count;
             writeln!(
@@ -130,6 +131,7 @@ impl fmt::Display for EventCounts {
                  {replaced:>8} {missing:>8}"
             )
         };
+
         for (behavior, counts) in &self.by_behavior {
             let behavior = format!("{behavior:?}");
             for (watch, count) in
@@ -139,6 +141,7 @@ impl fmt::Display for EventCounts {
             }
         }
         line(f, "all", "all", &self.total())?;
+
         for (behavior, counts) in &self.by_behavior {
             writeln!(
                 f,
@@ -147,6 +150,7 @@ impl fmt::Display for EventCounts {
                 counts.sessions, counts.connections, counts.events, counts.repeated
             )?;
         }
+
         write!(f, "{} changes; violations: ", self.changes)?;
         if self.violations.is_empty() {
             return f.write_str("none");

@@ -1,4 +1,8 @@
 //! Derives the events that each session must receive from its watches and from the changes.
+//!
+//! A session's log is first reduced to watch periods: the ranges of zxids in which each watch
+//! existed. Every matching change in a period is an expected event. A member replicates a watch
+//! only after it has answered the request, so a fault in between weakens the [`Requirement`].
 
 use std::collections::{HashMap, VecDeque};
 
@@ -16,7 +20,7 @@ const REPLICATION_MS: Millis = 1_000;
 /// How strictly an event is required, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Requirement {
-    /// The event may come or not. The reply to setting or removing the watch was lost, so it is
+    /// The event may or may not come. The reply to setting or removing the watch was lost, so it is
     /// unknown whether the watch existed.
     Optional,
     /// The event may be missing. The client does not resend its watches, and the only member that
@@ -46,11 +50,11 @@ pub struct ExpectedEvent {
     pub watch: Watch,
     /// How strictly it is required.
     pub requirement: Requirement,
-    /// Number of these watches that may have been replicated late. For each of them the event may
-    /// come once more, after it came for another watch or because the client resent the watch.
-    /// A member repeats an event that it remembers as sent only after an older one of its znode.
+    /// The number of these watches that may have been replicated late. For each of them, the event
+    /// may be delivered once more, after it came for another watch or for a resent watch. A member
+    /// repeats an event that it remembers sending only after an older event of the same znode.
     pub late_replicated_watches: u32,
-    /// First connection on which that may happen.
+    /// First connection on which such a repetition may happen.
     pub late_from_connection: u32,
 }
 
@@ -82,6 +86,7 @@ pub fn expected_events(
         let first = changes.partition_point(|change| change.zxid <= period.after);
         let last = changes.partition_point(|change| change.zxid <= period.until);
         let range = first as u32..(last as u32).max(first as u32);
+
         let mut expect = |position: u32, is_child_change: bool, kind, path| {
             let zxid = changes[position as usize].zxid;
             let WatchPeriod { watch, requirement, .. } = period;
@@ -98,6 +103,7 @@ pub fn expected_events(
             };
             found.push(((position, is_child_change), event));
         };
+
         match period.watch {
             Watch::Recursive => {
                 for position in range {
@@ -122,6 +128,7 @@ pub fn expected_events(
                 let own = own.map(|position| (position, false));
                 let child_changes = ChangeIndex::in_range(&index.child_changes, period.path, &range);
                 let child_changes = child_changes.filter(|_| is_child).map(|position| (position, true));
+
                 // If it is unknown whether the watch existed, any of these may be its first event.
                 let limit = if period.requirement == Requirement::Optional { usize::MAX } else { 1 };
                 let mut positions: Vec<(u32, bool)> = own.chain(child_changes).collect();
@@ -137,6 +144,7 @@ pub fn expected_events(
             }
         }
     }
+
     // If several watches require the same event, the strictest requirement counts. A member sends a
     // connection one event for each change.
     let sort_key = |(position, event): &((u32, bool), ExpectedEvent)| {
@@ -151,6 +159,7 @@ pub fn expected_events(
         }
         is_same
     });
+
     found.into_iter().map(|(_, event)| event).collect()
 }
 
@@ -193,7 +202,7 @@ impl ChangeIndex {
 struct WatchState {
     /// Open periods of the watch.
     open_periods: Vec<usize>,
-    /// When the present connection set the watch, if no write was acknowledged afterwards.
+    /// When the current connection set the watch, if no write was acknowledged afterwards.
     set_at: Option<Millis>,
     /// When the client left the only member that may know the watch.
     left_at: Option<Millis>,
@@ -212,10 +221,12 @@ fn watch_periods(log: &SessionLog, faults: &[FaultRecord]) -> Vec<WatchPeriod> {
     };
     let mut current_member = 0;
     let mut connected_at = 0;
+
     for observation in &log.observations {
         match *observation {
             Observation::Connected { member, at, .. } => {
-                (current_member, connected_at) = (member, at);
+                current_member = member;
+                connected_at = at;
                 reader.connection += 1;
             }
             Observation::ReplyReceived { zxid, .. } => reader.highest_zxid = reader.highest_zxid.max(zxid),
@@ -272,11 +283,11 @@ impl WatchPeriodReader {
     /// the new member's answer. Events between the two may be missing.
     fn handle_replacement(&mut self, watch: Watch, path: PathId, at: Millis, faults: &[FaultRecord]) {
         let Some(state) = self.watches.get_mut(&(watch.slot(), path)) else { return };
-        if state
-            .left_at
-            .take()
-            .is_some_and(|left_at| time_without_fault(left_at, at, faults) < REPLICATION_MS)
-        {
+        let left_at = state.left_at.take();
+        let may_be_unreplicated =
+            left_at.is_some_and(|left_at| time_without_fault(left_at, at, faults) < REPLICATION_MS);
+
+        if may_be_unreplicated {
             for &period in &state.open_periods {
                 self.periods[period].requirement =
                     self.periods[period].requirement.min(Requirement::Overtaken);
@@ -289,6 +300,7 @@ impl WatchPeriodReader {
         state.set_at = Some(at);
         state.late_copy.take_if(|(left_at, _)| time_without_fault(*left_at, at, faults) >= REPLICATION_MS);
         let late_from_connection = state.late_copy.map(|(_, connection)| connection);
+
         self.pending.pop_front();
         self.close_periods(watch, path, zxid);
         self.open_period(WatchPeriod {
@@ -301,7 +313,7 @@ impl WatchPeriodReader {
         });
     }
 
-    /// After the answer, all members know the removal.
+    /// A removal is answered only after it has been replicated.
     fn handle_removal(&mut self, watch: Watch, path: PathId, zxid: i64) {
         self.pending.pop_front();
         self.close_periods(watch, path, zxid);
@@ -316,6 +328,7 @@ impl WatchPeriodReader {
         faults: &[FaultRecord],
     ) {
         let after = self.highest_zxid;
+
         // A client that resends its watches receives the missed events on the next connection.
         // There it does not resend a watch that has already fired. If the late replication arrives
         // after the client has moved on again, the event may be repeated.
@@ -337,6 +350,7 @@ impl WatchPeriodReader {
                 late_from_connection: is_set.then_some(next),
             });
         }
+
         for state in self.watches.values_mut() {
             if state.left_at.is_some_and(|left_at| time_without_fault(left_at, at, faults) < REPLICATION_MS) {
                 for &period in &state.open_periods {
@@ -344,22 +358,25 @@ impl WatchPeriodReader {
                         self.periods[period].requirement.min(Requirement::Overtaken);
                 }
             }
+
             let Some(set_at) = state.set_at.take() else { continue };
             // The member was killed while the client was connected or after it had left.
-            let died = faults.iter().any(|fault| {
+            let has_died = faults.iter().any(|fault| {
                 let is_ours =
                     fault.is_kill && fault.member == member && fault.from.saturating_add(100) >= connected_at;
                 is_ours && time_without_fault(set_at, fault.from, faults) < REPLICATION_MS
             });
-            if !died && time_without_fault(set_at, at, faults) >= REPLICATION_MS {
+            if !has_died && time_without_fault(set_at, at, faults) >= REPLICATION_MS {
                 continue;
             }
+
             state.late_copy = Some((at, next));
             for &period in &state.open_periods {
                 self.periods[period].late_from_connection.get_or_insert(next);
             }
+
             if behavior == ReconnectBehavior::Nothing {
-                let requirement = if died { Requirement::Unreplicated } else { Requirement::LateAllowed };
+                let requirement = if has_died { Requirement::Unreplicated } else { Requirement::LateAllowed };
                 state.left_at = Some(at);
                 for &period in &state.open_periods {
                     self.periods[period].requirement = self.periods[period].requirement.min(requirement);

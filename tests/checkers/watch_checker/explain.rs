@@ -1,5 +1,7 @@
-//! Describes what led to a violation: observations of the session around it, and earlier changes of
-//! the znode.
+//! Describes what led to a violation, to help with debugging it.
+//!
+//! The text shows the session's observations around the violation, the changes of the znode, and
+//! the faults at that time.
 
 use std::fmt::Write as _;
 
@@ -22,6 +24,7 @@ pub fn explain(paths: &Paths, history: &History, violation: &Violation) -> Strin
     let log = &history.sessions[session];
     let from = position.saturating_sub(OBSERVATIONS_BEFORE);
     let until = (position + OBSERVATIONS_AFTER).min(log.observations.len());
+
     if let Some((zxid, path)) = violation.event {
         let earlier = log.observations[..from].iter().filter(|observation| is_about(observation, path));
         let earlier: Vec<String> = earlier.map(|observation| describe(paths, observation)).collect();
@@ -34,10 +37,12 @@ pub fn explain(paths: &Paths, history: &History, violation: &Violation) -> Strin
             }
         }
     }
+
     for (number, observation) in log.observations[from..until].iter().enumerate() {
         let mark = if from + number == position { '>' } else { ' ' };
         let _written = writeln!(text, "    {mark} {}", describe(paths, observation));
     }
+
     // Later observations of the same znode, and later connections.
     let is_relevant = |observation: &&Observation| {
         let is_connection_change =
@@ -47,6 +52,7 @@ pub fn explain(paths: &Paths, history: &History, violation: &Violation) -> Strin
     for observation in log.observations[until..].iter().filter(is_relevant).take(ZNODE_OBSERVATIONS) {
         let _written = writeln!(text, "    . {}", describe(paths, observation));
     }
+
     let began = time_at(log, from);
     let ended = time_at(log, until.saturating_sub(1));
     for fault in &history.faults {
@@ -54,6 +60,7 @@ pub fn explain(paths: &Paths, history: &History, violation: &Violation) -> Strin
             let _written = writeln!(text, "    ! {fault:?}");
         }
     }
+
     text
 }
 

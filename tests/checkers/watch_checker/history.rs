@@ -1,4 +1,4 @@
-//! The recorded changes and session logs that the check works on.
+//! Defines the history: the recorded changes and session logs that the check works on.
 
 use proto::EventKind;
 
@@ -145,6 +145,6 @@ pub struct History {
     pub changes: Vec<Change>,
     /// All sessions that set watches.
     pub sessions: Vec<SessionLog>,
-    /// All faults in the order of their beginning.
+    /// All faults ordered by start time.
     pub faults: Vec<FaultRecord>,
 }

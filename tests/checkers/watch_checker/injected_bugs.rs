@@ -17,7 +17,7 @@ pub enum EventBug {
     Reorder,
     /// The event comes after the next reply that shows the change.
     Delay,
-    /// The event has another type.
+    /// The event has the wrong type.
     ChangeType,
 }
 
@@ -45,12 +45,14 @@ impl EventBugInjector {
     /// Adds a received message.
     pub fn push(&mut self, packet: Packet) {
         let Some((bug, one_in)) = self.bug else { return self.ready.push_back(packet) };
+
         match packet {
             Packet::Event { zxid, kind, path } => {
                 self.events_since_bug += 1;
                 let is_new = zxid > self.highest_zxid;
                 self.highest_zxid = self.highest_zxid.max(zxid);
                 let packet = Packet::Event { zxid, kind, path: path.clone() };
+
                 if self.held_event.is_some() {
                     self.push_after_held(zxid, packet);
                 } else if self.events_since_bug >= one_in && is_new {
@@ -81,6 +83,7 @@ impl EventBugInjector {
                 };
                 let is_confirmed = self.held_event.as_ref().is_some_and(confirms);
                 let packet = Packet::Reply(reply);
+
                 if !is_confirmed {
                     self.ready.push_back(packet);
                 } else if bug == EventBug::Reorder {

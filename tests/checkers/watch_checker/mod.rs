@@ -1,10 +1,9 @@
-//! Checks that every session receives exactly the watch events it must receive, while members are
-//! killed, frozen and isolated.
+//! Checks that every session receives exactly the watch events it should, despite faults.
 //!
-//! Each znode has one writer, which determines the outcome of every write. So the history of
-//! changes is complete and ordered. Other sessions set watches of all kinds and record the events
-//! they receive. The [check](check::check) is a pure function of both. [`round::run`] runs
-//! everything.
+//! Members are killed, frozen and isolated. Each znode has a single writer, which finds out the
+//! outcome of each of its writes, so the history of changes is complete and ordered. Other sessions
+//! set watches of all kinds and record the events they receive. The [check](check::check) is a pure
+//! function of the changes and these records. [`round::run`] runs everything.
 
 pub mod check;
 mod client;

@@ -24,6 +24,7 @@ impl Paths {
         if let Some(id) = self.ids.get(name) {
             return *id;
         }
+
         let parent = name.rsplit_once('/').and_then(|(parent, _)| self.ids.get(parent)).copied();
         let id = PathId(u32::try_from(self.names.len()).expect("a round has fewer than u32::MAX znodes"));
         self.names.push(name.to_owned());
@@ -61,6 +62,7 @@ mod tests {
     fn resolves_paths_and_parents() {
         let mut paths = Paths::default();
         let [root, one, other] = ["/a", "/a/b", "/a/bc"].map(|name| paths.add(name));
+
         assert_eq!(paths.add("/a/b"), one);
         assert_eq!((paths.name(other), paths.parent(other), paths.parent(root)), ("/a/bc", Some(root), None));
         assert_eq!((paths.find("/a/b"), paths.find("/b")), (Some(one), None));

@@ -1,5 +1,6 @@
-//! Runs one round: sessions set watches and write while faults are injected, then the history is
-//! checked.
+//! Runs one round of the watch checker.
+//!
+//! Sessions set watches and write while faults are injected. Then the recorded history is checked.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -19,7 +20,7 @@ use super::paths::{PathId, Paths};
 use super::watcher::{WatchTargets, Watcher};
 use super::writer::{Writer, WriterZnodes};
 
-/// The kinds of faults that the checker can consider.
+/// The kinds of faults that the checker can account for.
 pub const FAULTS: [FaultKind; 4] =
     [FaultKind::Kill, FaultKind::KillAndWait, FaultKind::Freeze, FaultKind::Isolate];
 
@@ -67,6 +68,7 @@ pub fn run(ensemble: &mut Ensemble, settings: &RoundSettings) -> RoundResult {
     let mut rng = Rng::with_seed(settings.seed);
     let znodes = RoundZnodes::choose(settings, &mut rng);
     znodes.create(ensemble);
+
     let paths = Arc::new(znodes.paths);
     let context =
         RoundContext { members: ensemble.addresses(), paths: Arc::clone(&paths), began: Instant::now() };
@@ -87,6 +89,7 @@ pub fn run(ensemble: &mut Ensemble, settings: &RoundSettings) -> RoundResult {
             std::thread::spawn(move || watcher.run(&end))
         })
         .collect();
+
     let writers: Vec<_> = znodes
         .writer_znodes
         .into_iter()
@@ -106,6 +109,7 @@ pub fn run(ensemble: &mut Ensemble, settings: &RoundSettings) -> RoundResult {
             .map(|fault| fault_record(fault, start))
             .collect()
     };
+
     let mut history = History { faults, ..History::default() };
     let mut violations = Vec::new();
     for writer in writers {
@@ -113,6 +117,7 @@ pub fn run(ensemble: &mut Ensemble, settings: &RoundSettings) -> RoundResult {
         history.changes.extend(changes);
         violations.extend(found);
     }
+
     let last = history.changes.iter().map(|change| change.zxid).max().unwrap_or(1);
     end.store(last, Ordering::SeqCst);
     for watcher in watchers {
@@ -120,8 +125,10 @@ pub fn run(ensemble: &mut Ensemble, settings: &RoundSettings) -> RoundResult {
         history.changes.extend(changes);
         history.sessions.push(log);
     }
+
     // The sort is stable: the changes of a transaction have one writer and are already in order.
     history.changes.sort_by_key(|change| change.zxid);
+
     let mut verdict = check(&paths, &history);
     *verdict.counts.violations.entry(ViolationKind::Other).or_default() += violations.len() as u64;
     verdict.counts.violations.retain(|_, count| *count > 0);
@@ -131,6 +138,7 @@ pub fn run(ensemble: &mut Ensemble, settings: &RoundSettings) -> RoundResult {
         position: None,
         event: None,
     }));
+
     RoundResult { verdict, history, paths }
 }
 
@@ -164,11 +172,13 @@ impl RoundZnodes {
         let mut permanent = vec![paths.add(&root)];
         let mut writer_znodes = Vec::new();
         let mut watch_targets = WatchTargets { znodes: Vec::new(), busy_subtrees: vec![permanent[0]] };
+
         for writer in 0..settings.writers {
             let base = paths.add(&format!("{root}/w{writer}"));
             permanent.push(base);
             watch_targets.busy_subtrees.push(base);
             watch_targets.znodes.push(base);
+
             let mut znodes = Vec::new();
             for znode in 0..5 {
                 let path = paths.add(&format!("{root}/w{writer}/n{znode}"));
@@ -180,6 +190,7 @@ impl RoundZnodes {
             }
             writer_znodes.push(WriterZnodes { base, znodes });
         }
+
         let watcher_znodes: Vec<PathId> =
             (0..settings.watchers).map(|watcher| paths.add(&format!("{root}/s{watcher}"))).collect();
         permanent.extend(&watcher_znodes);
@@ -189,11 +200,13 @@ impl RoundZnodes {
     fn create(&self, ensemble: &Ensemble) {
         let mut session =
             Session::open(&ensemble.addresses(), 30_000).expect("open a session to prepare the round");
+
         for path in &self.permanent {
             let created = session.call_until_answered(&Op::create(self.paths.name(*path), b"", PERSISTENT));
             let created = created.expect("create the znodes of the round");
             assert!([0, NODE_EXISTS].contains(&created.err), "{created:?}");
         }
+
         let _closed = session.call(&Op::close_session());
     }
 }

@@ -52,16 +52,19 @@ impl TrackedWrites {
                 Op::multi(&ops)
             }
         };
+
         self.pending = changes;
         let reply = client.call(&op)?;
         let changes = std::mem::take(&mut self.pending);
+
         // The record of a failed multi begins with an error result.
-        let has_failed = changes.len() > 1 && reply.body.starts_with(&[0xff; 4]);
-        if reply.err != 0 || has_failed {
+        let is_failed_multi = changes.len() > 1 && reply.body.starts_with(&[0xff; 4]);
+        if reply.err != 0 || is_failed_multi {
             let text = format!("{} failed: {:?}", describe(client, &changes), reply);
             client.log.violations.push(text);
             return Ok(());
         }
+
         self.record_changes(client, &changes, reply.zxid);
         client.log.observations.push(Observation::WriteAcknowledged);
         Ok(())
@@ -71,9 +74,11 @@ impl TrackedWrites {
     /// same session.
     pub(super) fn resolve_unanswered(&mut self, client: &mut RecordingClient) -> Result<(), Disconnected> {
         let Some(&(path, change)) = self.pending.first() else { return Ok(()) };
+
         let name = client.context.paths.name(path).to_owned();
         client.call(&Op::sync(&name))?;
         let reply = client.call(&Op::exists(&name, false))?;
+
         let zxid = match (change, reply.err) {
             (ChangeKind::DataChanged, 0)
                 if reply.stat().version > self.versions.get(&path).copied().unwrap_or(-1) =>
@@ -94,6 +99,7 @@ impl TrackedWrites {
                 None
             }
         };
+
         let changes = std::mem::take(&mut self.pending);
         if let Some(zxid) = zxid {
             self.record_changes(client, &changes, zxid);
@@ -109,6 +115,7 @@ impl TrackedWrites {
             );
             client.log.violations.push(text);
         }
+
         for &(path, change) in changes {
             match change {
                 ChangeKind::Created => {

@@ -1,4 +1,4 @@
-//! A session that sets watches, disconnects now and then, and continues.
+//! Runs a session that sets and removes random watches, and occasionally reconnects.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -13,12 +13,12 @@ use super::history::{Change, ChangeKind, Millis, Observation, ReconnectBehavior,
 use super::paths::PathId;
 use super::tracked_writes::TrackedWrites;
 
-/// Age up to which a watch may not be replicated yet, unless a write was acknowledged afterwards. A
+/// A watch younger than this may not be replicated yet, unless a write was acknowledged after it. A
 /// client that does not resend its watches must set such a watch again after a reconnect.
 const REPLICATION_CERTAIN_MS: Millis = 10_000;
 
-/// Delay before a patient client sets such a watch again. By then the previous member has
-/// replicated it, if it is alive.
+/// How long a client that does not set such a watch again at once waits before it does. By then the
+/// previous member has replicated the watch, if that member is alive.
 const RESET_DELAY_MS: Millis = 8_000;
 
 /// Limits for the watches of a session, by kind.
@@ -61,7 +61,7 @@ pub(super) struct Watcher {
     sets_at_once: bool,
     /// Watches to remove: the reply to the removal was lost.
     to_remove: Vec<(Watch, PathId)>,
-    /// Number of steps in a thousand that disconnect, and that write.
+    /// How many steps out of a thousand disconnect, and how many write.
     disconnect_rate: u32,
     write_rate: u32,
 }
@@ -70,6 +70,7 @@ impl Watcher {
     pub(super) fn new(mut client: RecordingClient, own_znode: PathId, targets: WatchTargets) -> Self {
         let disconnect_rate = client.rng.u32(..20);
         let write_rate = [10, 60, 200][client.rng.usize(..3)];
+
         // Set one watch at the start, so that there are events from the beginning.
         let first = match client.log.reconnect_behavior {
             ReconnectBehavior::SetWatches => {
@@ -77,21 +78,18 @@ impl Watcher {
             }
             _ => (Watch::Recursive, targets.busy_subtrees[client.rng.usize(..targets.busy_subtrees.len())]),
         };
-        let active = HashMap::new();
-        let to_set = vec![first];
-        let to_remove = Vec::new();
-        let to_set_later = Vec::new();
         let sets_at_once = client.rng.bool();
+
         Self {
             client,
             writes: TrackedWrites::new(own_znode),
             own_znode,
             targets,
-            active,
-            to_set,
-            to_set_later,
+            active: HashMap::new(),
+            to_set: vec![first],
+            to_set_later: Vec::new(),
             sets_at_once,
-            to_remove,
+            to_remove: Vec::new(),
             disconnect_rate,
             write_rate,
         }
@@ -116,6 +114,7 @@ impl Watcher {
                     continue;
                 }
             }
+
             if end == 0 {
                 // After a disconnect, the next iteration reconnects.
                 let _broken = self.step();
@@ -128,6 +127,7 @@ impl Watcher {
     /// Waits until all changes up to `end` are visible and late events have had time to arrive.
     fn wait_until_visible(&mut self, end: i64) -> Result<(), Disconnected> {
         self.client.receive_events(Duration::from_millis(500))?;
+
         let path = self.client.context.paths.name(self.own_znode).to_owned();
         let result = wait::within(wait::TIMEOUT, || {
             let reply = self.client.call(&Op::sync(&path));
@@ -146,6 +146,7 @@ impl Watcher {
         if let Some((watch, path)) = self.to_set.pop() {
             return self.set_watch(watch, path);
         }
+
         let now = self.client.context.now();
         if let Some(position) = self.to_set_later.iter().position(|(.., due_at)| *due_at <= now) {
             let (watch, path, _) = self.to_set_later.swap_remove(position);
@@ -156,6 +157,7 @@ impl Watcher {
                 Ok(())
             };
         }
+
         let roll = self.client.rng.u32(..1_000);
         let result = match roll {
             _ if roll < self.disconnect_rate => {
@@ -179,6 +181,7 @@ impl Watcher {
                 self.client.receive_events(duration)
             }
         };
+
         self.remove_fired_watches();
         result
     }
@@ -199,6 +202,7 @@ impl Watcher {
             Watch::Recursive => self.targets.busy_subtrees[rng.usize(..self.targets.busy_subtrees.len())],
             _ => self.targets.znodes[rng.usize(..self.targets.znodes.len())],
         };
+
         let count =
             |fits: fn(Watch) -> bool| self.active.values().filter(|active| fits(active.watch)).count();
         let has_enough = match watch {
@@ -206,6 +210,7 @@ impl Watcher {
             Watch::Recursive => count(|watch| watch == Watch::Recursive) >= RECURSIVE_MAX,
             _ => count(Watch::is_one_shot) >= ONE_SHOT_MAX,
         };
+
         if has_enough || self.active.contains_key(&(path, watch.slot())) {
             return self.client.receive_events(Duration::from_millis(5));
         }
@@ -216,6 +221,7 @@ impl Watcher {
         let op = watch.set_request(self.client.context.paths.name(path));
         self.client.log.observations.push(Observation::SettingWatch(watch, path));
         let reply = self.client.call(&op).inspect_err(|_| self.to_set.push((watch, path)))?;
+
         let Some(watch) = watch.after_reply(reply.err) else {
             if reply.err != NO_NODE || !watch.is_one_shot() {
                 self.client.log.violations.push(format!("cannot set watch {watch:?}: {reply:?}"));
@@ -223,6 +229,7 @@ impl Watcher {
             self.client.log.observations.push(Observation::RequestFailed);
             return Ok(());
         };
+
         // Events before the reply belong to an older watch.
         self.remove_fired_watches();
         let zxid = reply.zxid;
@@ -249,6 +256,7 @@ impl Watcher {
         if ![0, NO_WATCHER].contains(&reply.err) {
             self.client.log.violations.push(format!("cannot remove watch {watch:?}: {reply:?}"));
         }
+
         let zxid = reply.zxid;
         let at = self.client.context.now();
         self.client.log.observations.push(Observation::WatchRemoved { watch, path, zxid, at });
@@ -267,18 +275,20 @@ impl Watcher {
         }
     }
 
-    /// Steps of a client after a reconnect.
+    /// Restores the watches and resolves the unanswered requests after a reconnect.
     fn restore_session(&mut self) -> Result<(), Disconnected> {
         self.resend_watches()?;
         self.remove_fired_watches();
         self.writes.resolve_unanswered(&mut self.client)?;
         self.remove_fired_watches();
+
         let now = self.client.context.now();
         let is_recent = |at: Millis| now.saturating_sub(at) < REPLICATION_CERTAIN_MS;
         while let Some((watch, path)) = self.to_remove.pop() {
             self.remove_watch(watch, path)?;
             self.remove_fired_watches();
         }
+
         if self.client.log.reconnect_behavior == ReconnectBehavior::Nothing {
             let unreplicated = self.active.values().zip(self.active.keys());
             let unreplicated =
@@ -293,6 +303,7 @@ impl Watcher {
                 self.to_set_later.extend(unreplicated.into_iter().map(|(watch, path)| (watch, path, due_at)));
             }
         }
+
         while let Some((watch, path)) = self.to_set.pop() {
             // The watch may have fired in the meantime. Setting it again does no harm.
             let result = self.set_watch(watch, path);
@@ -307,6 +318,7 @@ impl Watcher {
         let watches = self.active.iter().map(|((path, _), active)| (active.watch, paths.name(*path)));
         let request = self.client.log.reconnect_behavior.request(self.client.session.last_zxid(), watches);
         let Some(op) = request else { return Ok(()) };
+
         let reply = self.client.call(&op)?;
         if reply.err != 0 {
             self.client.log.violations.push(format!("cannot resend the watches: {reply:?}"));

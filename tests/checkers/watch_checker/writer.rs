@@ -48,12 +48,14 @@ impl Writer {
         if self.writes.resolve_unanswered(&mut self.client).is_err() {
             return Ok(true);
         }
+
         if !is_stopping {
             // If the connection breaks, the next step determines the outcome of the last write.
             let _broken = self.write_randomly();
             let pause = self.client.rng.f64() * 2.0 * self.pause.as_secs_f64();
             std::thread::sleep(Duration::from_secs_f64(pause));
         }
+
         // A session without watches does not need its observations.
         self.client.log.observations.clear();
         Ok(!is_stopping)
@@ -69,6 +71,7 @@ impl Writer {
         let missing = rng.choice(missing);
         let delete_with_children =
             |kind| existing.iter().map(|child| (*child, ChangeKind::Deleted)).chain([(path, kind)]);
+
         if !writes.exists(path) {
             return match rng.u8(..10) {
                 0..2 => {
@@ -83,6 +86,7 @@ impl Writer {
                 _ => writes.write(client, &[(path, ChangeKind::Created)]),
             };
         }
+
         match rng.u8(..20) {
             0..8 => writes.write(client, &[(path, ChangeKind::DataChanged)]),
             8..12 => match missing {

@@ -1,10 +1,11 @@
-//! Feeds the decoder of JKS files.
+//! Fuzzes the decoder of Java key stores (JKS).
 
-// By its path, so that this target needs no build of the server.
+// Included by path, so that this target needs no build of the server.
 #[path = "../../../node/security/src/tls/key_store/jks.rs"]
 mod jks;
 
-/// Decodes a key store and its key. Without a password, changed files pass the check of the hash.
+/// Decodes a key store and its key. Without a password, the integrity check does not reject mutated
+/// files.
 pub fn key_store(data: &[u8]) {
     let Ok(store) = jks::JavaKeyStore::parse(data, "") else { return };
     assert!(store.trusted.concat().len() < data.len());

@@ -25,6 +25,7 @@ pub fn config(data: &[u8]) {
     let mut parts = data.split(|byte| *byte == 0).map(|part| String::from_utf8_lossy(part).into_owned());
     let mut next = || parts.next().unwrap_or_default();
     let files = Files { zoo_cfg: next(), flags: next(), members: next(), script: next() };
+
     if let Err(error) = node_config::load(Path::new("zoo.cfg"), &files) {
         assert!(!error.to_string().is_empty());
     }

@@ -16,39 +16,42 @@ const FRAME_BYTES_MAX: usize = 1_000;
 /// This function and the following ones panic if the decoder breaks its promise.
 pub fn frames(data: &[u8]) {
     let Some((&first, stream)) = data.split_first() else { return };
+
     assert_memory_limit(stream.len() + FRAME_BYTES_MAX, || {
         let mut buffer = BytesMut::new();
-        let mut cut = 0;
+        let mut offset = 0;
         for piece in stream.chunks(usize::from(first).max(1)) {
             buffer.extend_from_slice(piece);
             loop {
                 match frame::take(&mut buffer, FRAME_BYTES_MAX) {
                     Ok(Some(frame)) => {
                         assert!(frame.len() <= FRAME_BYTES_MAX, "a frame is longer than the limit");
-                        let prefix = i32::from_be_bytes(stream[cut..cut + 4].try_into().unwrap_or_default());
+                        let prefix =
+                            i32::from_be_bytes(stream[offset..offset + 4].try_into().unwrap_or_default());
                         assert_eq!(
                             usize::try_from(prefix),
                             Ok(frame.len()),
                             "the length of the frame differs from its prefix"
                         );
                         assert_eq!(
-                            stream[cut + 4..cut + 4 + frame.len()],
+                            stream[offset + 4..offset + 4 + frame.len()],
                             frame,
                             "the frame differs from the stream"
                         );
-                        cut += 4 + frame.len();
+                        offset += 4 + frame.len();
                     }
                     Ok(None) => break,
                     Err(overlong) => {
-                        let is_so =
+                        let is_within_limit =
                             usize::try_from(overlong.length).is_ok_and(|length| length <= FRAME_BYTES_MAX);
-                        assert!(!is_so, "a frame within the limit was rejected: {overlong}");
+                        assert!(!is_within_limit, "a frame within the limit was rejected: {overlong}");
                         return;
                     }
                 }
             }
         }
-        assert!(stream.len() - cut < 4 + FRAME_BYTES_MAX, "a complete frame was not returned");
+
+        assert!(stream.len() - offset < 4 + FRAME_BYTES_MAX, "a complete frame was not returned");
     });
 }
 
@@ -109,9 +112,10 @@ pub fn keeper_requests(data: &[u8]) {
                 Write::Multi(parts) => parts.iter().any(|part| matches!(part, Write::Keeper(_))),
                 write => matches!(write, Write::Keeper(_)),
             });
+
             let is_released = OpCode::from_wire(op.to_wire()).is_some();
             assert!(has_writes || is_released, "{op:?} would stop an older member");
-            assert!(!(is_released && has_extension), "{op:?} has another outcome on an older member");
+            assert!(!(is_released && has_extension), "{op:?} has a different outcome on an older member");
         }
     });
 }

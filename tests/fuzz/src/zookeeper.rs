@@ -1,4 +1,4 @@
-//! Feeds the decoders of ZooKeeper's files and packets, and converts what they accept.
+//! Fuzzes the decoders of ZooKeeper's files and packets, and converts what they accept.
 use machine::{FeatureLevel, Machine};
 use proto::Zxid;
 use zookeeper_data::convert::Requirements;
@@ -31,6 +31,7 @@ pub fn zookeeper_packets(data: &[u8]) {
             }
         }
     });
+
     // A state that passes the review must load, because ZooKeeper has stopped by then.
     if mirror.review(Requirements { has_old_ttl_znodes: true, frame_bytes: 100 }).is_ok()
         && let Ok((changes, _)) = mirror.finish(0, FeatureLevel::NEWEST)

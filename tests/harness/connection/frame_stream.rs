@@ -47,6 +47,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> FrameStream<S> {
                 self.checker.received(&frame).unwrap_or_else(|violation| panic!("{violation}"));
                 return Ok(frame);
             }
+
             self.receive_buffer.reserve(256);
             if self.stream.read_buf(&mut self.receive_buffer).await? == 0 {
                 return Err(ErrorKind::UnexpectedEof.into());

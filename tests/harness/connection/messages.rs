@@ -105,7 +105,7 @@ impl Reply {
     /// Decodes the record of create and sync.
     ///
     /// # Panics
-    /// This and the following functions panic if the reply is an error or has another record.
+    /// This and the following functions panic if the reply is an error or has a different record.
     pub fn path(&self) -> String {
         self.read(|r| Ok(r.text()?.to_string()))
     }
@@ -158,6 +158,7 @@ impl Reply {
                 if done {
                     return Ok(errors);
                 }
+
                 if kind == -1 {
                     assert_eq!(r.int()?, err, "a failed multi repeats each error code");
                 }
@@ -258,9 +259,11 @@ fn read_packet(frame: Bytes) -> Result<Packet, Malformed> {
     let xid = r.int()?;
     let zxid = r.long()?;
     let err = r.int()?;
+
     if xid != -1 {
         return Ok(Packet::Reply(Reply { xid, zxid, err, body: r.rest() }));
     }
+
     let kind = r.int()?;
     let _state = r.int()?;
     Ok(Packet::Event { zxid, kind, path: r.text()?.to_string() })

@@ -56,15 +56,17 @@ impl Connection {
         Ok(Self::new(stream))
     }
 
-    /// The same from another address of the loopback interface.
+    /// Like [`Self::dial`], from another address of the loopback interface.
     ///
     /// # Errors
     /// If the connection cannot be opened.
     pub fn dial_from(source: std::net::Ipv4Addr, address: SocketAddr) -> io::Result<Self> {
         use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with};
+
         let socket = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
         bind(&socket, &SocketAddr::from((source, 0)))?;
         connect(&socket, &address)?;
+
         let stream = TcpStream::from(socket);
         stream.set_nodelay(true)?;
         Ok(Self::new(stream))
@@ -89,7 +91,7 @@ impl Connection {
             .unwrap_or_else(|error| panic!("send a connect request to {address}: {error}"))
     }
 
-    /// Connects again if a stall of the machine explains the failure. A member without a leader
+    /// Retries if a stall of the machine explains the failure. A member without a leader
     /// holds a new connection for only a second.
     pub(crate) fn connect_despite_stall(
         address: SocketAddr,
@@ -215,7 +217,7 @@ impl Connection {
     pub fn call(&mut self, op: &Op) -> Reply {
         let xid = self.send(op).unwrap_or_else(|error| panic!("send operation {}: {error}", op.opcode));
         let reply = self.expect_reply();
-        assert_eq!(reply.xid, xid, "replies must have the order of the requests");
+        assert_eq!(reply.xid, xid, "replies must be in the order of the requests");
         reply
     }
 
@@ -310,10 +312,12 @@ impl Connection {
                 }
                 return Ok(frame);
             }
+
             let remaining = end.saturating_duration_since(Instant::now());
             if remaining.is_zero() {
                 return Err(ErrorKind::TimedOut.into());
             }
+
             self.stream.set_read_timeout(Some(remaining))?;
             let mut chunk = [0; 64 << 10];
             match self.stream.read(&mut chunk) {

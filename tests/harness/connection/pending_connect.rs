@@ -11,8 +11,9 @@ const LENGTH_BYTES: usize = 4;
 
 /// A connection that has sent only the length of its connect request.
 ///
-/// A member decides after these bytes whether it serves the client. So it handles the rest even if
-/// it has lost its quorum in between. Whole requests meet that state only in a short race.
+/// A member decides whether to serve the client once it has read these bytes. So it handles the
+/// rest even if it has lost its quorum in between. A request sent in one piece reaches that state
+/// only through a narrow race.
 #[derive(Debug)]
 pub struct PendingConnect(Connection);
 

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 
 use super::Ensemble;
 
-/// These lines save CPU time. A failover takes less than twice as long as by default, and no start
-/// allocates ballast.
+/// Settings that save CPU time. A failover takes less than twice as long as with the defaults, and
+/// a member allocates no disk ballast when it starts.
 pub(super) const THRIFTY_LINES: &str = "corral.heartbeatMs=200\ncorral.electionTimeoutMinMs=220\n\
                                         corral.electionTimeoutMaxMs=360\ncorral.diskReserveMiB=0\n";
 
@@ -37,8 +37,8 @@ impl Ensemble {
     /// A member's own server line with this role and its client address, as `reconfig` takes it.
     pub fn server_line(&self, id: usize, role: &str) -> String {
         let text = self.config(id);
-        let own = text.lines().find(|line| line.starts_with(&format!("server.{id}=")));
-        format!("{}:{role};{}", own.expect("the file of a member lists it"), self.address(id))
+        let own_line = text.lines().find(|line| line.starts_with(&format!("server.{id}=")));
+        format!("{}:{role};{}", own_line.expect("the file of a member lists it"), self.address(id))
     }
 
     /// The address of a member's `corral.keeperPort`.

@@ -19,15 +19,20 @@ impl Ensemble {
         self.members[id - 1].admin
     }
 
-    /// Compares the digests of all members at the same log position (`corral
-    /// digest`). The reference observer is included.
+    /// Compares the digests of all members at the same log position, with `corral digest`. The
+    /// reference observer is included.
     ///
     /// # Errors
     /// If the digests differ, or some members do not answer after several tries. The error is the
     /// output of the command.
     pub fn compare_digests(&self) -> Result<(), String> {
-        let servers: Vec<_> =
-            self.members.iter().filter_map(|member| member.admin).map(|it| it.to_string()).collect();
+        let servers: Vec<_> = self
+            .members
+            .iter()
+            .filter_map(|member| member.admin)
+            .map(|address| address.to_string())
+            .collect();
+
         let mut output_text = "no member has an AdminServer".to_owned();
         for _ in 0..ATTEMPTS {
             let mut command = Command::new(corral_binary().map_err(|error| format!("{error:#}"))?);
@@ -36,6 +41,7 @@ impl Ensemble {
             if output.status.success() {
                 return Ok(());
             }
+
             output_text = [&*output.stdout, &*output.stderr].map(String::from_utf8_lossy).concat();
             if output.status.code() != Some(INCOMPLETE) {
                 break;

@@ -17,6 +17,7 @@ impl Ensemble {
         let zoo_cfg = self.members[id - 1].directory.join("zoo.cfg");
         let has_injection = disk_faults::script_path(&zoo_cfg).exists();
         assert!(has_injection, "this ensemble was started without disk fault injection");
+
         let written = disk_faults::set_fault(&zoo_cfg, fault);
         written.unwrap_or_else(|error| panic!("set the disk fault of member {id}: {error}"));
     }
@@ -29,7 +30,7 @@ impl Ensemble {
         fs::write(data.join("myid"), format!("{id}\n")).expect("a member's id can be written");
     }
 
-    /// Records the files that a member syncs from now on. The ensemble needs
+    /// Records the files that a member fsyncs from now on. The ensemble needs
     /// [`crate::EnsembleOptions::with_disk_faults`].
     ///
     /// # Panics
@@ -40,7 +41,7 @@ impl Ensemble {
         fs::write(&path, "").unwrap_or_else(|error| panic!("create {}: {error}", path.display()));
     }
 
-    /// Returns the paths of the files that a member has synced since
+    /// Returns the paths of the files that a member has fsynced since
     /// [`record_syncs`](Self::record_syncs), in order.
     ///
     /// # Panics
@@ -65,7 +66,7 @@ impl Ensemble {
         clock::write_shift(&file, millis).unwrap_or_else(|error| panic!("write {}: {error}", file.display()));
     }
 
-    /// Lets time pass at once: sets how far all clocks of all members are ahead of the real ones.
+    /// Fast-forwards time: sets how far all clocks of all members are ahead of the real ones.
     /// The ensemble needs [`crate::EnsembleOptions::with_clock_shifts`].
     pub fn set_clocks_ahead(&self, ahead: Duration) {
         for member in &self.members {
@@ -82,6 +83,7 @@ impl Ensemble {
     pub fn wait_until_serving_or_exited(&mut self, id: usize) -> bool {
         let member = &mut self.members[id - 1];
         let client = member.client;
+
         let result = wait::within(wait::TIMEOUT, || {
             if member.child.as_mut()?.try_wait().ok()?.is_some() {
                 member.child = None;
@@ -89,6 +91,7 @@ impl Ensemble {
             }
             super::accepts_sessions(client).then_some(true)
         });
+
         result
             .unwrap_or_else(|| panic!("member {id} neither serves clients nor exits:\n{}", self.log_tail(id)))
     }

@@ -8,7 +8,7 @@ impl Ensemble {
         self.ids().filter(|id| *id != excluded).collect()
     }
 
-    /// Starts all members that do not run, and waits until the ensemble serves.
+    /// Starts all members that are not running, and waits until the ensemble serves.
     #[track_caller]
     pub fn start_all(&mut self) {
         for id in 1..=self.members.len() {
@@ -19,7 +19,7 @@ impl Ensemble {
         self.wait_until_serving();
     }
 
-    /// Kills all ordinary members that run.
+    /// Kills all running ordinary members.
     #[track_caller]
     pub fn kill_all(&mut self) {
         let running: Vec<usize> = self.ids().filter(|id| self.pid(*id).is_some()).collect();

@@ -23,13 +23,13 @@ impl Ensemble {
     /// has seen it, so a test cannot read such a metric only once.
     ///
     /// # Panics
-    /// If the metric does not get this value in time.
+    /// If the metric does not reach this value in time.
     #[track_caller]
     pub fn wait_for_metric(&self, id: usize, name: &str, expected: i64) {
         self.wait_for_metric_in(id, name, expected..=expected);
     }
 
-    /// The same for a range of values.
+    /// Like [`Self::wait_for_metric`], for a range of values.
     #[track_caller]
     pub fn wait_for_metric_in(&self, id: usize, name: &str, expected: impl RangeBounds<i64> + Debug) {
         let mut last = None;
@@ -61,6 +61,7 @@ impl Ensemble {
         if self.server.is_apache() {
             return;
         }
+
         for id in self.ids() {
             wait::until(&format!("member {id} finished recovering with an empty disk"), || {
                 let answer = self.four_letter(id, "mntr").ok()?;

@@ -1,4 +1,7 @@
 //! Starts, stops, kills and freezes real server processes on loopback.
+//!
+//! An [`Ensemble`] owns the processes, their ports and their temporary directories. It runs either
+//! Corral or Apache ZooKeeper. The other files of this directory add methods to it, by topic.
 
 mod config;
 mod digests;
@@ -86,7 +89,8 @@ impl Ensemble {
     pub fn start(options: &EnsembleOptions) -> Self {
         let mut ensemble = Self::prepare(options);
         ensemble.start_all();
-        // Without this, a test that fails the first leader at once may find no majority that votes.
+        // Without this, a test that kills the first leader at once may have no quorum that can
+        // vote.
         if options.members > 1 {
             ensemble.wait_until_recovered();
         }
@@ -107,6 +111,7 @@ impl Ensemble {
         let mut ports = PortRange::reserve()?;
         let directory =
             tempfile::Builder::new().prefix("ensemble-").tempdir_in(options.parent_directory())?;
+
         let mut members = Vec::new();
         let mut peer_ports = Vec::new();
         for id in 1..=options.members + usize::from(options.has_reference_observer) {
@@ -120,11 +125,13 @@ impl Ensemble {
             let directory = directory.path().join(id.to_string());
             members.push(Member { id, client, admin, directory, binary: None, child: None, frozen: false });
         }
+
         let mut relays = BTreeMap::new();
         for member in &members {
             let data = member.directory.join("data");
             std::fs::create_dir_all(&data)?;
             std::fs::write(data.join("myid"), format!("{}\n", member.id))?;
+
             let mut cfg = format!("tickTime={}\ninitLimit=20\nsyncLimit=10\n", options.tick_ms);
             writeln!(cfg, "dataDir={}\nclientPort={}", data.display(), member.client.port())?;
             // Injected faults take long on a busy machine, so clients may request more than 20
@@ -144,15 +151,18 @@ impl Ensemble {
                 Some(admin) => writeln!(cfg, "admin.serverPort={}", admin.port())?,
                 None => cfg.push_str("admin.enableServer=false\n"),
             }
+
             let observer = options.has_reference_observer.then_some(options.members + 1);
-            let keeps_all = observer == Some(member.id);
-            for line in options.config_lines.iter().filter(|line| !(keeps_all && line.starts_with(LOG_KEEP)))
+            let keeps_whole_log = observer == Some(member.id);
+            for line in
+                options.config_lines.iter().filter(|line| !(keeps_whole_log && line.starts_with(LOG_KEEP)))
             {
                 writeln!(cfg, "{line}")?;
             }
-            if keeps_all {
+            if keeps_whole_log {
                 writeln!(cfg, "{LOG_KEEP}=1000000000")?;
             }
+
             if options.members > 1 {
                 for (id, mut port, mut election) in peer_ports.iter().copied() {
                     if options.uses_relays && id != member.id {
@@ -168,8 +178,10 @@ impl Ensemble {
                     writeln!(cfg, "server.{id}=127.0.0.1:{port}:{election}{role}")?;
                 }
             }
+
             std::fs::write(member.directory.join("zoo.cfg"), cfg)?;
         }
+
         let server = options.server;
         let flags = options.jvm_flags.clone();
         let mut preload = Vec::new();
@@ -183,12 +195,14 @@ impl Ensemble {
                 )?;
             }
         }
+
         if options.has_clock_shifts {
             preload.push(preload::compile_library(clock::SOURCE)?);
             for member in &members {
                 clock::write_shift(&clock::shift_path(&member.directory.join("zoo.cfg")), 0)?;
             }
         }
+
         Ok(Self {
             members,
             ordinary_members: options.members,
@@ -234,7 +248,7 @@ impl Ensemble {
         addresses.join(",")
     }
 
-    /// Process id of a member, if it runs.
+    /// Process id of a member, if it is running.
     pub fn pid(&self, id: usize) -> Option<u32> {
         self.members[id - 1].child.as_ref().map(Child::id)
     }
@@ -265,6 +279,7 @@ impl Ensemble {
     pub fn start_member(&mut self, id: usize) {
         let member = &mut self.members[id - 1];
         assert!(member.child.is_none(), "member {id} runs already");
+
         let zoo_cfg = member.directory.join("zoo.cfg");
         let log = member.directory.join("log");
         let child = self.server.spawn(member.binary.as_deref(), &zoo_cfg, &log, &self.flags, &self.preload);
@@ -274,7 +289,7 @@ impl Ensemble {
     /// Kills a member (SIGKILL) and waits until the process is gone.
     ///
     /// # Panics
-    /// If it does not run.
+    /// If it is not running.
     #[track_caller]
     pub fn kill(&mut self, id: usize) {
         let mut child =
@@ -286,7 +301,7 @@ impl Ensemble {
     /// Stops a member (SIGTERM) and waits until it has exited.
     ///
     /// # Panics
-    /// If it does not run, or does not exit.
+    /// If it is not running, or does not exit.
     #[track_caller]
     pub fn stop(&mut self, id: usize) -> ExitStatus {
         self.signal(id, Signal::TERM);
@@ -309,7 +324,7 @@ impl Ensemble {
     /// Waits until a member has exited.
     ///
     /// # Panics
-    /// If it does not run, or does not exit.
+    /// If it is not running, or does not exit.
     #[track_caller]
     pub fn wait_for_exit(&mut self, id: usize) -> ExitStatus {
         let mut child =
@@ -323,7 +338,7 @@ impl Ensemble {
     /// Freezes a member (SIGSTOP). Its connections stay open, but it does not answer.
     ///
     /// # Panics
-    /// If it does not run.
+    /// If it is not running.
     #[track_caller]
     pub fn pause(&mut self, id: usize) {
         self.signal(id, Signal::STOP);
@@ -333,7 +348,7 @@ impl Ensemble {
     /// Asks a member to read its server lines again (SIGHUP).
     ///
     /// # Panics
-    /// If it does not run.
+    /// If it is not running.
     #[track_caller]
     pub fn reload(&mut self, id: usize) {
         self.signal(id, Signal::HUP);
@@ -342,7 +357,7 @@ impl Ensemble {
     /// Resumes a frozen member (SIGCONT).
     ///
     /// # Panics
-    /// If it does not run.
+    /// If it is not running.
     #[track_caller]
     pub fn resume(&mut self, id: usize) {
         self.signal(id, Signal::CONT);
@@ -409,9 +424,10 @@ impl Ensemble {
     pub fn wait_until_serving(&mut self) {
         let serving = wait::within(wait::TIMEOUT, || {
             self.panic_if_any_exited();
-            let running = self.members.iter().filter(|member| member.child.is_some() && !member.frozen);
-            (self.leader().is_some() && running.clone().all(|member| accepts_sessions(member.client)))
-                .then_some(())
+
+            let mut running = self.members.iter().filter(|member| member.child.is_some() && !member.frozen);
+            let is_serving = self.leader().is_some() && running.all(|member| accepts_sessions(member.client));
+            is_serving.then_some(())
         });
         assert!(serving.is_some(), "the ensemble does not serve clients{}", self.describe_members());
     }
@@ -452,9 +468,11 @@ impl Drop for Ensemble {
             eprintln!("state of the members when the test failed:{}", self.describe_members());
             eprintln!("longest stall of the machine during the test: {:?}", stalls::longest());
         }
+
         for child in self.members.iter_mut().filter_map(|member| member.child.as_mut()) {
             let _gone = child.kill().and_then(|()| child.wait());
         }
+
         if failed && let Some(directory) = self.directory.take() {
             eprintln!("the members' files are kept in {}", directory.keep().display());
         }

@@ -53,6 +53,7 @@ impl Ensemble {
         if !self.preload.contains(&library) {
             self.preload.push(library);
         }
+
         for (id, host) in self.ids().zip(hosts) {
             let path = self.directory(id).join("zoo.cfg");
             let text = fs::read_to_string(&path).expect("a member has a zoo.cfg");
@@ -80,6 +81,7 @@ impl Ensemble {
             Lookup::Hangs => format!("{} hang\n", host_name(id)),
         };
         let table: String = self.ids().zip(lookups).map(line).collect();
+
         for id in self.ids() {
             // Renamed into place, because a lookup must never read half a table.
             let path = table_path(&self.directory(id).join("zoo.cfg"));

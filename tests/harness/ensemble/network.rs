@@ -38,7 +38,7 @@ impl Ensemble {
         self.relays_of(id).for_each(Relay::restore);
     }
 
-    /// Holds back the replies to a member's calls. The calls still reach the other members.
+    /// Holds back the replies to a member's requests. The requests still reach the other members.
     ///
     /// # Panics
     /// If the members are not connected through relays.
@@ -61,7 +61,7 @@ impl Ensemble {
         relay.unblock_direction(Direction::Backward);
     }
 
-    /// Sets the round trip between two members.
+    /// Sets the round-trip time between two members.
     ///
     /// # Panics
     /// If the members are not connected through relays.

@@ -1,4 +1,4 @@
-//! Asks a member for explanations, as an operator does.
+//! Queries a member as an operator does, through the AdminServer and the commands that explain.
 use serde_json::Value;
 
 use super::Ensemble;
@@ -20,7 +20,7 @@ impl Ensemble {
     /// Runs a command with `--json` against one member, which it finds by its client address.
     ///
     /// The command waits 2 s for the member, and the member 1 s for its peers. A stall of the whole
-    /// machine ends these waits, so an answer that spans a stall does not count.
+    /// machine can exhaust these timeouts, so the command is repeated after a stall.
     ///
     /// # Panics
     /// If the command prints no JSON.
@@ -31,14 +31,16 @@ impl Ensemble {
         let output = wait::until("the command ran without a stall of the machine", || {
             stalls::unless_stalled(|| run_corral(&arguments))
         });
+
         serde_json::from_slice(&output.stdout)
             .unwrap_or_else(|_| panic!("{command:?}: {}", output_text(&output)))
     }
 
-    /// Asks until the answer has this verdict, because records follow the replies to clients.
+    /// Asks until the answer has this verdict, because a member records an event only after it has
+    /// replied to the client.
     ///
     /// # Panics
-    /// If it has another one for too long.
+    /// If the verdict does not appear in time.
     #[track_caller]
     pub fn wait_for_verdict(&self, id: usize, command: &[&str], verdict: &str) -> Value {
         let mut last = Value::Null;
@@ -46,6 +48,7 @@ impl Ensemble {
             last = self.ask(id, command);
             (last["verdict"] == verdict).then_some(())
         });
+
         assert_eq!(last["verdict"], verdict, "{command:?}: {last:#}");
         last
     }

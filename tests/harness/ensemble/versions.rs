@@ -22,6 +22,7 @@ impl Ensemble {
     pub fn start_migration(&mut self, id: usize, from: &Path) {
         let member = &mut self.members[id - 1];
         assert!(member.child.is_none(), "member {id} runs already");
+
         let log = || {
             File::options()
                 .create(true)
@@ -29,6 +30,7 @@ impl Ensemble {
                 .open(member.directory.join("log"))
                 .expect("open the log")
         };
+
         let mut command = Command::new(corral_binary().expect("the server is built"));
         command.args(["migrate", "--from"]).args([from, &member.directory.join("zoo.cfg")]);
         member.child = Some(command.stdout(log()).stderr(log()).spawn().expect("start the migration"));

@@ -9,17 +9,17 @@ use super::{FaultKind, disks, members};
 use crate::relay::Direction;
 use crate::{Ensemble, accepts_sessions, wait};
 
-/// Key in `zoo.cfg` for the delay that is added to each sync.
+/// Key in `zoo.cfg` for the delay that is added to each fsync.
 const SYNC_DELAY_KEY: &str = "corral.syncDelayMs";
 
-/// Sync delays of a slow disk, in milliseconds.
+/// Fsync delays of a slow disk, in milliseconds.
 const SYNC_DELAYS_MS: [&str; 4] = ["0.5", "2", "10", "100"];
 
 /// Clock errors in milliseconds: one second, ten seconds, a minute, an hour, three days.
 const CLOCK_SHIFTS_MS: [i64; 5] = [1_000, 10_000, 60_000, 3_600_000, 259_200_000];
 
-/// Injects one fault into this member or more, removes it and describes it. All members run and
-/// reach each other then, but they may not serve clients yet.
+/// Injects one fault into this member, and possibly others, removes it, and returns a description.
+/// Afterwards all members are running and can reach each other, but may not serve clients yet.
 pub(super) fn inject(kind: FaultKind, member: usize, ensemble: &mut Ensemble, rng: &mut Rng) -> String {
     match kind {
         FaultKind::Kill => {
@@ -113,6 +113,7 @@ fn block_one_direction(ensemble: &Ensemble, rng: &mut Rng, member: usize) -> Str
     let others = ensemble.others(member);
     let affected = if rng.bool() { others } else { vec![others[rng.usize(..others.len())]] };
     let blocks_sending = rng.bool();
+
     for id in &affected {
         let (from, to) = if blocks_sending { (member, *id) } else { (*id, member) };
         for (from_id, to_id, direction) in [(from, to, Direction::Forward), (to, from, Direction::Backward)] {
@@ -121,31 +122,36 @@ fn block_one_direction(ensemble: &Ensemble, rng: &mut Rng, member: usize) -> Str
             }
         }
     }
+
     let millis = sleep_random(rng, 200..=5_000);
     ensemble.heal_network();
     let effect = if blocks_sending { "cannot send to" } else { "cannot receive from" };
     format!("member {member} {effect} {affected:?} for {millis} ms")
 }
 
-/// Deposes the leader, and then gives it the replies that its followers sent before. A leader that
-/// takes them for new ones believes that it still has a quorum.
+/// Deposes the leader, and then delivers the replies that its followers sent earlier. A leader that
+/// mistakes them for fresh ones believes that it still has a quorum.
 fn deliver_replies_late(ensemble: &Ensemble, rng: &mut Rng) -> String {
     let leader = ensemble.wait_for_leader();
     let mut others = ensemble.others(leader);
     rng.shuffle(&mut others);
+
     ensemble.hold_replies(leader);
     // Soon each client waits for a write, so the followers acknowledge the leader's whole log.
     sleep_random(rng, 80..=200);
+
     ensemble.isolate(leader);
     wait::until("another leader acknowledged a write", || {
         others.iter().any(|id| accepts_sessions(ensemble.address(*id))).then_some(())
     });
+
     // All replies must arrive within one attempt of the leader to confirm its quorum.
     let pause_max = if others.len() > 2 { 40 } else { 80 };
     for id in &others {
         sleep_random(rng, 20..=pause_max);
         ensemble.release_replies(leader, *id);
     }
+
     let millis = sleep_random(rng, 50..=400);
     ensemble.heal_network();
     format!("member {leader} receives old replies from {others:?}, {millis} ms before the rest")
@@ -157,14 +163,17 @@ fn shift_clock(ensemble: &Ensemble, rng: &mut Rng, member: usize) -> String {
     let members: Vec<usize> = if rng.u8(..4) == 0 { ensemble.ids().collect() } else { vec![member] };
     let size = CLOCK_SHIFTS_MS[rng.usize(..CLOCK_SHIFTS_MS.len())];
     let shift = if rng.bool() { size } else { -size };
+
     for id in &members {
         ensemble.shift_clock(*id, shift);
     }
+
     let millis = sleep_random(rng, 100..=3_000);
     let is_removed = rng.bool();
     for id in members.iter().filter(|_| is_removed) {
         ensemble.shift_clock(*id, 0);
     }
+
     let duration =
         if is_removed { format!("for {millis} ms") } else { "until the next clock fault".to_owned() };
     format!("members {members:?} by {shift} ms {duration}")
@@ -176,7 +185,7 @@ pub(super) fn choose_member(ensemble: &Ensemble, rng: &mut Rng) -> usize {
     if rng.bool() { ensemble.leader().unwrap_or(any) } else { any }
 }
 
-/// Restarts a member without a sync delay.
+/// Restarts a member without an fsync delay.
 fn restart(ensemble: &mut Ensemble, member: usize) {
     set_sync_delay(ensemble, member, None);
     ensemble.start_member(member);

@@ -28,7 +28,7 @@ pub enum FaultKind {
     /// The leader is isolated while the replies to its last entries are in flight. These replies
     /// arrive when another leader has acknowledged a write, and before any news of that leader.
     LateReplies,
-    /// A member is restarted with a disk that syncs slowly, until its next restart.
+    /// A member is restarted on a disk with slow fsyncs, until its next restart.
     SlowDisk,
     /// A member is stopped (SIGTERM) and restarted. Half of the time it is the leader.
     Restart,
@@ -36,7 +36,7 @@ pub enum FaultKind {
     RollingRestart,
     /// All members are killed at the same time and restarted.
     KillAll,
-    /// A member's disk is full, or writes or syncs of its log or state fail, until the member
+    /// A member's disk is full, or writes or fsyncs of its log or state fail, until the member
     /// exits. Then the disk is repaired and the member restarted. Needs
     /// [`with_disk_faults`](crate::EnsembleOptions::with_disk_faults).
     DiskFailure,

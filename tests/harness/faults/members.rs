@@ -25,6 +25,7 @@ pub fn replace_member(ensemble: &mut Ensemble, id: usize) -> String {
     ensemble.wait_until_recovered();
     ensemble.kill(id);
     ensemble.clear_data(id);
+
     // Corral does not use ZooKeeper's election port, so it is free for the new address.
     let text = ensemble.config(id);
     let prefix = format!("server.{id}=127.0.0.1:");
@@ -33,6 +34,7 @@ pub fn replace_member(ensemble: &mut Ensemble, id: usize) -> String {
         ports.map_or_else(|| line.to_owned(), |(peer, election)| format!("{prefix}{election}:{peer}"))
     });
     ensemble.set_config(id, &moved.map(|line| line + "\n").collect::<String>());
+
     let line = ensemble.server_line(id, "participant");
     run_member_command(ensemble, id, &["replace", &id.to_string(), &line]);
     ensemble.start_member(id);
@@ -43,8 +45,10 @@ pub fn replace_member(ensemble: &mut Ensemble, id: usize) -> String {
 fn remove_and_add(ensemble: &mut Ensemble, rng: &mut Rng, id: usize) -> String {
     run_member_command(ensemble, id, &["remove", &id.to_string()]);
     ensemble.stop(id);
+
     let millis = rng.u64(0..=3_000);
     std::thread::sleep(Duration::from_millis(millis));
+
     // The member must run, because it has to be in sync before it can become a voter.
     ensemble.start_member(id);
     let line = ensemble.server_line(id, "participant");
@@ -67,5 +71,6 @@ fn run_member_command(ensemble: &Ensemble, excluded: usize, arguments: &[&str]) 
             command_output.status.success().then_some(())
         })
     });
+
     assert!(result.is_some(), "`corral member {}` failed: {stderr}", arguments.join(" "));
 }

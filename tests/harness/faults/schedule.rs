@@ -38,14 +38,17 @@ pub fn inject_faults(
     let began = Instant::now();
     let mut faults = Vec::new();
     let mut remaining = Vec::new();
+
     while began.elapsed() < time {
         let pause = Duration::from_millis(rng.u64(50..1_500));
         std::thread::sleep(pause.min(time.saturating_sub(began.elapsed())));
+
         if remaining.is_empty() {
             remaining = kinds.to_vec();
             rng.shuffle(&mut remaining);
         }
         let Some(kind) = remaining.pop() else { continue };
+
         let mut inject_next = |kind, rng: &mut Rng| {
             let member = choose_member(ensemble, rng);
             let started_at = began.elapsed();
@@ -57,6 +60,7 @@ pub fn inject_faults(
         if rng.u8(..5) == 0 && !matches!(kind, FaultKind::RollingRestart | FaultKind::KillAll) {
             injected.push(inject_next(FaultKind::Kill, rng));
         }
+
         ensemble.wait_until_serving();
         for mut fault in injected {
             fault.recovery_time = began.elapsed().saturating_sub(fault.started_at);
