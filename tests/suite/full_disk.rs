@@ -1,8 +1,8 @@
 //! Tests members whose disks are full: no member stops, clients can delete data, and all
 //! writes are accepted again when there is space.
 //!
-//! Each member has a small file system of its own, in memory. So the test runs in its own mount
-//! namespace, and all file systems disappear with it.
+//! Each member has a small in-memory file system. The tests run in their own mount namespace, so
+//! that all these file systems disappear when they end.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 use std::fs::{self, File};
@@ -30,20 +30,24 @@ const IN_NAMESPACE: &str = "CORRAL_TEST_MOUNT_NAMESPACE";
 fn main() -> ExitCode {
     let arguments = Arguments::from_args();
     let is_in_namespace = std::env::var_os(IN_NAMESPACE).is_some();
-    // The list of tests must show this too, because nextest takes any normal exit for a pass.
+    // The test list must show the skip too, because nextest treats any normal exit as a pass.
     let skipped = match ServerKind::under_test().is_apache() {
         true => Some("it tests a limit of Corral".to_owned()),
         false if is_in_namespace => None,
         false => check_namespaces().err(),
     };
+
+    // Run this binary again inside the namespace.
     if !arguments.list && skipped.is_none() && !is_in_namespace {
         let mut tests = in_namespace(&std::env::current_exe().unwrap());
         let status = tests.args(std::env::args_os().skip(1)).env(IN_NAMESPACE, "1").status().unwrap();
         return if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
+
     if let Some(reason) = &skipped {
         eprintln!("the tests with full disks are skipped, not passed: {reason}");
     }
+
     let trial = |name: &str, test: fn()| {
         let run = move || {
             test();
@@ -51,6 +55,7 @@ fn main() -> ExitCode {
         };
         Trial::test(name, run).with_ignored_flag(skipped.is_some())
     };
+
     let trials = vec![
         trial("full_disks_stop_no_member_and_clients_can_delete", full_disks_stop_no_member),
         trial("leader_with_a_low_disk_transfers_its_leadership", || leader_with_a_low_disk(3)),
@@ -75,6 +80,7 @@ fn check_namespaces() -> Result<(), String> {
     let attempt =
         in_namespace(Path::new("mount")).args(["-t", "tmpfs", "tmpfs"]).arg(scratch_directory()).output();
     let attempt = attempt.map_err(|error| format!("there is no `unshare` command ({error})"))?;
+
     if !attempt.status.success() {
         let error = String::from_utf8_lossy(&attempt.stderr);
         return Err(format!("this system does not allow user namespaces ({})", error.trim()));
@@ -82,7 +88,7 @@ fn check_namespaces() -> Result<(), String> {
     Ok(())
 }
 
-/// The disk of a member.
+/// A member's disk: a tmpfs at its data directory.
 struct SmallDisk {
     data: PathBuf,
 }
@@ -118,7 +124,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // The members may still run, so the disk disappears after them.
+        // The members may still be running, so unmount lazily.
         let _ended = Command::new("umount").arg("--lazy").arg(&self.data).status();
     }
 }
@@ -142,6 +148,8 @@ fn full_disks_stop_no_member() {
     for number in 0..500 {
         assert_eq!(client.call(&create(number)).err, 0);
     }
+
+    // Use up most of the reserve.
     disks.iter().for_each(|disk| disk.fill(RESERVE_BYTES as i64 / 3));
     let mut next = 500;
     wait::until("writes were rejected", || {
@@ -150,13 +158,15 @@ fn full_disks_stop_no_member() {
         assert!([0, SYSTEM_ERROR].contains(&err), "create: error {err}");
         (err == SYSTEM_ERROR).then_some(())
     });
-    // Now something else takes the rest.
+
+    // Another file takes the remaining space.
     disks.iter().for_each(|disk| disk.fill(0));
     for id in ensemble.ids() {
         // Two low disks are enough to reject writes. The third member may measure its disk later.
         ensemble.wait_for_metric(id, "corral_disk_low", 1);
         ensemble.wait_for_metric_in(id, "corral_disk_free_bytes", ..RESERVE_BYTES as i64);
-        // New sessions, reads and deletes do not need the space that is missing.
+
+        // New sessions, reads and deletes work without free space.
         let (mut client, _) = Connection::open(ensemble.address(id), TIMEOUT_MS);
         for number in 100 * id..100 * id + 100 {
             assert_eq!(client.call(&Op::delete(&format!("/{number}"))).err, 0, "delete {number}");
@@ -166,6 +176,7 @@ fn full_disks_stop_no_member() {
         ensemble.wait_for_line(id, &["disk space low"]);
     }
     assert!(ensemble.ids().any(|id| ensemble.log(id).contains("too few voters have disk space")));
+
     disks.iter().for_each(SmallDisk::delete_filler);
     // The first client has sent no pings, so its session may have ended.
     let mut client = ensemble.open(1);
@@ -185,12 +196,13 @@ fn disk_is_low_for_a_moment() {
     }
 }
 
-/// The leader's disk has these tenths of its reserve left.
+/// Checks that a leader hands over when only this many tenths of its disk reserve are left.
 fn leader_with_a_low_disk(tenths: i64) {
     let (ensemble, disks) = start(&[]);
     let leader = ensemble.wait_for_leader();
     ensemble.wait_for_line(leader, &["the log is limited to a quarter of its disk"]);
     let (mut client, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
+
     disks[leader - 1].fill(RESERVE_BYTES as i64 * tenths / 10);
     let mut created = 0;
     wait::until("another member led", || {
@@ -201,12 +213,13 @@ fn leader_with_a_low_disk(tenths: i64) {
     });
 }
 
-/// Writes as fast as one client can until that is refused, and then deletes most znodes. Another
-/// file may take all free space halfway, and stays.
+/// Writes as fast as one client can until writes are rejected, and then deletes most znodes. With
+/// `by_another_file`, a file takes all free space halfway through and is never deleted.
 fn filled_under_load(by_another_file: bool) {
     let (mut ensemble, disks) = start(&[]);
     let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    // Neither sorted names nor data that can be compressed, so that compactions have work.
+
+    // Use unsorted names and incompressible data, so that compactions have work to do.
     let path = |number: u64| format!("/{:x}", fastrand::Rng::with_seed(number).u64(..));
     let data = |number: u64| {
         let mut data = vec![0; 250_000];
@@ -221,8 +234,9 @@ fn filled_under_load(by_another_file: bool) {
         SYSTEM_ERROR => false,
         error => panic!("create: error {error}"),
     };
+
     let mut written = 0;
-    // A short refusal ends when the members have cut their logs.
+    // Writes may be rejected briefly, until the members have compacted their logs.
     while wait::within(Duration::from_secs(3), || create(&mut client, written).then_some(())).is_some() {
         written += 1;
         assert!(written < 1_000, "the disks are not full");
@@ -235,9 +249,11 @@ fn filled_under_load(by_another_file: bool) {
     for number in (0..written).filter(|number| number % 20 != 0) {
         assert_eq!(client.call(&Op::delete(&path(number))).err, 0);
     }
+
     wait::until("writes were accepted again", || create(&mut client, written).then_some(()));
     ensemble.wait_until_serving();
     assert_eq!(ensemble.compare_digests(), Ok(()));
+
     ensemble.kill_all();
     ensemble.start_all();
     for id in ensemble.ids() {
@@ -258,6 +274,7 @@ fn rejected_writes_take_no_disk_space() {
     let data = [7; 100_000];
     assert_eq!(client.call(&Op::create("/large", &data, PERSISTENT)).err, 0);
     assert_eq!(client.call(&Op::create("/small", b"", PERSISTENT)).err, 0);
+
     disks.iter().for_each(|disk| disk.fill(RESERVE_BYTES as i64 / 2));
     ensemble.ids().for_each(|id| ensemble.wait_for_metric(id, "corral_disk_low", 1));
     let sequential = Op::create("/n", b"", SEQUENTIAL);
@@ -274,6 +291,8 @@ fn rejected_writes_take_no_disk_space() {
     let logged = client.call(&Op::sync("/")).zxid - before;
     assert!(logged < 40, "{logged} of 400 rejected writes are in the log");
 
+    // Writes that fail for another reason keep their error, and writes that do not grow the state
+    // succeed.
     let moved = Op::multi(&[Op::delete("/large"), Op::create("/moved", &data[..50_000], PERSISTENT)]);
     for (write, error) in [
         (Op::create("/small", b"", PERSISTENT), NODE_EXISTS),
@@ -283,6 +302,7 @@ fn rejected_writes_take_no_disk_space() {
     ] {
         assert_eq!(client.call(&write).err, error);
     }
+
     disks.iter().for_each(SmallDisk::delete_filler);
     wait::until("writes were accepted again", || {
         (client.call(&Op::set_data("/small", &data, -1)).err == 0).then_some(())
@@ -292,9 +312,11 @@ fn rejected_writes_take_no_disk_space() {
 fn member_starts_on_a_full_disk() {
     let (mut ensemble, disks) = start(&[]);
     assert_eq!(ensemble.open(1).call(&Op::create("/a", b"", PERSISTENT)).err, 0);
+
     ensemble.kill_all();
     disks.iter().for_each(|disk| disk.fill(0));
     ensemble.start_all();
+
     assert_eq!(ensemble.open(2).call(&Op::create("/b", b"", PERSISTENT)).err, SYSTEM_ERROR);
     assert_eq!(ensemble.open(3).call(&Op::delete("/a")).err, 0);
 }

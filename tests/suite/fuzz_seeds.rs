@@ -16,7 +16,7 @@ mod zookeeper;
 
 use std::path::Path;
 
-/// Runs `decode` with all seeds of this name, with prefixes of them, and with random changes.
+/// Runs `decode` on each seed of the named fuzzer, on its prefixes, and on random mutations of it.
 #[track_caller]
 fn check_decoder(name: &str, decode: fn(&[u8])) {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds").join(name);
@@ -24,6 +24,7 @@ fn check_decoder(name: &str, decode: fn(&[u8])) {
         std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     assert!(files.len() >= 4, "{files:?}");
+
     // A fixed seed makes failures reproducible.
     let mut random = fastrand::Rng::with_seed(20_261_122);
     for file in files {

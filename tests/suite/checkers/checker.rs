@@ -16,6 +16,7 @@ fn consistent_history(seed: u64) -> History {
         .with_reference_observer()
         .with_config_line("znode.container.checkIntervalMs=700");
     let mut ensemble = Ensemble::start(&options);
+
     let outcome = run(&mut ensemble, &settings, |ensemble| {
         for id in ensemble.ids() {
             std::thread::sleep(Duration::from_secs(2));
@@ -24,6 +25,7 @@ fn consistent_history(seed: u64) -> History {
         }
         std::thread::sleep(Duration::from_secs(2));
     });
+
     eprintln!("{}", outcome.verdict);
     assert_eq!(outcome.missing_log_reason, None, "the history was checked without a log");
     assert!(outcome.is_clean(), "{}\n{:#?}", outcome.verdict, outcome.differences);
@@ -45,6 +47,7 @@ fn checker_finds_every_injected_bug() {
     }
     let mut rng = fastrand::Rng::with_seed(test_seed());
     let mut remaining = InjectedBug::ALL.to_vec();
+
     // On a busy machine, the history of one run may be too short for some of the bugs.
     for _ in 0..4 {
         let recorded = consistent_history(rng.u64(..));
@@ -54,6 +57,7 @@ fn checker_finds_every_injected_bug() {
                 if !bug.inject(&mut history, &mut rng) {
                     return false;
                 }
+
                 let verdict = check(&history);
                 let is_found = verdict.count_by_kind().contains_key(rule);
                 assert!(is_found, "{bug:?} {number}:\n{verdict}");
@@ -62,6 +66,7 @@ fn checker_finds_every_injected_bug() {
             });
             injections.count() == 0
         });
+
         if remaining.is_empty() {
             return;
         }

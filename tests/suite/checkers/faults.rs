@@ -15,6 +15,7 @@ fn check(test: &str, members: usize, kinds: &[FaultKind], seconds: u64) {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper's zxids follow other rules, and its members cannot be partitioned here.
     }
+
     let seed = test_seed();
     let command = format!("CORRAL_SEED={seed} cargo test --test checkers faults::{test}");
     let options = EnsembleOptions::members(members)
@@ -29,6 +30,7 @@ fn check(test: &str, members: usize, kinds: &[FaultKind], seconds: u64) {
     let options = if kinds.contains(&FaultKind::DiskFailure) { options.with_disk_faults() } else { options };
     let options = if kinds.contains(&FaultKind::ClockShift) { options.with_clock_shifts() } else { options };
     let mut ensemble = Ensemble::start(&options);
+
     let settings = RoundSettings { seed, clients: 12, pause: Duration::from_millis(10) };
     let mut rng = Rng::with_seed(seed);
     let mut faults = Vec::new();
@@ -37,12 +39,14 @@ fn check(test: &str, members: usize, kinds: &[FaultKind], seconds: u64) {
             eprintln!("{:>6} ms {} {}", fault.started_at.as_millis(), fault.kind, fault.description);
         });
     });
+
     eprintln!("{} faults; {}", faults.len(), outcome.verdict);
     if !outcome.is_clean() {
         let file_path = ensemble.keep_files().join("history.json");
         history_file::write(&outcome.history, &file_path).unwrap();
         eprintln!("the history is in {}; `faults --check-history` checks it again", file_path.display());
     }
+
     assert!(outcome.is_clean(), "{command}\n{}\n{:#?}", outcome.verdict, outcome.differences);
     assert_eq!(outcome.missing_log_reason, None, "the history was checked without a log");
     let counts = outcome.verdict.counts;

@@ -1,7 +1,9 @@
-//! Asks 10,000 questions whose answers it knows, under faults, restarts and wrapped rings.
+//! Checks the verdicts of `corral explain` on 10,000 questions whose true answers are known.
 //!
-//! Each round causes incidents while all members are healthy, injects a fault, changes some of the
-//! truth through a member that still serves, and asks any member about any incident so far.
+//! Each round causes incidents while all members are healthy, and injects a fault: a failure, a
+//! restart, or enough load to overwrite the recorder's ring buffers or the history. It then changes
+//! some of the answers through a member that still serves, and asks random members about all
+//! incidents so far. A verdict may be `unknown`, but never false.
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -15,11 +17,12 @@ const QUESTIONS: usize = 10_000;
 const LONG_MS: i32 = 3_600_000;
 const EXPIRING_MS: i32 = 6_000;
 
-/// Questions in a round, and in one where each waits for a silent member.
+/// The number of questions in a normal round, and in a round in which each question waits for a
+/// paused member.
 const QUICK_ROUND: usize = 1_000;
 const SLOW_ROUND: usize = 70;
 
-/// Below the limit of a member, so that none is refused.
+/// The number of concurrent questions. It is below a member's limit, so that none is refused.
 const ASKERS: usize = 7;
 
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +36,7 @@ enum Fault {
     WrapHistory,
 }
 
-/// The true verdicts for a question, and a part of the sentence that each must have.
+/// The acceptable verdicts for a question, and the session that the answer must name.
 #[derive(Clone, Debug)]
 struct Truth {
     verdicts: &'static [&'static str],
@@ -42,9 +45,9 @@ struct Truth {
 
 #[derive(Default)]
 struct Incidents {
-    /// By the route and query of the question.
+    /// The true answers, keyed by the route and query of the question.
     truths: BTreeMap<String, Truth>,
-    /// Clients that must stay connected, if their member lets them.
+    /// Clients that are kept connected for as long as their member allows.
     clients: Vec<Connection>,
     /// The znode of the lock's holder.
     holder: Option<String>,
@@ -57,6 +60,7 @@ fn no_verdict_is_false_under_faults_restarts_and_wrapped_rings() {
     let mut ensemble = Ensemble::start(
         &options.with_config_line("maxSessionTimeout=3600000").with_config_line("maxClientCnxns=0"),
     );
+
     let mut random = Rng::with_seed(test_seed());
     let mut incidents = Incidents::default();
     let mut faults = [
@@ -69,11 +73,14 @@ fn no_verdict_is_false_under_faults_restarts_and_wrapped_rings() {
         Fault::None,
     ];
     random.shuffle(&mut faults);
-    let (mut asked, mut counts) = (0, BTreeMap::<String, [usize; 2]>::new());
+    let mut asked = 0;
+    let mut counts = BTreeMap::<String, [usize; 2]>::new();
+
     for (round, fault) in [Fault::None].into_iter().chain(faults.into_iter().cycle()).enumerate() {
         if asked >= QUESTIONS {
             break;
         }
+
         incidents.cause(&ensemble, round, &mut random);
         let victim = random.usize(1..=3);
         let healthy = inject(&mut ensemble, fault, victim);
@@ -89,15 +96,18 @@ fn no_verdict_is_false_under_faults_restarts_and_wrapped_rings() {
                 *random.choice(&truths).unwrap(),
             )
         });
+
         for (route, verdict) in
             ask_all(&Vec::from_iter(questions), &format!("round {round}, {fault:?} of member {victim}"))
         {
             for key in [format!("{fault:?}"), route, "all".to_owned()] {
                 let [unknown, all] = counts.entry(key).or_default();
-                (*unknown, *all) = (*unknown + usize::from(verdict == "unknown"), *all + 1);
+                *unknown += usize::from(verdict == "unknown");
+                *all += 1;
             }
         }
         asked += count;
+
         match fault {
             Fault::Kill => ensemble.start_member(victim),
             Fault::CutOff => ensemble.heal_network(),
@@ -106,6 +116,7 @@ fn no_verdict_is_false_under_faults_restarts_and_wrapped_rings() {
         }
         ensemble.wait_until_serving();
     }
+
     eprintln!("unknown, of all: {counts:?}");
     let [unknown, all] = counts["all"];
     assert!(unknown < all * 2 / 3, "too few verdicts: {counts:?}");
@@ -158,12 +169,16 @@ impl Incidents {
             let (client, response) = Connection::open(ensemble.address(random.usize(1..=3)), timeout_ms);
             (client, format!("{:#x}", response.session))
         };
+
+        // Two sessions will expire: one client falls silent, and the other disconnects.
         let [(paused, silent), (leaving, gone)] = [EXPIRING_MS; 2].map(&mut open);
         leaving.disconnect();
 
-        let ((mut watcher, id), (mut closing, closed)) = (open(LONG_MS), open(LONG_MS));
+        let (mut watcher, id) = open(LONG_MS);
+        let (mut closing, closed) = open(LONG_MS);
         run(&mut closing, &[Op::close_session()]);
         self.know(format!("explain/session/{closed}"), &["closed"], "");
+
         let data = |path: &str| Op::get_data(path, true);
         type Steps<'a> = &'a dyn Fn(&str) -> Vec<Op>;
         let events: [(&'static [&'static str], Steps<'_>); 6] = [
@@ -181,6 +196,7 @@ impl Incidents {
             run(&mut watcher, &[vec![create(&path)], steps(&path)].concat());
             self.know(format!("explain/event?path={path}&session={id}"), verdicts, "");
         }
+
         let [deleted, again, written, guarded] =
             ["deleted", "again", "written", "guarded"].map(|name| format!("/{name}-{round}"));
         run(&mut watcher, &[&deleted, &again, &written, &guarded].map(|path| create(path)));
@@ -197,25 +213,28 @@ impl Incidents {
             let question = format!("explain/session/{id}");
             let answer = || ask(ensemble.admin_address(1).unwrap(), &question);
             let text = wait::until("the session had expired", || {
-                Some(answer()["text"].to_string()).filter(|it| it.contains("expired at"))
+                Some(answer()["text"].to_string()).filter(|text| text.contains("expired at"))
             });
-            // A stall of the whole machine is a true cause too.
+            // A stall of the whole machine is also a valid cause.
             let cause: &[_] = if *id == silent { &["silent"] } else { &["never_returned"] };
             self.know(question, if text.contains("was paused") { &["member_failed"] } else { cause }, "");
         }
         self.clients.extend([watcher, paused]);
     }
 
-    /// Passes the lock on, and creates or deletes a znode, unseen by the victim of a fault.
+    /// Hands the lock to a new session, and creates or deletes a znode. The victim of the fault
+    /// does not see these changes.
     fn change(&mut self, ensemble: &Ensemble, member: usize, round: usize) {
         let request = ConnectRequest::new(LONG_MS);
         let (mut client, response) = wait::until("a member served", || {
             Connection::try_connect(ensemble.address(member), &request, wait::TIMEOUT).ok()
         });
         let id = format!("{:#x}", response.session);
+
         run(&mut client, &[self.holder.take().map_or_else(|| create("/lock"), |held| Op::delete(&held))]);
         self.holder = Some(client.call(&Op::create("/lock/lock-", b"", EPHEMERAL_SEQUENTIAL)).path());
         self.know("explain/lock?path=/lock".to_owned(), &["held"], &id);
+
         let (toggle, verdict, state): (_, &[_], &[_]) = match round % 2 {
             0 => (Op::create("/leader", b"", EPHEMERAL), &["created"], &["held"]),
             _ => (Op::delete("/leader"), &["deleted"], &["free"]),
@@ -228,18 +247,20 @@ impl Incidents {
     }
 }
 
-/// Asks side by side, and fails at a false answer. Returns the kind of each question and its
-/// verdict.
+/// Asks the questions concurrently, and panics on a false answer. Returns the kind and the verdict
+/// of each question.
 fn ask_all(questions: &[(SocketAddr, (&String, &Truth))], context: &str) -> Vec<(String, String)> {
     let check = |(member, (question, truth)): &(SocketAddr, (&String, &Truth))| {
         let answer = ask(*member, question);
         let verdict = answer["verdict"].as_str().unwrap_or("none");
+
         let text = answer["text"].to_string();
         let has_right_name = !text.contains("ession 0x") || text.contains(&truth.names);
         let is_true = verdict == "unknown" || truth.verdicts.contains(&verdict) && has_right_name;
         assert!(is_true, "{context}: {question} at {member} should be {truth:?}: {answer:#}");
         (question.split(['?', '0']).next().unwrap().to_owned(), verdict.to_owned())
     };
+
     std::thread::scope(|scope| {
         let parts = questions.chunks(questions.len().div_ceil(ASKERS));
         let askers = Vec::from_iter(parts.map(|part| scope.spawn(|| Vec::from_iter(part.iter().map(check)))));
@@ -247,7 +268,7 @@ fn ask_all(questions: &[(SocketAddr, (&String, &Truth))], context: &str) -> Vec<
     })
 }
 
-/// Asks without the command line, whose start would take most of the time.
+/// Asks over HTTP, because starting the command line would take most of the time.
 fn ask(member: SocketAddr, question: &str) -> Value {
     let (_, body) =
         harness::http::call(member, &format!("GET /api/v1/{question}"), &["Authorization: ip"], "");

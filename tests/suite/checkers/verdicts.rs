@@ -23,11 +23,13 @@ fn no_verdict_contradicts_what_a_client_received_under_faults() {
         injected_bug: None,
     };
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_relays().with_admin());
+
     let RoundResult { history, paths, verdict } = run(&mut ensemble, &settings);
     assert!(verdict.violations.is_empty(), "the events themselves are wrong: {:?}", verdict.violations);
 
-    let (mut random, mut verdicts, mut contradictions) =
-        (fastrand::Rng::with_seed(seed), BTreeMap::<String, u32>::new(), Vec::new());
+    let mut random = fastrand::Rng::with_seed(seed);
+    let mut verdicts = BTreeMap::<String, u32>::new();
+    let mut contradictions = Vec::new();
     for log in &history.sessions {
         let received =
             BTreeSet::from_iter(log.observations.iter().filter_map(|observation| match observation {
@@ -36,12 +38,11 @@ fn no_verdict_contradicts_what_a_client_received_under_faults() {
             }));
         let mut questions =
             random.choose_multiple(received.iter().copied().filter(|(zxid, _)| *zxid > 0), QUESTIONS / 2);
-        questions.extend(
-            random.choose_multiple(
-                history.changes.iter().map(|it| (it.zxid, paths.name(it.path))),
-                QUESTIONS / 2,
-            ),
-        );
+        questions.extend(random.choose_multiple(
+            history.changes.iter().map(|change| (change.zxid, paths.name(change.path))),
+            QUESTIONS / 2,
+        ));
+
         for (zxid, path) in questions {
             let question = [
                 "explain",
@@ -54,15 +55,17 @@ fn no_verdict_contradicts_what_a_client_received_under_faults() {
             ];
             let answer = ensemble.ask(random.usize(1..=3), &question);
             let verdict = answer["verdict"].as_str().unwrap();
+
             // An event that was sent on a connection that then broke may not have arrived.
-            let is_open = matches!(verdict, "unknown" | "possibly_lost")
+            let is_inconclusive = matches!(verdict, "unknown" | "possibly_lost")
                 || answer.to_string().contains("may not have arrived");
-            if !is_open && (verdict == "sent") != received.contains(&(zxid, path)) {
+            if !is_inconclusive && (verdict == "sent") != received.contains(&(zxid, path)) {
                 contradictions.push(format!("{question:?}, {:?}: {answer:#}", log.reconnect_behavior));
             }
             *verdicts.entry(verdict.to_owned()).or_default() += 1;
         }
     }
+
     eprintln!("{verdicts:?} after {} faults", history.faults.len());
     assert!(
         contradictions.is_empty(),

@@ -41,6 +41,7 @@ fn no_watch_event_is_lost_while_members_fail() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper loses events; the program `watch-checker` counts them.
     }
+
     // Clients that do not send their watches sometimes receive an event twice, after their old home
     // member was frozen or partitioned: docs/guarantees.md, "Limits".
     // `make check-watches` runs all combinations.
@@ -49,16 +50,18 @@ fn no_watch_event_is_lost_while_members_fail() {
         (vec![ReconnectBehavior::SetWatches2, ReconnectBehavior::SetWatches], FAULTS.to_vec()),
     ] {
         let settings = RoundSettings { reconnect_behaviors: behaviors, faults, ..settings(test_seed(), 25) };
-        // A member that was down for long receives a snapshot, which includes the watches.
+        // A member that was down for a long time receives a snapshot, which includes the watches.
         let options = EnsembleOptions::members(3)
             .with_relays()
             .with_config_line("corral.snapshotEvery=300")
             .with_config_line("corral.logKeep=100");
         let mut ensemble = Ensemble::start(&options);
+
         let outcome = run(&mut ensemble, &settings);
         let text = describe(&outcome);
         eprintln!("{text}\n{} faults", outcome.history.faults.len());
         assert!(outcome.verdict.violations.is_empty(), "{text}");
+
         let total = outcome.verdict.counts.total();
         assert!(
             total.expected > 1_000 && outcome.history.faults.len() > 2,
@@ -87,6 +90,7 @@ fn checker_finds_every_injected_bug() {
         settings.reconnect_behaviors = vec![ReconnectBehavior::SetWatches2];
         settings.faults.clear();
         settings.injected_bug = Some((bug, 10));
+
         let outcome = run(&mut ensemble, &settings);
         let verdict = &outcome.verdict;
         assert!(
@@ -94,6 +98,7 @@ fn checker_finds_every_injected_bug() {
             "{bug:?}:\n{}",
             describe(&outcome)
         );
+
         // No violation may be reported for the other watchers.
         let is_first = |violation: &Violation| matches!(violation.position, Some((0, _)));
         assert!(verdict.violations.iter().all(is_first), "{bug:?}:\n{}", describe(&outcome));

@@ -1,10 +1,11 @@
-//! Tests that closed connections tell a killed leader from one that lives.
+//! Tests that followers tell a killed leader from a live one when its connections close.
 
 use std::time::Duration;
 
 use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
 
-/// A leader gets a second to connect again, in which a regular heartbeat is unlikely.
+/// A leader has one second to reconnect. These timeouts make a regular heartbeat unlikely in that
+/// second.
 fn options() -> EnsembleOptions {
     EnsembleOptions::members(3)
         .with_config_line("corral.heartbeatMs=4000")
@@ -27,13 +28,13 @@ fn leader_survives_resets_and_its_kill_is_noticed() {
 
     for _ in 0..harness::size(3, 20) {
         ensemble.reset_connections(leader);
-        // Nothing may happen in this time, and a request would show the followers a living leader.
+        // Stay idle, because a request would show the followers that the leader is alive.
         std::thread::sleep(Duration::from_millis(1_600));
         clients.iter_mut().for_each(sync_and_write);
         assert_eq!(ensemble.wait_for_leader(), leader);
     }
 
-    // The simulation checks how much sooner the followers stand when they have seen the close.
+    // The simulation checks how much sooner the followers start an election after the close.
     ensemble.kill(leader);
     clients.iter_mut().for_each(sync_and_write);
     let successor = ensemble.wait_for_leader();

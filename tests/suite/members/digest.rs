@@ -35,10 +35,12 @@ fn running_members_are_compared_at_one_log_position_under_load() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
     let admin: Vec<String> =
         ensemble.ids().map(|id| ensemble.admin_address(id).unwrap().to_string()).collect();
     let stop = AtomicBool::new(false);
+
     std::thread::scope(|scope| {
         let writers: Vec<_> = ensemble
             .addresses()
@@ -60,6 +62,7 @@ fn running_members_are_compared_at_one_log_position_under_load() {
                 })
             })
             .collect();
+
         let stop_guard = wait::StopOnDrop(&stop);
         // Any member can run the comparison. The client skips a server that it cannot reach.
         let first_unreachable = format!("127.0.0.1:1,{}", admin[1]);
@@ -75,6 +78,7 @@ fn running_members_are_compared_at_one_log_position_under_load() {
                 "{text}"
             );
         }
+
         drop(stop_guard);
         for writer in writers {
             assert!(writer.join().unwrap() > 0);
@@ -94,6 +98,7 @@ fn members_with_wrong_clocks_are_compared() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin().with_clock_shifts());
     for days in [3, -3] {
         ensemble.shift_clock(2, days * 86_400_000);
@@ -106,15 +111,18 @@ fn killed_members_are_compared_after_replaying_their_logs() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let mut ensemble = Ensemble::start_three();
     let leader = ensemble.wait_for_leader();
     let (mut client, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
     for number in 0..50 {
         assert_eq!(client.call(&Op::create(&format!("/n-{number}"), b"x", PERSISTENT)).err, 0);
     }
+
     let running = compare_dirs(&data_dirs(&ensemble));
     assert_eq!(running.status.code(), Some(INCOMPLETE), "{}", output_text(&running));
     assert!(output_text(&running).contains("is running: "), "{}", output_text(&running));
+
     ensemble.kill_all();
     let output = compare_dirs(&data_dirs(&ensemble));
     let text = output_text(&output);
@@ -123,6 +131,7 @@ fn killed_members_are_compared_after_replaying_their_logs() {
         text.contains(" entries of its own log: ") && text.contains("all 3 members are identical at entry "),
         "{text}"
     );
+
     // A member without a log is brought to the common position by another member's log.
     let directories = data_dirs(&ensemble);
     fs::remove_dir_all(directories[1].join("log")).unwrap();
@@ -136,12 +145,14 @@ fn first_difference_between_members_is_described() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     // Two copies of the same data continue independently, so their logs diverge.
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(1));
     let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     assert_eq!(client.call(&Op::create("/common", b"", PERSISTENT)).err, 0);
     drop(client);
     ensemble.stop(1);
+
     let directory = ensemble.directory(1).join("data");
     let copies = ["one", "other"].map(|copy_dir| ensemble.directory(1).join(copy_dir));
     let before = ensemble.directory(1).join("before");
@@ -158,11 +169,13 @@ fn first_difference_between_members_is_described() {
         ensemble.stop(1);
         copy(&directory, copy_dir);
     }
+
     let output = compare_dirs(&copies);
     let text = output_text(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(text.contains("MISMATCH") && text.contains("The first: znode /changed"), "{text}");
     assert!(text.contains("data of "), "{text}");
+
     let output = compare_dirs(&[before.clone(), before]);
     assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
 }

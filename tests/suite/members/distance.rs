@@ -1,7 +1,7 @@
 //! Tests ensembles whose members are far from each other.
 //!
-//! These tests check outcomes only. How long elections and writes take, and that an idle leader
-//! stays, is checked in simulated time: `consensus/src/simulation/scenarios/distance.rs`.
+//! These tests check outcomes only. `consensus/src/simulation/scenarios/distance.rs` checks in
+//! simulated time how long elections and writes take, and that an idle ensemble keeps its leader.
 
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ fn distant_members_elect_a_leader_keep_it_and_replace_it() {
     }
     ensemble.start_all();
     ensemble.wait_until_recovered();
+
     let leader = ensemble.wait_for_leader();
     let mut writer = Session::open(&[ensemble.address(leader)], TIMEOUT_MS).unwrap();
     assert_eq!(writer.call_until_answered(&Op::set_data("/", b"first", -1)).unwrap().err, 0);
@@ -41,12 +42,13 @@ fn distant_observer_serves_reads() {
         ensemble.start_member(id);
     }
     ensemble.wait_until_serving();
+
     let mut writer = Session::open(&[ensemble.address(1)], TIMEOUT_MS).unwrap();
     assert_eq!(writer.call_until_answered(&Op::set_data("/", b"written", -1)).unwrap().err, 0);
 
     let mut reader = Session::open(&[ensemble.address(observer)], TIMEOUT_MS).unwrap();
     assert_eq!(reader.call_until_answered(&Op::sync("/")).unwrap().err, 0);
-    // The observer asks no other member for a read.
+    // The observer answers reads without contacting another member.
     ensemble.isolate(observer);
     assert_eq!(read_root(&mut reader), b"written");
 }

@@ -82,8 +82,8 @@ fn requests_are_applied_once_and_in_order_when_a_follower_loses_its_leader() {
 struct Fault {
     begin: fn(&mut Ensemble, usize),
     end: fn(&mut Ensemble, usize),
-    /// Whether the fault hits the leader. A follower must send its proposals to the same leader
-    /// again, which may have received them already.
+    /// Whether the fault hits the leader. If it hits a follower, that follower must resend its
+    /// proposals to the same leader, which may have received them already.
     hits_leader: bool,
     /// Whether the clients of this member stay connected. Their requests in flight must wait for
     /// the end of the fault. Requests that the old leader had begun to process must not take
@@ -96,6 +96,7 @@ fn check_requests_are_applied_once(fault: &Fault) {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper disconnects, so the client cannot know the outcome.
     }
+
     let mut ensemble =
         Ensemble::start(&EnsembleOptions::members(3).with_relays().with_config_line(TIMEOUT_MAX));
     let faulty = if fault.hits_leader { ensemble.wait_for_leader() } else { ensemble.follower() };
@@ -104,6 +105,7 @@ fn check_requests_are_applied_once(fault: &Fault) {
     if fault.keeps_clients {
         members.push(faulty);
     }
+
     let (mut first, _) = Connection::open(survivors[0], TIMEOUT_MS);
     assert_eq!(first.call(&Op::create("/requests", b"", PERSISTENT)).err, 0);
 
@@ -114,11 +116,13 @@ fn check_requests_are_applied_once(fault: &Fault) {
     for pipeline in &pipelines {
         pipeline.wait_for_replies(REQUESTS / 4);
     }
+
     (fault.begin)(&mut ensemble, faulty);
     // The clients of the faulty member are last in the list and must wait.
     for pipeline in &pipelines[..2 * CLIENTS] {
         pipeline.wait_for_replies(REQUESTS * 3 / 4);
     }
+
     (fault.end)(&mut ensemble, faulty);
     let mut longest_wait = Duration::ZERO;
     let mut created = Vec::new();
@@ -130,6 +134,7 @@ fn check_requests_are_applied_once(fault: &Fault) {
         }
     }
     created.sort();
+
     eprintln!(
         "{} requests applied once; clients of the survivors waited for {longest_wait:?} at most",
         clients * REQUESTS
@@ -188,6 +193,7 @@ impl Pipeline {
         let reply_counter = Arc::clone(&replies);
         let (mut connection, _) = Connection::open(member, TIMEOUT_MS);
         assert_eq!(connection.call(&Op::create(&counter_path(number), b"", PERSISTENT)).err, 0);
+
         let thread = std::thread::spawn(move || {
             let mut created = Vec::new();
             let mut in_flight = VecDeque::new();
@@ -199,6 +205,7 @@ impl Pipeline {
                     in_flight.push_back(connection.send(&request_at(number, sent)).unwrap());
                     sent += 1;
                 }
+
                 let wait_start = Instant::now();
                 let reply = connection.expect_reply();
                 longest_wait = longest_wait.max(wait_start.elapsed());
@@ -210,6 +217,7 @@ impl Pipeline {
             }
             (created, longest_wait)
         });
+
         Self { replies, thread }
     }
 
@@ -246,6 +254,7 @@ fn abandoned_reconnect_does_not_take_the_session_from_its_connection() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let mut ensemble = Ensemble::start_three();
     let leader = ensemble.wait_for_leader();
     let others = ensemble.others(leader);
@@ -260,11 +269,13 @@ fn abandoned_reconnect_does_not_take_the_session_from_its_connection() {
     // get no answer.
     ensemble.pause(frozen);
     ensemble.kill(leader);
+
     let mut abandoned = Connection::dial(ensemble.address(remaining)).unwrap();
     let answer =
         abandoned.handshake_within(&ConnectRequest::resume(&response, 0), Duration::from_millis(200));
     assert!(answer.is_err(), "a member without a leader opened a session: {answer:?}");
     abandoned.disconnect();
+
     let written = witness.send(&Op::set_data("/requests", b"", 0)).unwrap();
     ensemble.resume(frozen);
     assert_eq!(witness.expect_reply().xid, written);
@@ -277,11 +288,13 @@ fn reads_continue_and_writes_wait_without_a_leader() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper disconnects.
     }
+
     let mut ensemble = Ensemble::start_three();
     let leader = ensemble.wait_for_leader();
     let others = ensemble.others(leader);
     let remaining = others[0];
     let frozen = others[1];
+
     // A member without a leader disconnects its clients after a third of their timeout. An election
     // on a busy machine may take seconds.
     const LONG_TIMEOUT_MS: i32 = 40_000;
@@ -295,6 +308,7 @@ fn reads_continue_and_writes_wait_without_a_leader() {
         let answer = ensemble.four_letter(remaining, "srvr").unwrap_or_default();
         answer.contains("not currently serving").then_some(())
     });
+
     // These writes cannot be applied yet, and none may be lost.
     let xids: Vec<i32> =
         (0..100).map(|version| writer.send(&Op::set_data("/requests", b"", version)).unwrap()).collect();
@@ -302,6 +316,7 @@ fn reads_continue_and_writes_wait_without_a_leader() {
         let (_, stat) = reader.call(&Op::get_data("/requests", false)).data();
         assert_eq!(stat.version, 0);
     }
+
     ensemble.resume(frozen);
     for (version, xid) in (1..).zip(xids) {
         let reply = writer.expect_reply();
@@ -314,11 +329,13 @@ fn member_without_a_leader_disconnects_clients_before_their_timeout() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper disconnects at once.
     }
+
     const SHORT_MS: i32 = 9_000;
     let mut ensemble = Ensemble::start_three();
     let leader = ensemble.wait_for_leader();
     let others = ensemble.others(leader);
     let remaining = ensemble.address(others[0]);
+
     // The shortest session timeout among the connected clients decides. Closed sessions do not
     // count.
     let (mut long_timeout, _) = Connection::open(remaining, 2 * SHORT_MS);
@@ -332,6 +349,7 @@ fn member_without_a_leader_disconnects_clients_before_their_timeout() {
     short_timeout.expect_disconnect();
     let waited = start.elapsed();
     long_timeout.expect_disconnect();
+
     eprintln!("disconnected after {waited:?}, with a timeout of {SHORT_MS} ms");
     let third = Duration::from_millis(u64::try_from(SHORT_MS / 3).unwrap());
     assert!(waited >= third, "disconnected after {waited:?}, before an election could end");
@@ -342,16 +360,19 @@ fn session_is_closed_when_its_client_does_not_wait_for_the_reply() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_config_line(TIMEOUT_MAX));
     let (mut other, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     assert_eq!(other.call(&Op::create("/large", &[b'x'; 200_000], PERSISTENT)).err, 0);
+
     for number in 0..30 {
         let path = format!("/gone-{number}");
         let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
         assert_eq!(client.call(&Op::create(&path, b"", EPHEMERAL)).err, 0);
+
         // One write, so that everything is sent before the socket is closed while replies are still
         // in flight.
         let ops = [vec![Op::get_data("/large", false); 20], vec![Op::close_session()]].concat();
         let requests: Vec<u8> = (2..).zip(&ops).flat_map(|(xid, op)| encode_request(xid, op)).collect();
         client.write(&requests).unwrap();
         drop(client);
+
         let is_gone = || (other.call(&Op::exists(&path, false)).err != 0).then_some(());
         wait::within(Duration::from_secs(20), is_gone).expect("the ephemeral was not deleted");
     }
@@ -364,11 +385,13 @@ fn session_is_closed_when_its_client_disconnects_while_a_read_waits_for_a_write(
     let (mut other, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     assert_eq!(client.call(&Op::create("/gone", b"", EPHEMERAL)).err, 0);
+
     let ops = [Op::set_data("/gone", b"", -1), Op::get_data("/gone", false), Op::close_session()];
     let requests: Vec<u8> = (2..).zip(&ops).flat_map(|(xid, op)| encode_request(xid, op)).collect();
     client.write(&requests).unwrap();
     // No reply is unread, so the member sees the end of the stream and no error.
     drop(client);
+
     let is_gone = || (other.call(&Op::exists("/gone", false)).err != 0).then_some(());
     wait::within(Duration::from_secs(20), is_gone).expect("the ephemeral was not deleted");
 }

@@ -15,12 +15,13 @@ const WRITES_PER_PHASE: u64 = 20;
 /// Number of writing sessions, distributed evenly over the members.
 const SESSIONS: usize = 6;
 
-/// Compares the znodes of every member with the outcomes that the sessions know. All members must
-/// run.
+/// Compares the znodes of every member with the outcomes that the sessions saw. All members must be
+/// running.
 #[track_caller]
 fn check(ensemble: &Ensemble, load: &Load, after: &str) {
     let records = load.pause();
     let znodes = check_load(&ensemble.addresses(), &records);
+
     let unknown: usize = records
         .iter()
         .map(|record| record.fixed_names.values().filter(|acknowledged| !**acknowledged).count())
@@ -64,13 +65,15 @@ fn killed_members_lose_no_acknowledged_write() {
 fn successive_leader_crashes_lose_no_acknowledged_write() {
     let mut ensemble = Ensemble::start_three();
     let load = Load::start(&ensemble.addresses(), SESSIONS);
+
     for _ in 0..4 {
         load.wait_for_progress(WRITES_PER_PHASE / 2);
         let leader = ensemble.wait_for_leader();
         ensemble.kill(leader);
-        // It restarts while the others are still electing.
+        // The old leader restarts while the others are still electing.
         ensemble.start_member(leader);
     }
+
     load.wait_for_progress(WRITES_PER_PHASE);
     ensemble.wait_until_serving();
     check(&ensemble, &load, "four leader crashes");
@@ -81,10 +84,12 @@ fn frozen_leader_is_replaced_and_follows_after_it_resumes() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_slow_elections());
     let load = Load::start(&ensemble.addresses(), SESSIONS);
     load.wait_for_progress(WRITES_PER_PHASE);
+
     let frozen = ensemble.wait_for_leader();
     ensemble.pause(frozen);
     let new = wait::until("another member led", || ensemble.leader().filter(|leader| *leader != frozen));
     load.wait_for_progress(WRITES_PER_PHASE);
+
     ensemble.resume(frozen);
     ensemble.wait_until_serving();
     assert_ne!(ensemble.wait_for_leader(), frozen, "the returning member replaced a healthy leader ({new})");
@@ -96,10 +101,12 @@ fn partitioned_leader_is_replaced_and_follows_after_the_partition() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_relays().with_slow_elections());
     let load = Load::start(&ensemble.addresses(), SESSIONS);
     load.wait_for_progress(WRITES_PER_PHASE);
+
     let isolated = ensemble.wait_for_leader();
     ensemble.isolate(isolated);
     let new = wait::until("another member led", || ensemble.leader().filter(|leader| *leader != isolated));
     load.wait_for_progress(WRITES_PER_PHASE);
+
     ensemble.reconnect(isolated);
     ensemble.wait_until_serving();
     assert_ne!(
@@ -115,14 +122,17 @@ fn follower_clients_stay_connected_when_the_leader_crashes() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper disconnects all clients of all members.
     }
+
     let mut ensemble = Ensemble::start_three();
     let leader = ensemble.wait_for_leader();
     let survivors: Vec<_> =
         ensemble.ids().filter(|id| *id != leader).map(|id| ensemble.address(id)).collect();
     let load = Load::start(&survivors, SESSIONS);
     load.wait_for_progress(WRITES_PER_PHASE);
+
     ensemble.kill(leader);
     load.wait_for_progress(WRITES_PER_PHASE);
+
     let records = load.pause();
     check_load(&survivors, &records);
     let broken: Vec<u32> = records.iter().map(|record: &WriteRecord| record.connections_lost).collect();
@@ -134,12 +144,14 @@ fn member_stops_gracefully_and_keeps_its_data() {
     let mut ensemble = Ensemble::start_three();
     let mut client = Connection::open(ensemble.address(1), 10_000).0;
     assert_eq!(client.call(&Op::create("/kept", b"1", PERSISTENT)).err, 0);
+
     for id in ensemble.ids() {
         let status = ensemble.stop(id);
         // The JVM exits with 143 after a SIGTERM that it has handled.
         let expected = if ServerKind::under_test().is_apache() { Some(143) } else { Some(0) };
         assert_eq!(status.code(), expected, "member {id}");
     }
+
     ensemble.start_all();
     for id in ensemble.ids() {
         let tree = TreeSnapshot::read(ensemble.address(id), "/").unwrap();
@@ -152,6 +164,7 @@ fn election_waits_for_the_vote_of_a_member_with_a_slow_disk() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper has no setting for slow syncs.
     }
+
     let mut ensemble = Ensemble::start_three();
     let slow = ensemble.follower();
     ensemble.stop(slow);
@@ -159,12 +172,15 @@ fn election_waits_for_the_vote_of_a_member_with_a_slow_disk() {
     ensemble.append_config_line(slow, "corral.syncDelayMs=200");
     ensemble.start_member(slow);
     ensemble.wait_until_serving();
+
     let leader = ensemble.wait_for_leader();
     let load = Load::start(&ensemble.addresses(), SESSIONS);
     load.wait_for_progress(WRITES_PER_PHASE / 10);
+
     let stopped = if leader == slow { ensemble.follower() } else { leader };
     ensemble.kill(stopped);
     load.wait_for_progress(WRITES_PER_PHASE / 10);
+
     ensemble.start_member(stopped);
     ensemble.wait_until_serving();
     check(&ensemble, &load, "an election that needed the vote of the slow member");
@@ -176,6 +192,7 @@ fn two_of_three_members_serve_and_one_does_not() {
     let leader = ensemble.wait_for_leader();
     let others = ensemble.others(leader);
     let (mut client, response) = Connection::open(ensemble.address(leader), 20_000);
+
     ensemble.kill(others[0]);
     assert_eq!(client.call(&Op::create("/by-two", b"", PERSISTENT)).err, 0);
 
@@ -183,6 +200,7 @@ fn two_of_three_members_serve_and_one_does_not() {
     // This write is never acknowledged: the connection ends, and new connections are rejected.
     let _sent = client.send(&Op::create("/by-one", b"", PERSISTENT));
     client.expect_disconnect();
+
     let remaining = ensemble.address(leader);
     let result = Connection::dial(remaining)
         .and_then(|mut connection| connection.handshake(&ConnectRequest::new(20_000)));
@@ -211,8 +229,10 @@ fn member_that_cannot_reach_its_leader_disconnects_its_clients() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_relays().with_slow_elections());
     let leader = ensemble.wait_for_leader();
     let member = ensemble.follower();
+
     let block_link = || ensemble.relay(member, leader).unwrap().block();
     check_client_moves(ensemble.address(member), ensemble.address(leader), block_link);
+
     // The member still receives heartbeats, so it starts no election, and serves again as soon as
     // the leader receives its replies.
     assert_eq!(ensemble.wait_for_leader(), leader);
@@ -226,6 +246,7 @@ fn member_that_cannot_reach_its_leader_disconnects_its_clients() {
 fn check_client_moves(from: SocketAddr, to: SocketAddr, fault: impl FnOnce()) {
     let (mut client, response) = Connection::open(from, 30_000);
     assert_eq!(client.call(&Op::create("/lock", b"", EPHEMERAL)).err, 0);
+
     fault();
     // The client must keep sending. The other members expire a session that has been silent for its
     // timeout, and delete its lock.
@@ -233,6 +254,7 @@ fn check_client_moves(from: SocketAddr, to: SocketAddr, fault: impl FnOnce()) {
     wait::until("the client was disconnected", || {
         client.send(&read).and_then(|_| client.receive()).is_err().then_some(())
     });
+
     let (mut client, again) = Connection::connect(to, &ConnectRequest::resume(&response, 0));
     assert_eq!((again.session, client.call(&read).err), (response.session, 0));
 }

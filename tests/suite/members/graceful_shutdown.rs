@@ -20,6 +20,7 @@ fn rolling_restart_loses_no_write_session_or_event() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper loses events.
     }
+
     let mut ensemble = Ensemble::start_three();
     let addresses = ensemble.addresses();
     let load = Load::start(&addresses, SESSIONS);
@@ -33,12 +34,15 @@ fn rolling_restart_loses_no_write_session_or_event() {
     let first = ensemble.wait_for_leader();
     let mut order = ensemble.others(first);
     order.insert(0, first);
+
+    // 0 stands for whichever member leads at that point.
     order.push(0);
     for id in order {
         let id = if id == 0 { ensemble.wait_for_leader() } else { id };
         let was_leader = ensemble.leader() == Some(id);
         let status = ensemble.stop(id);
         assert_eq!(status.code(), Some(0), "exit code of member {id}");
+
         if was_leader {
             let log = ensemble.log(id);
             assert!(
@@ -46,6 +50,7 @@ fn rolling_restart_loses_no_write_session_or_event() {
                 "leader {id} did not transfer leadership:\n{log}"
             );
         }
+
         load.wait_for_progress(WRITES_PER_PHASE);
         ensemble.start_member(id);
         ensemble.wait_until_serving();
@@ -60,6 +65,7 @@ fn rolling_restart_loses_no_write_session_or_event() {
         load.acknowledged(),
         history.changes
     );
+
     for watcher in &watchers {
         check_events(watcher, version_at_start, &history);
     }
@@ -67,7 +73,7 @@ fn rolling_restart_loses_no_write_session_or_event() {
 
 #[test]
 fn stopping_member_answers_requests_in_flight() {
-    // The full size is more than a member reads ahead, and needs a free CPU to be applied in time.
+    // The full size exceeds what a member reads ahead, and needs a free CPU to be applied in time.
     let requests = harness::size(300, 3_000);
     // Few reads, because each waits for the writes before it. A stopping member waits two seconds
     // for all of them, also on a slow disk.
@@ -75,12 +81,14 @@ fn stopping_member_answers_requests_in_flight() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper disconnects at once.
     }
+
     let mut ensemble = Ensemble::start_three();
     let leader = ensemble.wait_for_leader();
     let address = ensemble.address(leader);
     let (mut idle, _) = Connection::open(address, TIMEOUT_MS);
     let (mut busy, _) = Connection::open(address, TIMEOUT_MS);
     assert_eq!(busy.call(&Op::create("/writes", b"", PERSISTENT)).err, 0);
+
     let mut sent = Vec::new();
     for request in 0..requests {
         let op =
@@ -107,6 +115,7 @@ fn stopping_member_answers_requests_in_flight() {
         }
     }
     idle.expect_disconnect();
+
     // Each proposed write was answered, so the client knows every write that was applied.
     let applied = data_version(ensemble.address(ensemble.wait_for_leader()), "/writes");
     let acknowledged = (0..answered).filter(|request| !is_read(*request)).count();
@@ -119,12 +128,15 @@ fn members_that_stop_together_do_not_wait_for_each_other() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let mut ensemble = Ensemble::start_three();
     let load = Load::start(&ensemble.addresses(), SESSIONS);
     load.wait_for_progress(WRITES_PER_PHASE);
+
     for (id, status) in ensemble.stop_all() {
         assert_eq!(status.code(), Some(0), "member {id} did not stop gracefully:\n{}", ensemble.log(id));
     }
+
     ensemble.start_all();
     load.wait_for_progress(WRITES_PER_PHASE);
     let records = load.pause();

@@ -1,4 +1,4 @@
-//! Tests members whose disk, log output or network is slow or half broken, and what they say.
+//! Tests members whose disk, log output or network is slow or partly broken, and what they report.
 
 use std::fs::{self, File, Permissions};
 use std::io::{Read, Write};
@@ -25,7 +25,7 @@ fn options() -> EnsembleOptions {
     options.with_admin().with_config_line(&format!("maxSessionTimeout={TIMEOUT_MS}"))
 }
 
-/// Writes through these members, and waits for as long as that takes.
+/// Writes through these members, retrying until the write is answered.
 #[track_caller]
 fn write_through(ensemble: &Ensemble, members: &[usize]) {
     let addresses: Vec<_> = members.iter().map(|id| ensemble.address(*id)).collect();
@@ -33,7 +33,7 @@ fn write_through(ensemble: &Ensemble, members: &[usize]) {
     assert_eq!(session.call_until_answered(&Op::set_data("/", b"", -1)).unwrap().err, 0);
 }
 
-/// Waits until a command at this member prints this text.
+/// Waits until a command against this member prints this text.
 #[track_caller]
 fn wait_for_text(ensemble: &Ensemble, id: usize, command: &[&str], text: &str) {
     let mut last = String::new();
@@ -67,6 +67,7 @@ fn start_with_pipes(options: &EnsembleOptions) -> (Ensemble, Vec<File>) {
         fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
         ensemble.set_binary(id, Some(script));
     }
+
     ensemble.start_all();
     ensemble.wait_until_recovered();
     (ensemble, pipes)
@@ -78,6 +79,8 @@ fn leader_with_a_blocked_log_output_goes_on_and_says_so() {
     let leader = ensemble.wait_for_leader();
     let (mut holder, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
     assert_eq!(holder.call(&Op::create("/lock", b"", EPHEMERAL)).err, 0);
+
+    // Fill the pipe, so that the leader's next log line blocks.
     let mut pipe = &pipes[leader - 1];
     while pipe.write(b"\n").is_ok() {}
 
@@ -90,6 +93,7 @@ fn leader_with_a_blocked_log_output_goes_on_and_says_so() {
     assert_eq!(holder.call(&Op::set_data("/lock", b"", -1)).err, 0);
     wait_for_text(&ensemble, leader, &["status"], "has a blocked log output");
 
+    // Drain the pipe.
     let mut output = Vec::new();
     wait::until("the line was written", || {
         let _would_block = pipe.read_to_end(&mut output);
@@ -121,10 +125,12 @@ fn hung_disk_of_the_leader_is_named_and_another_member_takes_over() {
 fn writes_that_wait_for_hung_disks_are_explained() {
     let ensemble = Ensemble::start(&options().with_disk_faults());
     let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+
     for id in ensemble.ids() {
         ensemble.set_disk_fault(id, Some((DiskFault::Hang, LOG_DISK)));
     }
     client.send(&Op::set_data("/", b"", -1)).unwrap();
+
     let answer = ensemble.wait_for_verdict(1, &["explain", "writes"], "stuck");
     assert!(answer.to_string().contains("an fsync of the log disk has been blocked"), "{answer:#}");
     wait::until("the status said that writes wait", || {
@@ -137,9 +143,11 @@ fn writes_that_wait_for_hung_disks_are_explained() {
 fn health_check_names_the_hung_disk_of_a_single_server() {
     let server = Ensemble::start(&EnsembleOptions { members: 1, ..options().with_disk_faults() });
     let (mut client, _) = Connection::open(server.address(1), TIMEOUT_MS);
+
     server.set_disk_fault(1, Some((DiskFault::Hang, LOG_DISK)));
     client.send(&Op::set_data("/", b"", -1)).unwrap();
     wait_until_health_names_the_disk(&server, 1, true);
+
     server.set_disk_fault(1, None);
     write_through(&server, &[1]);
 }
@@ -158,6 +166,7 @@ fn disks_that_become_slow_still_elect_a_leader() {
     for id in ensemble.ids() {
         ensemble.set_disk_fault(id, Some((DiskFault::SlowSync(Duration::from_millis(400)), LOG_DISK)));
     }
+
     let leader = ensemble.wait_for_leader();
     ensemble.kill(leader);
     write_through(&ensemble, &ensemble.others(leader));
@@ -168,9 +177,11 @@ fn leader_that_nobody_can_call_is_replaced_and_its_links_are_named() {
     let ensemble = Ensemble::start(&options().with_relays());
     let leader = ensemble.wait_for_leader();
     let others = ensemble.others(leader);
+
     for other in &others {
         ensemble.relay(*other, leader).unwrap().disconnect();
     }
+
     write_through(&ensemble, &others);
     wait_for_text(&ensemble, others[0], &["status"], &format!("{leader} has a one-way link"));
 }
@@ -221,6 +232,7 @@ fn large_write_passes_a_slow_link() {
     for other in ensemble.others(leader) {
         ensemble.relay(leader, other).unwrap().limit_bandwidth(250_000);
     }
+
     let (mut client, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
     let data: Vec<u8> = std::iter::repeat_with(|| fastrand::u8(..)).take(900_000).collect();
     assert_eq!(client.call(&Op::create("/large", &data, PERSISTENT)).err, 0);

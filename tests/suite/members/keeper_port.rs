@@ -59,6 +59,7 @@ fn flags(connection: &mut Connection) -> Vec<u8> {
 fn first_client_of_a_new_ensemble_finds_all_flags_and_they_are_no_znodes() {
     let ensemble = Ensemble::start(&options(3).with_config_line("jute.maxbuffer=20000000"));
     let mut keeper = open_keeper(&ensemble, 1);
+
     assert_eq!(flags(&mut keeper), [0xfa, 0x22]);
     assert_eq!(keeper.call(&Op::get_data("/keeper/max_request_size", false)).data().0.unwrap(), "20000000");
     assert_eq!(keeper.call(&Op::get_children("/", false)).children(), ["zookeeper"]);
@@ -69,6 +70,7 @@ fn first_client_of_a_new_ensemble_finds_all_flags_and_they_are_no_znodes() {
 fn writes_are_announced_and_accepted_only_once_their_level_is_in_force() {
     let ensemble = Ensemble::start(&options(1).with_config_line("corral.featureLevelMax=1"));
     ensemble.wait_for_metric(1, "corral_feature_level", 1);
+
     let mut early = open_keeper(&ensemble, 1);
     let mut refused = open_keeper(&ensemble, 1);
     assert_eq!(flags(&mut early), [0xc0, 0x22]);
@@ -109,9 +111,12 @@ fn port_selects_the_dialect() {
             .multi_errors(),
         [0, -110]
     );
+
     assert_eq!(keeper.call(&multi_read(&[Op::exists("/", true)])).err, -5, "watches are not announced");
     assert_eq!(plain.call(&writes).err, -5);
     assert_eq!(plain.call(&multi_read(&[Op::exists("/", false)])).err, -5);
+
+    // The ordinary port does not know Keeper's operations.
     for opcode in [500, 501, 502, 503, 504, 506, -14] {
         assert_eq!(ensemble.open(1).call(&with_path(opcode, "/", &any)).err, -6, "opcode {opcode}");
     }
@@ -124,6 +129,7 @@ fn lists_have_keepers_format_and_set_a_child_watch() {
     for (path, flags) in [("/a", PERSISTENT), ("/a/e", EPHEMERAL), ("/a/p", PERSISTENT)] {
         assert_eq!(keeper.call(&Op::create(path, b"x", flags)).err, 0);
     }
+
     let [parent, child] = ["/a", "/a/e"].map(|path| keeper.call(&Op::exists(path, false)).body);
     let filtered = [&b"\0\0\0\x01\0\0\0\x01e"[..], &parent].concat();
     let detailed = [&filtered, &b"\0\0\0\x01"[..], &child, b"\0\0\0\x01\0\0\0\x01x"].concat();
@@ -173,6 +179,7 @@ fn keepers_writes_survive_a_kill_and_their_missed_events_reach_a_client_of_the_o
     let (mut watcher, session) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
     assert_eq!(watcher.call(&Op::add_watch("/a", 1)).err, 0);
     let seen = watcher.call(&Op::create("/replicates-the-watch", b"", PERSISTENT)).zxid;
+
     let mut keeper = open_keeper(&ensemble, follower);
     ensemble.kill(leader);
     let creates = ["/a", "/a/b", "/a", "/kept"].map(create_if_not_exists);
@@ -183,6 +190,7 @@ fn keepers_writes_survive_a_kill_and_their_missed_events_reach_a_client_of_the_o
     // The members read these entries from their logs.
     ensemble.kill_all();
     ensemble.start_all();
+
     let (mut watcher, _) =
         Connection::connect(ensemble.address(leader), &ConnectRequest::resume(&session, seen));
     let (events, reply) = watcher.call_with_events(&Op::exists("/kept", false));
@@ -197,6 +205,7 @@ fn audit_log_and_explanations_name_keepers_writes() {
     let file = directory.path().join("audit.log");
     let lines = format!("audit.enable=true\ncorral.auditFile={}", file.display());
     let ensemble = Ensemble::start(&options(1).with_config_line(&lines));
+
     let (mut keeper, session) = Connection::open(ensemble.keeper_address(1), TIMEOUT_MS);
     assert_eq!(keeper.call(&Op::multi(&["/a", "/a/b"].map(create_if_not_exists))).err, 0);
     assert_eq!(keeper.call(&remove_recursive("/a")).err, 0);
@@ -204,7 +213,7 @@ fn audit_log_and_explanations_name_keepers_writes() {
     let audit = wait::until("the removal was audited", || {
         std::fs::read_to_string(&file)
             .ok()
-            .filter(|it| it.contains("operation=removeRecursive\tznode=/a\tresult=success"))
+            .filter(|text| text.contains("operation=removeRecursive\tznode=/a\tresult=success"))
     });
     assert!(audit.contains("operation=createIfNotExists\tznode=/a/b\t"), "{audit}");
     let answer = ensemble.wait_for_verdict(1, &["explain", "znode", "/a/b"], "deleted").to_string();

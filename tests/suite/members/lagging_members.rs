@@ -22,7 +22,7 @@ const TIMEOUT_MS: i32 = 30_000;
 /// Number of writing sessions, distributed evenly over the members.
 const SESSIONS: usize = 6;
 
-/// Writes that every session must complete before, during and after an absence.
+/// Writes that every session must complete before, during and after a member's downtime.
 const WRITES_PER_PHASE: u64 = 20;
 
 /// Logged by a member that has received a snapshot.
@@ -35,14 +35,15 @@ const COMPACTED: &str = "corral_log_purged";
 /// entries.
 const ENTRIES_BETWEEN_COMPACTIONS_MAX: i64 = 300;
 
-/// Stops a member while the others are written to, and restarts it. For a long absence, waits until
-/// its next log entries are compacted. Returns whether the member received a snapshot.
+/// Stops a member while the others take writes, and restarts it. If `is_long`, the member stays
+/// down until the log entries that it needs are compacted. Returns whether it received a snapshot.
 #[track_caller]
-fn receives_snapshot_after_absence(options: &EnsembleOptions, is_long: bool) -> bool {
+fn receives_snapshot_after_downtime(options: &EnsembleOptions, is_long: bool) -> bool {
     let mut ensemble = Ensemble::start(&options.clone().with_slow_elections());
     let leader = ensemble.wait_for_leader();
     let stopped = ensemble.follower();
     let others = ensemble.others(stopped);
+
     // The member of one watcher stops, that of the other keeps running.
     let mut members = vec![ensemble.address(stopped)];
     members.extend(others.iter().map(|id| ensemble.address(*id)));
@@ -63,6 +64,7 @@ fn receives_snapshot_after_absence(options: &EnsembleOptions, is_long: bool) -> 
             (ensemble.metric(leader, COMPACTED) > end).then_some(())
         });
     }
+
     ensemble.start_member(stopped);
     ensemble.wait_until_serving();
     load.wait_for_progress(WRITES_PER_PHASE);
@@ -73,15 +75,17 @@ fn receives_snapshot_after_absence(options: &EnsembleOptions, is_long: bool) -> 
     check_load(&ensemble.addresses(), &records);
     for record in &records {
         assert_eq!(record.violations, Vec::<String>::new(), "session {}", record.number);
-        // Sessions were opened on the members in turn.
+        // Sessions were opened on the members round-robin.
         let home = record.number % ensemble.ids().count() + 1;
         assert!(home == stopped || record.connections_lost == 0, "a connection to member {home} broke");
     }
+
     for watcher in [&moving, &staying] {
         wait::until("a watcher received all events", || {
             missing_events(&records, &watcher.events()).is_empty().then_some(())
         });
     }
+
     ensemble.log(stopped).contains(SNAPSHOT_INSTALLED)
 }
 
@@ -98,6 +102,7 @@ fn missing_events(records: &[WriteRecord], received: &[ReceivedEvent]) -> Vec<St
     for (_, kind, path) in received {
         *events.entry((kind, path)).or_default() += 1;
     }
+
     let times = |kind: i32, path: &str| events.get(&(kind, path)).copied().unwrap_or_default();
     let mut missing = Vec::new();
     for record in records {
@@ -120,7 +125,7 @@ fn short_absence_is_caught_up_from_the_log_without_disturbance() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper loses events of persistent watches.
     }
-    assert!(!receives_snapshot_after_absence(&EnsembleOptions::members(3), false));
+    assert!(!receives_snapshot_after_downtime(&EnsembleOptions::members(3), false));
 }
 
 #[test]
@@ -128,11 +133,11 @@ fn long_absence_is_caught_up_by_snapshot_without_disturbance() {
     if ServerKind::under_test().is_apache() {
         return;
     }
-    // These settings compact the log so early that a short absence requires a snapshot.
+    // These settings compact the log so early that even a short downtime requires a snapshot.
     let options = EnsembleOptions::members(3)
         .with_config_line("corral.snapshotEvery=50")
         .with_config_line("corral.logKeep=10");
-    assert!(receives_snapshot_after_absence(&options, true));
+    assert!(receives_snapshot_after_downtime(&options, true));
 }
 
 /// Log size limit of the members of the next test, in MiB.
@@ -150,6 +155,7 @@ fn slow_member_does_not_make_the_logs_of_others_grow_without_limit() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let mut ensemble = Ensemble::start(
         &EnsembleOptions::members(3)
             .with_slow_elections()
@@ -157,6 +163,7 @@ fn slow_member_does_not_make_the_logs_of_others_grow_without_limit() {
     );
     let leader = ensemble.wait_for_leader();
     let slow = ensemble.follower();
+
     ensemble.restart_with(slow, "corral.syncDelayMs=2000");
     ensemble.wait_until_serving();
     assert_eq!(ensemble.wait_for_leader(), leader);
@@ -172,6 +179,7 @@ fn slow_member_does_not_make_the_logs_of_others_grow_without_limit() {
             let written = &written;
             scope.spawn(move || write_until_stopped(address, writer, stop, written));
         }
+
         // Write several times the limit, and until the slow member has needed a snapshot.
         let done = wait::within(wait::TIMEOUT, || {
             largest = largest.max(dir_size(&log));
@@ -179,11 +187,13 @@ fn slow_member_does_not_make_the_logs_of_others_grow_without_limit() {
             (has_snapshot && written.load(Ordering::SeqCst) > 8 * (LOG_MIB << 20)).then_some(())
         });
         stop.store(true, Ordering::SeqCst);
+
         let written = written.load(Ordering::SeqCst) >> 20;
         let largest = largest >> 20;
         eprintln!("wrote {written} MiB; the leader's log took up to {largest} MiB");
         assert!(done.is_some(), "the slow member received no snapshot:\n{}", ensemble.log(slow));
     });
+
     // Twice the limit, and as much again for writes during compaction on a busy machine.
     assert!(largest <= 4 * (LOG_MIB << 20), "the leader's log took {} MiB", largest >> 20);
 
@@ -197,6 +207,7 @@ fn slow_member_does_not_make_the_logs_of_others_grow_without_limit() {
         try_call(&mut client, &Op::get_data("/after", false)).filter(|reply| reply.err == 0)?;
         reads.iter().map(|read| try_call(&mut client, read)).collect::<Option<Vec<Reply>>>()
     });
+
     assert_eq!(ensemble.wait_for_leader(), leader, "the leader changed");
     let snapshots = ensemble.log(slow).matches(SNAPSHOT_INSTALLED).count();
     eprintln!("the slow member received {snapshots} snapshots");
@@ -225,6 +236,7 @@ fn write_until_stopped(member: SocketAddr, writer: usize, stop: &AtomicBool, wri
     let (mut client, _) = Connection::open(member, TIMEOUT_MS);
     let path = format!("/large-{writer}");
     assert_eq!(client.call(&Op::create(&path, b"", PERSISTENT)).err, 0);
+
     let mut random = fastrand::Rng::with_seed(writer as u64);
     let mut data: Vec<u8> = std::iter::repeat_with(|| random.u8(..)).take(WRITE_BYTES).collect();
     while !stop.load(Ordering::SeqCst) {

@@ -20,8 +20,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// The longest session timeout, because some clients are idle during hundreds of log syncs.
 const TIMEOUT_MS: i32 = 60_000;
 
-/// Starts a standalone server with these configuration lines. Returns `None` for ZooKeeper,
-/// which has no such delay and reads most of these keys only from system properties.
+/// Starts a standalone server with these configuration lines. Returns `None` for ZooKeeper, which
+/// has no `corral.syncDelayMs` and reads most of these keys only from system properties.
 fn start_standalone(lines: &[&str]) -> Option<Ensemble> {
     let options = EnsembleOptions::members(1).with_config_line(&lines.join("\n"));
     (!ServerKind::under_test().is_apache()).then(|| Ensemble::start(&options))
@@ -44,6 +44,7 @@ fn send_at_once(connection: &mut Connection, ops: &[Op]) {
 fn connections_over_the_limit_are_rejected() {
     for key in ["maxClientCnxns", "maxCnxns"] {
         let Some(ensemble) = start_standalone(&[&format!("{key}=3")]) else { return };
+
         // Four-letter words and metric requests count as connections until they are closed, so the
         // first attempts may fail.
         let mut accepted: Vec<Connection> = Vec::new();
@@ -53,14 +54,17 @@ fn connections_over_the_limit_are_rejected() {
                 .extend(connection.handshake(&ConnectRequest::new(TIMEOUT_MS)).is_ok().then_some(connection));
             (accepted.len() == 3).then_some(())
         });
+
         for _ in 0..5 {
             let mut rejected_client = Connection::dial(ensemble.address(1)).unwrap();
             let refused = rejected_client.handshake(&ConnectRequest::new(TIMEOUT_MS));
             assert!(refused.is_err(), "{key}: {refused:?}");
         }
         assert!(accepted.iter_mut().all(|connection| connection.call(&Op::ping()).err == 0), "{key}");
+
         accepted.pop().unwrap().disconnect();
-        // Only one word: its connection may still count when the next one arrives.
+        // Send only one four-letter word, because its connection may still count when the next one
+        // arrives.
         let mntr = wait::until("a four-letter word was accepted", || ensemble.four_letter(1, "mntr").ok());
         let rejected = parse_metric(&mntr, "connection_rejected");
         assert!(rejected >= 5, "{key}: {rejected}");
@@ -75,12 +79,15 @@ fn clients_leave_file_descriptors_to_the_log_and_the_state() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let options = EnsembleOptions::members(1)
         .with_config_line("maxClientCnxns=0")
         // Small segments, and a flush of the state after every few of them.
         .with_config_line("corral.logMaxMiB=8")
         .with_config_line("corral.snapshotEvery=10");
     let mut ensemble = Ensemble::prepare(&options);
+
+    // A wrapper script starts the member with a limit of 1,024 open files.
     let limited = ensemble.directory(1).join("limited-corral");
     let corral = corral_binary().unwrap();
     fs::write(&limited, format!("#!/bin/sh\nulimit -n 1024\nexec '{}' \"$@\"\n", corral.display())).unwrap();
@@ -88,6 +95,8 @@ fn clients_leave_file_descriptors_to_the_log_and_the_state() {
     ensemble.set_binary(1, Some(limited));
     ensemble.start_member(1);
     ensemble.wait_until_serving();
+
+    // The test process itself needs more than that.
     let files = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).unwrap();
     let connect = |_| {
@@ -96,12 +105,14 @@ fn clients_leave_file_descriptors_to_the_log_and_the_state() {
     };
     let mut clients: Vec<Connection> = (0..2_000).filter_map(connect).collect();
     assert!((500..=512).contains(&clients.len()), "{} clients were accepted", clients.len());
+
     let mut writer = clients.pop().unwrap();
     for number in 0..100 {
         // Each fills most of a segment of the log.
         assert_eq!(writer.call(&create(&format!("/large-{number}"), 200_000)).err, 0, "create {number}");
     }
     assert!(clients.iter_mut().all(|client| client.call(&Op::ping()).err == 0));
+
     clients.truncate(100);
     // Writes do not wait for the flush and the purge.
     let mntr = wait::until("the state was flushed and the log was purged", || {
@@ -115,6 +126,7 @@ fn writes_in_flight_are_limited_while_others_write() {
     let Some(ensemble) = start_standalone(&["globalOutstandingLimit=5", "corral.syncDelayMs=100"]) else {
         return;
     };
+
     let mut other = ensemble.open(1);
     assert_eq!(other.call(&create("/other", 1)).err, 0);
     let mut pipelined = ensemble.open(1);
@@ -138,6 +150,7 @@ fn writes_in_flight_are_limited_while_others_write() {
 fn connect_requests_are_rate_limited() {
     let lines = ["connectionMaxTokens=20", "connection_throttle_fill_time=3600000"];
     let Some(ensemble) = start_standalone(&lines) else { return };
+
     let mut accepted = Vec::new();
     let refused = loop {
         let mut connection = Connection::dial(ensemble.address(1)).unwrap();
@@ -150,6 +163,7 @@ fn connect_requests_are_rate_limited() {
         }
         assert!(accepted.len() <= 20, "the token bucket holds only 20 tokens");
     };
+
     // The health probe of the harness has taken some of the tokens.
     assert!(accepted.len() > 5, "{}: {refused}", accepted.len());
     ensemble.wait_for_metric_in(1, "connection_rejected", 1..);
@@ -171,15 +185,18 @@ fn throttled_requests_wait_and_are_then_answered() {
     let Some(ensemble) = start_standalone(&lines) else { return };
     let mut one = ensemble.open(1);
     let mut other = ensemble.open(1);
+
     let ops = |name: &str| (0..5).map(|number| create(&format!("/{name}-{number}"), 1)).collect::<Vec<_>>();
     send_at_once(&mut one, &ops("one"));
     send_at_once(&mut other, &ops("other"));
+
     for connection in [&mut one, &mut other] {
         for xid in 1..=5 {
             let reply = connection.expect_reply();
             assert_eq!((reply.xid, reply.err), (xid, 0));
         }
     }
+
     ensemble.wait_for_metric_in(1, "request_throttle_wait_count", 1..);
     ensemble.wait_for_metric(1, "throttled_ops", 0);
     assert_eq!(ensemble.open(1).call(&Op::get_children("/", false)).children().len(), 11);
@@ -195,6 +212,7 @@ fn requests_throttled_for_too_long_are_rejected_in_order() {
     ];
     let Some(ensemble) = start_standalone(&lines) else { return };
     let mut client = ensemble.open(1);
+
     let ops = [
         create("/done", 1),
         create("/refused", 1),
@@ -204,9 +222,11 @@ fn requests_throttled_for_too_long_are_rejected_in_order() {
         Op::auth("ip", b""),
         Op::set_watches(0, [&[], &["/awaited"], &[]]),
     ];
+
     send_at_once(&mut client, &ops);
     let errors: Vec<i32> = (0..ops.len()).map(|_| client.expect_reply().err).collect();
     assert_eq!(errors, [0, THROTTLED, THROTTLED, THROTTLED, 0, 0, 0]);
+
     assert_eq!(client.call(&Op::exists("/done", false)).err, 0);
     assert_eq!(client.call(&Op::exists("/refused", false)).err, NO_NODE);
     ensemble.wait_for_metric(1, "throttled_ops", 3);
@@ -223,12 +243,15 @@ fn requests_of_a_closed_connection_are_dropped() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let options = EnsembleOptions::members(1).with_disk_faults().with_config_line(&lines.join("\n"));
     let ensemble = Ensemble::start(&options);
+
     // The session outlasts a stall of the machine, but not the sync of its first write.
     let (mut client, _) = Connection::open(ensemble.address(1), 7_000);
     ensemble.set_disk_fault(1, Some((DiskFault::SlowSync(Duration::from_millis(7_500)), "/data/")));
     send_at_once(&mut client, &[create("/first", 1), create("/stale", 1), create("/next", 1)]);
+
     // Pings keep the session alive, or the connection would be closed for its silence. It is closed
     // in any case, and the requests that waited are not executed.
     loop {
@@ -238,6 +261,7 @@ fn requests_of_a_closed_connection_are_dropped() {
             _ => {}
         }
     }
+
     ensemble.set_disk_fault(1, None);
     ensemble.wait_for_metric_in(1, "stale_requests", 1..);
     // The pings that followed are dropped too.
@@ -252,6 +276,7 @@ fn requests_of_a_closed_connection_are_dropped() {
 fn total_size_of_large_requests_is_limited() {
     let lines = ["largeRequestThreshold=1000", "largeRequestMaxBytes=5000", "corral.syncDelayMs=500"];
     let Some(ensemble) = start_standalone(&lines) else { return };
+
     let mut small = ensemble.open(1);
     let ops: Vec<Op> = (0..10).map(|number| create(&format!("/small-{number}"), 800)).collect();
     send_at_once(&mut small, &ops);
@@ -279,6 +304,7 @@ fn total_size_of_large_requests_is_limited() {
     });
     assert_ne!(end.kind(), ErrorKind::TimedOut, "the client was not disconnected");
     ensemble.wait_for_metric(1, "large_requests_rejected", 2);
+
     // Answered and rejected requests release their share of the limit.
     for number in 4..10 {
         assert_eq!(ensemble.open(1).call(&create(&format!("/large-{number}"), 4_000)).err, 0);
@@ -291,14 +317,17 @@ fn writes_of_a_busy_client_do_not_delay_other_clients() {
     let Some(ensemble) = start_standalone(&["corral.syncDelayMs=1000", "globalOutstandingLimit=150"]) else {
         return;
     };
+
     let mut greedy = ensemble.open(1);
     let mut modest = ensemble.open(1);
     assert_eq!(modest.call(&create("/modest", 1)).err, 0);
+
     let ops: Vec<Op> = (0..1_000).map(|number| create(&format!("/greedy-{number}"), 1)).collect();
     send_at_once(&mut greedy, &ops);
     let first = greedy.expect_reply();
     let between = modest.call(&create("/modest/between", 1));
     assert_eq!([first.err, between.err], [0, 0]);
+
     let before = between.zxid - first.zxid;
     assert!(before < 4 * 150, "{before} writes of the greedy client were ordered first");
     assert!((1..1_000).all(|_| greedy.expect_reply().err == 0), "a write of the greedy client failed");
@@ -312,6 +341,7 @@ fn replies_over_jute_maxbuffer_are_sent_and_counted() {
     for number in 0..100 {
         assert_eq!(client.call(&create(&format!("/parent/{number:060}"), 1)).err, 0);
     }
+
     ensemble.wait_for_metric(1, "corral_large_replies", 0);
     // The reply is sent in full, because the client may have a higher `jute.maxbuffer`.
     assert_eq!(client.call(&Op::get_children("/parent", false)).children().len(), 100);
@@ -325,6 +355,7 @@ fn connections_without_a_connect_request_are_closed() {
     let mut silent = Connection::dial(ensemble.address(1)).unwrap().into_stream();
     let mut incomplete = Connection::dial(ensemble.address(1)).unwrap().into_stream();
     incomplete.write_all(&[0, 0, 0, 45, 0]).unwrap();
+
     for stream in [&mut silent, &mut incomplete] {
         stream.set_read_timeout(Some(wait::TIMEOUT)).unwrap();
         let mut received = Vec::new();

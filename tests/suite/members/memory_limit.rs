@@ -126,13 +126,14 @@ fn state_bytes(ensemble: &Ensemble) -> i64 {
     })
 }
 
-/// Checks that each member has all acknowledged znodes, and no others except those with unknown
-/// outcome.
+/// Checks that each member has all acknowledged znodes, and no others except those whose outcome is
+/// unknown.
 #[track_caller]
 fn check(ensemble: &Ensemble, writers: &[Writer]) {
     for writer in writers {
         assert_eq!(writer.unexpected, Vec::<String>::new(), "writer {}", writer.number);
     }
+
     for member in ensemble.ids() {
         let znodes: BTreeSet<String> = with_session(ensemble, member, |client| {
             assert_eq!(client.call(&Op::sync(ROOT)).err, 0);
@@ -142,8 +143,9 @@ fn check(ensemble: &Ensemble, writers: &[Writer]) {
             let lost: Vec<_> = writer.existing.difference(&znodes).collect();
             assert!(lost.is_empty(), "member {member} has lost {lost:?}");
         }
+
         let known = |name: &&String| {
-            writers.iter().any(|it| it.existing.contains(*name) || it.unknown.contains(*name))
+            writers.iter().any(|writer| writer.existing.contains(*name) || writer.unknown.contains(*name))
         };
         let unexplained: Vec<_> = znodes.iter().filter(|name| !known(name)).collect();
         assert!(unexplained.is_empty(), "member {member} has znodes that no client created: {unexplained:?}");
@@ -158,15 +160,18 @@ fn check_requests_that_add_no_data(client: &mut Connection, writer: &mut Writer)
         multi if multi.body.starts_with(&[0xff; 4]) => multi.multi_errors().into_iter().min().unwrap(),
         reply => reply.err,
     };
+
     let name = writer.existing.pop_first().unwrap();
     let path = format!("{ROOT}/{name}");
     let other = format!("{ROOT}/{name}'");
+
     assert_eq!(err(&Op::get_data(&path, false)), 0);
     assert_eq!(err(&Op::create("/full/more", b"", PERSISTENT)), SYSTEM_ERROR);
     assert_eq!(err(&Op::create("/full/more", b"", EPHEMERAL)), SYSTEM_ERROR);
     assert_eq!(err(&Op::set_data(&path, &[8; ZNODE_BYTES + 1], -1)), SYSTEM_ERROR);
     assert_eq!(err(&Op::set_data(&path, &[8; ZNODE_BYTES], -1)), 0);
     assert_eq!(err(&Op::multi(&[Op::check(&path, -1)])), 0);
+
     // The limit applies to the net change of a multi, which is rejected as a whole.
     let longer = [Op::delete(&path), Op::create(&other, &[9; ZNODE_BYTES], PERSISTENT)];
     assert_eq!(err(&Op::multi(&longer)), SYSTEM_ERROR);
@@ -183,12 +188,15 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper runs out of memory.
     }
+
     let options = EnsembleOptions::members(3)
         .with_admin()
         .with_config_line(&format!("corral.memoryMaxMiB={}", MEMORY_MAX >> 20));
     let mut ensemble = Ensemble::start(&options);
     let created = with_session(&ensemble, 1, |client| client.call(&Op::create(ROOT, b"", PERSISTENT)).err);
     assert_eq!(created, 0);
+
+    // Fill the memory until all writers are rejected.
     let members = ensemble.addresses();
     let mut writers: Vec<Writer> = (0..WRITERS).map(|number| Writer::open(&members, number)).collect();
     std::thread::scope(|scope| {
@@ -196,11 +204,13 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
             scope.spawn(|| writer.fill());
         }
     });
+
     check(&ensemble, &writers);
     let bytes = state_bytes(&ensemble);
     // The state may exceed the limit by one log entry: by what all writers have sent at once.
     let bytes_max = MEMORY_MAX + (WRITERS * 2 * ZNODE_BYTES) as i64;
     assert!((MEMORY_MAX + 1..bytes_max).contains(&bytes), "the state takes {bytes} bytes");
+
     for id in ensemble.ids() {
         assert_eq!(metric(&ensemble, id, "corral_world_bytes_max"), MEMORY_MAX);
         let rejected = metric(&ensemble, id, "corral_writes_refused_full");
@@ -216,6 +226,7 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
     }
     check(&ensemble, &writers);
 
+    // The limit holds while the leader fails and returns.
     ensemble.wait_until_recovered();
     let stop = AtomicBool::new(false);
     let rejected = AtomicU64::new(0);
@@ -229,6 +240,7 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
             let before = rejected.load(Ordering::SeqCst);
             wait::until(when, || (rejected.load(Ordering::SeqCst) > before + 30).then_some(()));
         };
+
         wait_for_rejections("some writes were rejected");
         ensemble.kill(leader);
         wait::until("another member led", || ensemble.leader());
@@ -237,6 +249,7 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
         ensemble.wait_until_serving();
         wait_for_rejections("some writes were rejected after the restart");
     });
+
     check(&ensemble, &writers);
     let bytes = state_bytes(&ensemble);
     assert!((MEMORY_MAX / 10 * 9..bytes_max).contains(&bytes), "the state takes {bytes} bytes");
@@ -248,6 +261,7 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
         }
         assert!((0..10).all(|_| !writer.create()), "a write below the limit was rejected");
     }
+
     check(&ensemble, &writers);
     state_bytes(&ensemble);
     for id in ensemble.ids().filter(|id| *id != leader) {
@@ -266,11 +280,13 @@ fn writes_in_flight_exceed_the_memory_limit_by_one_entry_at_most() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     // Slow disks make the leader batch as many writes into an entry as it may.
     let options =
         EnsembleOptions::members(3).with_config_line(&format!("corral.memoryMaxMiB={}", MEMORY_MAX >> 20));
     let ensemble = Ensemble::start(&options.with_config_line("corral.syncDelayMs=50"));
     let leader = ensemble.wait_for_leader();
+
     let errors: Vec<i32> = with_session(&ensemble, leader, |client| {
         let mut errors = Vec::new();
         let mut sent = 0;
@@ -278,6 +294,7 @@ fn writes_in_flight_exceed_the_memory_limit_by_one_entry_at_most() {
             sent += 1;
             client.send(&Op::create(&format!("/{sent}"), &[7; ZNODE_BYTES], PERSISTENT)).unwrap();
         };
+
         (0..IN_FLIGHT).for_each(|_| send(client));
         while errors.iter().filter(|err| **err == SYSTEM_ERROR).count() < IN_FLIGHT {
             errors.push(client.expect_reply().err);
@@ -287,6 +304,7 @@ fn writes_in_flight_exceed_the_memory_limit_by_one_entry_at_most() {
         (0..IN_FLIGHT).for_each(|_| errors.push(client.expect_reply().err));
         errors
     });
+
     let (done, rejected): (Vec<i32>, Vec<i32>) = errors.into_iter().partition(|err| *err == 0);
     assert!(rejected.iter().all(|err| *err == SYSTEM_ERROR), "{rejected:?}");
     let bytes = state_bytes(&ensemble);
@@ -302,17 +320,21 @@ fn memory_limit_of_the_leader_applies_to_all_members() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let mut ensemble = Ensemble::start(
         &EnsembleOptions::members(3)
             .with_slow_elections()
             .with_admin()
             .with_config_line("corral.memoryMaxMiB=0"),
     );
+
+    // Only the followers have a limit.
     let leader = ensemble.wait_for_leader();
     for id in ensemble.ids().filter(|id| *id != leader) {
         ensemble.restart_with(id, "corral.memoryMaxMiB=1");
         ensemble.wait_until_serving();
     }
+
     assert_eq!(ensemble.wait_for_leader(), leader);
     let created =
         with_session(&ensemble, leader, |client| client.call(&Op::create(ROOT, b"", PERSISTENT)).err);
@@ -322,10 +344,12 @@ fn memory_limit_of_the_leader_applies_to_all_members() {
     check(&ensemble, std::slice::from_ref(&writer));
     assert!(state_bytes(&ensemble) > 200 * ZNODE_BYTES as i64);
 
+    // The new leader's limit applies.
     ensemble.kill(leader);
     let other = wait::until("another member led", || ensemble.leader());
     assert_eq!(metric(&ensemble, other, "corral_world_bytes_max"), 1 << 20);
     writer.fill();
+
     ensemble.start_member(leader);
     ensemble.wait_until_serving();
     writer.delete();
@@ -339,9 +363,11 @@ fn operator_chooses_the_error_at_a_limit() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper has no such limit.
     }
+
     for (line, code) in [("", SYSTEM_ERROR), ("corral.limitError=ThrottledOp", THROTTLED)] {
         let options = EnsembleOptions::members(1).with_config_line("corral.memoryMaxMiB=1");
         let ensemble = Ensemble::start(&options.with_config_line(line));
+
         let mut client = ensemble.open(1);
         let create = |n: usize| Op::create(&format!("/{n}"), &[0; 100_000], PERSISTENT);
         assert_eq!((0..100).map(|n| client.call(&create(n)).err).find(|err| *err != 0), Some(code));
@@ -350,6 +376,7 @@ fn operator_chooses_the_error_at_a_limit() {
             THROTTLED => assert_eq!(multi.err, code),
             _ => assert_eq!(multi.multi_errors(), [0, code, -2]),
         }
+
         let watch = |n: usize| Op::exists(&format!("/{n}{}", "x".repeat(9_000)), true);
         assert_eq!((0..100).map(|n| client.call(&watch(n)).err).find(|err| *err != NO_NODE), Some(code));
     }

@@ -1,4 +1,5 @@
-//! Runs `docker-compose.yml` as a project of its own, with the image under test and free ports.
+//! Runs `docker-compose.yml` as a separate compose project, with the image under test and free
+//! ports.
 
 use std::ffi::OsStr;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -34,11 +35,13 @@ impl Cluster {
         let mut consoles: Vec<_> = SERVICES.iter().map(&mut address).collect();
         // Docker chooses this port.
         consoles[2].set_port(0);
+
         let project = format!("corral-test-{}-{}", std::process::id(), consoles[0].port());
         let image_file = scratch_directory().join(format!("{project}.yml"));
         let image = |name: &&str| format!("  {name}:\n    image: {}\n", prepared("CORRAL_IMAGE"));
         let services: String = SERVICES.iter().map(image).collect();
         std::fs::write(&image_file, format!("services:\n{services}")).expect("write a compose file");
+
         let cluster = Self { project, addresses, consoles, image_file, _ports: ports };
         run_successfully(cluster.compose().args(["up", "--detach", "--no-build"]));
         cluster
@@ -51,8 +54,8 @@ impl Cluster {
         command
     }
 
-    /// A script of `tests/external/clients/kazoo`, which gets the connect string as its last
-    /// argument.
+    /// Builds a command for a script in `tests/external/clients/kazoo`. Its last argument is the
+    /// connect string.
     pub(crate) fn kazoo(&self, script: &str, arguments: &[&str]) -> Command {
         let mut command = self.command(python_with_kazoo());
         command.arg(root().join("tests/external/clients/kazoo").join(script)).args(arguments);
@@ -61,7 +64,8 @@ impl Cluster {
         command
     }
 
-    /// A script of the manual, which finds this project and kazoo, and ends at its first error.
+    /// Builds a command for a script from the manual. The script uses this project and kazoo, and
+    /// stops at its first error.
     pub(crate) fn shell(&self, script: &str) -> Command {
         let script = script
             .replace("docker compose", &compose_command().join(" "))
@@ -77,7 +81,7 @@ impl Cluster {
         Vec::from_iter(self.addresses.iter().map(ToString::to_string)).join(",")
     }
 
-    /// A program in whose environment compose finds this project.
+    /// Builds a command whose environment points compose at this project.
     fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let files = std::env::join_paths([&root().join("docker-compose.yml"), &self.image_file]).unwrap();
         let mut command = Command::new(program);
@@ -90,8 +94,7 @@ impl Cluster {
     }
 
     pub(crate) fn container(&self, index: usize) -> String {
-        // Ask the engine for the labels that compose sets, because compose itself may take a
-        // second.
+        // Filter by compose's labels directly, because running compose may take a second.
         let project = format!("label=com.docker.compose.project={}", self.project);
         let service = format!("label=com.docker.compose.service={}", SERVICES[index]);
         docker(&["ps", "--all", "--quiet", "--filter", &project, "--filter", &service])
@@ -104,6 +107,7 @@ impl Cluster {
             if wait::within(wait::TIMEOUT, || (health() == "healthy").then_some(())).is_none() {
                 panic!("{service} is {}:\n{}", health(), docker_log(&container));
             }
+
             // The health check runs only periodically, so its last result may be outdated.
             wait::until("every container opened sessions", || {
                 accepts_sessions(self.addresses[index]).then_some(())
@@ -156,7 +160,7 @@ impl Cluster {
         }
     }
 
-    /// Creates a member's container, and the volumes that it lacks.
+    /// Creates a member's container and any missing volumes.
     pub(crate) fn create(&self, index: usize) {
         run_successfully(self.compose().args(["up", "--detach", "--no-build", "--no-deps", SERVICES[index]]));
     }
@@ -176,5 +180,9 @@ impl Drop for Cluster {
 
 fn compose_command() -> &'static [&'static str] {
     let version = Command::new("docker").args(["compose", "version"]).output();
-    if version.is_ok_and(|it| it.status.success()) { &["docker", "compose"] } else { &["docker-compose"] }
+    if version.is_ok_and(|output| output.status.success()) {
+        &["docker", "compose"]
+    } else {
+        &["docker-compose"]
+    }
 }

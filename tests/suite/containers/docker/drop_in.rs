@@ -1,4 +1,5 @@
-//! Starts the images on the mounts of existing compose files, and checks who owns what.
+//! Starts the images with the mounts of existing compose files, and checks users and file
+//! ownership.
 
 use std::process::Command;
 
@@ -14,8 +15,8 @@ fn run(options: &[&str], image: &str, command: &[&str]) -> Container {
     Container::run(&[&["--network=none"], options, &[&prepared(image)], command].concat())
 }
 
-/// The log of a container that must end with an error.
-fn last_words(container: &Container) -> String {
+/// Waits for a container to fail, and returns its log.
+fn log_of_failure(container: &Container) -> String {
     assert_ne!(docker(&["wait", &container.0]), "0");
     docker_log(&container.0)
 }
@@ -56,8 +57,8 @@ fn user_of_a_pause_process_in_a_shared_namespace_is_not_taken() {
 #[test]
 fn only_the_own_directories_change_their_owner() {
     let script = "mkdir -p /own/version-2 /own/inner /other && touch /other/a /other/b /own/inner/c && \
-                  ln -s /other /own/folder && ln -s /other/a /own/file && ln /other/b /own/hard && \
-                  ZOO_DATA_DIR=/own/folder corral serve; ZOO_DATA_DIR=/own exec corral serve";
+                  ln -s /other /own/directory && ln -s /other/a /own/file && ln /other/b /own/hard && \
+                  ZOO_DATA_DIR=/own/directory corral serve; ZOO_DATA_DIR=/own exec corral serve";
     let container = run(&[], "CORRAL_DROP_IN_IMAGE", &["sh", "-c", script]);
     container.wait_for(&["corral", "health"]);
 
@@ -71,7 +72,7 @@ fn plain_image_keeps_its_user_and_its_check_and_names_the_other_one() {
     let settings = |image| docker(&["inspect", "--format", format, &prepared(image)]);
     assert_eq!(["CORRAL_IMAGE", "CORRAL_DROP_IN_IMAGE"].map(settings), ["1000:1000 checked", ""]);
 
-    let log = last_words(&run(&DIRECTORIES_OF_ROOT, "CORRAL_IMAGE", &[]));
+    let log = log_of_failure(&run(&DIRECTORIES_OF_ROOT, "CORRAL_IMAGE", &[]));
     assert!(log.contains("/data and /datalog: use the image corral:drop-in"), "{log}");
 }
 
@@ -80,6 +81,8 @@ fn advised_import_works_as_printed_on_anonymous_volumes() {
     let mut zookeeper = Ensemble::prepare(&EnsembleOptions::members(1));
     zookeeper.set_server(ServerKind::Apache39);
     zookeeper.start_all();
+
+    // Leave ZooKeeper's files behind.
     assert_eq!(zookeeper.open(1).call(&Op::create("/kept", b"value", PERSISTENT)).err, 0);
     zookeeper.stop(1);
 
@@ -90,7 +93,8 @@ fn advised_import_works_as_printed_on_anonymous_volumes() {
     docker(&["cp", files.to_str().unwrap(), &format!("{}:/data", container.0)]);
     docker(&["start", &container.0]);
 
-    let log = last_words(&container);
+    // The container refuses to start, and prints the command that imports the files.
+    let log = log_of_failure(&container);
     let (_, command) = log.split_once("on the Docker host: ").unwrap_or_else(|| panic!("{log}"));
     run_successfully(Command::new("sh").args(["-c", command]));
 

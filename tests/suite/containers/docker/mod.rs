@@ -1,4 +1,5 @@
-//! Tests the three containers of `docker-compose.yml` under load, with each fault of Docker.
+//! Tests the three containers of `docker-compose.yml` under load, with every fault that Docker can
+//! inject.
 
 mod cluster;
 mod drop_in;
@@ -20,13 +21,13 @@ use harness::{Load, output_text, run_corral, test_seed};
 enum Fault {
     /// The container is killed and started again.
     Kill,
-    /// The container is stopped in order and started again.
+    /// The container is stopped gracefully and started again.
     Stop,
     /// The processes of the container are frozen and resumed.
     Pause,
     /// The container is disconnected from the other members and from clients, and connected again.
     CutOff,
-    /// The same, but another container has taken its address.
+    /// Like `CutOff`, but another container takes its address in the meantime.
     Move,
     /// The container is removed, and created with its old volumes.
     Recreate,
@@ -63,7 +64,7 @@ impl Fault {
     }
 }
 
-/// Draws a fault, and the members that have it at the same time.
+/// Picks a random fault, and the members that it hits at the same time.
 fn draw(random: &mut fastrand::Rng) -> (Fault, Vec<usize>) {
     let fault = random.choice(Fault::ALL).unwrap();
     let count = if fault == Fault::LoseVolumes { 1 } else { random.usize(1..=3) };
@@ -94,12 +95,14 @@ fn containers_survive_kills_pauses_partitions_and_volume_loss() {
     let cluster = Cluster::up();
     cluster.wait_until_serving();
     log("three containers serve");
+
     let chosen_port = docker(&["port", &cluster.container(2), "8082"]);
     let by_client_port = cluster.addresses[..2].iter().map(ToString::to_string);
     for server in by_client_port.chain([format!("http://{chosen_port}")]) {
         let status = run_corral(&["status", "--server", &server]);
         assert!(output_text(&status).contains("leads"), "{status:?}");
     }
+
     let load = Load::start(&cluster.addresses, 3);
     load.wait_for_progress(30);
 
@@ -108,13 +111,13 @@ fn containers_survive_kills_pauses_partitions_and_volume_loss() {
     let mut printed = BufReader::new(kazoo.stdout.take().unwrap()).lines();
     assert_eq!(printed.next().unwrap().unwrap(), "ready");
 
-    // Each fault hits the leader first, and then any members.
+    // Each fault hits the leader once. Random faults of random members follow.
     let mut random = fastrand::Rng::with_seed(test_seed());
     let random_faults = std::env::var("CORRAL_FAULTS").map_or(5, |count| count.parse().unwrap());
     for round in 0..Fault::ALL.len() + random_faults {
         let leader = cluster.leader();
         let (fault, mut victims) =
-            Fault::ALL.get(round).map_or_else(|| draw(&mut random), |it| (*it, vec![leader]));
+            Fault::ALL.get(round).map_or_else(|| draw(&mut random), |fault| (*fault, vec![leader]));
         log(&format!("{fault:?} of {victims:?}, while {leader} leads"));
 
         victims.iter().for_each(|index| fault.begin(&cluster, *index));

@@ -25,10 +25,12 @@ fn restart_recipe_keeps_the_quorum() {
         run_successfully(&mut cluster.shell(&restart.text.replace("corral1", service)));
         load.wait_for_progress(30);
     }
+
     check_load(&cluster.addresses, &load.pause());
     let second_start = started_at();
     assert_ne!(second_start, first_start);
 
+    // With one member down, the recipe must refuse to restart another.
     docker(&["kill", &cluster.container(2)]);
     let check_and_restart = restart.text.lines().next().unwrap();
     assert!(!cluster.shell(check_and_restart).status().unwrap().success());
@@ -45,16 +47,18 @@ fn restore_recipe_returns_to_the_backup() {
 
     let directory = tempfile::tempdir_in(scratch_directory()).unwrap();
     let backup = directory.path().join("today.backup").display().to_string();
+
     corral(&["create", "/before", "data"]);
     corral(&["backup", &backup]);
     corral(&["create", "/after", "data"]);
 
     run_successfully(&mut cluster.shell(&restore.text.replace("today.backup", &backup)));
     cluster.wait_until_serving();
+
     assert_eq!(corral(&["ls", "/"]), "before\nzookeeper");
 }
 
-/// Writes the `zoo.cfg` that all containers mount. It has no key but the required ones.
+/// Writes the `zoo.cfg` that all containers mount, with only the required keys.
 fn write_config(directory: &Path, members: &[usize]) {
     let lines = members.iter().map(|id| format!("server.{id}=zoo{id}:2888:3888\n"));
     let file = directory.join("zoo.cfg");
@@ -67,6 +71,7 @@ fn dead_container_is_replaced_by_a_reload_without_a_disconnect() {
     let network = Network::create();
     let directory = tempfile::tempdir_in(scratch_directory()).unwrap();
     write_config(directory.path(), &[1, 2, 3]);
+
     let start = |id: usize| {
         Container::run(&[
             &format!("--network={}", network.0),
@@ -76,6 +81,7 @@ fn dead_container_is_replaced_by_a_reload_without_a_disconnect() {
             &prepared("CORRAL_IMAGE"),
         ])
     };
+
     let [first, second, third] = [1, 2, 3].map(start);
     let in_sync = ["corral", "health", "--in-sync=all"];
     first.wait_for(&in_sync);

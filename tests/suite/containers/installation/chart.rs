@@ -1,5 +1,6 @@
-//! Renders the chart, and runs its pods as containers. `tests/external/kubernetes` uses a real
-//! cluster.
+//! Renders the Helm chart, and runs its pods as plain containers.
+//!
+//! `tests/external/kubernetes` tests the chart on a real cluster.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -25,7 +26,7 @@ fn renderer(values: &str) -> Command {
     script
 }
 
-/// The validated resources by `Kind/name`.
+/// Renders the chart with these values. Returns the validated resources, keyed by `Kind/name`.
 pub(super) fn render(values: &str) -> Value {
     serde_json::from_str(&run_successfully(&mut renderer(values))).unwrap()
 }
@@ -98,16 +99,19 @@ fn each_value_has_an_effect_and_a_row_in_the_documents() {
         backup.className=x backup.authSecret=x restore.file=x restore.claim=x restore.zxidsAbove=0x1 \
         kerberos.keytabSecret=x kerberos.realm=X kerberos.principal=x/x kerberos.krb5Conf=x \
         kerberos.rules={DEFAULT} kerberos.removeHostFromPrincipal=true kerberos.removeRealmFromPrincipal=true";
+
     for change in changes.split_whitespace() {
         assert_ne!(render(&format!("{base},{change}")), unchanged, "{change} is ignored");
     }
+
+    // Every value in the schema is documented, and is among the changes above.
     for (name, value) in schema["properties"].as_object().unwrap() {
         let below = value["properties"].as_object().filter(|_| !["affinity", "resources"].contains(&&**name));
         let paths =
-            below.map_or(vec![name.clone()], |all| all.keys().map(|it| format!("{name}.{it}")).collect());
+            below.map_or(vec![name.clone()], |all| all.keys().map(|key| format!("{name}.{key}")).collect());
         for path in paths {
             assert!(page.contains(&format!("`{path}`")), "the page lacks {path}");
-            // A parent chart sets the first two, and the test above the third.
+            // A parent chart sets the first two, and the test above covers the third.
             let is_exempt = ["global", "enabled", "storage.persistent"].contains(&&*path);
             assert!(is_exempt || changes.contains(&path), "{path} is not tried");
         }
@@ -153,6 +157,7 @@ fn rollout_under_load_loses_no_write() {
             fs::write(directory.path().join(name), text).unwrap();
             format!("--volume={}:/conf/{name}:ro", directory.path().join(name).display())
         });
+
     let image = prepared("CORRAL_IMAGE");
     let image = image.as_str();
     let network = Network::create();
@@ -174,6 +179,7 @@ fn rollout_under_load_loses_no_write() {
         ];
         Container::run(&[&RESTRICTED[..], &pod, &command(member)].concat())
     });
+
     let wait_until_ready = |pod: &Container| {
         for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
             pod.wait_for(&command(&member[probe]["exec"]));
@@ -183,7 +189,7 @@ fn rollout_under_load_loses_no_write() {
 
     let addresses = pods.each_ref().map(Container::client_address);
     let load = Load::start(&addresses, 3);
-    // Only the probes hold the rollout. In the second one, each pod gets an empty volume.
+    // Only the probes pace the rollout. In the second rollout, each pod gets an empty volume.
     for between in ["true", "rm -r /data/*"] {
         for pod in pods.iter().rev() {
             docker(&["stop", &pod.0]);
@@ -200,14 +206,16 @@ fn rollout_under_load_loses_no_write() {
     let mut leaving =
         Command::new("docker").args(["exec", &pods[2].0]).args(hook).stderr(Stdio::piped()).spawn().unwrap();
     let mut reasons = BufReader::new(leaving.stderr.take().unwrap()).lines().map(Result::unwrap);
-    // More rounds than a hook takes that gives up.
+    // The hook must keep waiting, for more rounds than a hook that gives up would take.
     assert!(
         reasons.by_ref().filter(|line| line.contains("not in sync")).nth(7).is_some(),
         "the hook has ended"
     );
+
     load.wait_for_progress(100);
     docker(&["start", &pods[0].0]);
     reasons.for_each(drop);
+
     assert!(leaving.wait().unwrap().success());
     pods[0].wait_for(&["corral", "health", "--in-sync=all"]);
     check_load(&addresses, &load.pause());

@@ -22,6 +22,7 @@ fn zkcli_works_with_the_variables_of_each_image() {
     for variable in ["ZOO_CFG_EXTRA=clientPort=2182", "ZOO_PORT_NUMBER=2182", "ZOOKEEPER_CLIENT_PORT=2182"] {
         let container = Container::run(&["--network=none", "--env", variable, image]);
         container.wait_for(&["corral", "health"]);
+
         container.shell("echo 'create /a hello' | zkCli.sh -server localhost:2182");
         assert_eq!(last_answer(&container.shell("zkCli.sh -server localhost:2182 get /a")), "hello");
     }

@@ -9,7 +9,8 @@ use harness::{Load, manual, output_text, run_corral, wait};
 use super::packages::boot_image;
 use super::zkcli;
 
-/// An ensemble whose users are in a file that only ZooKeeper's user can read.
+/// Configures a ZooKeeper ensemble whose users are in a file that only the `zookeeper` user can
+/// read.
 const CONFIGURE: &str = r#"cd /etc/zookeeper/conf
     hostname | tr -d a-z >myid
     sed -i 's|^dataDir=.*|dataDir=/var/lib/zookeeper|' zoo.cfg
@@ -19,6 +20,7 @@ const CONFIGURE: &str = r#"cd /etc/zookeeper/conf
     echo 'JAVA_OPTS="-Djava.security.auth.login.config=/etc/zookeeper/conf/jaas.conf"' >>/etc/default/zookeeper
     systemctl start zookeeper"#;
 
+/// Installs Corral, and makes it follow the ZooKeeper ensemble.
 const FOLLOW: &str = "dpkg --install /packages/corral_*-1_*.deb
     printf '\\n%s\\n' corral.migrateFrom=/etc/zookeeper/conf/zoo.cfg corral.zookeeperPasswords=send \
         >>/etc/zookeeper/conf/zoo.cfg
@@ -26,20 +28,26 @@ const FOLLOW: &str = "dpkg --install /packages/corral_*-1_*.deb
 
 const IN_SYNC: [&str; 3] = ["corral", "health", "--in-sync=all"];
 
+/// Runs `corral migrate --switch`, with `docker exec` standing in for `ssh`.
 fn switch(hosts: &[Container]) {
     let directory = tempfile::tempdir().unwrap();
     let ssh = directory.path().join("ssh");
     let cases: String = (1..).zip(hosts).map(|(id, host)| format!("{id}) host={};; ", host.0)).collect();
     fs::write(&ssh, format!("case $1 in {cases}esac; shift; exec docker exec -i $host \"$@\"")).unwrap();
     let on_host = |command: &str| format!("sh {} {{id}} {command}", ssh.display());
-    // The commands of the manual, because systemd treats the package's init script unlike a unit.
+
+    // Use the manual's commands, because systemd treats the package's init script differently from
+    // a unit.
     let commands: String = manual::blocks("docs/migration.md").into_iter().map(|block| block.text).collect();
     let documented = |option: &str| {
         let (_, rest) = commands.split_once(&format!("{option} 'ssh {{host}} ")).unwrap();
         on_host(&format!("sh -c {}", rest.split('\'').next().unwrap().replace("sudo ", "")))
     };
-    let (via, [stop, start]) = (on_host("corral migrate"), ["--stop", "--start"].map(documented));
+
+    let via = on_host("corral migrate");
+    let [stop, start] = ["--stop", "--start"].map(documented);
     let options = ["--members", "zoo1,zoo2,zoo3", "--via", &via, "--stop", &stop, "--start", &start];
+
     // ZooKeeper's leader may step down before the proof, and then serves again.
     wait::until("the switch succeeded", || {
         let output = run_corral(&[&["migrate", "--switch"], &options[..]].concat());
@@ -62,27 +70,31 @@ fn finished_member_outlives_the_purge_of_zookeeper_and_another_refuses_to_start(
         addresses.iter().copied().all(harness::accepts_sessions).then_some(())
     });
     zkcli(addresses[0], "create /migrated data");
+
     hosts.iter().for_each(|host| drop(host.shell(FOLLOW)));
     hosts.iter().for_each(|host| host.wait_for(&["sh", "-c", "corral migrate --status | grep ^following"]));
     switch(&hosts);
     hosts.iter().for_each(|host| host.wait_for(&IN_SYNC));
 
-    // A removal deletes the links that lead to the configuration.
+    // Removing ZooKeeper's package too early deletes the links that lead to the configuration.
     let [first, _, last] = &hosts;
     last.shell("dpkg --remove zookeeperd; cp -a /etc/alternatives/zookeeper-conf /etc/zookeeper/conf /var/lib/zookeeper/myid /root");
     last.shell("dpkg --remove zookeeper; systemctl restart corral");
     last.wait_for(&["sh", "-c", "systemctl show --property ExecMainStatus corral | grep =2"]);
     assert!(first.shell("! corral migrate --finish 2>&1").contains("member 3 is not responding"));
-    // As a new installation of the package would.
+
+    // Restore the links, as reinstalling the package would.
     last.shell("cd /root; cp -a zookeeper-conf /etc/alternatives; cp -a conf /etc/zookeeper; cp -a myid /var/lib/zookeeper");
     last.shell("systemctl restart corral");
     hosts.iter().for_each(|host| host.wait_for(&IN_SYNC));
 
+    // After `--finish`, the members survive the purge and a restart.
     let load = Load::start(&addresses, 3);
     for host in &hosts {
         host.shell("corral migrate --finish; corral migrate --finish; dpkg --purge zookeeperd zookeeper");
         load.wait_for_progress(50);
     }
+
     for host in &hosts {
         host.shell("test ! -e /var/lib/zookeeper; systemctl restart corral");
         host.wait_for(&IN_SYNC);
@@ -90,6 +102,7 @@ fn finished_member_outlives_the_purge_of_zookeeper_and_another_refuses_to_start(
         assert_eq!(host.shell("runuser -u corral cat /var/lib/corral/last-data-dir"), "/var/lib/corral");
         host.shell("grep -q /etc/corral/jaas.conf /etc/corral/java.env; systemctl start corral-backup");
     }
+
     check_load(&addresses, &load.pause());
     assert_eq!(zkcli(addresses[2], "get /migrated"), "data");
 }

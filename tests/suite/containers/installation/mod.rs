@@ -22,7 +22,8 @@ fn zkcli(server: SocketAddr, command: &str) -> String {
     last_answer(&printed).to_owned()
 }
 
-/// Another thread of `zkCli.sh` prints the event of the connection, before or after the answer.
+/// Returns the last line that is not the connection event. Another thread of `zkCli.sh` prints that
+/// event, before or after the answer.
 fn last_answer(printed: &str) -> &str {
     let is_event = |line: &str| line.is_empty() || line.to_lowercase().starts_with("watche");
     printed.lines().rfind(|line| !is_event(line)).unwrap_or_default()

@@ -20,7 +20,8 @@ const TEXTS: [(&str, &str); 10] = [
     ("system/common-licenses/LGPL-2.1", "GNU LESSER GENERAL PUBLIC LICENSE"),
 ];
 
-/// `sources` are the beginnings of the names of Debian's source packages that must be covered.
+/// Checks the notices below `documents`. `sources` are name prefixes of the Debian source packages
+/// that the notices must cover.
 #[track_caller]
 pub(super) fn assert_notices(host: &Container, documents: &str, sources: &[&str]) {
     let mut script = format!("cd {documents}; grep -q 'Apache License' LICENSE; cd third-party; set -x");

@@ -28,15 +28,16 @@ pub(super) fn boot(network: &Network, name: &str) -> Container {
     boot_image(network, name, "CORRAL_DEBIAN_IMAGE")
 }
 
-/// Boots the image that this variable names.
+/// Boots the image that this environment variable names.
 pub(super) fn boot_image(network: &Network, name: &str, variable: &str) -> Container {
     let image = prepared(variable);
     // The unit's sandbox needs mount namespaces.
     let systemd = ["--cap-add=SYS_ADMIN", "--cgroupns=private", "--tmpfs=/run", "--env=container=docker"];
     // An init script finds its process by `/proc/PID/exe`.
     let systemd = [&systemd[..], &["--cap-add=SYS_PTRACE"]].concat();
-    // Docker's profile for AppArmor forbids `mount`, whatever the capabilities are.
+    // Docker's AppArmor profile forbids `mount`, regardless of capabilities.
     let systemd = [&systemd[..], &["--security-opt=apparmor=unconfined"]].concat();
+
     let names = ["--network", &network.0, "--network-alias", name, "--hostname", name];
     let packages = format!("--volume={}:/packages:ro", prepared("CORRAL_PACKAGES"));
     let host = Container::run(&[&systemd[..], &names, &[&packages, &image, "sh", "-ec", BOOT]].concat());
@@ -44,19 +45,21 @@ pub(super) fn boot_image(network: &Network, name: &str, variable: &str) -> Conta
     host
 }
 
-/// The others serve meanwhile, and systemd starts the member again.
+/// Kills the leader. The others must keep serving, and systemd must restart it.
 fn kill_leader(hosts: &[Container], load: &Load) {
     let leads = |host: &&Container| {
         host.shell("bash -c 'exec 3<>/dev/tcp/127.0.0.1/2181; echo srvr >&3; cat <&3'")
             .contains("Mode: leader")
     };
     let leader = wait::until("a member led", || hosts.iter().find(leads));
+
     leader.shell("systemctl kill --signal=KILL corral");
     load.wait_for_progress(100);
     leader.wait_for(&IN_SYNC);
 }
 
-/// `install` is a command with `REVISION` in the name of the file.
+/// Installs, upgrades, reloads, removes and reinstalls a package. `install` is a command with the
+/// placeholder `REVISION` in the file name.
 fn check_life_cycle(install: &str, remove: &str) {
     let network = Network::create();
     let hosts = ["zoo1", "zoo2", "zoo3"].map(|name| boot(&network, name));
@@ -70,9 +73,11 @@ fn check_life_cycle(install: &str, remove: &str) {
         }
         hosts.iter().for_each(|host| host.wait_for(&IN_SYNC));
     };
+
     start_all();
     zkcli(addresses[0], "create /installed package");
 
+    // A rolling upgrade under load.
     let load = Load::start(&addresses, 3);
     for host in &hosts {
         let process = || host.shell("systemctl show --property MainPID corral");
@@ -82,10 +87,12 @@ fn check_life_cycle(install: &str, remove: &str) {
         assert_ne!(process(), before, "the upgrade did not restart the member");
         load.wait_for_progress(100);
     }
+
     kill_leader(&hosts, &load);
     check_load(&addresses, &load.pause());
     drop(load);
 
+    // A reload keeps the process.
     let process = hosts[0].shell("systemctl show --property MainPID corral");
     hosts[0].shell("systemctl reload corral");
     hosts[0].wait_for(&IN_SYNC);
@@ -95,6 +102,7 @@ fn check_life_cycle(install: &str, remove: &str) {
         "systemctl start corral-backup.timer corral-backup; corral restore --check /var/lib/corral-backups/*",
     );
 
+    // The data survives the removal of the package.
     for host in &hosts {
         host.shell(&format!("{remove}; test ! -e /usr/bin/corral; ! systemctl is-active corral"));
     }
@@ -121,6 +129,7 @@ fn deb_of_the_previous_release_is_upgraded_and_restored_under_load() {
     let package = run_successfully(
         Command::new(root().join("tests/external/downloads/previous-package.sh")).arg(directory.path()),
     );
+
     let network = Network::create();
     let hosts = ["zoo1", "zoo2", "zoo3"].map(|name| boot(&network, name));
     let addresses = hosts.each_ref().map(Container::client_address);
@@ -130,17 +139,18 @@ fn deb_of_the_previous_release_is_upgraded_and_restored_under_load() {
         host.shell(&format!("{old}; {CONFIGURE}; {allow_absence}; systemctl enable --now corral"));
     }
     hosts.iter().for_each(|host| host.wait_for(&IN_SYNC));
-    let listener = AbsentListener::after_full_history(addresses[0]);
+
+    let watcher = AbsentListener::after_full_history(addresses[0]);
 
     let load = Load::start(&addresses, 3);
     let mut versions = Vec::new();
-    for (turn, install) in [new, old, new].into_iter().enumerate() {
+    for (round, install) in [new, old, new].into_iter().enumerate() {
         for host in &hosts {
             host.shell(install);
             host.wait_for(&IN_SYNC);
             load.wait_for_progress(100);
         }
-        create(addresses[0], &format!("/topics/{turn}"));
+        create(addresses[0], &format!("/topics/{round}"));
         hosts[0].shell("corral digest");
         assert!(hosts[0].shell("corral level").starts_with("feature level 3"));
         versions.push(hosts[0].shell("corral version"));
@@ -148,7 +158,7 @@ fn deb_of_the_previous_release_is_upgraded_and_restored_under_load() {
     assert_ne!(versions[0], versions[1]);
 
     kill_leader(&hosts, &load);
-    assert_eq!(listener.missed_paths(addresses[2]), ["/topics/0", "/topics/1", "/topics/2"]);
+    assert_eq!(watcher.missed_paths(addresses[2]), ["/topics/0", "/topics/1", "/topics/2"]);
     check_load(&addresses, &load.pause());
 }
 
@@ -174,6 +184,7 @@ fn package_does_not_adopt_the_sample_file_with_its_data_in_tmp() {
          printf 'dataDir=/tmp/zookeeper\nclientPort=2181\n' >/etc/zookeeper/conf/zoo.cfg
          dpkg --install /packages/corral_*-1_*.deb; systemctl start corral",
     );
+
     assert!(printed.contains("Corral reads /etc/corral/zoo.cfg"), "{printed}");
     host.wait_for(&IN_SYNC);
     host.shell("test -d /var/lib/corral/state; test ! -e /tmp/zookeeper");

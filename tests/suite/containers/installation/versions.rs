@@ -68,6 +68,7 @@ fn source_archive_has_the_version_of_its_commit() {
     let directory = repository();
     let unpacked = format!("mkdir -p unpacked; git archive HEAD | tar -x -C unpacked; unpacked/{SCRIPT}");
     assert_eq!(shell(directory.path(), &unpacked), shell(directory.path(), SCRIPT));
+
     shell(directory.path(), "git tag v1.2.9");
     assert_eq!(shell(directory.path(), &unpacked), "1.2.9, built on 2027-01-10 12:00 UTC");
 

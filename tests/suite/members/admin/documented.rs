@@ -12,7 +12,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_ascii_alphanumeric() && !"_*…".contains(c))
 }
 
-/// The part of a page in which each name in snake case is a metric, a command or a field.
+/// The part of a page in which every snake-case name is a metric, a command or a field.
 fn part_about_monitoring<'a>(page: &Path, text: &'a str) -> &'a str {
     if page.ends_with("monitoring.md") {
         return text;
@@ -40,24 +40,25 @@ fn each_documented_metric_exists() {
     let directories =
         ["docs", "docs/internals"].map(|directory| fs::read_dir(root().join(directory)).unwrap());
     let pages = directories.into_iter().flatten().map(|entry| entry.unwrap().path());
-    let pages = pages.filter(|page| page.extension().is_some_and(|it| it == "md"));
+    let pages = pages.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
     let mut missing = BTreeSet::new();
     for page in pages.chain(["README.md", "CHANGELOG.md"].map(|name| root().join(name))) {
         let text = fs::read_to_string(&page).unwrap();
         let monitoring_words: BTreeSet<&str> = words(part_about_monitoring(&page, &text)).collect();
-        // The section about logs names their fields.
+        // Skip the section about logs, which names log fields.
         let text = text.split("\n## Logs\n").next().unwrap();
         let paragraphs = text.split("\n\n").filter(|paragraph| !paragraph.starts_with("Missing:"));
         let code = paragraphs.flat_map(|paragraph| paragraph.split('`').skip(1).step_by(2));
+
         for word in code.flat_map(words).filter(|word| {
             word.trim_matches('_') == *word && word.contains('_') && !word.contains(['*', '…'])
         }) {
             let is_in_mntr = |name: &str| mntr.contains(&*format!("zk_{name}"));
             let exists = match word.split_once('_').unwrap().0 {
-                // A word that `grep` looks for.
+                // Not a metric, but a prefix that the documents pass to `grep`.
                 "corral" if word == "corral_certificate" => true,
                 "corral" | "process" => prometheus.contains(word),
-                // Exporters put this prefix before the names for Prometheus too.
+                // Exporters also add this prefix to the Prometheus names.
                 "zk" => mntr.contains(word) || prometheus.contains(&word[3..]),
                 _ if monitoring_words.contains(word) && word == word.to_lowercase() => {
                     prometheus.contains(word) || is_in_mntr(word) || answers.contains(word)
@@ -69,6 +70,7 @@ fn each_documented_metric_exists() {
             }
         }
     }
+
     assert!(missing.is_empty(), "{missing:#?}");
 }
 
@@ -86,8 +88,10 @@ fn long_names_do_not_inflate_the_metrics() {
     ] {
         assert_eq!(client.call(&Op::create(&path, data.as_bytes(), PERSISTENT)).err, 0);
     }
+
     assert_ne!(client.call(&Op::create(&format!("/{name}/a"), b"", PERSISTENT)).err, 0);
     assert_eq!(client.call(&Op::get_data(&format!("/{name}"), false)).err, 0);
+
     for text in [ensemble.page(1, "/metrics"), ensemble.page(1, "/commands/monitor"), ensemble.log(1)] {
         assert!(text.len() < name.len(), "{} bytes", text.len());
     }

@@ -1,10 +1,8 @@
 //! Compares the output formats of four-letter words and AdminServer commands with ZooKeeper's,
 //! because tools parse them.
 //!
-//! The expected text is generated:
-//! `make apache` writes it from members of
-//! Apache ZooKeeper 3.9. Review the diff afterwards. Numbers, ids, addresses and dates are left
-//! out.
+//! The expected output, `forms.txt`, is generated: `make apache` records it from members of Apache
+//! ZooKeeper 3.9. Review the diff afterwards. Numbers, ids, addresses and dates are left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -52,7 +50,7 @@ const COMMANDS: [&str; 28] = [
     "observer_connection_stat_reset",
 ];
 
-/// Parts of the names of metrics about ZooKeeper's internals, which Corral does not have.
+/// Substrings that identify metrics about ZooKeeper's internals, which Corral does not have.
 const INTERNAL_METRICS: [&str; 38] = [
     "add_dead_watcher_stall_time",
     "close_session_prep_time",
@@ -94,7 +92,7 @@ const INTERNAL_METRICS: [&str; 38] = [
     "sync_process",
 ];
 
-/// More such parts.
+/// Continues [`INTERNAL_METRICS`].
 const MORE_INTERNAL_METRICS: [&str; 5] =
     ["time_waiting_", "write_batch_", "write_commit", "write_final_", "learner_handler_"];
 
@@ -105,13 +103,15 @@ fn output_forms_match_zookeeper() {
     if super::is_apache() && !write_golden {
         return;
     }
+
     let mut forms = String::new();
     for members in [1, 3] {
-        // The answers depend on the role, so the leader must stay.
+        // The answers depend on the role, so the leader must not change.
         let mut options = EnsembleOptions::members(members).with_slow_elections();
         if write_golden {
             options.server = ServerKind::Apache39;
         }
+
         let mut cluster = AdminEnsemble::prepare_with(&options, "admin.enableServer=true\n");
         cluster.ensemble.start_all();
         let leader = cluster.ensemble.wait_for_leader();
@@ -123,12 +123,14 @@ fn output_forms_match_zookeeper() {
                 _ if id == 3 || leader == 3 && id == 2 => "follower",
                 _ => continue,
             };
+
             let _clients = clients(&cluster, id);
             for word in WORDS {
                 let actual = cluster.ensemble.four_letter(id, word).unwrap_or_default();
                 let form = if word == "mntr" { metric_names(&actual) } else { answer_lines(word, &actual) };
                 let _written = write!(forms, "=== {role} {word}\n{form}");
             }
+
             for command in COMMANDS {
                 let (status, body) = http(cluster.admin(id), "GET", &format!("/commands/{command}"));
                 let actual: Value =
@@ -142,10 +144,12 @@ fn output_forms_match_zookeeper() {
             }
         }
     }
+
     if write_golden {
         std::fs::write(golden, forms).unwrap();
         return;
     }
+
     let expected = sections(&std::fs::read_to_string(golden).unwrap());
     let actual = sections(&forms);
     assert_eq!(expected.keys().collect::<Vec<_>>(), actual.keys().collect::<Vec<_>>());
@@ -160,12 +164,14 @@ fn output_forms_match_zookeeper() {
 
 /// Opens sessions that have ephemerals and watches, so that the answers are not empty.
 fn clients(cluster: &AdminEnsemble, id: usize) -> [Connection; 2] {
-    let ((mut one, first), (mut two, second)) = (cluster.client(id), cluster.client(id));
+    let (mut one, first) = cluster.client(id);
+    let (mut two, second) = cluster.client(id);
     let _may_exist = one.call(&Op::create("/made", b"", PERSISTENT));
     assert_eq!(one.call(&Op::create(&format!("/held-{id}"), b"", EPHEMERAL)).err, 0);
     assert_eq!(one.call(&Op::sync("/made")).err, 0);
     assert_eq!(one.call(&Op::get_data("/made", true)).err, 0);
     assert_eq!(two.call(&Op::exists("/missing", true)).err, -101);
+
     // Corral lists a watch once it is replicated, and the reply does not wait for that.
     wait::until("the watches were listed", || {
         let listing = cluster.four_letter(id, "wchc");
@@ -189,10 +195,12 @@ fn answer_lines(word: &str, answer: &str) -> String {
             lines.push(form);
         }
     }
+
     // The order of connections is arbitrary.
     let first = lines.iter().position(|line| line.starts_with(" /")).unwrap_or(0);
     let count = lines[first..].iter().take_while(|line| line.starts_with(" /")).count();
     lines[first..first + count].sort_unstable();
+
     let breaks = answer.len() - answer.trim_end_matches('\n').len();
     let mut form: String = lines.iter().map(|line| format!("{line}\n")).collect();
     let _written = writeln!(form, "({breaks} line breaks at the end)");
@@ -211,6 +219,7 @@ fn without_values(line: &str) -> String {
     if line.contains(" expire at ") {
         return "N expire at …".to_owned();
     }
+
     let mut form = String::new();
     let mut rest = line.replace("127.0.0.1", "HOST");
     if let Some((key, value)) = rest.split_once('=')
@@ -219,6 +228,7 @@ fn without_values(line: &str) -> String {
     {
         return format!("{key}=N");
     }
+
     while let Some(start) = rest.find(|c: char| c.is_ascii_digit()) {
         let (before, number) = rest.split_at(start);
         form.push_str(before.strip_suffix('-').unwrap_or(before));
@@ -261,6 +271,7 @@ fn check_names(section: &str, expected: &str, actual: &str) {
     let missing: Vec<&str> =
         expected.lines().filter(|name| !actual.contains(name) && !is_internal(name)).collect();
     assert!(missing.is_empty(), "{section}: {missing:?}");
+
     let expected: BTreeSet<&str> = expected.lines().collect();
     let is_own = |name: &str| name.starts_with("corral_") || name.starts_with("ttl_node_");
     let additional: Vec<&&str> =

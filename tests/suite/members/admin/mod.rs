@@ -119,8 +119,10 @@ fn every_member_lists_all_watches_and_their_home_members() {
     if is_apache() {
         return; // A ZooKeeper server lists the watches of its own clients only.
     }
+
     let cluster = AdminEnsemble::start(3);
-    let ((mut one, first), (mut two, second)) = (cluster.client(1), cluster.client(2));
+    let (mut one, first) = cluster.client(1);
+    let (mut two, second) = cluster.client(2);
     assert_eq!(one.call(&Op::create("/made", b"", PERSISTENT)).err, 0);
     assert_eq!(one.call(&Op::get_data("/made", true)).err, 0);
     assert_eq!(one.call(&Op::exists("/missing", true)).err, -101);
@@ -143,6 +145,7 @@ fn every_member_lists_all_watches_and_their_home_members() {
         "2 connections watching 4 paths\nTotal watches:5\n\
          Member 1: 1 connections, 3 watches\nMember 2: 1 connections, 2 watches\n",
     );
+
     let a_text = a.to_string();
     let b_text = b.to_string();
     for id in cluster.ensemble.ids() {
@@ -192,6 +195,7 @@ fn every_member_lists_all_watches_and_their_home_members() {
     assert_eq!(changed.err, 0);
     assert_eq!(two.expect_event(), (DATA_CHANGED, "/made".to_owned()));
     cluster.wait_for_word("wchc", &format!("{a:#x}\n\t/missing\n\t/tree\n{b:#x}\n\t/\n\n"));
+
     let resume = ConnectRequest::resume(&first, changed.zxid - 1);
     let (mut one, response) = Connection::connect(cluster.ensemble.address(3), &resume);
     assert_eq!(response.session, a);
@@ -215,6 +219,7 @@ fn metrics_count_armed_fired_and_replayed_watches() {
     if is_apache() {
         return;
     }
+
     let cluster = AdminEnsemble::start(3);
     let (mut client, response) = cluster.client(1);
     let (mut writer, _) = cluster.client(2);
@@ -232,6 +237,7 @@ fn metrics_count_armed_fired_and_replayed_watches() {
     for id in cluster.ensemble.ids() {
         cluster.wait_for(id, "corral_known_watches", 2.0);
     }
+
     cluster.wait_for(1, "corral_watch_notes_total", 2.0);
     cluster.wait_for(1, "corral_watch_notes_waiting", 0.0);
     assert!((1.0..=2.0).contains(&cluster.metric(1, "corral_watch_reports_total")));
@@ -251,6 +257,7 @@ fn metrics_count_armed_fired_and_replayed_watches() {
     let (mut client, _) = Connection::connect(cluster.ensemble.address(3), &resume);
     client.send(&Op::ping()).unwrap();
     assert_eq!(client.expect_event(), (CREATED, "/missing".to_owned()));
+
     let replayed = |id: usize, cause: &str| {
         cluster.metric(id, &format!("corral_watch_events_replayed_total{{cause=\"{cause}\"}}"))
     };
@@ -260,6 +267,7 @@ fn metrics_count_armed_fired_and_replayed_watches() {
     );
     cluster.wait_for(3, "corral_watch_events_fired_total", 0.0);
     cluster.wait_for(3, "corral_catch_ups_not_whole_total", 0.0);
+
     // Events for a client that sends its watches are counted as such.
     drop(client);
     let deleted = writer.call(&Op::delete("/made"));
@@ -287,6 +295,7 @@ fn admin_server_answers_commands_and_rejects_invalid_requests() {
     if is_apache() {
         return;
     }
+
     let cluster = AdminEnsemble::start(3);
     let leader = cluster.ensemble.wait_for_leader();
     for id in cluster.ensemble.ids() {
@@ -301,10 +310,12 @@ fn admin_server_answers_commands_and_rejects_invalid_requests() {
         assert_eq!(cluster.command(id, "conf")["server_id"], id);
         assert_eq!(cluster.command(id, "isro")["read_only"], false);
     }
+
     let unknown = cluster.command(1, "reconfigure");
     assert_eq!(unknown, json!({ "command": "reconfigure", "error": "Unknown command: reconfigure" }));
     let (status, links) = http(cluster.admin(1), "GET", "/commands");
     assert!(status == 200 && links.contains("<a href=\"/commands/watches\">"), "{status} {links}");
+
     for (method, path, expected) in [
         ("POST", "/commands/ruok", 405),
         ("TRACE", "/commands/ruok", 403),
@@ -315,6 +326,7 @@ fn admin_server_answers_commands_and_rejects_invalid_requests() {
     ] {
         assert_eq!(http(cluster.admin(1), method, path).0, expected, "{method} {path}");
     }
+
     // The metrics port serves no commands.
     assert_eq!(http(cluster.ports[0][1], "GET", "/commands").0, 404);
 
@@ -333,9 +345,11 @@ fn member_serves_clients_when_its_admin_ports_are_taken() {
     if is_apache() {
         return;
     }
+
     let mut cluster = AdminEnsemble::prepare(1);
     let _taken = cluster.ports[0].map(|address| TcpListener::bind(address).unwrap());
     cluster.ensemble.start_all();
+
     let (mut client, _) = cluster.client(1);
     assert_eq!(client.call(&Op::exists("/", false)).err, 0);
     let log = cluster.ensemble.log(1);

@@ -1,4 +1,4 @@
-//! Tests crowds of clients that send too fast, stop reading, or stop within a request.
+//! Tests a member's memory when many clients send too fast, stop reading, or stall mid-request.
 
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};
@@ -17,14 +17,14 @@ const CLOSED: &str = "corral_slow_clients_closed";
 /// The bound for all buffers of a thousand connections.
 const GROWTH_MIB_MAX: u64 = 160;
 
-/// A member with a small and a large znode, and a client that behaves.
-struct Scene {
+/// A member with a small and a large znode, and a well-behaved probe client.
+struct Fixture {
     ensemble: Ensemble,
     probe_client: Connection,
     initial_mib: u64,
 }
 
-impl Scene {
+impl Fixture {
     fn start() -> Self {
         Self::with(&chart_members(1))
     }
@@ -38,11 +38,12 @@ impl Scene {
         Self { initial_mib: ensemble.peak_memory_mib(1), ensemble, probe_client }
     }
 
-    fn crowd(&self, clients: usize) -> Vec<Connection> {
+    fn open_clients(&self, clients: usize) -> Vec<Connection> {
         (0..clients).map(|_| open(&self.ensemble, 1)).collect()
     }
 
-    /// Checks that the bystander gets large replies and writes too, and the peak of the memory.
+    /// Checks that the probe client can still read and write large values, and that the peak memory
+    /// has grown by at most `growth_mib_max`.
     #[track_caller]
     fn check(&mut self, growth_mib_max: u64) {
         assert_eq!(self.probe_client.call(&Op::get_data("/large", false)).err, 0);
@@ -56,7 +57,7 @@ fn large(byte: u8) -> Vec<u8> {
     vec![byte; 1_000_000]
 }
 
-/// Sends as much as the socket takes.
+/// Sends as many of the bytes as the socket accepts, and then stalls.
 fn send_and_pause(client: Connection, bytes: &[u8]) -> TcpStream {
     let mut stream = client.into_stream();
     stream.set_write_timeout(Some(Duration::from_millis(5))).unwrap();
@@ -64,19 +65,20 @@ fn send_and_pause(client: Connection, bytes: &[u8]) -> TcpStream {
     stream
 }
 
-/// Each of these writers gets one write for each fsync, so its pings would wait for minutes.
+/// Each writer completes one write per fsync, so its pings would wait for minutes.
 #[test]
 fn fast_writers_take_no_memory_and_keep_their_sessions() {
     let options = chart_members(1).with_config_line("globalOutstandingLimit=10");
-    let mut scene = Scene::with(&options.with_sync_delay(Duration::from_millis(20)));
+    let mut fixture = Fixture::with(&options.with_sync_delay(Duration::from_millis(20)));
     let requests = encode_request(1, &Op::set_data("/small", b"x", -1)).repeat(100_000);
     let register = |number| {
-        let mut writer = Connection::open(scene.ensemble.address(1), 6_000).0;
+        let mut writer = Connection::open(fixture.ensemble.address(1), 6_000).0;
         assert_eq!(writer.call(&Op::create(&format!("/small/{number}"), b"", EPHEMERAL)).err, 0);
         writer.into_stream()
     };
     let writers: Vec<_> = (0..16).map(register).collect();
-    let mut registered = || scene.probe_client.call(&Op::get_children("/small", false)).children().len();
+
+    let mut registered = || fixture.probe_client.call(&Op::get_children("/small", false)).children().len();
     let survivors = scope(|threads| {
         for mut writer in &writers {
             let requests = &requests;
@@ -88,64 +90,73 @@ fn fast_writers_take_no_memory_and_keep_their_sessions() {
         writers.iter().for_each(|writer| drop(writer.shutdown(Shutdown::Both)));
         survivors
     });
+
     assert_eq!(survivors, 16);
     drop(writers);
     wait::until("the sessions of the dead writers ended", || (registered() == 0).then_some(()));
-    scene.check(32);
+    fixture.check(32);
 }
 
 #[test]
 fn thousand_readers_of_one_large_value_all_get_it() {
-    let mut scene = Scene::start();
-    let mut readers = scene.crowd(harness::size(250, 1_000));
+    let mut fixture = Fixture::start();
+    let mut readers = fixture.open_clients(harness::size(250, 1_000));
     for reader in &mut readers {
         reader.write(&encode_request(1, &Op::get_data("/large", false)).repeat(20)).unwrap();
     }
-    // Each reads only after all before it, so most have paused for long.
+
+    // The readers read one after another, so most of them have been paused for a long time.
     let expected = large(0);
     for mut reader in readers {
         assert!(reader.expect_reply().data().0.unwrap() == expected);
     }
-    scene.check(GROWTH_MIB_MAX);
-    scene.ensemble.wait_for_metric(1, CLOSED, 0);
+
+    fixture.check(GROWTH_MIB_MAX);
+    fixture.ensemble.wait_for_metric(1, CLOSED, 0);
 }
 
 #[test]
 fn paused_readers_of_replaced_values_make_room() {
-    let mut scene = Scene::start();
+    let mut fixture = Fixture::start();
     let reads = encode_request(1, &Op::get_data("/large", false)).repeat(20);
+
     let mut paused = Vec::new();
-    for (version, reader) in (1..=200).zip(scene.crowd(200)) {
-        assert_eq!(scene.probe_client.call(&Op::set_data("/large", &large(version), -1)).err, 0);
+    for (version, reader) in (1..=200).zip(fixture.open_clients(200)) {
+        assert_eq!(fixture.probe_client.call(&Op::set_data("/large", &large(version), -1)).err, 0);
         paused.push(send_and_pause(reader, &reads));
     }
-    scene.check(GROWTH_MIB_MAX);
-    scene.ensemble.wait_for_metric_in(1, CLOSED, 1..);
+
+    fixture.check(GROWTH_MIB_MAX);
+    fixture.ensemble.wait_for_metric_in(1, CLOSED, 1..);
 }
 
 #[test]
 fn clients_that_stop_within_a_request_make_room() {
-    let mut scene = Scene::start();
+    let mut fixture = Fixture::start();
     let write = encode_request(1, &Op::set_data("/large", &large(1), -1));
     let pause = |writer| send_and_pause(writer, &write[..write.len() - 1]);
-    let paused: Vec<_> = scene.crowd(300).into_iter().map(pause).collect();
-    // This write waits behind them all, so the member must close a whole pool of them at a time.
-    assert_eq!(scene.probe_client.call(&Op::set_data("/large", &large(2), -1)).err, 0);
-    scene.check(GROWTH_MIB_MAX);
-    scene.ensemble.wait_for_line(1, &["Closing a slow client"]);
+    let paused: Vec<_> = fixture.open_clients(300).into_iter().map(pause).collect();
+
+    // This write queues behind all of them, so the member must close a whole pool of them at a
+    // time.
+    assert_eq!(fixture.probe_client.call(&Op::set_data("/large", &large(2), -1)).err, 0);
+    fixture.check(GROWTH_MIB_MAX);
+    fixture.ensemble.wait_for_line(1, &["Closing a slow client"]);
+
     drop(paused);
     wait::until("the budget was free again", || {
-        (scene.ensemble.metric(1, "corral_client_buffer_bytes") < 100_000).then_some(())
+        (fixture.ensemble.metric(1, "corral_client_buffer_bytes") < 100_000).then_some(())
     });
 }
 
 #[test]
 #[ignore = "needs its full size: run `make test-all`"]
-fn crowd_of_large_writers_is_only_slowed() {
-    let mut scene = Scene::with(&chart_members(1).with_config_line("corral.logMaxMiB=64"));
+fn many_large_writers_are_only_slowed() {
+    let mut fixture = Fixture::with(&chart_members(1).with_config_line("corral.logMaxMiB=64"));
     let write = encode_request(1, &Op::set_data("/large", &large(1), -1));
+
     scope(|threads| {
-        for mut writer in scene.crowd(400) {
+        for mut writer in fixture.open_clients(400) {
             let write = &write;
             threads.spawn(move || {
                 writer.write(write).unwrap();
@@ -153,32 +164,36 @@ fn crowd_of_large_writers_is_only_slowed() {
             });
         }
     });
+
     // The values also wait for the log and for the state.
-    scene.check(GROWTH_MIB_MAX + 100);
+    fixture.check(GROWTH_MIB_MAX + 100);
 }
 
 #[test]
 #[ignore = "needs its full size: run `make test-all`"]
-fn paused_listeners_share_one_budget_and_lose_no_event() {
+fn paused_watchers_share_one_budget_and_lose_no_event() {
     const CHANGES: usize = 40_000;
-    let mut scene = Scene::start();
+    let mut fixture = Fixture::start();
     let path = |number: usize| format!("/small/{}-{}", "x".repeat(500), number % 100);
-    (0..100).for_each(|number| create(&mut scene.probe_client, &path(number), b""));
-    let listen = |_| {
-        let (mut listener, session) = Connection::open(scene.ensemble.address(1), i32::MAX);
-        let zxid = listener.call(&Op::add_watch("/small", 1)).zxid;
-        (listener, ConnectRequest::resume(&session, zxid))
+    (0..100).for_each(|number| create(&mut fixture.probe_client, &path(number), b""));
+
+    let add_watcher = |_| {
+        let (mut watcher, session) = Connection::open(fixture.ensemble.address(1), i32::MAX);
+        let zxid = watcher.call(&Op::add_watch("/small", 1)).zxid;
+        (watcher, ConnectRequest::resume(&session, zxid))
     };
-    let mut listeners: Vec<_> = (0..300).map(listen).collect();
-    let (mut healthy, _) = listeners.pop().unwrap();
+    let mut watchers: Vec<_> = (0..300).map(add_watcher).collect();
+    let (mut healthy, _) = watchers.pop().unwrap();
+
     for _ in 0..CHANGES / 1_000 {
-        write_all(&mut scene.probe_client, (0..1_000).map(|number| Op::set_data(&path(number), b"", -1)));
+        write_all(&mut fixture.probe_client, (0..1_000).map(|number| Op::set_data(&path(number), b"", -1)));
         assert!((0..1_000).all(|number| healthy.expect_event().1 == path(number)));
     }
-    assert!(scene.ensemble.peak_memory_mib(1) <= scene.initial_mib + GROWTH_MIB_MAX);
-    scene.ensemble.wait_for_line(1, &["Closing a slow client"]);
+    assert!(fixture.ensemble.peak_memory_mib(1) <= fixture.initial_mib + GROWTH_MIB_MAX);
+    fixture.ensemble.wait_for_line(1, &["Closing a slow client"]);
 
-    let mut returned = Connection::connect(scene.ensemble.address(1), &listeners[0].1).0;
+    // A watcher that was disconnected receives all events when it returns.
+    let mut returned = Connection::connect(fixture.ensemble.address(1), &watchers[0].1).0;
     let (events, _) = returned.call_with_events(&Op::ping());
     assert!(events.into_iter().map(|(_, path)| path).eq((0..CHANGES).map(path)));
 }

@@ -1,4 +1,4 @@
-//! Tests that a member stays within its memory, whatever its clients do and however old it is.
+//! Tests that a member's memory stays bounded, whatever its clients do and however long it runs.
 
 mod clients;
 mod rare_jobs;
@@ -7,7 +7,7 @@ mod state;
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op};
 
-/// Members with the memory limit that the chart's 1 GiB gives them.
+/// Members with the memory limit that results from the chart's 1 GiB.
 fn chart_members(members: usize) -> EnsembleOptions {
     EnsembleOptions::members(members)
         .with_config_line("corral.memoryMaxMiB=204")

@@ -14,6 +14,7 @@ fn sasl_acls_apply_on_every_member() {
     let options =
         with_property(options.with_config_line("superUser=eve"), "zookeeper.letAnySaslUserDoX", "anybody");
     let mut ensemble = Ensemble::start(&options);
+
     let (mut bob, response) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     authenticate(&mut bob, "bob", "bobsecret");
     assert_eq!(bob.call(&Op::create_with_acl("/mine", ALL, "auth", "")).err, 0);
@@ -68,6 +69,7 @@ fn schemes_that_are_not_enabled_are_rejected() {
     {
         assert_eq!(connection.call(&Op::create_with_acl("/a", ALL, scheme, id)).err, INVALID_ACL, "{scheme}");
     }
+
     for scheme in ["sasl", "x509", "ensemble", "world", "super"] {
         let mut connection = ensemble.open(1);
         let reply = connection.call(&Op::auth(scheme, b"bob"));
@@ -108,11 +110,13 @@ fn client_of_another_ensemble_name_is_disconnected() {
         "blue,green",
     );
     let ensemble = Ensemble::start(&options);
+
     for name in ["blue", "green", ""] {
         let mut connection = ensemble.open(1);
         assert_eq!(connection.call(&Op::auth("ensemble", name.as_bytes())).err, 0, "{name}");
         assert_eq!(connection.call(&Op::who_am_i()).identities(), ["ip:127.0.0.1"]);
     }
+
     let mut connection = ensemble.open(1);
     connection.send(&Op::auth("ensemble", b"red")).unwrap();
     connection.expect_disconnect();
@@ -141,6 +145,7 @@ fn ip_acls_match_addresses_and_prefixes() {
         assert_eq!(connection.call(&Op::create_with_acl(&path, ALL, "ip", id)).err, 0, "{id}");
         assert_eq!(connection.call(&Op::get_data(&path, false)).err, expected, "{id}");
     }
+
     for id in
         ["127.0.0.1/33", "127.0.0.1/-1", "127.0.0.1/", "localhost", "::ffff:127.0.0.1", "::1/129", "1::2::3"]
     {
@@ -152,9 +157,10 @@ fn ip_acls_match_addresses_and_prefixes() {
 fn unreadable_znode_is_hidden_from_every_operation() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1));
     let mut anna = ensemble.open(1);
-    let mut stranger = ensemble.open(1);
+    let mut anonymous = ensemble.open(1);
     assert_eq!(anna.call(&Op::auth("digest", b"anna:secret")).err, 0);
     assert_eq!(anna.call(&Op::create_with_acl("/hidden", ALL, "auth", "")).err, 0);
+
     for op in [
         Op::exists("/hidden", false),
         Op::get_data("/hidden", false),
@@ -165,16 +171,17 @@ fn unreadable_znode_is_hidden_from_every_operation() {
         Op::set_acl("/hidden", ALL, "world", "anyone"),
         Op::create("/hidden/child", b"", PERSISTENT),
     ] {
-        assert_eq!(stranger.call(&op).err, NO_AUTH, "operation {}", op.opcode);
+        assert_eq!(anonymous.call(&op).err, NO_AUTH, "operation {}", op.opcode);
     }
+
     // `exists` of a missing znode needs no permission.
-    assert_eq!(stranger.call(&Op::exists("/hidden/no", false)).err, -101);
+    assert_eq!(anonymous.call(&Op::exists("/hidden/no", false)).err, -101);
 
     // Clients with READ but not ADMIN see the ACL without digests. Those with ADMIN see all of it.
     let acl = [(ALL, "auth", ""), (READ, "world", "anyone")];
     let create = create_with_acl_entries("/shown", PERSISTENT, acl.into_iter());
     assert_eq!(anna.call(&create).err, 0);
-    assert_eq!(stranger.call(&Op::get_acl("/shown")).acl(), ["31 digest:anna:x", "1 world:anyone"]);
+    assert_eq!(anonymous.call(&Op::get_acl("/shown")).acl(), ["31 digest:anna:x", "1 world:anyone"]);
     let full_acl = anna.call(&Op::get_acl("/shown")).acl();
     assert!(full_acl[0].starts_with("31 digest:anna:") && full_acl[0].len() > 30, "{full_acl:?}");
 }
@@ -189,15 +196,16 @@ fn watch_events_are_filtered_by_acl() {
     for path in ["/data", "/children", "/deleted", "/tree"] {
         assert_eq!(anna.call(&Op::create(path, b"", PERSISTENT)).err, 0);
     }
+
     for id in ensemble.ids() {
-        let mut stranger = ensemble.open(id);
-        stranger.call(&Op::sync("/"));
-        assert_eq!(stranger.call(&Op::get_data("/data", true)).err, 0);
-        assert_eq!(stranger.call(&Op::get_children("/children", true)).err, 0);
-        assert_eq!(stranger.call(&Op::exists("/created", true)).err, -101);
-        assert_eq!(stranger.call(&Op::exists("/deleted", true)).err, 0);
-        assert_eq!(stranger.call(&Op::add_watch("/tree", 1)).err, 0);
-        assert_eq!(stranger.call(&Op::create("/mark", b"", PERSISTENT)).err, 0);
+        let mut anonymous = ensemble.open(id);
+        anonymous.call(&Op::sync("/"));
+        assert_eq!(anonymous.call(&Op::get_data("/data", true)).err, 0);
+        assert_eq!(anonymous.call(&Op::get_children("/children", true)).err, 0);
+        assert_eq!(anonymous.call(&Op::exists("/created", true)).err, -101);
+        assert_eq!(anonymous.call(&Op::exists("/deleted", true)).err, 0);
+        assert_eq!(anonymous.call(&Op::add_watch("/tree", 1)).err, 0);
+        assert_eq!(anonymous.call(&Op::create("/mark", b"", PERSISTENT)).err, 0);
 
         for path in ["/data", "/children", "/deleted"] {
             assert_eq!(anna.call(&Op::set_acl(path, ALL, "auth", "")).err, 0);
@@ -220,9 +228,10 @@ fn watch_events_are_filtered_by_acl() {
         assert_eq!(anna.call(&Op::delete("/tree/hidden")).err, 0);
         assert_eq!(anna.call(&Op::delete("/created")).err, 0);
         assert_eq!(anna.call(&Op::delete("/mark")).err, 0);
-        stranger.send(&Op::sync("/")).unwrap();
+
+        anonymous.send(&Op::sync("/")).unwrap();
         let mut events = Vec::new();
-        while let Packet::Event { kind, path, .. } = stranger.receive().unwrap() {
+        while let Packet::Event { kind, path, .. } = anonymous.receive().unwrap() {
             events.push((kind, path));
         }
         assert_eq!(
@@ -233,19 +242,22 @@ fn watch_events_are_filtered_by_acl() {
         assert_eq!(anna.call(&Op::create("/deleted", b"", PERSISTENT)).err, 0);
 
         // A client with the permission receives the events.
-        let mut friend = ensemble.open(id);
-        assert_eq!(friend.call(&Op::auth("digest", b"anna:secret")).err, 0);
-        friend.call(&Op::sync("/"));
+        let mut authorized = ensemble.open(id);
+        assert_eq!(authorized.call(&Op::auth("digest", b"anna:secret")).err, 0);
+        authorized.call(&Op::sync("/"));
         for path in ["/data", "/children"] {
             assert_eq!(anna.call(&Op::set_acl(path, ALL, "auth", "")).err, 0);
         }
-        friend.call(&Op::sync("/"));
-        assert_eq!(friend.call(&Op::get_data("/data", true)).err, 0);
-        assert_eq!(friend.call(&Op::get_children("/children", true)).err, 0);
+        authorized.call(&Op::sync("/"));
+
+        assert_eq!(authorized.call(&Op::get_data("/data", true)).err, 0);
+        assert_eq!(authorized.call(&Op::get_children("/children", true)).err, 0);
         assert_eq!(anna.call(&Op::set_data("/data", b"", -1)).err, 0);
-        assert_eq!(friend.expect_event(), (DATA_CHANGED, "/data".to_owned()));
+        assert_eq!(authorized.expect_event(), (DATA_CHANGED, "/data".to_owned()));
         assert_eq!(anna.call(&Op::create("/children/a", b"", PERSISTENT)).err, 0);
-        assert_eq!(friend.expect_event(), (CHILDREN_CHANGED, "/children".to_owned()));
+        assert_eq!(authorized.expect_event(), (CHILDREN_CHANGED, "/children".to_owned()));
+
+        // Restore the initial state for the next member.
         assert_eq!(anna.call(&Op::delete("/children/a")).err, 0);
         for path in ["/data", "/children"] {
             assert_eq!(anna.call(&Op::set_acl(path, ALL, "world", "anyone")).err, 0);

@@ -24,7 +24,7 @@ impl AdminServer {
     fn start(lines: &str) -> Self {
         let certificates = Certificates::new();
         certificates.issue("operator", "/CN=operator");
-        // Without the name `localhost`.
+        // The certificate does not name `localhost`.
         certificates.issue_for("server", "/CN=server", "IP:127.0.0.1", 2);
         let lines =
             format!("{}{SUPER_USERS}\n{lines}", certificates.quorum_lines(&certificates.file("server.pem")));
@@ -34,7 +34,7 @@ impl AdminServer {
         }
     }
 
-    /// The status of a request with these options of `curl`; 0 if there is no answer.
+    /// Returns the HTTP status of a request with these `curl` options, or 0 if there is no answer.
     fn status(&self, scheme: &str, path: &str, options: &[&str]) -> u16 {
         let mut curl = Command::new("curl");
         curl.args([
@@ -73,6 +73,7 @@ fn only_probes_pass_without_a_required_certificate() {
         assert_eq!(PROBES.map(|path| server.status(scheme, path, &[])), [200; 3]);
         assert_eq!(server.status(scheme, "/commands/dump", &[]), 401);
     }
+
     let others = Certificates::new();
     let dump = |file| server.status("https", "/commands/dump", &["--cert", file]);
     assert_eq!(["operator.pem", others.file("server.pem").to_str().unwrap()].map(dump), [200, 0]);
@@ -93,6 +94,7 @@ fn required_login_admits_only_administrators() {
             "{command}"
         );
     }
+
     let dump =
         |login| server.status("http", "/commands/dump", &["--header", &format!("Authorization: {login}")]);
     let logins = ["digest super:secret", "digest alice:secret", "digest super:guess", "ip", "x509"];
@@ -101,11 +103,11 @@ fn required_login_admits_only_administrators() {
     let mut alice = server.ensemble.open(1);
     alice.call(&Op::auth("digest", b"alice:secret"));
     assert_eq!(alice.call(&Op::set_acl("/", ALL, "auth", "")).err, 0);
-    assert_eq!(logins.map(dump), [200, 403, 403, 403, 401], "a client has made this user up");
+    assert_eq!(logins.map(dump), [200, 403, 403, 403, 401], "a client has invented this user");
 
     let status = |options: &[&str]| server.status("http", "/commands/dump", options);
     assert_eq!(
-        ["backup:two words", "backup:guess", "super:secret"].map(|it| status(&["--user", it])),
+        ["backup:two words", "backup:guess", "super:secret"].map(|user| status(&["--user", user])),
         [200, 403, 200]
     );
     assert_eq!(status(&["--anyauth", "--user", "super:secret"]), 200, "the challenge names `Basic`");
@@ -125,7 +127,7 @@ fn certificate_opens_the_console_only_for_its_own_pages() {
         ("operator.pem", &["-H", "Authorization: ip"], 403),
         ("server.pem", &["-H", login], 403),
         ("server.pem", &["-H", login, "--interface", "127.0.0.9"], 200),
-        // A browser presents the certificate for the links, forms and scripts of every site.
+        // A browser also presents the certificate for requests that other sites trigger.
         ("operator.pem", &[], 401),
         ("operator.pem", &["-X", "POST"], 401),
         ("operator.pem", &["-H", login, "-H", "Origin: https://other.example"], 403),
@@ -147,7 +149,8 @@ fn idle_and_slow_connections_block_no_request() {
             connection
         };
         let _held: Vec<_> = (0..200).map(open).collect();
-        // Less than the time limit of a request, after which the others would be closed anyway.
+        // The timeout is below the server's limit for a request, which would close the held
+        // connections anyway.
         assert_eq!(server.status("http", "/commands/ruok", &["--max-time", "30"]), 200, "{start:?}");
     }
 }
@@ -159,10 +162,12 @@ fn requests_for_another_host_receive_only_what_probes_need() {
     let status = |scheme, path, host: &str| {
         server.status(scheme, path, &["--header", &format!("Host: {host}"), "--header", "Authorization: ip"])
     };
+
     for host in ["localhost", "LocalHost.:8080", "10.1.2.3:80", "[::1]:8080", "zk.example:1", "Admin.Example"]
     {
         assert_eq!(status("http", "/commands/dump", host), 200, "{host}");
     }
+
     for host in ["page.example:8080", "localhost.page.example", "127.0.0.1.page.example", "a.zk.example"] {
         let statuses =
             ["/commands/snapshot", "/commands/dump", "/commands"].map(|path| status("http", path, host));
@@ -189,11 +194,12 @@ fn pages_of_other_sites_can_run_no_command() {
         assert_eq!(["/commands/stat_reset", "/commands/digest"].map(status), [expected; 2], "{header}");
         assert_eq!(["/commands", "/commands/monitor"].map(status), [200; 2], "{header}");
     }
+
     let headers = server.certificates.file("headers");
     server.status("http", "/commands/dump", &["--dump-header", headers.to_str().unwrap()]);
     let headers = std::fs::read_to_string(headers).unwrap();
     assert!(
-        ["nosniff", "no-store", "frame-ancestors 'none'"].iter().all(|it| headers.contains(it)),
+        ["nosniff", "no-store", "frame-ancestors 'none'"].iter().all(|header| headers.contains(header)),
         "{headers}"
     );
 }
@@ -205,9 +211,11 @@ fn log_names_who_takes_a_backup_and_whose_login_is_rejected() {
         let options = ["--interface", from, "--header", &format!("Authorization: {login}")];
         server.status("http", "/commands/snapshot", &options)
     };
+
     assert_eq!([0; 3].map(|_| backup("127.0.0.66", "digest super:guessed")), [403; 3]);
     assert_eq!(backup("127.0.0.67", "guessed"), 401);
     assert_eq!(backup("127.0.0.77", "digest super:secret"), 200);
+
     server.ensemble.wait_for_line(1, &["sending a backup", "from=127.0.0.77", "user=\"digest:super\""]);
     server.ensemble.wait_for_line(1, &["login rejected", "from=127.0.0.66", "user=\"digest:super\""]);
     let log = server.ensemble.log(1);
@@ -225,6 +233,7 @@ fn commands_reach_a_protected_server() {
         corral.args(arguments.split(' ')).envs(variables.iter().copied());
         run_successfully(corral.current_dir(server.certificates.file("")))
     };
+
     let port = server.ensemble.admin_address(1).unwrap().port();
     let remote = [
         ("CORRAL_TRUST_STORE", "authority.pem"),
@@ -234,6 +243,7 @@ fn commands_reach_a_protected_server() {
     for command in ["level", "digest"] {
         assert!(!corral(&format!("{command} --server https://localhost:{port}"), &remote).is_empty());
     }
+
     // On the member's host, as in the timer of the packages.
     let directory = server.ensemble.directory(1);
     let local = [("ZOOCFGDIR", directory.to_str().unwrap()), ("CORRAL_AUTH", "digest:super:secret")];

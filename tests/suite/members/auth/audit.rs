@@ -38,13 +38,16 @@ fn events_of(server: ServerKind) -> Vec<String> {
     ] {
         client.call(&op);
     }
+
     let read = || if server.is_apache() { ensemble.log(1) } else { audit_file(&ensemble, 1) };
     let text =
         wait::until("the last event was written", || Some(read()).filter(|text| text.contains("OrExpire")));
+
     let session = format!("session={:#x}\tuser=", response.session);
     let normalize = |line: &str| {
         let (users, rest) = line.split_once(&session)?.1.split_once('\t')?;
-        // ZooKeeper's order is that of a hash table. Without an address it is the process's user.
+        // ZooKeeper lists the users in hash order. A line without an address names the user of the
+        // process.
         let mut users: Vec<_> = users.split(',').filter(|_| rest.starts_with("ip=")).collect();
         users.sort_unstable();
         Some(format!("{users:?} {rest}"))
@@ -66,10 +69,12 @@ fn each_member_records_its_own_clients_also_across_a_crash() {
     for id in ensemble.ids() {
         assert_eq!(ensemble.open(id).call(&Op::create(&format!("/at-{id}"), b"", PERSISTENT)).err, 0);
     }
+
     ensemble.kill(3);
     ensemble.start_member(3);
     ensemble.wait_until_serving();
     ensemble.stop_all();
+
     for id in ensemble.ids() {
         let text = audit_file(&ensemble, id);
         let recorded: Vec<_> =
@@ -86,6 +91,8 @@ fn each_member_records_its_own_clients_also_across_a_crash() {
 fn unwritable_file_is_counted_and_prevents_the_next_start() {
     let mut ensemble = Ensemble::start(&audited(1));
     wait::until("the start was recorded", || audit_file(&ensemble, 1).contains("serverStart").then_some(()));
+
+    // A directory in place of the file makes the log unwritable.
     let file = ensemble.directory(1).join("data/zookeeper_audit.log");
     fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
     assert_eq!(ensemble.open(1).call(&Op::create("/a", b"", PERSISTENT)).err, 0);
@@ -110,6 +117,7 @@ fn lines_reach_a_standard_stream_that_is_a_socket() {
             .stderr(OwnedFd::from(stream))
             .spawn()
             .unwrap();
+
         let mut lines = BufReader::new(&journal).lines().map_while(Result::ok);
         let has_line = lines.any(|line| line.contains("operation=serverStart"));
         member.kill().and_then(|()| member.wait()).unwrap();

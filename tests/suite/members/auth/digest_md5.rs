@@ -60,6 +60,7 @@ impl Response {
         ];
         directives.extend(self.authzid.as_ref().map(|authzid| ("authzid", format!("\"{authzid}\""))));
         directives.retain(|(name, _)| !self.omitted.contains(name));
+
         let directives: Vec<_> =
             directives.into_iter().map(|(name, value)| format!("{name}={value}")).collect();
         directives.join(",") + &self.suffix
@@ -77,6 +78,7 @@ impl Response {
         if let Some(authzid) = &self.authzid {
             a1.extend(format!(":{authzid}").bytes());
         }
+
         let a1 = hex(&a1);
         let a2 = hex(format!("{a2_prefix}{uri}").as_bytes());
         hex(format!("{a1}:{nonce}:{count}:{CNONCE}:{qop}:{a2}").as_bytes())
@@ -101,8 +103,8 @@ pub(crate) fn challenge(connection: &mut Connection) -> String {
     String::from_utf8(token(&reply).unwrap().to_vec()).unwrap()
 }
 
-/// Runs the whole exchange. Returns the last reply, and the token that it has if the password is
-/// correct.
+/// Runs the whole exchange. Returns the last reply, and the token that it must carry if the
+/// password is correct.
 #[track_caller]
 pub(crate) fn log_in(connection: &mut Connection, user: &str, password: &str) -> (Reply, String) {
     let response = Response::new(user, password, &challenge(connection));

@@ -1,7 +1,7 @@
 //! Tests authentication and ACLs.
 //!
-//! The tests of ACLs and SASL, unless they say otherwise, also run against Apache ZooKeeper
-//! 3.9: `CORRAL_TEST_SERVER=apache-3.9`. The jars that start it cannot speak TLS.
+//! Unless they say otherwise, the tests of ACLs and SASL also run against Apache ZooKeeper 3.9,
+//! with `CORRAL_TEST_SERVER=apache-3.9`. The jars that start it do not support TLS.
 
 mod acls;
 mod admin_server;
@@ -23,7 +23,7 @@ use std::io::Write;
 use harness::{EnsembleOptions, scratch_directory};
 use tempfile::NamedTempFile;
 
-/// Long, because clients send no pings while others write or wait.
+/// A long session timeout, because clients send no pings while others write or wait.
 const TIMEOUT_MS: i32 = 60_000;
 
 const ALL: i32 = 31;
@@ -51,6 +51,7 @@ fn options_with_users(members: usize) -> (EnsembleOptions, NamedTempFile) {
         };\n",
     )
     .unwrap();
+
     let options = EnsembleOptions::members(members).with_config_line(SASL_CLASS);
     (with_property(options, "java.security.auth.login.config", &jaas.path().display().to_string()), jaas)
 }

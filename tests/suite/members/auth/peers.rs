@@ -26,23 +26,26 @@ fn secret_line(directory: &Certificates, secrets: &[&str]) -> String {
     format!("corral.peerSecretFile={}", directory.file(&name).display())
 }
 
-/// Whether a write can be read in the traffic between the members.
+/// Whether the data of a write appears as plain text in the traffic between the members.
 fn traffic_shows_data(ensemble: &Ensemble) -> bool {
     let pairs = ensemble.ids().flat_map(|from| ensemble.ids().map(move |to| (from, to)));
     let relays: Vec<_> = pairs.filter_map(|(from, to)| ensemble.relay(from, to)).collect();
     relays.iter().for_each(|relay| relay.start_capture());
+
     let data = "confidential".repeat(100);
     assert_eq!(ensemble.open(ensemble.follower()).call(&Op::set_data("/", data.as_bytes(), -1)).err, 0);
+
     let traffic: Vec<u8> = relays.iter().flat_map(|relay| relay.take_capture()).collect();
     assert!(traffic.len() > data.len());
     String::from_utf8_lossy(&traffic).contains("confidential")
 }
 
-/// Adds the lines of each step in a rolling restart under load. The flag says whether the traffic
-/// is encrypted afterwards.
+/// Adds the configuration lines of each step in a rolling restart under load. The step's flag says
+/// whether the traffic must be encrypted afterwards.
 fn check_rollout(options: EnsembleOptions, steps: &[(&str, bool)]) {
     let mut ensemble = Ensemble::start(&options.with_relays());
     let load = Load::start(&ensemble.addresses(), 3);
+
     for (lines, is_encrypted) in steps {
         for id in ensemble.ids() {
             ensemble.restart_with(id, lines);
@@ -51,6 +54,7 @@ fn check_rollout(options: EnsembleOptions, steps: &[(&str, bool)]) {
         }
         assert_eq!(traffic_shows_data(&ensemble), !is_encrypted, "{lines}");
     }
+
     check_load(&ensemble.addresses(), &load.pause());
 }
 
@@ -94,6 +98,7 @@ fn wrong_certificates_are_rejected_in_both_directions_until_they_are_renewed() {
     ];
     let lines = format!("sslQuorum=true\ncorral.crlFiles={}", certificates.revoke(&["stolen"]).display());
     let mut ensemble = Ensemble::start(&with_stores(&certificates).with_config_line(&lines));
+
     for (store, cause) in rows {
         ensemble.restart_with(3, &certificates.quorum_lines(&store));
         ensemble.wait_for_line(1, &["rejected a", cause]);
@@ -101,6 +106,8 @@ fn wrong_certificates_are_rejected_in_both_directions_until_they_are_renewed() {
         ensemble.wait_for_line(3, &["certificates are faulty", cause]);
         assert_eq!(ensemble.four_letter(3, "isro").unwrap(), "null", "{cause}");
     }
+
+    // Renewing the last of these certificates lets member 3 rejoin without a restart.
     fs::copy(certificates.file("server.pem"), others.file("server.pem")).unwrap();
     ensemble.wait_until_serving();
 
@@ -118,6 +125,7 @@ fn renewal_that_peers_would_reject_is_not_used() {
     fs::copy(certificates.revoke(&["stolen"]), &list).unwrap();
     let lines = format!("sslQuorum=true\ncorral.crlFiles={}", list.display());
     let mut ensemble = Ensemble::start(&with_stores(&certificates).with_config_line(&lines));
+
     let for_servers = "IP:127.0.0.1\nextendedKeyUsage=serverAuth";
     for (file, renewed, cause) in [
         (
@@ -136,12 +144,14 @@ fn renewal_that_peers_would_reject_is_not_used() {
         for id in ensemble.ids() {
             ensemble.wait_for_line(id, &["the previous ones stay", cause]);
         }
+
         // Member 3 opens new connections to members that have seen the bad files.
         let own = certificates.file("member-3");
         fs::write(&own, &good).unwrap();
         let key = if *file == store { "ssl.quorum.keyStore.location" } else { "corral.crlFiles" };
         ensemble.restart_with(3, &format!("{key}={}", own.display()));
         ensemble.wait_until_serving();
+
         fs::write(file, good).unwrap();
         ensemble.restart_with(3, &format!("{key}={}", file.display()));
         ensemble.wait_until_serving();
@@ -157,6 +167,7 @@ fn common_name_cannot_escape_name_constraints() {
          -addext nameConstraints=critical,permitted;DNS:apps.example,permitted;IP:10.0.0.0/255.0.0.0"
     ));
     let mut ensemble = Ensemble::start(&with_stores(&certificates).with_config_line("sslQuorum=true"));
+
     for (name, cause) in [
         ("127.0.0.1", "permitted subtree violation"),
         ("localhost", "names no host"),
@@ -169,6 +180,7 @@ fn common_name_cannot_escape_name_constraints() {
         let parts = ["app.key", "app.crt", "apps.crt"]
             .map(|file| fs::read_to_string(certificates.file(file)).unwrap());
         certificates.write(name, &parts.concat());
+
         ensemble.restart_with(3, &certificates.quorum_lines(&certificates.file(name)));
         ensemble.wait_for_line(1, &["handshake with a peer failed", cause]);
     }
@@ -183,10 +195,12 @@ fn connections_without_a_call_of_a_member_are_closed() {
         let peer_port = SocketAddr::from(([127, 0, 0, 1], ensemble.peer_ports().0));
         let tunnel = Tunnel::new(peer_port, &certificates.file("authority.pem"), Some(&application));
         let address = if line.ends_with("true") { tunnel.address } else { peer_port };
+
         drop(TcpStream::connect(peer_port));
         let idle: Vec<_> = (0..200).map(|_| TcpStream::connect(address).unwrap()).collect();
         ensemble.restart_with(3, "");
         ensemble.wait_until_serving();
+
         for mut connection in idle {
             connection.set_read_timeout(Some(wait::TIMEOUT)).unwrap();
             let end = connection.read_to_end(&mut Vec::new());
@@ -195,7 +209,10 @@ fn connections_without_a_call_of_a_member_are_closed() {
                 "{line}: still open"
             );
         }
-        assert!(!ensemble.log(1).contains("does not use TLS"), "a probe is no rejected caller");
+        assert!(
+            !ensemble.log(1).contains("does not use TLS"),
+            "a port probe was logged as a rejected caller"
+        );
     }
 }
 
@@ -203,7 +220,8 @@ fn connections_without_a_call_of_a_member_are_closed() {
 fn member_of_another_ensemble_is_rejected_despite_its_certificate() {
     let certificates = Certificates::new();
     let mut ensemble = Ensemble::start(&with_stores(&certificates).with_config_line("sslQuorum=true"));
-    // Member 3 keeps the data of the first ensemble, and all three begin another one.
+    // Save member 3's data from the first ensemble, and bootstrap a second one with all three
+    // members.
     ensemble.stop_all();
     let [data, kept] = ["data", "kept"].map(|name| ensemble.directory(3).join(name));
     run_successfully(Command::new("cp").arg("-r").args([&data, &kept]));
@@ -226,6 +244,7 @@ fn member_without_the_secret_is_rejected_and_warns_of_its_open_port() {
     let directory = Certificates::new();
     let options = EnsembleOptions::members(3).with_config_line("quorumListenOnAllIPs=true");
     let mut ensemble = Ensemble::start(&options.with_config_line(&secret_line(&directory, &["right"])));
+
     for (line, cause) in [
         (&*secret_line(&directory, &["wrong"]), "secret does not match"),
         ("corral.peerSecretFile=", "has not proved the secret"),
@@ -234,10 +253,12 @@ fn member_without_the_secret_is_rejected_and_warns_of_its_open_port() {
         ensemble.wait_for_line(1, &[REJECTED, cause]);
         assert_eq!(ensemble.four_letter(3, "isro").unwrap(), "null", "{cause}");
     }
+
     assert_eq!([1, 3].map(|id| ensemble.log(id).matches("do not authenticate each other").count()), [0, 1]);
 }
 
-/// The guide has self-signed RSA certificates that name the host only as their common name.
+/// ZooKeeper's guide uses self-signed RSA certificates that name the host only in their common
+/// name.
 #[test]
 #[ignore = "needs Java: run `make test-all`"]
 fn jks_stores_from_the_guide_of_zookeeper_work() {
@@ -251,6 +272,7 @@ fn jks_stores_from_the_guide_of_zookeeper_work() {
             format!("{command} -alias own -storetype JKS -storepass {PASSWORD} -keypass {PASSWORD}");
         run_successfully(Command::new("keytool").args(options.split(' ')).current_dir(directory.file("")));
     }
+
     let trust =
         format!("sslQuorum=true\nssl.quorum.trustStore.location={}", directory.file("trust.jks").display());
     let lines = directory.quorum_lines(&directory.file("key.jks")) + &trust;

@@ -30,6 +30,7 @@ fn unauthenticated_client_is_disconnected_after_any_request() {
     let mut ensemble = Ensemble::prepare(&options);
     ensemble.start_member(1);
     ensemble.wait_until_serving();
+
     for op in requests() {
         let mut connection = ensemble.open(1);
         let reply = connection.call(&op);
@@ -41,6 +42,7 @@ fn unauthenticated_client_is_disconnected_after_any_request() {
         );
         connection.expect_disconnect();
     }
+
     // The `ip` scheme does not satisfy the requirement.
     let mut connection = ensemble.open(1);
     assert_eq!(connection.call(&Op::auth("ip", b"")).err, 0);
@@ -85,6 +87,7 @@ fn missed_events_are_sent_only_after_authentication() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper sends missed events only to clients that send their watches.
     }
+
     let (options, _jaas) = options_with_users(2);
     let ensemble = Ensemble::start(&options.with_config_line("sessionRequireClientSASLAuth=true"));
     let (mut watcher, response) = Connection::open(ensemble.address(1), 10_000);
@@ -93,6 +96,7 @@ fn missed_events_are_sent_only_after_authentication() {
     assert_eq!(watcher.call(&Op::get_data("/a", true)).err, 0);
     assert_eq!(watcher.call(&Op::create("/mark", b"", PERSISTENT)).err, 0);
     drop(watcher);
+
     let mut writer = ensemble.open(2);
     authenticate(&mut writer, "eve", "evesecret");
     assert_eq!(writer.call(&Op::set_data("/a", b"1", -1)).err, 0);
@@ -104,6 +108,7 @@ fn missed_events_are_sent_only_after_authentication() {
         result.is_err_and(|error| error.kind() == std::io::ErrorKind::TimedOut),
         "an unauthenticated client received a packet"
     );
+
     authenticate(&mut reconnected, "bob", "bobsecret");
     assert_eq!(reconnected.call_with_events(&Op::ping()).0, [(3, "/a".to_owned())]);
 }

@@ -11,11 +11,13 @@ use super::options_with_users;
 fn users_of_the_jaas_file_can_authenticate() {
     let (options, _jaas) = options_with_users(1);
     let ensemble = Ensemble::start(&options.with_config_line("superUser.one=eve"));
+
     for (user, password, expected) in [
         ("bob", "bobsecret", vec!["ip:127.0.0.1", "sasl:bob"]),
         ("two words", "a \"quoted\" secret", vec!["ip:127.0.0.1", "sasl:two words"]),
         ("plain", "plainsecret", vec!["ip:127.0.0.1", "sasl:plain"]),
-        // A configured super user has the `super` identity. The user that is named `super` has not.
+        // A configured super user has the `super` identity. A user who is merely named `super` does
+        // not.
         ("eve", "evesecret", vec!["ip:127.0.0.1", "sasl:eve", "super:"]),
         ("super", "supersecret", vec!["ip:127.0.0.1", "sasl:super"]),
     ] {
@@ -23,12 +25,14 @@ fn users_of_the_jaas_file_can_authenticate() {
         let challenge_text = challenge(&mut connection);
         assert!(challenge_text.starts_with("realm=\"zk-sasl-md5\",nonce=\""), "{challenge_text}");
         assert!(challenge_text.ends_with("\",charset=utf-8,algorithm=md5-sess"), "{challenge_text}");
+
         let response = Response::new(user, password, &challenge_text);
         let reply = connection.call(&Op::sasl(response.token().as_bytes()));
         assert_eq!((reply.zxid, reply.err), (0, 0), "{user}");
         assert_eq!(token(&reply).unwrap(), response.server_proof().as_bytes(), "{user}");
         assert_eq!(connection.call(&Op::who_am_i()).identities(), expected);
     }
+
     // Passwords must not be logged.
     let log = ensemble.log(1);
     for secret in ["bobsecret", "evesecret", "supersecret", "plainsecret"] {
@@ -40,6 +44,7 @@ fn users_of_the_jaas_file_can_authenticate() {
 fn invalid_response_is_rejected_and_disconnects() {
     let (options, _jaas) = options_with_users(1);
     let ensemble = Ensemble::start(&options);
+
     type Change = fn(&mut Response);
     let rows: [(&str, Change, bool); 24] = [
         ("unchanged", |_| {}, true),
@@ -67,11 +72,13 @@ fn invalid_response_is_rejected_and_disconnects() {
         ("the user twice", |r| r.suffix = ",username=\"bob\"".into(), false),
         ("an unterminated quote", |r| r.suffix = ",realm=\"zk".into(), false),
     ];
+
     for (what, change, accepted) in rows {
         let mut connection = ensemble.open(1);
         let mut response = Response::new("bob", "bobsecret", &challenge(&mut connection));
         change(&mut response);
         let reply = connection.call(&Op::sasl(response.token().as_bytes()));
+
         if accepted {
             assert_eq!((reply.zxid, reply.err), (0, 0), "changed: {what}");
             let bob = "sasl:bob".to_owned();
@@ -107,6 +114,7 @@ fn replayed_response_and_second_exchange_are_rejected() {
 fn token_is_ignored_without_configured_users() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1));
     let mut connection = ensemble.open(1);
+
     for sent in [&b""[..], b"anything"] {
         let reply = connection.call(&Op::sasl(sent));
         assert_eq!((reply.zxid, reply.err, token(&reply)), (0, 0, None));
@@ -119,6 +127,7 @@ fn failed_client_stays_connected_if_configured() {
     let (options, _jaas) = options_with_users(1);
     let options = options.with_config_line("allowSaslFailedClients=true");
     let ensemble = Ensemble::start(&options);
+
     let mut connection = ensemble.open(1);
     let (reply, _) = log_in(&mut connection, "bob", "wrong");
     assert_eq!((reply.zxid, reply.err, token(&reply)), (0, 0, None));
@@ -140,19 +149,23 @@ fn tokens_are_answered_in_request_order() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper answers tokens at once, before earlier requests.
     }
+
     let (options, _jaas) = options_with_users(3);
     let ensemble = Ensemble::start(&options);
     let mut connection = ensemble.open(ensemble.follower());
+
     for round in 0..20 {
         connection.send(&Op::create(&format!("/{round}"), b"", PERSISTENT)).unwrap();
     }
     connection.send(&Op::sasl(b"")).unwrap();
     connection.send(&Op::who_am_i()).unwrap();
+
     for _ in 0..20 {
         assert_eq!(connection.expect_reply().path().len().min(2), 2);
     }
     let challenge = String::from_utf8(token(&connection.expect_reply()).unwrap().to_vec()).unwrap();
     assert_eq!(connection.expect_reply().identities(), ["ip:127.0.0.1"]);
+
     // The authentication applies to the requests sent after the token.
     let response = Response::new("bob", "bobsecret", &challenge);
     connection.send(&Op::sasl(response.token().as_bytes())).unwrap();
@@ -167,6 +180,7 @@ fn malformed_token_is_rejected_without_affecting_other_clients() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper disconnects on a malformed body without a reply, and has no size limit.
     }
+
     let (options, _jaas) = options_with_users(1);
     let ensemble = Ensemble::start(&options);
     let mut bob = ensemble.open(1);

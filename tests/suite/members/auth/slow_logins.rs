@@ -31,6 +31,7 @@ fn missed_events_wait_for_the_first_request_that_is_no_login() {
     if is_apache() {
         return; // ZooKeeper does not send missed events to persistent watches.
     }
+
     let (options, _jaas) = options_with_users(1);
     let ensemble = Ensemble::start(&options.with_config_line(SASL_CLASS));
     let rows: [(&[Login], Op); 6] = [
@@ -41,12 +42,14 @@ fn missed_events_wait_for_the_first_request_that_is_no_login() {
         (&[BOB], Op::sync("/")),
         (&[BOB, BEN], Op::set_data("/open", b"", 7)),
     ];
+
     let sessions = rows.each_ref().map(|_| {
         let (mut client, response) = Connection::open(ensemble.address(1), 10_000);
         assert_eq!(client.call(&Op::add_watch("/", 1)).err, 0);
         client.disconnect();
         response
     });
+
     let mut writer = ensemble.open(1);
     assert_eq!(writer.call(&Op::create("/open", b"", PERSISTENT)).err, 0);
     for [path, scheme, id] in [ANNA, BOB, BEN].map(|login| login.znode) {
@@ -62,6 +65,7 @@ fn missed_events_wait_for_the_first_request_that_is_no_login() {
                     log_in_slowly(&mut client, *login);
                 }
                 std::thread::sleep(PAUSE);
+
                 let readable = ["/open"].into_iter().chain(logins.iter().map(|login| login.znode[0]));
                 let expected: Vec<_> = readable.map(|path| (CREATED, path.to_owned())).collect();
                 assert_eq!(client.call_with_events(request).0, expected, "{logins:?}");
@@ -70,7 +74,7 @@ fn missed_events_wait_for_the_first_request_that_is_no_login() {
     });
 }
 
-/// Pauses before each step. A call fails if an event precedes its reply, as kazoo does.
+/// Logs in with a pause before each step. Like kazoo, a call fails if an event precedes its reply.
 fn log_in_slowly(client: &mut Connection, login: Login) {
     std::thread::sleep(PAUSE);
     let request = match login.digest {

@@ -1,4 +1,4 @@
-//! Tests that the logins and the lists of a reconnect wait for no disk.
+//! Tests that a reconnecting client can log in and send its watch lists while the disk stalls.
 
 use harness::codes::{AUTH_FAILED, CREATED};
 use harness::connection::ConnectRequest;
@@ -9,7 +9,7 @@ use tempfile::NamedTempFile;
 use super::digest_md5::{Response, authenticate, challenge, log_in};
 use super::options_with_users;
 
-/// An early connect response takes a small part of it.
+/// The session timeout. The member sends its early connect response after a small fraction of it.
 const TIMEOUT_MS: i32 = 30_000;
 
 fn start(config_line: &str) -> (Ensemble, NamedTempFile) {
@@ -30,7 +30,7 @@ fn reconnected_client_logs_in_while_the_disk_stalls() {
     let (mut client, _) = Connection::connect(ensemble.address(1), &stall_with_session(&ensemble));
 
     authenticate(&mut client, "bob", "bobsecret");
-    // Kerberos tokens are as large as this.
+    // Kerberos tokens can be this large.
     assert_eq!(client.call(&Op::auth("digest", b"anna:secret").padded(20_000)).err, 0);
 
     ensemble.set_disk_fault(1, None);
@@ -71,7 +71,7 @@ fn sasl_exchange_is_finished_although_another_attach_overtakes_the_connection() 
     let (mut client, _) = Connection::connect(ensemble.address(1), &request);
     let response = Response::new("bob", "bobsecret", &challenge(&mut client));
 
-    // A new session follows both attaches in the log.
+    // Opening a session waits for both attaches, which precede it in the log.
     ensemble.set_disk_fault(1, None);
     ensemble.open(1);
 
@@ -95,7 +95,7 @@ fn login_passes_the_request_throttle_while_writes_wait_for_the_disk() {
 
     authenticate(&mut client, "bob", "bobsecret");
 
-    // The writer's end would have freed the permit too.
+    // Check that the writer survived, because its disconnect would also have freed the permit.
     ensemble.set_disk_fault(1, None);
     assert_eq!([writer.expect_reply().err, writer.expect_reply().err], [0, 0]);
 }

@@ -50,6 +50,7 @@ fn certificate_identity_applies_on_every_member() {
     let admin = certificates.issue("admin", "/CN=admin/emailAddress=admin@example.com");
     let admins_name = "1.2.840.113549.1.9.1=#161161646d696e406578616d706c652e636f6d,CN=admin";
     let alices_name = "CN=alice,O=Example\\, Inc.,C=DE";
+
     let options = unified_port_options(3, &certificates);
     let mut ensemble = Ensemble::start(&with_property(
         options,
@@ -77,6 +78,7 @@ fn certificate_identity_applies_on_every_member() {
     for path in ["/mine", "/admins", "/bobs"] {
         assert_eq!(super_user.call(&Op::set_data(path, b"", -1)).err, 0, "{path}");
     }
+
     for id in ensemble.ids() {
         let mut plain = ensemble.open(id);
         plain.call(&Op::sync("/"));
@@ -97,6 +99,7 @@ fn certificate_identity_applies_on_every_member() {
         Connection::connect(tunnels[1].address, &ConnectRequest::resume(&response, seen));
     assert_eq!(again.session, response.session);
     assert_eq!(moved.call(&Op::set_data("/mine", b"moved", -1)).err, 0);
+
     // Without the certificate the same session has no such rights.
     let (mut plain, _) = Connection::connect(ensemble.address(3), &ConnectRequest::resume(&response, seen));
     assert_eq!(plain.call(&Op::set_data("/mine", b"", -1)).err, NO_AUTH);
@@ -106,8 +109,9 @@ fn certificate_identity_applies_on_every_member() {
 fn client_auth_setting_decides_about_missing_and_untrusted_certificates() {
     let certificates = Certificates::new();
     let others = Certificates::new();
-    let stranger = others.issue("stranger", "/CN=stranger");
+    let untrusted = others.issue("untrusted", "/CN=untrusted");
     let good = certificates.issue("good", "/CN=good");
+
     for (client_auth, accepts_none, accepts_untrusted) in
         [("need", false, false), ("want", true, false), ("none", true, true)]
     {
@@ -116,7 +120,7 @@ fn client_auth_setting_decides_about_missing_and_untrusted_certificates() {
                 .with_config_line(&format!("ssl.clientAuth={client_auth}")),
         );
         for (identity, is_accepted) in
-            [(None, accepts_none), (Some(&stranger), accepts_untrusted), (Some(&good), true)]
+            [(None, accepts_none), (Some(&untrusted), accepts_untrusted), (Some(&good), true)]
         {
             let tunnel = tunnel_to(&ensemble, 1, &certificates, identity.map(std::path::PathBuf::as_path));
             let mut connection = Connection::dial(tunnel.address).unwrap();
@@ -133,6 +137,7 @@ fn client_auth_setting_decides_about_missing_and_untrusted_certificates() {
                 );
             }
         }
+
         // Plain connections to the same port need no certificate.
         assert_eq!(ensemble.open(1).call(&Op::ping()).err, 0);
     }
@@ -145,8 +150,10 @@ fn self_signed_certificate_is_accepted_if_trusted() {
     let own = certificates.issue_self_signed("own");
     let foreign = others.issue_self_signed("strange");
     let ensemble = Ensemble::start(&unified_port_options(1, &certificates));
+
     let trusted = tunnel_to(&ensemble, 1, &certificates, Some(&own));
     assert_eq!(open_at(trusted.address).call(&Op::who_am_i()).identities(), ["ip:127.0.0.1", "x509:CN=own"]);
+
     let untrusted = tunnel_to(&ensemble, 1, &certificates, Some(&foreign));
     assert!(
         Connection::dial(untrusted.address).unwrap().handshake(&ConnectRequest::new(TIMEOUT_MS)).is_err()
@@ -159,6 +166,7 @@ fn secure_port_accepts_only_tls() {
     let alice = certificates.issue("alice", "/CN=alice");
     let mut ports = PortRange::reserve().unwrap();
     let port = ports.take().unwrap();
+
     let options = EnsembleOptions::members(1)
         .with_config_line(&certificates.config_lines(&certificates.file("server.pem")).join("\n"))
         .with_config_line(&format!("secureClientPort={port}"))
@@ -180,12 +188,14 @@ fn secure_port_accepts_only_tls() {
 
     let mut plain = Connection::dial(secure).unwrap();
     assert!(plain.handshake(&ConnectRequest::new(TIMEOUT_MS)).is_err());
+
     let health = |options: &[&str]| {
         let output = corral_command(&["health", &secure.to_string()]).args(options).output().unwrap();
         (output.status.success(), output_text(&output).contains("TLS"))
     };
     assert_eq!([health(&[]), health(&["--in-sync"])], [(true, true), (false, true)]);
     assert_ne!(harness::ensemble::four_letter(secure, "ruok").ok().as_deref(), Some("imok"));
+
     // The plain port accepts no certificate, but the scheme is required there too.
     assert_eq!(ensemble.open(1).call(&Op::ping()).err, AUTH_REQUIRED);
 }
@@ -195,6 +205,7 @@ fn keeper_port_accepts_what_the_client_ports_accept_at_its_address() {
     let certificates = Certificates::new();
     let alice = certificates.issue("alice", "/CN=alice");
     let mut ports = PortRange::reserve().unwrap();
+
     for (plain_host, accepts_plain) in [("127.0.0.1", true), ("127.0.0.2", false)] {
         let lines = format!(
             "secureClientPort={}\nsecureClientPortAddress=127.0.0.1\n{}",
@@ -207,6 +218,7 @@ fn keeper_port_accepts_what_the_client_ports_accept_at_its_address() {
             .config(1)
             .replace("\nclientPortAddress=127.0.0.1", &format!("\nclientPortAddress={plain_host}"));
         ensemble.set_config(1, &config);
+
         ensemble.start_member(1);
         ensemble.wait_for_line(1, &["serving clients"]);
         let keeper = ensemble.keeper_address(1);
@@ -230,6 +242,7 @@ fn large_replies_and_single_events_arrive_over_tls() {
     let mut reader = open_at(tunnel.address);
     let data: Vec<u8> = (0..900_000_u32).map(|byte| (byte % 251) as u8).collect();
     assert_eq!(reader.call(&Op::create("/large", &data, PERSISTENT)).err, 0);
+
     for _ in 0..60 {
         reader.send(&Op::get_data("/large", false)).unwrap();
     }
@@ -238,6 +251,7 @@ fn large_replies_and_single_events_arrive_over_tls() {
     for _ in 0..60 {
         assert_eq!(reader.expect_reply().data().0.unwrap(), data);
     }
+
     // Events must be flushed at once, because no further data follows that would push them out.
     let mut writer = ensemble.open(1);
     for round in 0..20 {
@@ -254,10 +268,13 @@ fn key_stores_open_in_every_supported_format() {
     let alice = certificates.issue("alice", "/CN=alice");
     certificates.write("password", &format!("{PASSWORD}\n"));
     let authority = certificates.file("authority.pem");
+
+    // A hand-edited file: a byte order mark, the issuer first, CRLF line ends and indentation.
     let [issuer, key, own] = ["authority.pem", "server.key", "server.crt"]
         .map(|name| std::fs::read_to_string(certificates.file(name)).unwrap());
     let edited = format!("\u{feff}{}{}{own}", issuer.trim_end(), key.replace('\n', "\r\n  "));
     certificates.write("edited.pem", &edited);
+
     for (store, extra_lines) in [
         (certificates.create_pkcs12("server"), vec![]),
         (certificates.file("server.crt"), vec![]),
@@ -282,6 +299,7 @@ fn key_stores_open_in_every_supported_format() {
         let options = options.with_config_line(X509_CLASS).with_config_line("client.portUnification=true");
         let options = options.with_jvm_flag(NETTY);
         let ensemble = Ensemble::start(&options);
+
         let tunnel = Tunnel::new(ensemble.address(1), &authority, Some(&alice));
         let identities = open_at(tunnel.address).call(&Op::who_am_i()).identities();
         assert_eq!(identities, ["ip:127.0.0.1", "x509:CN=alice"], "{lines:?}");
@@ -294,11 +312,13 @@ fn invalid_tls_settings_prevent_the_start_with_a_clear_error() {
     if harness::ServerKind::under_test().is_apache() {
         return; // The texts are Corral's.
     }
+
     let good = certificates.config_lines(&certificates.file("server.pem"));
     let archive = certificates.create_pkcs12("server");
     certificates.write("empty.pem", "-----BEGIN OTHER-----\nAAAA\n-----END OTHER-----\n");
     std::fs::write(certificates.file("old.jceks"), [0xce; 4]).unwrap();
     let with = |line: String| -> Vec<String> { good.iter().cloned().chain([line]).collect() };
+
     for (lines, expected) in [
         (vec![], "ssl.keyStore.location"),
         (
@@ -327,6 +347,7 @@ fn invalid_tls_settings_prevent_the_start_with_a_clear_error() {
         let mut ensemble = Ensemble::prepare(&options.with_config_line("client.portUnification=true"));
         ensemble.start_member(1);
         assert!(!ensemble.wait_for_exit(1).success(), "{lines:?}");
+
         let log = ensemble.log(1);
         assert!(log.contains(expected), "{lines:?}: `{expected}` is not in\n{log}");
         assert!(!log.contains(PASSWORD), "a password is in the log");
@@ -340,6 +361,7 @@ fn incomplete_handshake_does_not_block_other_clients() {
     if harness::ServerKind::under_test().is_apache() {
         return; // Tests Corral's own limit.
     }
+
     let options =
         unified_port_options(1, &certificates).with_config_line("netty.server.outstandingHandshake.limit=1");
     let ensemble = Ensemble::start(&options);
@@ -347,8 +369,8 @@ fn incomplete_handshake_does_not_block_other_clients() {
     let mut healthy = open_at(tunnel.address);
 
     // The limit is one handshake at a time, so a second client has to wait. Plain connections are
-    // not limited. Either client may get the place first, so this may take several attempts.
-    let incomplete = wait::until("the incomplete handshake had the only place", || {
+    // not limited. Either client may get the slot first, so this may take several attempts.
+    let incomplete = wait::until("the incomplete handshake held the only slot", || {
         let mut incomplete = Connection::dial(ensemble.address(1)).ok()?;
         incomplete.write(&[0x16, 3, 1, 2, 0, 1]).ok()?;
         let mut second = Connection::dial(tunnel.address).ok()?;
@@ -357,14 +379,17 @@ fn incomplete_handshake_does_not_block_other_clients() {
             .err()
             .map(|_| incomplete)
     });
+
     assert_eq!(ensemble.open(1).call(&Op::ping()).err, 0);
     assert_eq!(healthy.call(&Op::ping()).err, 0);
+
     drop(incomplete);
     wait::until("another handshake was accepted", || {
         let mut second = Connection::dial(tunnel.address).ok()?;
         second.handshake_within(&ConnectRequest::new(TIMEOUT_MS), Duration::from_secs(2)).ok()
     });
 
+    // Malformed handshakes do not affect established connections.
     for garbage in [&[0x16; 512][..], &[0x16, 3, 3, 0, 0], &[0x16, 3, 1, 0xff, 0xff, 1, 2, 3]] {
         let mut hostile = Connection::dial(ensemble.address(1)).unwrap();
         hostile.write(garbage).unwrap();

@@ -1,10 +1,10 @@
 //! Tests many TLS clients that return at the same moment, after a restart of their server.
 //!
-//! `CORRAL_STORM_SESSIONS=10000 cargo test --test members tls_reconnect -- --nocapture`
-//! runs it with the documented number of clients, which give up a slow connection as ZooKeeper's
-//! clients do. By default there are fewer, and they wait. Then only the member can cause a second
-//! handshake. It rightly does so if this process gets too little CPU time to answer within the
-//! member's connect timeout.
+//! `CORRAL_STORM_SESSIONS=10000 cargo test --test members tls_reconnect -- --nocapture` runs the
+//! test with the documented number of clients, which abandon a slow connection as ZooKeeper's
+//! clients do. By default there are fewer clients, and they wait indefinitely, so only the member
+//! can cause a second handshake. It is right to do so if this process gets too little CPU time to
+//! answer within the member's connect timeout.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -31,7 +31,7 @@ use super::tunnel;
 /// Long enough for every session to survive the restart.
 const SESSION_TIMEOUT_MS: i32 = 40_000;
 
-/// Time until a client of the measurement gives up a connection and tries again.
+/// How long a client waits for a connection before it retries, in a measured run.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -51,10 +51,12 @@ fn clients_that_return_together_shake_hands_once() {
     if ServerKind::under_test().is_apache() {
         return; // Tests Corral's queue.
     }
+
     let measured = std::env::var("CORRAL_STORM_SESSIONS").ok().map(|clients| clients.parse().unwrap());
     let count: usize = measured.unwrap_or(harness::size(100, 1_000));
     let connect_timeout = if measured.is_some() { CONNECT_TIMEOUT } else { Duration::MAX };
     assert!(take_all_file_descriptors() > 500 + count as u64, "{count} clients need more open files");
+
     let certificates = Certificates::new();
     let identity = certificates.issue("client", "/CN=client");
     let options = unified_port_options(1, &certificates).with_config_line("maxClientCnxns=0");
@@ -74,15 +76,18 @@ fn clients_that_return_together_shake_hands_once() {
         });
     };
     connected(count);
+
     counts.is_restarting.store(true, Ordering::SeqCst);
     ensemble.kill(1);
     connected(0);
     counts.handshakes.store(0, Ordering::SeqCst);
+
     let start = Instant::now();
     ensemble.start_member(1);
     ensemble.wait_until_serving();
     counts.is_restarting.store(false, Ordering::SeqCst);
     connected(count);
+
     let handshakes = counts.handshakes.load(Ordering::SeqCst);
     eprintln!("{count} clients returned within {:?}, with {handshakes} handshakes", start.elapsed());
     assert_eq!(handshakes, count);
@@ -115,6 +120,7 @@ impl Client {
         self.counts.handshakes.fetch_add(1, Ordering::SeqCst);
         let name = ServerName::from(std::net::IpAddr::from(Ipv4Addr::LOCALHOST));
         let mut connection = FrameStream::new(self.connector.connect(name, stream).await?);
+
         let request = match &self.session {
             None => ConnectRequest::new(SESSION_TIMEOUT_MS),
             Some(session) => ConnectRequest::resume(session, 0),

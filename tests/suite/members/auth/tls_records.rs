@@ -12,7 +12,7 @@ use super::tunnel::Tunnel;
 /// A reply with the third value fills a record exactly. The last three are sent in chunks.
 const VALUE_BYTES: [usize; 7] = [0, 1_000, 16_292, 16_293, 33_000, 100_000, 900_000];
 
-/// More than one system call takes.
+/// More replies than one system call can send.
 const SMALL_READS: usize = 200;
 
 #[test]

@@ -28,6 +28,7 @@ impl Tunnel {
         let connector = TlsConnector::from(Arc::new(config(authority, identity)));
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).unwrap();
         let address = listener.local_addr().unwrap();
+
         runtime.spawn(async move {
             while let Ok((mut plain, _)) = listener.accept().await {
                 let connector = connector.clone();
@@ -55,6 +56,7 @@ pub(crate) fn config(authority: &Path, identity: Option<&Path>) -> ClientConfig 
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots);
+
     match identity {
         None => builder.with_no_client_auth(),
         Some(file) => {

@@ -77,16 +77,18 @@ fn create(client: &mut Connection, path: &str, flags: i32) {
     assert_eq!(client.call(&Op::create(path, b"data", flags)).err, 0, "{path}");
 }
 
-/// The restored ensemble also names none of the members of the old one.
+/// Also checks that a restored server publishes no member of the old ensemble.
 #[test]
 fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("backup");
     let mut old = AdminEnsemble::prepare(&EnsembleOptions::members(3));
     old.ensemble.start_all();
+
     // The client writes to one member and the backup comes from another, which may not have applied
     // everything yet.
     let (mut client, response) = Connection::open(old.ensemble.address(1), TIMEOUT_MS);
@@ -94,15 +96,20 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
         create(&mut client, &format!("/n-{number}"), PERSISTENT);
     }
     create(&mut client, "/goes", EPHEMERAL);
+
     let taken = old.backup(2, &file, &[]);
     assert!(taken.status.success(), "{}", output_text(&taken));
+
+    // This write is not in the backup.
     create(&mut client, "/later", PERSISTENT);
     let last = client.call(&Op::get_data("/later", false)).zxid;
     let repeated = old.backup(2, &file, &[]);
     assert!(output_text(&repeated).contains("already exists"), "{}", output_text(&repeated));
+
     let check = run_corral(&["restore", "--check", file.to_str().unwrap()]);
     assert!(check.status.success(), "{}", output_text(&check));
     assert_eq!(value_after(&check, "digest"), value_after(&taken, "digest"));
+
     old.ensemble.stop_all();
     drop(old);
 
@@ -116,6 +123,7 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
         "{}",
         output_text(&comparison)
     );
+
     new.ensemble.start_all();
     for id in new.ensemble.ids() {
         let (mut client, _) = Connection::open(new.ensemble.address(id), TIMEOUT_MS);
@@ -133,15 +141,18 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
                 "{path_not_in_backup}"
             );
         }
+
         // New zxids must be higher than those of the old ensemble, or its clients would be
         // rejected.
         let path = format!("/new-{id}");
         create(&mut client, &path, PERSISTENT);
         assert!(client.call(&Op::get_data(&path, false)).zxid > last);
     }
+
     // Sessions of the old ensemble have expired on every member.
     let (_, refused) = Connection::connect(new.ensemble.address(3), &ConnectRequest::resume(&response, last));
     assert_eq!(refused.timeout_ms, 0, "{refused:?}");
+
     let comparison = run_corral(&["digest", "--server", &new.admin[0]]);
     assert!(comparison.status.success(), "{}", output_text(&comparison));
     drop(new);
@@ -161,6 +172,7 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("backup");
     let damaged = scratch.path().join("damaged");
@@ -170,8 +182,10 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     for number in 0..50 {
         create(&mut client, &format!("/n-{number}"), PERSISTENT);
     }
+
     let taken = cluster.backup(1, &file, &[]);
     assert!(taken.status.success(), "{}", output_text(&taken));
+
     let while_running = cluster.restore(1, &file, &["--replace"]);
     assert!(output_text(&while_running).contains("is running: "), "{}", output_text(&while_running));
     cluster.ensemble.stop(1);
@@ -184,6 +198,7 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
         bytes
     };
     let extended = [&*backup, b"x"].concat();
+
     for (bytes, expected) in [
         (flipped(3), "is not a Corral backup"),
         (vec![0x1f, 0x8b, 8, 0], "is compressed"),
@@ -198,6 +213,7 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
         assert_eq!(refused.status.code(), Some(1), "{}", output_text(&refused));
         assert!(output_text(&refused).contains(expected), "{expected}: {}", output_text(&refused));
     }
+
     let without_replace = cluster.restore(1, &file, &[]);
     assert!(output_text(&without_replace).contains("add --replace"), "{}", output_text(&without_replace));
     assert_eq!(file_names(&cluster.data_dirs()[0]), before);
@@ -211,6 +227,7 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     };
     assert_eq!(older.status.code(), Some(1), "{}", output_text(&older));
     assert!(output_text(&older).contains("add --zxids-above 0x1"), "{}", output_text(&older));
+
     cluster.restore_all(&file, &["--replace", "--zxids-above", "0x100000007"]);
     cluster.ensemble.start_all();
     let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
@@ -224,6 +241,7 @@ fn backup_format_1_is_restored() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/fixtures/backup-format-1");
     let checked = run_corral(&["restore", "--check", file.to_str().unwrap()]);
     assert!(checked.status.success(), "{}", output_text(&checked));
@@ -234,6 +252,7 @@ fn backup_format_1_is_restored() {
     cluster.restore_all(&file, &[]);
     cluster.ensemble.start_all();
     let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
+
     for number in 0..10 {
         let data = client.call(&Op::get_data(&format!("/filled-{number}"), false)).data().0.unwrap();
         assert_eq!(data.len(), if number == 3 { 3 } else { 300 }, "/filled-{number}");
@@ -249,6 +268,7 @@ fn member_without_a_leader_gives_only_backups_marked_as_stale() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("backup");
     let stale = scratch.path().join("stale");
@@ -258,6 +278,7 @@ fn member_without_a_leader_gives_only_backups_marked_as_stale() {
     cluster.ensemble.start_all();
     let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
     create(&mut client, "/before", PERSISTENT);
+
     let current = cluster.backup(3, &scratch.path().join("whole"), &["--stale"]);
     assert!(
         current.status.success() && !output_text(&current).contains("STALE"),
@@ -265,7 +286,8 @@ fn member_without_a_leader_gives_only_backups_marked_as_stale() {
         output_text(&current)
     );
 
-    // Member 3 may lead. A connected client outlasts the election, but a new one may be refused.
+    // Member 3 may be the leader. A connected client survives the election, but a new one may be
+    // refused.
     cluster.ensemble.isolate(3);
     create(&mut client, "/acknowledged", PERSISTENT);
     let refused = cluster.backup(3, &file, &[]);
@@ -288,7 +310,8 @@ fn member_without_a_leader_gives_only_backups_marked_as_stale() {
     assert_eq!(output_text(&checked), output_text(&taken));
 }
 
-/// Runs a backup that fails, against a server that gives these answers in turn. Returns the output.
+/// Runs a backup that must fail, against a mock server that gives these answers in order. Returns
+/// the command's output.
 fn backup_with_answers(answers: &'static [&str]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let server = format!("http://{}", listener.local_addr().unwrap());
@@ -299,6 +322,7 @@ fn backup_with_answers(answers: &'static [&str]) -> String {
             stream.write_all(answer.as_bytes()).unwrap();
         }
     });
+
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("backup");
     let output = run_corral(&["backup", "--server", &server, file.to_str().unwrap()]);
@@ -336,6 +360,7 @@ fn backup_needs_all_permissions_on_the_root() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("backup");
     let options = EnsembleOptions::members(1)
@@ -345,6 +370,7 @@ fn backup_needs_all_permissions_on_the_root() {
     cluster.ensemble.start_all();
     let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
     assert_eq!(client.call(&Op::set_acl("/", 31, "digest", "bob:x")).err, 0);
+
     for (flags, expected) in
         [(&[][..], "403"), (&["--auth", "digest:eve:guess"], "403"), (&["--auth", "unknown:eve"], "401")]
     {
@@ -353,14 +379,16 @@ fn backup_needs_all_permissions_on_the_root() {
         assert!(output_text(&refused).contains(expected), "{expected}: {}", output_text(&refused));
         assert!(!file.exists());
     }
-    // A draft that another program has left must not pass on its mode.
-    let draft = file.with_added_extension("part");
-    fs::write(&draft, "")
-        .and_then(|()| fs::set_permissions(&draft, fs::Permissions::from_mode(0o644)))
+
+    // The backup must not inherit the mode of a staging file that another program left behind.
+    let staging = file.with_added_extension("part");
+    fs::write(&staging, "")
+        .and_then(|()| fs::set_permissions(&staging, fs::Permissions::from_mode(0o644)))
         .unwrap();
     let taken = cluster.backup(1, &file, &["--auth", SUPER]);
     assert!(taken.status.success(), "{}", output_text(&taken));
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+
     let too_soon = cluster.backup(1, &scratch.path().join("another"), &["--auth", SUPER]);
     assert!(output_text(&too_soon).contains("429"), "{}", output_text(&too_soon));
 }
@@ -374,6 +402,7 @@ fn schedule_keeps_the_newest_backups_and_outlasts_an_outage() {
     let mut command = Command::new(corral_binary().unwrap());
     command.args(["backup", "--every", "1s", "--keep", "2", "--server", &member.admin[0]]).arg(&directory);
     let mut schedule = command.stderr(output.try_clone().unwrap()).stdout(output).spawn().unwrap();
+
     let prints = |text| {
         wait::within(wait::TIMEOUT, || fs::read_to_string(&log).unwrap().contains(text).then_some(()))
             .is_some()
@@ -402,7 +431,8 @@ fn schedule_deletes_no_backup_of_another_ensemble() {
     let options = EnsembleOptions::members(1).with_config_line("admin.rateLimiterIntervalInMS=0");
     let mut member = AdminEnsemble::prepare(&options);
     let directory = member.ensemble.directory(1).join("backups");
-    // The names have whole seconds, so each backup is renamed to an older time.
+
+    // File names have a resolution of one second, so each backup is renamed to an earlier day.
     let save = |member: &AdminEnsemble, day: u32| {
         let saved = member.backup(1, &directory, &["--keep", "2"]);
         assert!(saved.status.success(), "{}", output_text(&saved));
@@ -410,11 +440,14 @@ fn schedule_deletes_no_backup_of_another_ensemble() {
         fs::rename(value_after(&saved, "saved"), directory.join(name)).unwrap();
         saved
     };
+
     member.ensemble.start_all();
     for day in 1..=3 {
         save(&member, day);
     }
     fs::write(directory.join("corral-2001-01-04T00.00.00Z.backup"), "unreadable").unwrap();
+
+    // With its data cleared, the member starts another ensemble.
     member.ensemble.stop(1);
     member.ensemble.clear_data(1);
     member.ensemble.start_all();

@@ -1,4 +1,4 @@
-//! Tests that a restore does not give out zxids again which clients have seen.
+//! Tests that a restore never reuses zxids that clients have seen.
 
 use std::fs;
 use std::path::Path;
@@ -15,9 +15,11 @@ fn second_restore_does_not_reuse_zxids_that_only_the_log_has() {
     cluster.restore_all(&file, &[]);
     // A member that has never run may be restored again.
     cluster.restore_all(&file, &["--replace"]);
+
     cluster.ensemble.start_all();
     let zxid = cluster.ensemble.open(1).call(&Op::create("/fence", b"", PERSISTENT)).zxid;
     cluster.ensemble.kill(1);
+
     let refused = output_text(&cluster.restore(1, &file, &["--replace"]));
     let advised = refused.split("add --zxids-above 0x").nth(1).unwrap_or_else(|| panic!("{refused}"));
     assert!(i64::from_str_radix(advised.trim(), 16).unwrap() >= zxid, "{refused}");
@@ -33,11 +35,14 @@ fn restore_warns_if_the_last_zxid_of_the_old_data_is_unknown() {
         output_text(&output).contains("its last zxid is unknown")
     };
     assert!(!warns() && !warns());
+
     let data = cluster.ensemble.directory(1).join("data");
     for lost in ["log", "state"] {
         fs::remove_dir_all(data.join(lost)).unwrap();
         assert!(warns(), "without {lost}");
     }
+
+    // Corrupt the log.
     for file in fs::read_dir(data.join("log")).unwrap() {
         fs::write(file.unwrap().path(), [7; 4_096]).unwrap();
     }

@@ -1,4 +1,4 @@
-//! Tests listeners while more changes pass than the history holds.
+//! Tests persistent watchers that miss more changes than the history holds.
 
 use std::time::{Duration, Instant};
 
@@ -15,12 +15,13 @@ const NONE: [&str; 0] = [];
 
 #[test]
 #[ignore = "needs its full size: run `make test-all`"]
-fn listeners_hear_of_true_deletions_only_and_idle_ones_stay_within_the_history() {
+fn watchers_see_only_true_deletions_and_idle_ones_stay_within_the_history() {
     let mut ensemble = start(LINES);
     create(&ensemble, &["/busy", "/gone", "/quiet"]);
     let watches = ["/quiet", "/never", "/gone"].map(|path| [(Watch::Persistent, path)]);
     let [mut idle, mut unconcerned, mut concerned] =
-        watches.map(|it| Client::watching(&ensemble, TIMEOUT_MS, &it));
+        watches.map(|watch| Client::watching(&ensemble, TIMEOUT_MS, &watch));
+
     assert_eq!(ensemble.open(1).call(&Op::delete("/gone")).err, 0);
     for _ in 0..11 {
         churn(&ensemble, "/busy", 100);
@@ -30,7 +31,8 @@ fn listeners_hear_of_true_deletions_only_and_idle_ones_stay_within_the_history()
         assert_eq!(idle.ping(), NONE);
         wait::until("the progress was replicated", || (ensemble.metric(1, ENTRIES) > entries).then_some(()));
     }
-    // The stat of this znode can no longer show that it had no earlier change.
+
+    // After this create, the znode's stat cannot prove that it had no earlier change.
     create(&ensemble, &["/quiet/child"]);
     ensemble.kill(1);
     ensemble.start_all();
@@ -56,12 +58,13 @@ fn idle_watchers_share_their_entries_and_cost_none_without_changes() {
 
     let before = ensemble.metric(1, ENTRIES);
     let start = Instant::now();
-    wait::until("the listeners caused an entry, and then none", || {
+    wait::until("the watchers caused an entry, and then none", || {
         let entries = ensemble.metric(1, ENTRIES);
         ping_all();
         std::thread::sleep(Duration::from_secs(2));
         (entries > before && ensemble.metric(1, ENTRIES) == entries).then_some(())
     });
+
     let entries = ensemble.metric(1, ENTRIES) - before;
     assert!(entries.unsigned_abs() <= start.elapsed().as_secs(), "{entries} entries");
 }

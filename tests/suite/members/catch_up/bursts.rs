@@ -1,4 +1,4 @@
-//! Tests that persistent watchers get all events of a burst, and hold up nobody.
+//! Tests that persistent watchers receive all events of a burst without delaying other clients.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -41,8 +41,8 @@ fn watchers_of_a_follower_get_all_events_of_a_burst_and_of_the_end_of_a_large_se
 
     let paths: Vec<_> = (0..5_000).map(|number| format!("/{number:08}")).collect();
     let creates: Vec<_> = paths.iter().map(|path| Op::create(path, b"", EPHEMERAL)).collect();
-    for some in creates.chunks(500) {
-        assert!(pipeline(&mut owner, some).unwrap().iter().all(|reply| reply.err == 0));
+    for batch in creates.chunks(500) {
+        assert!(pipeline(&mut owner, batch).unwrap().iter().all(|reply| reply.err == 0));
     }
     owner.call(&Op::close_session());
 
@@ -61,7 +61,7 @@ fn pings_are_answered_while_a_read_waits_for_the_end_of_a_large_session() {
         [(); 3].map(|()| Connection::open(ensemble.address(1), TIMEOUT_MS).0);
     let creates: Vec<_> =
         (0..200_000).map(|number| Op::create(&format!("/{number}"), b"", EPHEMERAL)).collect();
-    assert!(creates.chunks(2_000).all(|some| owner.call(&Op::multi(some)).multi_errors()[0] == 0));
+    assert!(creates.chunks(2_000).all(|batch| owner.call(&Op::multi(batch)).multi_errors()[0] == 0));
 
     let pings = AtomicUsize::new(0);
     let is_done = AtomicBool::new(false);
@@ -81,6 +81,7 @@ fn pings_are_answered_while_a_read_waits_for_the_end_of_a_large_session() {
             }
         }
     });
+
     assert!(pings_beside_last_read >= 10, "{pings_beside_last_read} pings");
 }
 
@@ -179,12 +180,13 @@ fn returning_client_that_reads_passes_those_that_only_watch() {
             scope.spawn(move || std::io::copy(&mut std::io::Read::take(stream, bytes), &mut std::io::sink()));
         }
 
-        // Like some libraries, it sends its request only after the reply to its list.
+        // Like some libraries, this client sends its request only after the reply to its list.
         holder.connection.send(&list(&holder, &BUSY)).unwrap();
         let early = events_before_reply(&mut holder.connection);
         holder.connection.send(&Op::exists("/busy", false)).unwrap();
         assert_eq!(early + events_before_reply(&mut holder.connection), THOUSANDS * 1_000);
         ensemble.metric(1, "packets_sent") - sent_before
     });
+
     assert!((sent as usize) < OTHERS * THOUSANDS * 1_000 * 3 / 4, "it has waited for {sent} packets");
 }

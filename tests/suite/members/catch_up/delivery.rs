@@ -10,14 +10,14 @@ use super::{Client, create, start};
 
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 const SHORT_TIMEOUT_MS: i32 = 5_000;
-const LISTENER: [(Watch, &str); 1] = [(Watch::Recursive, "/")];
+const RECURSIVE: [(Watch, &str); 1] = [(Watch::Recursive, "/")];
 
 /// What a client does while its member stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reaction {
     /// It reads to the end of the stream, and closes its side.
     ReadsAndCloses,
-    /// It reads to the end, but nothing returns, as behind a stalled proxy.
+    /// It reads to the end, but the member hears nothing back, as with a stalled proxy.
     NeverCloses,
     /// It reads nothing, and closes its side only when it times out.
     TimesOut,
@@ -40,18 +40,20 @@ impl Reaction {
 /// Stops and starts the member. Returns the events that each client receives afterwards.
 fn events_after_a_restart<const N: usize>(config_line: &str, reactions: [Reaction; N]) -> [Vec<String>; N] {
     let mut ensemble = start(config_line);
-    let mut clients = reactions.map(|_| Client::watching(&ensemble, 60_000, &LISTENER));
+    let mut clients = reactions.map(|_| Client::watching(&ensemble, 60_000, &RECURSIVE));
     create(&ensemble, &["/before"]);
+
     std::thread::scope(|scope| {
         for (client, reaction) in clients.iter_mut().zip(reactions) {
             scope.spawn(move || reaction.perform(&mut client.connection));
         }
         assert!(ensemble.stop(1).success());
     });
+
     ensemble.start_member(1);
     ensemble.wait_until_serving();
     create(&ensemble, &["/after"]);
-    clients.map(|mut client| reconnect_with_list(&ensemble, &mut client, &LISTENER))
+    clients.map(|mut client| reconnect_with_list(&ensemble, &mut client, &RECURSIVE))
 }
 
 fn reconnect_with_list(ensemble: &Ensemble, client: &mut Client, watches: &[(Watch, &str)]) -> Vec<String> {
@@ -86,15 +88,18 @@ fn without_inference_only_the_zxid_of_the_client_counts() {
 #[test]
 fn last_event_of_a_client_that_only_pings_is_confirmed() {
     let ensemble = start("");
-    let mut client = Client::watching(&ensemble, SHORT_TIMEOUT_MS, &LISTENER);
+    let mut client = Client::watching(&ensemble, SHORT_TIMEOUT_MS, &RECURSIVE);
     let updates = || ensemble.metric(1, "corral_watch_reports");
     let updates_before = updates();
+
     create(&ensemble, &["/before"]);
     assert_eq!(client.ping(), ["/before"]);
+
     wait::until("the member has replicated what the client has received", || {
         client.ping();
         (updates() > updates_before).then_some(())
     });
+
     // The attach follows that update in the log.
     client.reconnect(&ensemble);
     create(&ensemble, &["/after"]);
@@ -106,10 +111,12 @@ fn client_that_pings_and_does_not_read_loses_no_event() {
     let ensemble = start("");
     let one_shot = [(Watch::Exists, "/one")];
     let mut clients =
-        [&one_shot, &LISTENER].map(|watches| Client::watching(&ensemble, SHORT_TIMEOUT_MS, watches));
+        [&one_shot, &RECURSIVE].map(|watches| Client::watching(&ensemble, SHORT_TIMEOUT_MS, watches));
+
     // The slowest path needs ten seconds for ten of these events, and no time for `/one`.
     let long: Vec<String> = (0..30).map(|number| format!("/{number:0>1000}")).collect();
     let paths: Vec<&str> = ["/one"].into_iter().chain(long.iter().map(String::as_str)).collect();
+
     let end = Instant::now() + SHORT_TIMEOUT * 5 / 2;
     let mut to_create = paths.chunks(10);
     while Instant::now() < end || to_create.len() > 0 {
@@ -121,6 +128,7 @@ fn client_that_pings_and_does_not_read_loses_no_event() {
         }
         std::thread::sleep(Duration::from_millis(200));
     }
+
     assert_eq!(reconnect_with_list(&ensemble, &mut clients[0], &one_shot), ["/one"]);
-    assert_eq!(reconnect_with_list(&ensemble, &mut clients[1], &LISTENER), paths);
+    assert_eq!(reconnect_with_list(&ensemble, &mut clients[1], &RECURSIVE), paths);
 }

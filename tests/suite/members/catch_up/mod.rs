@@ -28,12 +28,12 @@ fn create(ensemble: &Ensemble, paths: &[&str]) {
     }
 }
 
-/// Changes a znode a thousand times in each of so many transactions.
+/// Changes a znode in `thousands` transactions of 1,000 changes each.
 fn churn(ensemble: &Ensemble, path: &str, thousands: usize) {
     let multi = Op::multi(&vec![Op::set_data(path, b"", -1); 1_000]);
     let mut writer = ensemble.open(1);
-    for some in vec![multi; thousands].chunks(4) {
-        assert!(pipeline(&mut writer, some).unwrap().iter().all(|reply| reply.multi_errors()[0] == 0));
+    for batch in vec![multi; thousands].chunks(4) {
+        assert!(pipeline(&mut writer, batch).unwrap().iter().all(|reply| reply.multi_errors()[0] == 0));
     }
 }
 
@@ -42,7 +42,7 @@ fn list(client: &Client, watches: &[(Watch, &str)]) -> Op {
     ReconnectBehavior::SetWatches2.request(client.last_zxid, watches.iter().copied()).unwrap()
 }
 
-/// A client that takes its last zxid neither from events nor from the replies to pings.
+/// A client that, like Java's, does not take its last zxid from events or ping replies.
 struct Client {
     connection: Connection,
     session: ConnectResponse,
@@ -61,7 +61,8 @@ impl Client {
         client
     }
 
-    /// Writes without effect. The reply follows the replication of all changes of watches.
+    /// Sends a write that has no effect. Its reply comes only after all watch updates are
+    /// replicated.
     fn replicate_watches(&mut self) {
         assert_eq!(self.call(&Op::delete("/never")), [""; 0]);
     }
@@ -79,7 +80,7 @@ impl Client {
         self.call(&Op::ping())
     }
 
-    /// Continues the session over a new connection. What the old one has not read is lost.
+    /// Resumes the session on a new connection. Unread packets of the old one are lost.
     fn reconnect(&mut self, ensemble: &Ensemble) {
         let request = ConnectRequest::resume(&self.session, self.last_zxid);
         let (connection, response) = Connection::connect(ensemble.address(1), &request);

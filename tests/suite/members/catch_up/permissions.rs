@@ -1,4 +1,5 @@
-//! Tests that ACLs hold missed events back like live ones, in any order of login and list.
+//! Tests that ACLs filter missed events like live ones, whether the login or the watch list comes
+//! first.
 
 use harness::watches::Watch;
 use harness::{Ensemble, Op};
@@ -28,6 +29,7 @@ fn start_with_absent() -> (Ensemble, Client) {
     create(&ensemble, &WATCHES.map(|(_, path)| path));
     let mut client = Client::watching(&ensemble, 30_000, &WATCHES);
     client.reconnect(&ensemble);
+
     as_owner(&ensemble, &["/data", "/persistent", "/live"].map(|path| Op::set_acl(path, 31, "auth", "")));
     as_owner(&ensemble, &PATHS.map(|path| Op::set_data(path, b"", -1)));
     (ensemble, client)
@@ -47,6 +49,7 @@ fn login_after_the_list_loses_no_event() {
     let (ensemble, mut client) = start_with_absent();
     assert_eq!(client.call(&list(&client, &WATCHES)), ["/open"]);
     as_owner(&ensemble, &[Op::set_data("/live", b"", -1)]);
+
     let requests = [Op::auth("digest", b"other:x"), login(), login(), Op::ping()];
     assert_eq!(requests.map(|request| client.call(&request)).concat(), ["/data", "/persistent", "/live"]);
 }
@@ -55,6 +58,7 @@ fn login_after_the_list_loses_no_event() {
 fn disconnect_between_list_and_login_loses_no_event() {
     let (ensemble, mut client) = start_with_absent();
     client.call(&list(&client, &WATCHES));
+
     client.reconnect(&ensemble);
     client.call(&login());
     assert_eq!(client.call(&list(&client, &WATCHES[..2])), ["/data", "/persistent"]);

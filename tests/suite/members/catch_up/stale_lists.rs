@@ -1,4 +1,4 @@
-//! Tests that a list of watches causes only true events, whatever zxid it names.
+//! Tests that a `setWatches` list causes only true events, whatever zxid it carries.
 
 use harness::codes::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED};
 use harness::op::flags::PERSISTENT;
@@ -13,7 +13,7 @@ const TIMEOUT_MS: i32 = 30_000;
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Lister {
     SameSession,
-    /// The same session, whose connect request names 0 too.
+    /// The same session, whose connect request also carries the zxid 0.
     SameSessionWithoutZxid,
     NewSession,
 }
@@ -21,7 +21,7 @@ enum Lister {
 /// The znodes below `root` whose data and children are watched.
 const WATCHED: [&str; 4] = ["untouched", "written", "parent", "deleted"];
 
-/// The missing znodes that are awaited. `gone` has existed before the session.
+/// The missing znodes whose creation is watched. `gone` existed before the session began.
 const AWAITED: [&str; 2] = ["gone", "created"];
 
 fn write(ensemble: &Ensemble, ops: &[Op]) -> i64 {
@@ -30,9 +30,9 @@ fn write(ensemble: &Ensemble, ops: &[Op]) -> i64 {
     replies.last().unwrap().zxid
 }
 
-/// Watches znodes below `root`, changes some while the client is away, and returns the events of
-/// the list. `zxid_of` chooses its zxid among 0, one from before the session, and one that another
-/// session has seen before the watched znodes existed.
+/// Watches znodes below `root`, changes some while the client is away, and returns the events that
+/// its list causes. `zxid_of` selects the list's zxid: 0, one from before the session, or one that
+/// another session saw before the watched znodes existed.
 fn events_of_list(ensemble: &Ensemble, root: &str, lister: Lister, zxid_of: usize) -> Vec<(i32, String)> {
     let path = |name: &str| format!("{root}/{name}");
     let new = |name: &str| Op::create(&path(name), b"", PERSISTENT);
@@ -42,6 +42,7 @@ fn events_of_list(ensemble: &Ensemble, root: &str, lister: Lister, zxid_of: usiz
     let mut client = Client::watching(ensemble, TIMEOUT_MS, &[]);
     let of_other_session = write(ensemble, &[Op::set_data(root, b"", -1)]);
     write(ensemble, &WATCHED.map(new));
+
     let watched = WATCHED.map(path);
     let awaited = AWAITED.map(path);
     for path in &watched {
@@ -72,7 +73,7 @@ fn events_of_list(ensemble: &Ensemble, root: &str, lister: Lister, zxid_of: usiz
     let (mut events, _) = client.connection.call_with_events(&list);
     events.sort();
 
-    // The opposite error: the watches without an event must still wait.
+    // Check for the opposite error: watches that have not fired must still be set.
     write(ensemble, &[new("gone"), Op::set_data(&path("untouched"), b"", -1)]);
     assert_eq!(client.ping(), [path("gone"), path("untouched")], "{lister:?}, zxid {zxid_of}");
     events
@@ -141,5 +142,6 @@ fn persistent_watch_that_is_listed_with_0_receives_no_event_from_before_its_sess
         let has_evidence = is_replicated || names_zxid;
         assert_eq!(client.call(&list), has_evidence.then_some(missed).as_slice());
     }
+
     assert_eq!(Client::watching(&ensemble, TIMEOUT_MS, &[]).call(&list), [""; 0]);
 }

@@ -1,4 +1,4 @@
-//! Tests that long catch-ups are whole, and take no memory for their events.
+//! Tests that long catch-ups are complete, and do not buffer their events in memory.
 
 use std::time::Duration;
 
@@ -10,17 +10,16 @@ use super::{Client, churn, create, list, start};
 const TIMEOUT_MS: i32 = 600_000;
 const BUSY: [(Watch, &str); 1] = [(Watch::Recursive, "/busy")];
 
-/// Starts a member with listeners that have reconnected, and sent nothing since.
-fn start_with_absent(listeners: usize) -> (Ensemble, Vec<Client>) {
+/// Starts a member with persistent watchers that have reconnected, and sent nothing since.
+fn start_with_absent(watchers: usize) -> (Ensemble, Vec<Client>) {
     let ensemble = start(&format!("maxSessionTimeout={TIMEOUT_MS}\nmaxClientCnxns=0"));
     create(&ensemble, &["/busy"]);
-    let mut clients: Vec<_> =
-        (0..listeners).map(|_| Client::watching(&ensemble, TIMEOUT_MS, &BUSY)).collect();
+    let mut clients: Vec<_> = (0..watchers).map(|_| Client::watching(&ensemble, TIMEOUT_MS, &BUSY)).collect();
     clients.iter_mut().for_each(|client| client.reconnect(&ensemble));
     (ensemble, clients)
 }
 
-/// Receives so many thousand events, which must come transaction by transaction.
+/// Receives `thousands` × 1,000 events, which must arrive in transaction order.
 #[track_caller]
 fn expect_thousands(client: &mut Client, thousands: usize) {
     let mut last = 0;
@@ -41,10 +40,11 @@ fn send_list(client: &mut Client) {
 }
 
 #[test]
-fn listener_receives_900_000_missed_events_although_it_disconnects_among_them() {
+fn watcher_receives_900_000_missed_events_although_it_disconnects_among_them() {
     let (ensemble, mut clients) = start_with_absent(1);
     let client = &mut clients[0];
     churn(&ensemble, "/busy", harness::size(200, 900));
+
     send_list(client);
     expect_thousands(client, 10);
 
@@ -60,6 +60,7 @@ fn live_events_wait_behind_a_long_catch_up() {
     let (ensemble, mut clients) = start_with_absent(1);
     let client = &mut clients[0];
     churn(&ensemble, "/busy", 300);
+
     send_list(client);
     expect_thousands(client, 1);
     churn(&ensemble, "/busy", 200);
@@ -72,13 +73,14 @@ fn live_events_wait_behind_a_long_catch_up() {
 }
 
 #[test]
-fn returning_listeners_take_no_memory_for_their_events() {
+fn returning_watchers_take_no_memory_for_their_events() {
     let (ensemble, mut clients) = start_with_absent(100);
     churn(&ensemble, "/busy", 200);
     let before = ensemble.memory_mib(1);
+
     clients.iter_mut().for_each(send_list);
     for client in &mut clients {
-        // The reply to the list may come early, because the events wait for their turn.
+        // The reply to the list may come early, because the events wait for a time slice.
         let packets = std::iter::repeat_with(|| client.connection.receive().unwrap()).take(1_001);
         assert!(packets.filter(|packet| matches!(packet, Packet::Event { .. })).count() >= 1_000);
     }
@@ -91,19 +93,22 @@ fn returning_listeners_take_no_memory_for_their_events() {
 }
 
 #[test]
-fn slow_listener_keeps_its_session_through_its_catch_up() {
+fn slow_watcher_keeps_its_session_through_its_catch_up() {
     let ensemble = start("maxSessionTimeout=8000");
     create(&ensemble, &["/busy"]);
     churn(&ensemble, "/busy", 200);
     let mut client = Client { last_zxid: 1, ..Client::watching(&ensemble, 8_000, &[]) };
+
     client.reconnect(&ensemble);
     send_list(&mut client);
     client.connection.expect_event();
+
     for _ in 0..200 {
         expect_thousands(&mut client, 1);
         client.connection.send(&Op::ping()).unwrap();
         std::thread::sleep(Duration::from_millis(80));
     }
+
     assert!((0..=200).all(|_| client.connection.expect_reply().err == 0));
     client.replicate_watches();
 }

@@ -1,4 +1,4 @@
-//! Tests that the complete list of a reconnected client replaces its replicated watches.
+//! Tests that the complete watch list of a reconnected client replaces its replicated watches.
 
 use harness::watches::Watch;
 use harness::{Ensemble, Op};
@@ -68,8 +68,10 @@ fn list_of_one_shot_watches_leaves_persistent_watches() {
     let mut client = Client::watching(&ensemble, TIMEOUT_MS, &watches);
     client.reconnect(&ensemble);
     create(&ensemble, &["/tree"]);
+
     assert_eq!(client.call(&Op::set_watches(client.last_zxid, [&[], &["/kept"], &[]])), ["/tree"]);
     assert_eq!(client.ping(), NONE);
+
     create(&ensemble, &["/given-up", "/kept", "/tree/a"]);
     assert_eq!(client.ping(), ["/kept", "/tree/a"]);
 }
@@ -81,6 +83,7 @@ fn one_shot_event_that_the_client_has_received_is_not_repeated() {
     let mut client = Client::watching(&ensemble, TIMEOUT_MS, &watches);
     create(&ensemble, &["/fired"]);
     assert_eq!(client.ping(), ["/fired"]);
+
     client.reconnect(&ensemble);
     assert_eq!(client.call(&list(&client, &watches[..1])), NONE);
     assert_eq!(client.ping(), NONE);
@@ -97,6 +100,7 @@ fn list_in_several_requests_replaces_the_watches_as_a_whole() {
         let mut client = Client::watching(&ensemble, TIMEOUT_MS, &all);
         let mut requests = [list(&client, &awaited(&many)), list(&client, &short)];
         requests.rotate_left(usize::from(is_short_first));
+
         client.reconnect(&ensemble);
         let missed = [first.as_str(), &many[0], &last];
         let zxid = client.last_zxid;
@@ -106,13 +110,15 @@ fn list_in_several_requests_replaces_the_watches_as_a_whole() {
         assert_eq!(client.last_zxid, zxid, "{library}: the list is not complete");
         assert_eq!(client.call(&requests[1]), NONE, "{library}");
         assert_eq!(client.ping(), NONE, "{library}");
+
         let below = format!("{last}/a");
         create(&ensemble, &[&given_up, &many[1], &below]);
         assert_eq!(client.ping(), [many[1].as_str(), &below], "{library}");
     }
 }
 
-/// Go writes all requests at the reconnect, and sends those of its application between them.
+/// The Go client builds all its lists at the reconnect, and interleaves them with the application's
+/// requests.
 #[test]
 fn rest_of_a_list_does_not_fire_a_watch_that_was_set_again() {
     let ensemble = start("");
@@ -121,6 +127,7 @@ fn rest_of_a_list_does_not_fire_a_watch_that_was_set_again() {
     let short = [(Watch::Data, "/missed"), (Watch::Data, "/live")];
     let mut client = Client::watching(&ensemble, TIMEOUT_MS, &[&awaited(&many), &short[..]].concat());
     let requests = [list(&client, &awaited(&many)), list(&client, &short)];
+
     client.reconnect(&ensemble);
     set_data(&ensemble, &["/missed"]);
     assert_eq!(client.call(&requests[0]), ["/missed"]);
@@ -143,8 +150,10 @@ fn list_that_is_incomplete_or_late_removes_nothing() {
         if is_late {
             client.ping();
         }
+
         client.call(&list(&client, &awaited(if is_late { &many[..1] } else { &many })));
         client.ping();
+
         create(&ensemble, &[path]);
         assert_eq!(client.ping(), [path]);
     }
@@ -161,11 +170,13 @@ fn watch_that_only_a_later_list_names_loses_no_event() {
         let mut client = Client::watching(&ensemble, TIMEOUT_MS, &[&later[..], &awaited(unlisted)].concat());
         client.reconnect(&ensemble);
         create(&ensemble, &[&missed]);
+
         let mut events = client.call(&list(&client, &[(Watch::Exists, "/other")]));
         events.extend(client.ping());
         events.extend(client.call(&list(&client, &later)));
         create(&ensemble, &[&awaited_path]);
         events.extend(client.ping());
+
         events.dedup();
         assert_eq!(events, [missed, awaited_path]);
     }

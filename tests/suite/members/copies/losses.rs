@@ -1,4 +1,4 @@
-//! Takes away the disks of a majority, or the data of a host.
+//! Tests the loss of a majority's disks, and the loss of a host's data.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -16,6 +16,7 @@ fn two_lost_disks_use_no_zxid_twice_and_name_the_way_out() {
         create(&ensemble, 1, "/kept");
         ensemble.stop(1);
         let seen = create(&ensemble, 2, "/lost");
+
         ensemble.kill_all();
         for id in [2, 3] {
             ensemble.clear_data(id);
@@ -23,6 +24,7 @@ fn two_lost_disks_use_no_zxid_twice_and_name_the_way_out() {
                 run_on(&ensemble, id, &["recover"]);
             }
         }
+
         ensemble.ids().for_each(|id| ensemble.start_member(id));
         for id in [2, 3] {
             ensemble.wait_for_line(id, &["ERROR", "writes may be missing", "--force-new-ensemble"]);
@@ -38,8 +40,8 @@ fn two_lost_disks_use_no_zxid_twice_and_name_the_way_out() {
     }
 }
 
-/// Runs `corral serve` without a file, as the unit does, with `etc` in place of `/etc`. It ends as
-/// soon as it has started, because its standard input is closed.
+/// Runs `corral serve` without a file, as the systemd unit does, with the host's `etc` mounted at
+/// `/etc`. The member exits right after its start, because its standard input is closed.
 fn start_installed(host: &Path) -> Output {
     let script =
         r#"mount --bind "$0/etc" /etc && exec env -i STATE_DIRECTORY="$0" "$1" serve --until-stdin-ends"#;
@@ -47,6 +49,7 @@ fn start_installed(host: &Path) -> Output {
     start.args(["--map-root-user", "--mount", "sh", "-c", script]).arg(host).arg(corral_binary().unwrap());
     let mut member =
         start.stdin(std::process::Stdio::piped()).stderr(std::process::Stdio::piped()).spawn().unwrap();
+
     let has_ended = |member: &mut std::process::Child| member.try_wait().unwrap().is_some();
     let is_started = || {
         fs::read_to_string(host.join("last-data-dir"))
@@ -70,6 +73,7 @@ fn host_that_has_had_data_does_not_begin_with_an_empty_tree() {
         let output = start_installed(host.path());
         assert!(output.status.code() == Some(2) && output_text(&output).contains(advice), "{output:?}");
     };
+
     link();
     assert!(start_installed(host.path()).status.success());
 
@@ -77,13 +81,16 @@ fn host_that_has_had_data_does_not_begin_with_an_empty_tree() {
     fs::remove_file(etc.join("zookeeper/conf")).unwrap();
     assert_refuses("corral migrate --finish");
     link();
+
     // The disk is not mounted.
     fs::rename(data_dir(&used, 1), used.directory(1).join("unmounted")).unwrap();
     assert_refuses("this host has had data");
+
     // The sample file takes the place of the real one.
     fs::remove_file(etc.join("corral/zookeeper")).unwrap();
     assert_refuses("this host has had data");
 
+    // Deleting the record of the last data directory allows an empty start.
     fs::remove_file(host.path().join("last-data-dir")).unwrap();
     assert!(start_installed(host.path()).status.success());
 }

@@ -61,7 +61,7 @@ pub(crate) fn run_on(ensemble: &Ensemble, id: usize, arguments: &[&str]) -> Stri
     run_successfully(corral_command(arguments).arg(ensemble.directory(id).join("zoo.cfg")))
 }
 
-/// Follows "Force a new ensemble".
+/// Follows the runbook "Force a new ensemble".
 #[track_caller]
 pub(crate) fn force_new_ensemble(ensemble: &mut Ensemble, survivor: usize) {
     ensemble.kill_all();

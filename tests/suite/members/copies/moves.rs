@@ -1,4 +1,4 @@
-//! Gives the members of an ensemble, or copies of them, other addresses.
+//! Tests members, and copies of their disks, that start at other addresses.
 
 use std::fs;
 use std::path::PathBuf;
@@ -49,6 +49,7 @@ fn original_and_copy() -> (Ensemble, Ensemble) {
     create(&original, 1, "/kept");
     change_members(&original, &["demote", "3"]);
     change_members(&original, &["promote", "3"]);
+
     original.stop_all();
     original.ids().for_each(|id| copy(&data_dir(&original, id), &data_dir(&copied, id)));
     (original, copied)
@@ -57,11 +58,13 @@ fn original_and_copy() -> (Ensemble, Ensemble) {
 #[test]
 fn stopped_ensemble_moves_by_its_files_after_a_reconfig() {
     let (_original, mut moved) = original_and_copy();
+
     moved.start_all();
     assert_eq!(tree(&moved, 2), ["kept"]);
     let has_new_lines = || server_lines(&moved, 1).iter().all(|line| published(&moved).contains(line));
     wait::until("the new addresses were published", || has_new_lines().then_some(()));
-    // A reconfig begins with the published lines, and must not bring the old addresses back.
+
+    // A reconfig starts from the published lines, and must not bring the old addresses back.
     change_members(&moved, &["demote", "3"]);
     moved.stop_all();
     moved.start_all();
@@ -71,18 +74,21 @@ fn stopped_ensemble_moves_by_its_files_after_a_reconfig() {
 #[test]
 fn copied_disks_leave_the_original_alone() {
     let (mut original, mut copied) = original_and_copy();
-    // The files of the copies do not even name member 3.
+    // The configurations of the copies do not even list member 3.
     for id in [1, 2] {
         let text = copied.config(id).replace(&server_lines(&copied, id)[2], "");
         copied.set_config(id, &text);
         copied.start_member(id);
     }
     original.start_member(3);
+
     create(&copied, 1, "/copy");
     copied.wait_for_line(1, &["does not list this member", "member=3"]);
+
     original.start_member(1);
     original.start_member(2);
     create(&original, 3, "/original");
+
     assert_eq!(tree(&original, 3), ["kept", "original"]);
     assert_eq!(tree(&copied, 2), ["copy", "kept"]);
     assert!(!original.log(3).contains("histor"), "{}", original.log(3));
@@ -96,6 +102,7 @@ fn clone_of_a_running_member_is_rejected_and_told_why() {
     let own = server_lines(&clone, 3);
     let peers = server_lines(&original, 3);
     clone.set_config(3, &clone.config(3).replace(&own[0], &peers[0]).replace(&own[1], &peers[1]));
+
     clone.start_member(3);
     clone.wait_for_line(3, &["another process answers at the address of member 3"]);
     original.wait_for_line(1, &["two processes claim to be this peer"]);
@@ -112,9 +119,11 @@ fn published_members_follow_renamed_hosts_that_know_themselves_by_a_wildcard() {
     ensemble.start_all();
     ensemble.wait_until_recovered();
     ensemble.stop_all();
+
     for id in ensemble.ids() {
         ensemble.set_config(id, &ensemble.config(id).replace("=127.0.0.1:", "=127.0.0.2:"));
     }
+
     ensemble.start_all();
     wait::until("all new names were published", || {
         (published(&ensemble).matches("=127.0.0.2:").count() == 3).then_some(())
@@ -133,6 +142,7 @@ fn start_with_dynamic_files() -> (Ensemble, Vec<PathBuf>) {
             &ensemble.config(id).replace(&lines, &format!("dynamicConfigFile={}", file.display())),
         );
     }
+
     ensemble.start_all();
     ensemble.wait_until_recovered();
     (ensemble, files)
@@ -142,6 +152,7 @@ fn start_with_dynamic_files() -> (Ensemble, Vec<PathBuf>) {
 fn dynamic_file_of_a_removed_member_does_not_call_it_a_participant() {
     for is_down in [false, true] {
         let (mut ensemble, files) = start_with_dynamic_files();
+
         if is_down {
             ensemble.stop(3);
             create(&ensemble, 1, "/without-3");
@@ -164,7 +175,7 @@ fn dynamic_file_follows_the_members_and_starts_the_member_again() {
     for (command, role) in [("demote", ":observer"), ("promote", ":participant")] {
         change_members(&ensemble, &[command, "3"]);
         let has_role =
-            |file| fs::read_to_string(file).unwrap().lines().last().is_some_and(|it| it.contains(role));
+            |file| fs::read_to_string(file).unwrap().lines().last().is_some_and(|line| line.contains(role));
         wait::until(&format!("all files had {role}"), || files.iter().all(has_role).then_some(()));
         ensemble.stop_all();
         ensemble.start_all();

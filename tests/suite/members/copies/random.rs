@@ -9,7 +9,7 @@ use harness::{Ensemble, EnsembleOptions, accepts_sessions, test_seed, wait};
 
 use super::{copy, create, data_dir, force_new_ensemble, run_on, take_snapshot, tree, wait_until_served};
 
-/// Longest time in which a member that has just started may serve before the next one starts.
+/// The longest gap between the starts of two members, during which the first may already serve.
 const BOOT_GAP_MAX_MS: u64 = 2_500;
 
 struct Run {
@@ -24,7 +24,8 @@ impl Run {
         self.ensemble.ids().filter(runs).filter(|id| accepts_sessions(self.ensemble.address(*id))).collect()
     }
 
-    /// Writes, and checks that all members that serve have one tree. A new session sees all writes.
+    /// Writes, and checks that all serving members have the same tree. A new session sees all
+    /// writes.
     fn write_and_compare(&mut self) {
         let serving = self.serving();
         for id in self.rng.choice(&serving).into_iter().cycle().take(self.rng.usize(0..8)) {
@@ -35,7 +36,7 @@ impl Run {
         assert!(trees.len() <= 1, "the members {serving:?} serve {trees:?}");
     }
 
-    /// Ends a term, so that the copies may use the next one again.
+    /// Ends the current term, so that restored copies may reuse the next one.
     fn restart_leader(&mut self) {
         let leader = self.ensemble.wait_for_leader();
         self.ensemble.kill(leader);
@@ -43,14 +44,20 @@ impl Run {
         self.ensemble.wait_until_serving();
     }
 
-    /// Does what the logs say, until all members serve. Returns how the run has ended.
+    /// Follows the advice in the logs until all members serve. Returns a label for the outcome.
     fn follow_advice(&mut self, log_starts: &[usize]) -> &'static str {
         let advises = |ensemble: &Ensemble, text: &str| {
             ensemble.ids().find(|id| ensemble.log(*id)[log_starts[id - 1]..].contains(text))
         };
+
         if wait::within(wait::TIMEOUT / 9, || (self.serving().len() == 3).then_some(())).is_some() {
-            return if advises(&self.ensemble, "moved aside").is_some() { "served, cured" } else { "served" };
+            return if advises(&self.ensemble, "moved aside").is_some() {
+                "served, repaired"
+            } else {
+                "served"
+            };
         }
+
         if let Some(id) = advises(&self.ensemble, "has an outdated log") {
             self.ensemble.kill(id);
             run_on(&self.ensemble, id, &["recover", "--even-if-well"]);
@@ -59,10 +66,12 @@ impl Run {
             self.follow_advice(&log_starts);
             return "recovered as advised";
         }
+
         let has_advice = advises(&self.ensemble, "--force-new-ensemble").is_some();
         assert!(has_advice && self.serving().is_empty(), "neither service nor advice");
-        let has_data =
-            |id: &usize| self.ensemble.four_letter(*id, "iown").is_ok_and(|it| !it.contains("lost its logs"));
+        let has_data = |id: &usize| {
+            self.ensemble.four_letter(*id, "iown").is_ok_and(|answer| !answer.contains("lost its logs"))
+        };
         let survivor = self.ensemble.ids().find(has_data).unwrap();
         force_new_ensemble(&mut self.ensemble, survivor);
         "forced as advised"
@@ -73,10 +82,11 @@ impl Run {
     }
 }
 
-/// A machine with a copy of a member, and with the same peers.
+/// Starts a copy of a member at another address, with the same peers.
 fn start_clone(original: &Ensemble, id: usize, snapshot: &std::path::Path) -> Ensemble {
     let mut clone = Ensemble::prepare(&EnsembleOptions::members(3));
     copy(snapshot, &data_dir(&clone, id));
+
     let is_peer = |line: &&str| line.starts_with("server.") && !line.starts_with(&format!("server.{id}="));
     let own = clone.config(id);
     let peers = original.config(id);
@@ -92,6 +102,7 @@ fn restore_at_random(seed: u64) -> Vec<&'static str> {
     let log = if rng.bool() { "snapCount=10\ncorral.logKeep=2" } else { "" };
     let options = EnsembleOptions::members(3).with_admin().with_config_line(log);
     let mut run = Run { ensemble: Ensemble::start(&options), rng, written: 0 };
+
     let mut order = [1, 2, 3];
     run.rng.shuffle(&mut order);
     let snapshots = order.map(|id| {
@@ -101,6 +112,7 @@ fn restore_at_random(seed: u64) -> Vec<&'static str> {
         }
         (id, take_snapshot(&mut run.ensemble, id, "snapshot"))
     });
+
     // A second restore from the same snapshots repeats the terms of the first.
     let mut ends = Vec::new();
     for _ in 0..run.rng.usize(1..=2) {
@@ -108,6 +120,7 @@ fn restore_at_random(seed: u64) -> Vec<&'static str> {
         if run.rng.bool() {
             run.restart_leader();
         }
+
         run.ensemble.kill_all();
         let first = run.rng.usize(..3);
         let log_starts = run.log_ends();
@@ -116,12 +129,14 @@ fn restore_at_random(seed: u64) -> Vec<&'static str> {
         }
         let (id, snapshot) = &snapshots[first];
         let clone = run.rng.bool().then(|| start_clone(&run.ensemble, *id, snapshot));
+
         run.rng.shuffle(&mut order);
         for id in order {
             run.ensemble.start_member(id);
             sleep(Duration::from_millis(run.rng.u64(..BOOT_GAP_MAX_MS)));
             run.write_and_compare();
         }
+
         ends.push(run.follow_advice(&log_starts));
         run.ensemble.ids().for_each(|id| wait_until_served(&run.ensemble, id));
         run.ensemble.wait_until_recovered();
@@ -131,6 +146,7 @@ fn restore_at_random(seed: u64) -> Vec<&'static str> {
             clone.is_none_or(|clone| !clone.log(*id).contains("serving clients after")),
             "the clone has served"
         );
+
         if ends.last() == Some(&"forced as advised") {
             break;
         }

@@ -1,4 +1,4 @@
-//! Opens data that older releases have written.
+//! Tests that data directories written by older releases still open.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -27,15 +27,16 @@ fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("data/fixtures")
 }
 
-/// Copies a data directory without what is created on open: RocksDB's `LOG`, the lock files and the
-/// files that only reserve space.
+/// Copies a data directory, except for what is recreated on open: RocksDB's `LOG`, the lock files
+/// and the files that only reserve space.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let (path, name) = entry.map(|entry| (entry.path(), entry.file_name())).unwrap();
         if path.is_dir() {
             copy(&path, &to.join(&name));
-        } else if !["LO", "ballast", "spare-"].iter().any(|it| name.to_string_lossy().starts_with(it)) {
+        } else if !["LO", "ballast", "spare-"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix))
+        {
             fs::copy(&path, to.join(&name)).unwrap();
         }
     }
@@ -78,10 +79,12 @@ fn check_fixture(fixture: &str, expected: (&str, &str)) {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(1).on_disk());
     copy(&fixtures().join(fixture), &ensemble.directory(1).join("data"));
     let (zxid, digest) = digest(&ensemble, 1);
     assert_eq!((&*zxid, &*digest), expected);
+
     ensemble.start_member(1);
     ensemble.wait_until_serving();
     let (mut client, _) = Connection::open(ensemble.address(1), 5_000);
@@ -94,13 +97,14 @@ fn check_fixture(fixture: &str, expected: (&str, &str)) {
 }
 
 /// Writes a fixture of the current format. Each changed format gets a new fixture, because the
-/// older ones must stay readable. The printed zxid and digest belong into a new test above.
-/// `make release` also asks for a backup of the same data.
+/// older ones must stay readable. Put the printed zxid and digest into a new test above. `make
+/// release` also asks for a backup of the same data.
 fn write(fixture: &Path) {
     assert!(!fixture.exists(), "{} already exists", fixture.display());
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin());
     let newest = i64::from(machine::FeatureLevel::NEWEST.number());
     ensemble.wait_for_metric(1, "corral_feature_level", newest);
+
     let (mut client, _) = Connection::open(ensemble.address(1), 30_000);
     for number in 0..10 {
         client.call(&Op::create(&format!("/filled-{number}"), &znode_data(number), PERSISTENT));
@@ -117,11 +121,13 @@ fn write(fixture: &Path) {
     client.call(&Op::get_data("/filled-1", true));
     client.call(&Op::add_watch("/filled-2", 1));
     client.call(&Op::set_data("/filled-3", b"new", -1));
+
     if let Ok(file) = std::env::var("CORRAL_WRITE_BACKUP") {
         let admin = ensemble.admin_address(1).unwrap().to_string();
         let saved = run_corral(&["backup", "--server", &admin, &file]);
         assert!(saved.status.success(), "{}", output_text(&saved));
     }
+
     ensemble.stop(1);
     for directory in ["log", "state"] {
         copy(&ensemble.directory(1).join("data").join(directory), &fixture.join(directory));

@@ -1,4 +1,4 @@
-//! Deletes the files of members, as a cleanup job does.
+//! Tests members whose files are deleted, as by a cleanup job.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -29,8 +29,8 @@ fn holds_state(file: &Path) -> bool {
     name_of(file).starts_with("MANIFEST-") || file.extension().is_some_and(|extension| extension == "sst")
 }
 
-/// Deletes each file of a stopped server in turn. It must serve all znodes, or name a file that
-/// `holds_data`.
+/// Deletes each file of a stopped server, one at a time. The server must then serve all znodes, or
+/// refuse to start and name the file, which is allowed only if it `holds_data`.
 fn check_each_file(mut server: Ensemble, holds_data: fn(&Path) -> bool) {
     let data = data_dir(&server, 1);
     let original = server.directory(1).join("original");
@@ -79,6 +79,7 @@ fn running_server_outlasts_the_loss_of_all_files_but_those_of_its_state() {
 
     server.wait_for_line(1, &["WARN", "has been written again"]);
     create_znodes(&server, 1, ZNODES..2 * ZNODES);
+
     server.kill(1);
     server.start_all();
     check_znodes(&server, 1, 0..2 * ZNODES);
@@ -99,7 +100,7 @@ fn running_server_writes_its_deleted_state_again_from_memory() {
             files_in(&state)
                 .iter()
                 .filter(|file| holds_state(file))
-                .for_each(|it| fs::remove_file(it).unwrap());
+                .for_each(|file| fs::remove_file(file).unwrap());
         }
         server.wait_for_line(1, &["WARN", "the state has been written again"]);
         create_znodes(&server, 1, 2 * ZNODES..3 * ZNODES);
@@ -117,7 +118,7 @@ fn server_without_its_state_and_its_first_segment_is_not_told_to_begin_empty() {
     let (mut server, _) = start_with_znodes(EnsembleOptions::members(1), ZNODES);
     server.kill(1);
     fs::remove_dir_all(data_dir(&server, 1).join("state")).unwrap();
-    fs::remove_file(files_in(&log_dir(&server, 1)).iter().filter(|it| is_segment(it)).min().unwrap())
+    fs::remove_file(files_in(&log_dir(&server, 1)).iter().filter(|file| is_segment(file)).min().unwrap())
         .unwrap();
 
     let refusal = start_error(&mut server, 1);
@@ -151,6 +152,7 @@ fn ensemble_loses_no_write_when_all_its_log_files_are_deleted() {
 fn files_of_a_running_server_do_not_look_old() {
     let (mut server, _) = start_with_znodes(EnsembleOptions::members(1), ZNODES);
     server.stop(1);
+
     let dirs = ["log", "state"].map(|name| data_dir(&server, 1).join(name));
     let files = || dirs.iter().flat_map(|dir| files_in(dir));
     let long_ago = UNIX_EPOCH + Duration::from_secs(1_000_000_000);
@@ -159,6 +161,7 @@ fn files_of_a_running_server_do_not_look_old() {
     }
 
     server.start_all();
-    let is_old = |file: PathBuf| fs::metadata(file).is_ok_and(|it| it.modified().unwrap() <= long_ago);
+    let is_old =
+        |file: PathBuf| fs::metadata(file).is_ok_and(|metadata| metadata.modified().unwrap() <= long_ago);
     wait::until("no file looked old", || (!files().any(is_old)).then_some(()));
 }

@@ -16,7 +16,7 @@ pub(super) fn large_value(number: usize, bytes: usize) -> Vec<u8> {
     value
 }
 
-/// Starts one member, whose state has the small files of a small disk.
+/// Starts one member with a small disk reserve, so that its state uses small files.
 fn start() -> (Ensemble, Connection) {
     let (ensemble, _) =
         start_with_znodes(EnsembleOptions::members(1).with_config_line("corral.diskReserveMiB=64"), 0);
@@ -24,7 +24,7 @@ fn start() -> (Ensemble, Connection) {
     (ensemble, client)
 }
 
-/// Creates a znode whose place among the others is random.
+/// Creates a znode with a random name, and thus at a random position in the key order.
 fn create(client: &mut Connection, number: usize) -> String {
     let path = format!("/{}", fastrand::Rng::with_seed(number as u64).u64(..));
     assert_eq!(client.call(&Op::create(&path, &large_value(number, VALUE_BYTES), PERSISTENT)).err, 0);
@@ -41,19 +41,22 @@ fn large_value_is_written_once_to_the_log_and_once_to_the_state() {
     let (ensemble, mut client) = start();
     let written = || ensemble.process_figure(1, "io", "wchar") as usize;
     let before = written();
+
     let count = 500;
     (0..count).for_each(|number| drop(create(&mut client, number)));
     wait::until("the state had the values", || {
         (state_bytes(&ensemble) > count * VALUE_BYTES * 9 / 10).then_some(())
     });
+
     let percent = (written() - before) * 100 / (count * VALUE_BYTES);
     assert!(percent <= 230, "{percent} % of the values were written");
 }
 
-/// Every tenth value survives, so hardly any blob file consists of garbage alone.
+/// Every tenth value survives, so hardly any blob file contains only garbage.
 #[test]
 fn space_of_overwritten_values_returns_and_the_others_survive() {
     let (mut ensemble, mut client) = start();
+
     let mut paths = Vec::new();
     for number in 0..1_000 {
         if number % 10 == 0 || paths.len() < 20 {
@@ -64,6 +67,7 @@ fn space_of_overwritten_values_returns_and_the_others_survive() {
             *last = number;
         }
     }
+
     let live = paths.len() * VALUE_BYTES;
     wait::until("the state had shrunk", || (state_bytes(&ensemble) < 4 * live).then_some(()));
 
@@ -94,12 +98,14 @@ fn damaged_large_value_prevents_the_start_until_recovery() {
     let (mut client, _) = Connection::open(ensemble.address(damaged), TIMEOUT_MS);
     create(&mut client, 7);
     super::close_session(client);
+
     ensemble.stop(damaged);
     flip_bit(
         &ensemble.directory(damaged).join("data/state"),
         ".blob",
         &large_value(7, VALUE_BYTES)[500..564],
     );
+
     let last = start_error(&mut ensemble, damaged);
     assert!(last.contains("the state") && last.contains("run `corral recover`"), "{last}");
     check_recovery(&mut ensemble, damaged, 0..5);

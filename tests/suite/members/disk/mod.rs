@@ -61,7 +61,8 @@ fn check_znodes(ensemble: &Ensemble, member: usize, numbers: std::ops::Range<usi
     close_session(client);
 }
 
-/// Closes a session. If it expired while the members stop, only some would apply the expiry.
+/// Closes a session. Otherwise it might expire while the members stop, and only some of them would
+/// apply the expiry.
 #[track_caller]
 fn close_session(mut client: Connection) {
     assert_eq!(client.call(&Op::close_session()).err, 0);
@@ -96,6 +97,7 @@ fn stop_and_compare(ensemble: &mut Ensemble) {
         let zxids: Option<Vec<String>> = ensemble.ids().map(zxid).collect();
         zxids.filter(|zxids| zxids.iter().all(|zxid| *zxid == zxids[0])).map(drop)
     });
+
     ensemble.stop_all();
     // Entries without a zxid change the digest too. This command compares at one log position.
     let directories = ensemble.ids().map(|id| ensemble.directory(id).join("data"));
@@ -107,13 +109,14 @@ fn stop_and_compare(ensemble: &mut Ensemble) {
 #[track_caller]
 fn flip_bit(dir: &Path, ending: &str, needle: &[u8]) {
     let mut directories = vec![dir.to_owned()];
-    while let Some(folder) = directories.pop() {
-        for entry in fs::read_dir(folder).unwrap() {
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(directory).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
                 directories.push(path);
                 continue;
             }
+
             let mut bytes = fs::read(&path).unwrap();
             let at = bytes.windows(needle.len()).position(|window| window == needle);
             if let Some(at) = at.filter(|_| path.to_string_lossy().ends_with(ending)) {
@@ -133,6 +136,7 @@ fn check_recovery(ensemble: &mut Ensemble, member: usize, numbers: std::ops::Ran
     assert!(recovered.status.success(), "{}", output_text(&recovered));
     let text = output_text(&recovered);
     assert!(text.contains("found: ") && text.contains("moved aside: "), "{text}");
+
     ensemble.start_member(member);
     ensemble.wait_until_serving();
     check_znodes(ensemble, member, numbers);
@@ -145,8 +149,11 @@ fn torn_last_log_record_is_truncated_without_data_loss() {
     for id in ensemble.ids() {
         check_znodes(&ensemble, id, 0..40);
     }
+
     let torn = ensemble.follower();
     ensemble.kill_all();
+
+    // Tear the last record of the newest segment.
     let files = fs::read_dir(log_dir(&ensemble, torn)).unwrap().map(|entry| entry.unwrap().path());
     let newest = files.filter(|path| path.to_string_lossy().contains("/journal-")).max().unwrap();
     let mut bytes = fs::read(&newest).unwrap();
@@ -154,6 +161,7 @@ fn torn_last_log_record_is_truncated_without_data_loss() {
     let end = bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1;
     bytes[end - 7..end].fill(0);
     fs::write(newest, bytes).unwrap();
+
     ensemble.start_all();
     for id in ensemble.ids() {
         check_znodes(&ensemble, id, 0..40);
@@ -186,22 +194,26 @@ fn damaged_state_prevents_the_start_until_recovery() {
     let (mut ensemble, _) = start_with_znodes(EnsembleOptions::members(3), 40);
     let damaged = ensemble.follower();
     check_znodes(&ensemble, damaged, 0..40);
+
     // A graceful stop writes the whole state to table files.
     ensemble.stop(damaged);
     flip_bit(&ensemble.directory(damaged).join("data/state"), ".sst", &znode_data(20)[..64]);
+
     let last = start_error(&mut ensemble, damaged);
     assert!(last.contains("the state") && last.contains("run `corral recover`"), "{last}");
     check_recovery(&mut ensemble, damaged, 0..40);
 }
 
-/// File names are durable before a restarted member acknowledges anything.
+/// File names must be durable before a restarted member acknowledges anything.
 #[test]
 fn directories_are_synced_before_the_files_in_them_after_a_kill() {
     let (mut ensemble, _) = start_with_znodes(EnsembleOptions::members(1).with_disk_faults(), 5);
+
     ensemble.kill(1);
     ensemble.record_syncs(1);
     ensemble.start_member(1);
     ensemble.wait_until_serving();
+
     let synced = ensemble.synced_files(1);
     for directory in ["/data/log", "/data/state"] {
         let first = synced.iter().position(|path| path.ends_with(directory));
@@ -213,10 +225,12 @@ fn directories_are_synced_before_the_files_in_them_after_a_kill() {
 #[test]
 fn lost_data_directory_is_restored_from_the_other_members() {
     let (mut ensemble, _) = start_with_znodes(EnsembleOptions::members(3), 40);
+
     let lost = ensemble.follower();
     ensemble.kill(lost);
     fs::remove_dir_all(log_dir(&ensemble, lost)).unwrap();
     fs::remove_dir_all(ensemble.directory(lost).join("data/state")).unwrap();
+
     ensemble.start_member(lost);
     ensemble.wait_until_serving();
     check_znodes(&ensemble, lost, 0..40);
@@ -226,11 +240,13 @@ fn lost_data_directory_is_restored_from_the_other_members() {
 #[test]
 fn log_of_another_member_is_rejected() {
     let (mut ensemble, _) = start_with_znodes(EnsembleOptions::members(3), 5);
+
     ensemble.stop_all();
     let one = log_dir(&ensemble, 1);
     let other = log_dir(&ensemble, 2);
     fs::remove_dir_all(&one).unwrap();
     fs::rename(&other, &one).unwrap();
+
     let last = start_error(&mut ensemble, 1);
     assert!(last.contains("belongs to member 2, and this is member 1"), "{last}");
 }
@@ -244,11 +260,13 @@ fn check_disk_failure(fault: DiskFault, part_of_path: &str, expected: &str) {
         .with_config_line("corral.snapshotEvery=20")
         .with_config_line("corral.logKeep=20");
     let (mut ensemble, _) = start_with_znodes(options, 30);
+
     // The leader may have changed during these writes.
     let leader = ensemble.wait_for_leader();
     let failing = ensemble.follower();
     ensemble.set_disk_fault(failing, Some((fault, part_of_path)));
     create_znodes(&ensemble, leader, 30..130);
+
     let status = ensemble.wait_for_exit(failing);
     let log = ensemble.log(failing);
     assert_eq!(status.code(), Some(1), "{log}");
@@ -256,6 +274,7 @@ fn check_disk_failure(fault: DiskFault, part_of_path: &str, expected: &str) {
     assert!(last.contains("has stopped: ") && !last.contains("see the error"), "{last}");
     assert!(log.contains(expected), "`{expected}` is not in\n{log}");
     check_znodes(&ensemble, leader, 0..130);
+
     ensemble.set_disk_fault(failing, None);
     ensemble.start_member(failing);
     ensemble.wait_until_serving();
@@ -281,12 +300,14 @@ fn member_waits_while_its_disk_is_full_also_at_a_restart() {
         let (mut ensemble, _) = start_with_znodes(options, 30);
         let leader = ensemble.wait_for_leader();
         let full = ensemble.follower();
+
         for (numbers, is_stopped) in [(30..130, false), (130..230, true)] {
             ensemble.set_disk_fault(full, Some((DiskFault::NoSpace, part_of_path)));
             create_znodes(&ensemble, leader, numbers.clone());
             wait::until("a rolling restart had to wait", || {
                 ensemble.four_letter(leader, "isyn").ok()?.contains("is waiting for disk space").then_some(())
             });
+
             if is_stopped {
                 ensemble.restart_with(full, "");
                 wait::until("the start waited", || {
@@ -296,11 +317,13 @@ fn member_waits_while_its_disk_is_full_also_at_a_restart() {
                 });
                 assert!(!ensemble.log(full).contains("did not shut down"), "{}", ensemble.log(full));
             }
+
             ensemble.set_disk_fault(full, None);
             ensemble.wait_for_line(full, &["disk no longer full"]);
             ensemble.wait_until_serving();
             check_znodes(&ensemble, full, 0..numbers.end);
         }
+
         stop_and_compare(&mut ensemble);
     }
 }
@@ -311,6 +334,7 @@ fn member_runs_although_its_log_lines_cannot_be_written() {
     let mut command = corral_command(&["serve"]);
     let full = fs::File::options().write(true).open("/dev/full").unwrap();
     let mut member = command.arg(ensemble.directory(1).join("zoo.cfg")).stderr(full).spawn().unwrap();
+
     let serves = wait::within(wait::TIMEOUT, || match member.try_wait().unwrap() {
         Some(_) => Some(false),
         None => (ensemble.four_letter(1, "isro").ok()? == "rw").then_some(true),
@@ -325,7 +349,8 @@ fn log_and_state_are_closed_to_other_users() {
     let dirs = ["data/log", "data/state"].map(|dir| ensemble.directory(1).join(dir));
     let modes = || dirs.each_ref().map(|dir| fs::metadata(dir).unwrap().permissions().mode() & 0o777);
     assert_eq!(modes(), [0o700; 2]);
-    // As earlier builds have left them.
+
+    // Earlier builds left the directories open to other users.
     dirs.iter().for_each(|dir| fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).unwrap());
     ensemble.restart_with(1, "");
     ensemble.wait_until_serving();
@@ -346,6 +371,7 @@ fn failed_state_sync_stops_the_member() {
 fn leader_with_a_failing_disk_loses_no_acknowledged_write() {
     let (mut ensemble, leader) = start_with_znodes(EnsembleOptions::members(3).with_disk_faults(), 30);
     let (mut client, _) = Connection::open(ensemble.address(leader % 3 + 1), TIMEOUT_MS);
+
     ensemble.set_disk_fault(leader, Some((DiskFault::SyncError, "/data/log/")));
     let mut acknowledged = 30;
     while acknowledged < 60 {
@@ -353,6 +379,7 @@ fn leader_with_a_failing_disk_loses_no_acknowledged_write() {
         assert_eq!(client.call(&create).err, 0);
         acknowledged += 1;
     }
+
     assert_eq!(ensemble.wait_for_exit(leader).code(), Some(1));
     ensemble.set_disk_fault(leader, None);
     ensemble.start_member(leader);
@@ -368,6 +395,7 @@ fn last_survivor_continues_as_a_new_ensemble() {
     for id in ensemble.ids() {
         check_znodes(&ensemble, id, 0..40);
     }
+
     ensemble.kill_all();
     let without_consent = recover(&ensemble, 3, &["--force-new-ensemble"]);
     assert_eq!(without_consent.status.code(), Some(1));
@@ -375,6 +403,7 @@ fn last_survivor_continues_as_a_new_ensemble() {
         output_text(&without_consent).contains("POSSIBLE DATA LOSS")
             && output_text(&without_consent).contains("nothing was changed")
     );
+
     let forced = recover(&ensemble, 3, &["--force-new-ensemble", "--accept-data-loss"]);
     assert!(forced.status.success(), "{}", output_text(&forced));
 
@@ -387,16 +416,20 @@ fn last_survivor_continues_as_a_new_ensemble() {
     let (_, response) = Connection::open(ensemble.address(3), TIMEOUT_MS);
     assert!(response.session != 0);
 
-    // One old member is no rival. But two form the old ensemble again, and only one may serve.
+    // A single old member is harmless. Two of them form the old ensemble again, and only one
+    // ensemble may serve.
     ensemble.start_member(1);
     ensemble.wait_for_line(3, &["rejected a request from a member of another ensemble"]);
     check_znodes(&ensemble, 3, 0..50);
+
     ensemble.start_member(2);
     ensemble.wait_for_line(3, &["server.1 and server.2 have the data of another ensemble"]);
     assert!(!harness::accepts_sessions(ensemble.address(3)));
+
     ensemble.kill(1);
     ensemble.wait_for_line(3, &["server.2 has the data of another ensemble"]);
-    assert!(!harness::accepts_sessions(ensemble.address(3)), "the trees take turns");
+    assert!(!harness::accepts_sessions(ensemble.address(3)), "the two ensembles serve alternately");
+
     ensemble.kill(2);
     [1, 2].into_iter().for_each(|id| ensemble.clear_data(id));
     ensemble.start_all();

@@ -12,7 +12,7 @@ pub(super) fn call(ensemble: &Ensemble, request: &str, headers: &[&str], body: &
 }
 
 #[test]
-fn other_sites_strangers_and_writers_are_refused_by_default() {
+fn other_sites_anonymous_callers_and_writers_are_refused_by_default() {
     let ensemble = start(1, &[]);
     let mut client = ensemble.open(1);
     let login = "Authorization: digest alice:secret";
@@ -24,6 +24,7 @@ fn other_sites_strangers_and_writers_are_refused_by_default() {
             create("/private/name"),
         ],
     );
+
     for (request, headers, status) in [
         ("GET /", &[][..], 307),
         ("GET /console/", &[], 200),
@@ -40,9 +41,10 @@ fn other_sites_strangers_and_writers_are_refused_by_default() {
     ] {
         assert_eq!(call(&ensemble, request, headers, "").0, status, "{request} {headers:?}");
     }
+
     succeed(&mut client, &[Op::set_acl("/", 31, "auth", "")]);
     let statuses = [IP, login].map(|who| {
-        ["GET /api/v1/ensemble", "GET /api/v1/sessions"].map(|it| call(&ensemble, it, &[who], "").0)
+        ["GET /api/v1/ensemble", "GET /api/v1/sessions"].map(|request| call(&ensemble, request, &[who], "").0)
     });
     assert_eq!(statuses, [[200, 403], [200, 200]]);
 }
@@ -62,6 +64,7 @@ fn pages_escape_names_and_lists_continue_without_a_gap() {
         &mut ensemble.open(1),
         &[vec![create("/p")], names.map(|name| create(&format!("/p/{name}"))).into()].concat(),
     );
+
     for route in ["znode?path=/p", "changes?path=/&recursive=true", "top?window=600"] {
         let (_, page) = call(&ensemble, &format!("GET /api/v1/{route}"), &[IP, "Accept: text/html"], "");
         assert!(
@@ -69,6 +72,7 @@ fn pages_escape_names_and_lists_continue_without_a_gap() {
             "{page}"
         );
     }
+
     let page = |query: &str| {
         serde_json::from_str::<serde_json::Value>(
             &call(&ensemble, &format!("GET /api/v1/children?path=/p&{query}"), &[IP], "").1,
@@ -78,7 +82,7 @@ fn pages_escape_names_and_lists_continue_without_a_gap() {
     assert_eq!(page("limit=2")["next"], "a");
     let rest = page("prefix=a&after=a");
     assert_eq!(
-        Vec::from_iter(rest["children"].as_array().unwrap().iter().map(|it| &it["name"])),
+        Vec::from_iter(rest["children"].as_array().unwrap().iter().map(|child| &child["name"])),
         ["a-1", "a.2"]
     );
     assert!(call(&ensemble, "GET /api/v1/usage?path=/p", &[IP], "").1.contains("has 6 znodes"));
@@ -96,6 +100,7 @@ fn writer_changes_znodes_under_their_acls_and_ends_a_session() {
             create("/replicates-the-watch"),
         ],
     );
+
     for (request, status) in [
         ("POST /api/v1/znode?path=/a", 200),
         ("PUT /api/v1/znode?path=/a", 400),
@@ -106,14 +111,17 @@ fn writer_changes_znodes_under_their_acls_and_ends_a_session() {
         assert_eq!(call(&ensemble, request, &[IP], "text").0, status, "{request}");
     }
     assert_eq!(client.call_with_events(&Op::get_data("/a", false)).1.data().0.unwrap(), "text");
+
     assert!(
         call(&ensemble, "GET /api/v1/preview/deletion?path=/a", &[IP], "").1.contains("notifies 1 session")
     );
     assert_eq!(call(&ensemble, "DELETE /api/v1/znode?path=/a&version=1", &[IP], "").0, 200);
+
     assert_eq!(call(&ensemble, &format!("DELETE /api/v1/sessions/{id}"), &[IP], "").0, 200);
     let answer = ensemble.wait_for_verdict(2, &["explain", "session", &id], "ended_by_operator").to_string();
     let hexadecimal: String = response.password.iter().map(|byte| format!("{byte:02x}")).collect();
     assert!(!answer.contains("password") && !answer.contains(&hexadecimal));
+
     let line = format!("session={id}\tuser=127.0.0.1\tip=127.0.0.1\toperation=endSession");
     wait::until("the audit log named the operator", || {
         let audit = std::fs::read_to_string(ensemble.directory(1).join("data/zookeeper_audit.log")).unwrap();

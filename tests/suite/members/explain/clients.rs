@@ -1,4 +1,5 @@
-//! Tests that the commands judge whole clients as real applications have them, and that they agree.
+//! Tests that the commands judge a client across its sessions, as real applications use them, and
+//! that the commands agree with each other.
 use std::time::Duration;
 
 use harness::op::flags::EPHEMERAL;
@@ -11,7 +12,8 @@ use super::{SHORT_MS, TIMEOUT_MS, assert_says, create, open, set, start, succeed
 fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
     let options = harness::EnsembleOptions::members(1).with_admin().with_clock_shifts();
     let ensemble = harness::Ensemble::start(&options.with_config_line("maxSessionTimeout=600000"));
-    // Sessions do not age during a pause of their leader, so the time passes in small steps.
+
+    // Sessions do not age while their leader is paused, so advance the clocks in small steps.
     let mut ahead = Duration::ZERO;
     let mut pass_four_seconds = || {
         for _ in 0..20 {
@@ -22,6 +24,7 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
     };
 
     let (mut writer, ..) = open(&ensemble, 1, 600_000);
+
     // The path of each client, and the user and the timeout of its next session.
     let clients = [
         ("/stale", "stale", 30_000),
@@ -30,6 +33,7 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
         ("/replaced", "replaced", 40_000),
         ("/moved", "moved", 30_000),
     ];
+
     let of_curator = || Op::get_data("/zookeeper/config", true);
     let login = |user: &str| Op::auth("digest", format!("{user}:secret").as_bytes());
     let ids = clients.map(|(path, ..)| {
@@ -42,11 +46,15 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
         ensemble.wait_for_verdict(1, &["explain", "session", &id], "disconnected");
         id
     });
+
+    // Change four of the paths while their clients are away, and let the sessions expire.
     succeed(&mut writer, &["/stale", "/killed", "/replaced", "/moved"].map(set));
     wait::until("the sessions expired", || {
         pass_four_seconds();
         (ensemble.metric(1, "global_sessions") == 1).then_some(())
     });
+
+    // Each client returns with a new session. Only the last one sets a data watch again.
     let mut successors = clients.map(|(_, user, timeout_ms)| {
         let (mut client, ..) = open(&ensemble, 1, timeout_ms);
         succeed(&mut client, &[login(user), of_curator()]);
@@ -58,6 +66,7 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
         successors.iter_mut().for_each(|client| drop(client.call(&Op::ping())));
         (ensemble.metric(1, "corral_stale_clients") == 5).then_some(())
     });
+
     let reported = || {
         let status = ensemble.ask(1, &["status"]).to_string();
         ids.each_ref().map(|id| {
@@ -70,6 +79,7 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
             status.contains(id)
         })
     };
+
     assert_eq!(reported(), [true, false, false, false, false]);
     assert_says(&ensemble.ask(1, &["status"]), &["Needs attention", "a client probably keeps stale data"]);
     succeed(&mut successors[0], &[Op::get_data("/stale", true), set("/unchanged")]);
@@ -91,15 +101,18 @@ fn address_names_the_expiry_until_its_client_watches_again() {
     ];
     succeed(&mut writer, &["/once", "/always"].map(create));
     succeed(&mut client, &watches);
+
     client.disconnect();
     ensemble.wait_for_verdict(1, &["explain", "session", &id], "disconnected");
     succeed(&mut writer, &["/once", "/once", "/always"].map(set));
+
     let expect = |verdict| {
         for path in ["/once", "/always"] {
             ensemble.wait_for_verdict(1, &["explain", "event", path, "--session", "127.0.0.1"], verdict);
         }
     };
     expect("waiting");
+
     ensemble.wait_for_verdict(1, &["explain", "session", &id], "never_returned");
     let (mut successor, ..) = open(&ensemble, 1, TIMEOUT_MS);
     succeed(&mut successor, &watches);
@@ -124,8 +137,10 @@ fn status_names_a_stuck_master_and_names_with_a_time_are_no_queue() {
     let ephemeral = |path| Op::create(path, b"", EPHEMERAL);
     succeed(&mut master, &[create("/rs"), ephemeral("/master"), ephemeral("/rs/a,16020,1767000000001")]);
     succeed(&mut standby, &[Op::exists("/master", true), ephemeral("/rs/b,16020,1767000000002")]);
+
     assert!(!ensemble.ask(1, &["locks"]).to_string().contains("/rs"));
     assert!(!ensemble.ask(1, &["status"]).to_string().contains("/master"));
+
     master.disconnect();
     ensemble.wait_for_verdict(1, &["explain", "lock", "/master"], "stuck");
     assert!(ensemble.ask(1, &["status"]).to_string().contains("The holder of /master"));
@@ -137,16 +152,20 @@ fn top_lists_paths_that_are_read_in_turn() {
     let mut client = ensemble.open(1);
     let paths = ["/first", "/second", "/third", "/fourth"];
     succeed(&mut client, &paths.map(create));
+
     wait::until("all paths were listed", || {
-        pipeline(&mut client, &Vec::from_iter((0..4_096).map(|it| Op::get_data(paths[it % 4], false))))
-            .unwrap();
+        pipeline(
+            &mut client,
+            &Vec::from_iter((0..4_096).map(|number| Op::get_data(paths[number % 4], false))),
+        )
+        .unwrap();
         let top = ensemble.ask(1, &["top", "--by", "reads", "--once"]);
         let is_read = |path: &&str| {
             top["paths"]
                 .as_array()
                 .into_iter()
                 .flatten()
-                .any(|it| it["path"] == *path && it["sampled_reads_per_second"].as_f64() > Some(0.0))
+                .any(|row| row["path"] == *path && row["sampled_reads_per_second"].as_f64() > Some(0.0))
         };
         paths.iter().all(is_read).then_some(())
     });

@@ -15,6 +15,7 @@ fn commands_read_and_change_znodes() {
     let server = format!("127.0.0.1:1,{}/app", ensemble.address(1));
     let mut client = ensemble.open(1);
     succeed(&mut client, &[create("/app"), Op::create_with_acl("/app/secret", 31, "ip", "10.0.0.1")]);
+
     for (command, code, text) in [
         ("create -p /a/b data", 0, "/a/b\n"),
         ("create /a/b", 1, "already exists"),
@@ -46,6 +47,8 @@ fn commands_read_and_change_znodes() {
             "{command}: {output:?}"
         );
     }
+
+    // Binary data passes through standard input and output unchanged.
     let bytes = Vec::from_iter(0..=u8::MAX);
     let mut writing =
         corral_command(&["create", "/bytes", "-", "-s", &server]).stdin(Stdio::piped()).spawn().unwrap();
@@ -65,9 +68,11 @@ fn watch_prints_each_event_once_although_its_member_dies() {
         .lines()
         .map(|line| line.unwrap().split_once("  ").unwrap().1.to_owned());
     assert!(notes.next().unwrap().unwrap().ends_with(&ensemble.address(1).to_string()));
+
     let mut writer = ensemble.open(2);
     succeed(&mut writer, &[Op::multi(&[create("/a"), create("/b")])]);
     assert_eq!([events.next().unwrap(), events.next().unwrap()], ["created  /a", "created  /b"]);
+
     ensemble.kill(1);
     succeed(&mut writer, &[set("/a"), Op::delete("/b")]);
     assert_eq!(Vec::from_iter(events), ["data-changed  /a", "deleted  /b"]);
@@ -82,11 +87,13 @@ fn commands_use_tls_with_the_stores_of_the_environment() {
     let ensemble = start(1, &[&lines, "client.portUnification=true", X509]);
     let server = ensemble.connect_string();
     succeed(&mut ensemble.open(1), &[Op::create_with_acl("/hers", 31, "x509", "CN=alice")]);
+
     let run = |arguments: &[&str]| {
         let mut command = corral_command(arguments);
         command.env("CORRAL_TRUST_STORE", certificates.file("authority.pem")).env("CORRAL_KEY_STORE", &alice);
         output_text(&command.args(["-s", &server]).output().unwrap())
     };
+
     assert_eq!([run(&["set", "/hers", "secret", "--tls"]), run(&["get", "/hers", "--tls"])], ["", "secret"]);
     assert!(run(&["get", "/hers"]).contains("NoAuth"));
 }
@@ -98,11 +105,14 @@ fn every_client_command_logs_in_by_its_certificate() {
     let lines = certificates.config_lines(&certificates.file("server.pem")).join("\n");
     let protection = "reconfigEnabled=true\nX509AuthenticationProvider.superUser=CN=operator";
     let ensemble = start(3, &[&lines, "client.portUnification=true", X509, protection]);
+
     let mut client = ensemble.open(1);
     succeed(&mut client, &[create("/a"), create("/b")]);
     succeed(&mut client, &["/a/x", "/b/x"].map(|path| Op::create_with_acl(path, 31, "x509", "CN=other")));
-    let (server, observer) = (ensemble.address(1).to_string(), "server.4=127.0.0.1:1:2:observer;3");
+    let server = ensemble.address(1).to_string();
+    let observer = "server.4=127.0.0.1:1:2:observer;3";
     let [a, b] = ["a", "b"].map(|chroot| format!("{server}/{chroot}"));
+
     for (arguments, expected) in [
         (&["member", "list", "-s", &a][..], "server.3="),
         (&["member", "add", observer, "--tls", "-s", &server], "server.4="),
@@ -130,12 +140,14 @@ fn every_command_passes_over_a_frozen_member_of_its_connect_string() {
     ensemble.pause(1);
     ensemble.wait_for_leader();
     ensemble.open(2);
+
     let run = |arguments: &[&str]| {
         let servers = format!("{}/app", ensemble.connect_string());
         let output = corral_command(arguments).env("CORRAL_SERVER", servers).output().unwrap();
         let json = serde_json::from_slice::<serde_json::Value>(&output.stdout);
         (output.status.code(), json.unwrap_or_else(|_| output_text(&output).into()))
     };
+
     assert_eq!(run(&["member", "list", "--json"]).1["members"][2]["role"], "participant");
     assert_eq!(run(&["level", "--json"]).1["members"].as_array().map(Vec::len), Some(3));
     let (code, digests) = run(&["digest", "--json"]);
@@ -153,12 +165,14 @@ fn backup_waits_for_an_election() {
     wait::until("the member had no leader", || {
         ensemble.four_letter(1, "srvr").ok()?.contains("not currently serving").then_some(())
     });
+
     let file = ensemble.directory(1).join("backup");
     let server = format!("http://{}", ensemble.admin_address(1).unwrap());
     let mut backup =
         corral_command(&["backup", "--server", &server, file.to_str().unwrap()]).spawn().unwrap();
     let mut notes = BufReader::new(backup.stderr.take().unwrap()).lines().map(Result::unwrap);
     let first = notes.next().unwrap_or_default();
+
     ensemble.resume(2);
     ensemble.resume(3);
     assert!(backup.wait().unwrap().success(), "{first} {:?}", Vec::from_iter(notes));
@@ -177,6 +191,7 @@ fn commands_find_and_name_a_port_that_has_only_tls() {
     let lines = others.chain(own).chain(certificates.config_lines(&certificates.file("server.pem")));
     ensemble.set_config(1, &Vec::from_iter(lines).join("\n"));
     ensemble.start_member(1);
+
     for (arguments, expected) in [
         (&["health", "--in-sync"][..], "in sync"),
         (&["health"], "serves clients"),
@@ -189,6 +204,7 @@ fn commands_find_and_name_a_port_that_has_only_tls() {
             output_text(&command.output().unwrap()).contains(expected).then_some(())
         });
     }
+
     ensemble.pause(1);
     let health = corral_command(&["health"]).env("ZOO_CONF_DIR", ensemble.directory(1)).output().unwrap();
     assert_eq!(health.status.code(), Some(1), "a frozen member: {health:?}");

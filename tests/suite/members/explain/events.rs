@@ -13,8 +13,10 @@ fn expect(ensemble: &Ensemble, path: &str, session: &str, verdict: &str) -> serd
 fn each_mistake_with_a_watch_has_its_verdict() {
     let ensemble = start(3, &[]);
     let (mut watcher, id, _) = open(&ensemble, 2, TIMEOUT_MS);
-    let (data, children) = (|path| Op::get_data(path, true), |path| Op::get_children(path, true));
+    let data = |path| Op::get_data(path, true);
+    let children = |path| Op::get_children(path, true);
     let hide = |path| Op::set_acl(path, 2, "world", "anyone");
+
     for (path, steps, verdict) in [
         ("/sent", vec![data("/sent"), set("/sent")], "sent"),
         ("/used", vec![data("/used"), set("/used"), set("/used")], "watch_used_up"),
@@ -34,6 +36,7 @@ fn each_mistake_with_a_watch_has_its_verdict() {
         succeed(&mut watcher, &[vec![create(path)], steps].concat());
         expect(&ensemble, path, &id, verdict);
     }
+
     expect(&ensemble, "/tree/a", &id, "sent");
     expect(&ensemble, "/never", &id, "nothing_changed");
     expect(&ensemble, "/sent", "0x7f00000000000001", "unknown");
@@ -53,6 +56,7 @@ fn event_waits_for_its_client_and_is_lost_with_its_session() {
     let (mut watcher, id, response) = open(&ensemble, 2, TIMEOUT_MS);
     let mut writer = ensemble.open(1);
     succeed(&mut watcher, &[Op::add_watch("/a", 0), create("/replicates-the-watch")]);
+
     watcher.disconnect();
     ensemble.wait_for_verdict(1, &["explain", "session", &id], "disconnected");
     succeed(&mut writer, &[create("/a")]);
@@ -78,14 +82,17 @@ fn event_beyond_the_history_is_possibly_lost_or_unknown() {
     succeed(&mut watcher, &[Op::add_watch("/a", 0), create("/replicates-the-watch")]);
     watcher.disconnect();
     ensemble.wait_for_verdict(1, &["explain", "session", &id], "disconnected");
-    let (mut listening, other, _) = open(&ensemble, 1, 600_000);
-    listening.call(&Op::exists("/a", true));
-    succeed(&mut listening, &[create("/replicates-it-too")]);
+
+    let (mut connected, other, _) = open(&ensemble, 1, 600_000);
+    connected.call(&Op::exists("/a", true));
+    succeed(&mut connected, &[create("/replicates-it-too")]);
+
     let mut writer = ensemble.open(1);
     let zxid = format!("{:#x}", writer.call(&create("/a")).zxid);
     outrun_history(&mut writer);
     let (mut watcher, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&response, 0));
     succeed(&mut watcher, &[Op::sync("/")]);
+
     ensemble.wait_for_verdict(
         1,
         &["explain", "event", "/a", "--session", &id, "--zxid", &zxid],
@@ -99,20 +106,23 @@ fn event_beyond_the_history_is_possibly_lost_or_unknown() {
 #[test]
 fn each_client_of_an_address_gets_its_verdict() {
     let ensemble = start(3, &[]);
-    let [(mut away, missed, _), (mut listening, served, _)] =
+    let [(mut away, missed, _), (mut connected, served, _)] =
         [1, 2].map(|id| open(&ensemble, id, TIMEOUT_MS));
+
     succeed(&mut away, &[create("/a"), Op::get_data("/a", true), create("/replicates-the-watch")]);
     away.disconnect();
     ensemble.wait_for_verdict(1, &["explain", "session", &missed], "disconnected");
-    succeed(&mut listening, &[Op::get_data("/a", true), set("/a")]);
+
+    succeed(&mut connected, &[Op::get_data("/a", true), set("/a")]);
     expect(&ensemble, "/a", &served, "sent");
+
     let answer = expect(&ensemble, "/a", "127.0.0.1", "waiting");
     assert_says(&answer, &[&missed]);
     let verdicts = answer["sessions_of_the_address"]
         .as_array()
         .unwrap()
         .iter()
-        .map(|it| [&it["session"], &it["verdict"]]);
+        .map(|row| [&row["session"], &row["verdict"]]);
     assert_eq!(Vec::from_iter(verdicts.take(2)), [[served.as_str(), "sent"], [missed.as_str(), "waiting"]]);
 }
 
@@ -121,10 +131,12 @@ fn watch_that_the_member_has_rejected_is_not_blamed_on_the_application() {
     let ensemble = start(1, &["corral.memoryMaxMiB=16"]);
     let (mut client, id, _) = open(&ensemble, 1, TIMEOUT_MS);
     succeed(&mut client, &[create("/a")]);
+
     let long = "x".repeat(10_000);
     assert!((0..10_000).any(|number| client.call(&Op::add_watch(&format!("/{long}{number}"), 0)).err != 0));
     assert_ne!(client.call(&Op::get_data("/a", true)).err, 0);
     succeed(&mut client, &[set("/a")]);
+
     let answer = expect(&ensemble, "/a", &id, "no_watch");
     assert!(answer["advice"][0].as_str().unwrap().contains("corral.memoryMaxMiB"), "{answer:#}");
 }

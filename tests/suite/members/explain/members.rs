@@ -38,16 +38,20 @@ fn status_and_its_exit_code_follow_the_failures_of_members() {
             (output.status.code() == Some(code) && output_text(&output).contains(text)).then_some(())
         });
     };
+
     expect(&ensemble, 0, "leads. 1 voter can fail.");
     assert_eq!(ensemble.ask(1, &["explain", "writes"])["stages_of_a_write"].as_array().unwrap().len(), 3);
+
     ensemble.kill(1);
     expect(&ensemble, 3, "its peer port refuses connections. Member");
     let admin = ensemble.admin_address(2).unwrap().to_string();
     assert!(output_text(&run_corral(&["status", "--server", &admin])).contains("no answer"));
+
     ensemble.kill(2);
     expect(&ensemble, 1, "1 of 3 voters reachable, and an election needs 2");
-    // The two others might only be cut off from this member.
+    // From this member's view, the other two might merely be partitioned away.
     assert_eq!(ensemble.ask(3, &["explain", "writes"])["verdict"], "unknown");
+
     ensemble.kill(3);
     expect(&ensemble, 1, "no server could handle");
 }
@@ -59,6 +63,7 @@ fn member_that_is_cut_off_gives_no_verdict_about_the_present_and_commands_prefer
     let (mut client, closed, _) = open(&ensemble, 2, 600_000);
     succeed(&mut client, &[create("/job"), create("/old")]);
     ensemble.wait_for_verdict(1, &["explain", "znode", "/old"], "created");
+
     ensemble.isolate(1);
     let mut other = harness::Session::open(&[ensemble.address(3)], 600_000).unwrap();
     for write in [Op::create("/job/lock-", b"", EPHEMERAL_SEQUENTIAL), Op::delete("/old")] {
@@ -80,11 +85,12 @@ fn member_that_is_cut_off_gives_no_verdict_about_the_present_and_commands_prefer
         assert_eq!(ensemble.ask(1, question)["verdict"], "unknown", "{question:?}");
         let alone = run(question, &["--server", &cut_off]);
         let preferred = run(question, &["--json", "--server", &all]);
-        // Only the status has a line before that warning: the cause.
+        // Only `status` prints something before that warning: the cause.
         let warning = alone.lines().nth(if question == ["status"] { 2 } else { 0 }).unwrap();
         assert!(warning.starts_with("The data of member 1 may be stale"), "{alone}");
         assert!(preferred.contains(&format!(r#""verdict": "{verdict}""#)), "{preferred}");
     }
+
     assert_eq!(run_corral(&["status", "--server", &cut_off]).status.code(), Some(1));
 }
 
@@ -103,9 +109,11 @@ fn election_is_listed_although_its_winner_is_down() {
 fn slow_disk_is_blamed_only_if_the_quorum_needs_it() {
     let mut ensemble = start(3, &[]);
     ensemble.wait_for_verdict(1, &["explain", "writes"], "idle");
+
     ensemble.restart_with(3, "corral.syncDelayMs=100");
     ensemble.wait_until_serving();
     write_until(&ensemble, 3, b"", "normal");
+
     ensemble.restart_with(2, "corral.syncDelayMs=100");
     write_until(&ensemble, 1, b"", "slow_disk");
 }
@@ -118,6 +126,7 @@ fn distance_between_members_is_named() {
     let round_trip = Duration::from_millis(100);
     let near = ensemble.others(distant);
     near.iter().for_each(|other| ensemble.set_round_trip(distant, *other, round_trip));
+
     assert_says(&write_until(&ensemble, distant, b"", "slow_follower"), &[&format!("member {distant}")]);
     ensemble.set_round_trip(near[0], near[1], round_trip);
     write_until(&ensemble, ensemble.wait_for_leader(), b"", "slow_network");
@@ -138,6 +147,7 @@ fn many_writes_in_flight_wait_behind_each_other() {
     let mut clients = Vec::from_iter((0..32).map(|_| open(&ensemble, 1, TIMEOUT_MS).0));
     succeed(&mut clients[0], &[create("/a")]);
     let burst = encode_request(1, &set("/a")).repeat(5_000);
+
     repeat_until(&ensemble, 1, "queued", || {
         std::thread::scope(|scope| {
             for client in &mut clients {
@@ -166,6 +176,7 @@ fn member_that_gets_no_cpu_is_named() {
     let starved = ensemble.follower();
     let mut client = open(&ensemble, starved, TIMEOUT_MS).0;
     succeed(&mut client, &[create("/a")]);
+
     let burst = encode_request(1, &set("/a")).repeat(2_000);
     let cause = format!("member {starved} is starved of CPU");
     let mut last = serde_json::Value::Null;
@@ -180,6 +191,7 @@ fn member_that_gets_no_cpu_is_named() {
         // For some seconds after a stall of the whole machine, the answer rightly names the leader.
         last.to_string().contains(&cause).then_some(())
     });
+
     assert_eq!(last["verdict"], "starved", "{last:#}");
     assert_says(&last, &[&cause]);
 }
@@ -189,6 +201,7 @@ fn pause_is_not_blamed_on_the_sync_that_it_interrupts() {
     let mut ensemble = start(1, &["corral.syncDelayMs=100"]);
     let mut client = open(&ensemble, 1, TIMEOUT_MS).0;
     let write = encode_request(1, &Op::create("/n", b"", SEQUENTIAL));
+
     let mut last = serde_json::Value::Null;
     wait::within(wait::TIMEOUT / 2, || {
         client.write(&write).unwrap();
@@ -201,6 +214,7 @@ fn pause_is_not_blamed_on_the_sync_that_it_interrupts() {
         // The figures of a write appear with the next sample.
         (last["stages_of_a_write"][0]["total_ms"].as_f64() > Some(1_500.0)).then_some(())
     });
+
     assert_eq!(last["verdict"], "starved", "{last:#}");
 }
 
@@ -209,6 +223,7 @@ fn status_says_that_a_new_ensemble_needs_all_voters() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3).with_admin());
     ensemble.start_member(1);
     ensemble.start_member(2);
+
     let server = format!("http://{}", ensemble.admin_address(1).unwrap());
     wait::until("the status named the cause", || {
         let text = output_text(&run_corral(&["status", "--server", &server]));

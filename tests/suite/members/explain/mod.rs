@@ -1,4 +1,4 @@
-//! Causes each verdict with a client, and finds it with the commands of an operator.
+//! Provokes each verdict with a client, and checks that an operator's commands report it.
 
 mod access;
 mod clients;
@@ -18,17 +18,17 @@ use harness::{Connection, Ensemble, EnsembleOptions, Op};
 
 const TIMEOUT_MS: i32 = 60_000;
 
-/// A stall for a third of the timeout rightly counts as the cause of an expiry. The 2 s of
-/// `make test-stalled` must stay below that.
+/// A short session timeout. A stall of a third of the timeout rightly counts as the cause of an
+/// expiry, so the 2 s stalls of `make test-stalled` must stay below that.
 const SHORT_MS: i32 = 10_000;
 
-/// Starts members with an AdminServer and these lines.
+/// Starts members with an AdminServer and these configuration lines.
 fn start(members: usize, lines: &[&str]) -> Ensemble {
     let options = EnsembleOptions::members(members).with_admin().with_config_line("maxSessionTimeout=600000");
     Ensemble::start(&lines.iter().fold(options, |options, line| options.with_config_line(line)))
 }
 
-/// Opens a session, and returns its id as operators write it.
+/// Opens a session, and returns its id in the hexadecimal form that operators use.
 fn open(ensemble: &Ensemble, id: usize, timeout_ms: i32) -> (Connection, String, ConnectResponse) {
     let (client, response) = Connection::open(ensemble.address(id), timeout_ms);
     (client, format!("{:#x}", response.session), response)
@@ -57,7 +57,7 @@ fn outrun_history(client: &mut Connection) {
     (0..=proto::limits::HISTORY_BYTES_MAX / 500_000).for_each(|_| succeed(client, &[set(&long)]));
 }
 
-/// Fails unless the sentence of an answer has all these parts.
+/// Asserts that the text of an answer contains all these parts.
 #[track_caller]
 fn assert_says(answer: &serde_json::Value, parts: &[&str]) {
     assert!(

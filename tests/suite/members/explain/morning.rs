@@ -1,4 +1,5 @@
-//! Asks long after an incident: when the rings and the history have wrapped, and members restarted.
+//! Tests explanations long after an incident, when the recorder's ring buffers and the history have
+//! wrapped and the members have restarted.
 use std::path::PathBuf;
 
 use harness::connection::ConnectRequest;
@@ -8,13 +9,15 @@ use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
 
 use super::{SHORT_MS, TIMEOUT_MS, assert_says, create, open, outrun_history, set, start, succeed};
 
-/// Sets and fires many watches, deletes many znodes, and ends many sessions.
+/// Overwrites the ring buffers: sets and fires many watches, deletes many znodes, and ends many
+/// sessions.
 fn wrap_rings(ensemble: &Ensemble) {
     let paths = Vec::from_iter((0..500).map(|number| format!("/busy/item-{number}")));
     let mut client = ensemble.open(1);
     succeed(&mut client, &[create("/busy")]);
     let [creations, deletions] =
-        [create, Op::delete].map(|op| Op::multi(&Vec::from_iter(paths.iter().map(|it| op(it)))));
+        [create, Op::delete].map(|op| Op::multi(&Vec::from_iter(paths.iter().map(|path| op(path)))));
+
     for _ in 0..10 {
         paths.iter().for_each(|path| drop(client.call(&Op::exists(path, true))));
         succeed(&mut client, &[creations.clone(), deletions.clone()]);
@@ -48,6 +51,7 @@ fn rare_events_outlast_load_and_a_rolling_restart() {
         &mut operator,
         &[create("/app"), create("/app/config"), Op::delete("/app/config"), create("/kept"), acl],
     );
+
     let [(mut paused, silent, _), (leaving, gone, _)] = [2, 3].map(|id| open(&ensemble, id, SHORT_MS));
     succeed(&mut paused, &[Op::get_data("/kept", true), Op::create("/owned", b"", EPHEMERAL)]);
     leaving.disconnect();
@@ -55,6 +59,7 @@ fn rare_events_outlast_load_and_a_rolling_restart() {
         ensemble.wait_for_verdict(1, &["explain", "session", id], verdict);
     }
     ensemble.ids().for_each(|id| wait_until_archived(&ensemble, id, "Expiry"));
+
     let first_leader = ensemble.wait_for_leader();
     wrap_rings(&ensemble);
     outrun_history(&mut ensemble.open(1));
@@ -75,11 +80,14 @@ fn rare_events_outlast_load_and_a_rolling_restart() {
         ensemble.ask(3, &["explain", "znode", "/app", "--recursive"])["changes"][0]["path"],
         "/app/config"
     );
+
     let events = ensemble.ask(3, &["explain", "elections"])["member_events"].as_array().unwrap().clone();
-    let first =
-        events.iter().rfind(|it| it["event"].as_str().unwrap().starts_with("became the leader")).unwrap();
+    let first = events
+        .iter()
+        .rfind(|event| event["event"].as_str().unwrap().starts_with("became the leader"))
+        .unwrap();
     assert_eq!(first["member"], first_leader, "{events:#?}");
-    assert_eq!(events.iter().filter(|it| it["event"] == "started").count(), 6);
+    assert_eq!(events.iter().filter(|event| event["event"] == "started").count(), 6);
 }
 
 #[test]
@@ -90,6 +98,7 @@ fn verdicts_do_not_turn_false_when_records_run_out() {
     succeed(&mut client, &[create("/again"), Op::delete("/again"), create("/again")]);
     succeed(&mut client, &[create("/gone"), Op::get_data("/gone", true), Op::delete("/gone")]);
     succeed(&mut client, &[create("/used"), Op::get_data("/used", true), set("/used"), set("/used")]);
+
     let event = |path| ["explain", "event", path, "--session", &id];
     let questions = [
         (&["explain", "znode", "/again"][..], "created"),
@@ -105,17 +114,20 @@ fn verdicts_do_not_turn_false_when_records_run_out() {
             );
         }
     };
+
     ensemble.wait_for_verdict(1, &event("/used"), "watch_used_up");
     check(true);
-    // A client that sends for a whole timeout has received its event, so the table forgets the
-    // watch.
+
+    // A client that keeps sending for a whole timeout has received its event, so the table forgets
+    // the watch.
     wait::until("the table had forgotten the watch", || {
         client.call(&Op::sync("/"));
         let watches = ensemble.ask(1, &["explain", "session", &id])["watches"].to_string();
         (!watches.contains("/used")).then_some(())
     });
-    let patient = ConnectRequest { timeout_ms: 600_000, ..ConnectRequest::resume(&response, 0) };
-    let _client = Connection::connect(ensemble.address(1), &patient);
+
+    let long_timeout = ConnectRequest { timeout_ms: 600_000, ..ConnectRequest::resume(&response, 0) };
+    let _client = Connection::connect(ensemble.address(1), &long_timeout);
     wrap_rings(&ensemble);
     check(false);
     outrun_history(&mut ensemble.open(1));
@@ -132,9 +144,12 @@ fn member_without_records_asks_the_others() {
         &[create("/config"), Op::get_data("/config", true), create("/replicates-the-watch")],
     );
     ensemble.wait_for_verdict(1, &["explain", "session", &expired], "silent");
+
     let (mut successor, ..) = open(&ensemble, 2, 600_000);
     succeed(&mut successor, &[set("/config")]);
     let changed = ensemble.ask(2, &["explain", "znode", "/config"])["changes"][0]["time"].clone();
+
+    // Leave member 1 with neither records nor an archive.
     ensemble.stop(1);
     ensemble.clear_data(1);
     ensemble.start_member(1);
@@ -162,6 +177,7 @@ fn archive_on_a_hung_full_or_damaged_disk_stops_no_request_and_no_start() {
         succeed(&mut client, &[create(path), Op::delete(path)]);
         assert_says(&ensemble.wait_for_verdict(1, &["explain", "znode", path], "deleted"), &["by session"]);
     };
+
     delete(&ensemble, "/first");
     wait_until_archived(&ensemble, 1, "/first");
 

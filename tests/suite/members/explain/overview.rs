@@ -42,7 +42,7 @@ fn plots_of_a_dead_member_remain_although_nobody_had_looked_at_them() {
         line.as_array().map_or(0, |values| values.iter().filter(|value| value.is_number()).count())
     };
 
-    // A point has two seconds, and the others copy every five.
+    // Each point covers two seconds, and the other members copy the points every five.
     wait::until("member 3 had run for ten seconds", || (points(&ensemble, 3) >= 5).then_some(()));
     ensemble.kill(3);
     assert!(points(&ensemble, 1) > 0);
@@ -57,6 +57,7 @@ fn session_is_labelled_only_with_a_path_that_the_caller_may_read() {
             .status
             .success()
     );
+
     let labels = || {
         let sessions = ensemble.ask(1, &["sessions"])["sessions"].clone();
         let owners = sessions.as_array().unwrap().iter().filter(|session| session["ephemerals"] != 0);

@@ -1,4 +1,5 @@
-//! Tests what the console's tree and search contain. `third_party/console` uses them in a browser.
+//! Tests the contents of the console's tree and search. `third_party/console` tests them in a
+//! browser.
 use harness::{Ensemble, Op};
 use serde_json::Value;
 
@@ -35,6 +36,7 @@ fn tree_lists_only_the_children_that_the_viewer_may_list() {
     let names = |login, query| tree(&ensemble, login, query).join(" ");
     assert_eq!(names(ALICE, "open=/private"), "/ app private config known zookeeper");
     assert_eq!(names(IP, "open=/private"), "/ app private zookeeper");
+
     // ACLs are not inherited, so a viewer who knows this path may read it.
     assert_eq!(names(IP, "open=/private/known"), "/ app private known zookeeper");
     assert_eq!(names(IP, "open=/app/missing%0A//%0Ano+path&path=/other"), "/ app Config private zookeeper");
@@ -46,6 +48,7 @@ fn large_parent_gets_few_lines_and_is_searched_to_its_end() {
     let (ensemble, mut client) = start_with_secret();
     let children = Vec::from_iter((0..3_000).map(|number| create(&format!("/app/Config/a/n{number:04}"))));
     succeed(&mut client, &[Op::multi(&children)]);
+
     let names = tree(&ensemble, IP, "open=/app/Config/a&path=/app/Config/a/n2500");
     assert_eq!(names[33..], ["n0029", "n2500", "2,969 more…", "private", "zookeeper"]);
     assert_eq!(found(&search(&ensemble, IP, "n2999"), "znodes", "path"), ["/app/Config/a/n2999"]);
@@ -58,6 +61,7 @@ fn large_parent_gets_few_lines_and_is_searched_to_its_end() {
 fn search_finds_names_users_and_addresses_and_never_fails() {
     let (ensemble, _client) = start_with_secret();
     let paths = |login, text| found(&search(&ensemble, login, text), "znodes", "path");
+
     assert_eq!(paths(IP, "config"), ["/app/Config", "/zookeeper/config"]);
     assert_eq!(paths(ALICE, "config"), ["/app/Config", "/private/config", "/zookeeper/config"]);
     assert_eq!(paths(IP, "app/conf"), ["/app/Config"]);
@@ -65,6 +69,7 @@ fn search_finds_names_users_and_addresses_and_never_fails() {
     assert_eq!(found(&search(&ensemble, IP, "127.0."), "addresses", "address"), ["127.0.0.1"]);
     let zxid = search(&ensemble, IP, "/app")["stat"]["czxid"].take();
     assert_eq!(found(&search(&ensemble, IP, zxid.as_str().unwrap()), "changes", "path"), ["/app"]);
+
     for text in ["", "+", "nonsense", "///", "/a//b", "/..", "0x", "-5", "987654", "%00", "%FF", "%C4%B0"] {
         assert_eq!(search(&ensemble, IP, text)["verdict"], "no_match", "{text}");
     }

@@ -1,6 +1,6 @@
 //! Types the commands of the README and the tour into a shell, and compares their output.
 //!
-//! `CORRAL_READING_SECONDS=45` waits before each command, as a reader does.
+//! `CORRAL_READING_SECONDS=45` pauses before each command, as a human reader would.
 use std::time::Duration;
 
 use harness::manual::{self, Block, Shell, Step};

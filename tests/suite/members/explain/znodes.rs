@@ -13,13 +13,16 @@ fn author_of_a_deletion_is_known_on_a_member_that_has_restarted() {
         &mut client,
         &[create("/a"), Op::auth("digest", b"bob:secret"), set("/a"), acl, Op::delete("/a")],
     );
+
     ensemble.stop(2);
     ensemble.start_member(2);
     ensemble.wait_until_serving();
+
     let answer = ensemble.wait_for_verdict(2, &["explain", "znode", "/a"], "deleted");
     assert_says(&answer, &[&id, "127.0.0.1 (claimed digest:bob)"]);
-    let kinds =
-        Vec::from_iter(answer["changes"].as_array().unwrap().iter().map(|it| it["kind"].as_str().unwrap()));
+    let kinds = Vec::from_iter(
+        answer["changes"].as_array().unwrap().iter().map(|change| change["kind"].as_str().unwrap()),
+    );
     assert_eq!(kinds, ["deleted", "acl-changed", "data-changed", "created"]);
     assert!(answer["changes"][3]["user"].is_null());
     assert_eq!(ensemble.ask(2, &["explain", "znode", "/never"])["verdict"], "unknown");
@@ -47,6 +50,7 @@ fn lock_names_its_holder_and_warns_when_it_is_stuck() {
     let expect = |path, verdict| ensemble.wait_for_verdict(3, &["explain", "lock", path], verdict);
     let [(mut holder, first, _), (mut waiter, second, _)] = [1, 2].map(|id| open(&ensemble, id, TIMEOUT_MS));
     expect("/lock", "free");
+
     succeed(&mut holder, &[create("/lock"), Op::create("/leader", b"", EPHEMERAL)]);
     let held = holder.call(&Op::create("/lock/z-lock-", b"host-1", EPHEMERAL_SEQUENTIAL)).path();
     succeed(
@@ -58,13 +62,17 @@ fn lock_names_its_holder_and_warns_when_it_is_stuck() {
             .to_string()
             .contains(&format!("Session {second} waits for /lock, but watches neither"))
     );
+
     succeed(&mut waiter, &[Op::exists(&held, true)]);
     let answer = expect("/lock", "held");
     assert_says(&answer, &[&first, "1 session waits"]);
     assert_eq!(answer["queue"][0]["data"], "host-1");
     assert_says(&expect("/leader", "held"), &[&first, "1 session waits"]);
+
     let listed = ensemble.ask(1, &["locks"]);
     assert_eq!([&listed["locks"][0]["holder"], &listed["locks"][1]["path"]], [first.as_str(), "/leader"]);
+
+    // Znodes that only resemble a lock, and a semaphore.
     succeed(&mut waiter, &[create("/kept"), create("/kept/a__lock__0000000000")]);
     assert_says(&expect("/kept", "unknown"), &["not ephemeral"]);
     succeed(&mut waiter, &["/sem", "/sem/locks", "/sem/leases"].map(create));
@@ -72,6 +80,7 @@ fn lock_names_its_holder_and_warns_when_it_is_stuck() {
     assert_says(&expect("/sem", "held"), &["holds /sem/leases, and nobody waits"]);
     succeed(&mut holder, &[create("/services"), Op::create("/services/a-", b"", EPHEMERAL_SEQUENTIAL)]);
     assert_says(&expect("/services", "unknown"), &["If this is a lock", &first]);
+
     holder.disconnect();
     assert!(expect("/lock", "stuck").to_string().contains("is connected to no member"));
     assert_says(&ensemble.ask(1, &["status"]), &["Needs attention", "a lock is stuck"]);
@@ -82,6 +91,7 @@ fn list_of_locks_tells_services_barriers_and_cycles_apart_and_counts_what_it_omi
     let ensemble = start(1, &[]);
     let mut clients = [(); 2].map(|()| open(&ensemble, 1, TIMEOUT_MS).0);
     succeed(&mut clients[0], &["/services", "/barrier", "/a", "/b", "/own", "/secret"].map(create));
+
     let mut join = |client: usize, prefix: &str| {
         succeed(
             &mut clients[client],
@@ -91,6 +101,7 @@ fn list_of_locks_tells_services_barriers_and_cycles_apart_and_counts_what_it_omi
             ],
         );
     };
+
     for (client, prefix) in
         [(0, "/services/blockstore-"), (1, "/services/blockstore-"), (0, "/a/x__lock__"), (1, "/b/x__lock__")]
     {
@@ -111,7 +122,8 @@ fn list_of_locks_tells_services_barriers_and_cycles_apart_and_counts_what_it_omi
 
     let listed = ensemble.ask(1, &["locks"]);
     assert_says(&listed, &["3 locks", "ACLs hide 1 more", "omits 1 single ephemeral znode"]);
-    let row = |path: &str| listed["locks"].as_array().unwrap().iter().find(|it| it["path"] == path).unwrap();
+    let row =
+        |path: &str| listed["locks"].as_array().unwrap().iter().find(|lock| lock["path"] == path).unwrap();
     assert_eq!(["/services", "/barrier"].map(|path| &row(path)["state"]), ["no known lock"; 2]);
     assert_eq!(["/a", "/b", "/own"].map(|path| &row(path)["hint"]), ["cycle of waits"; 3]);
     let cycle = ensemble.ask(1, &["explain", "lock", "/a"]);
@@ -124,8 +136,10 @@ fn top_names_the_busiest_session_and_path() {
     let ensemble = start(3, &[]);
     let [(mut reader, reads, _), (mut writer, writes, _)] = [2, 3].map(|id| open(&ensemble, id, TIMEOUT_MS));
     succeed(&mut reader, &[create("/read"), create("/written")]);
+
     succeed(&mut writer, &vec![set("/written"); 50]);
     succeed(&mut reader, &vec![Op::get_data("/read", false); 500]);
+
     for (by, session, path) in [("reads", reads, "/read"), ("writes", writes, "/written")] {
         wait::until("the load was listed", || {
             let top = ensemble.ask(1, &["top", "--by", by, "--window", "600"]);

@@ -33,12 +33,14 @@ fn multi_read_with_a_huge_reply_ends_the_connection() {
     if is_apache() {
         return; // ZooKeeper runs out of memory.
     }
+
     let mut attacker = target.open_session();
     assert_eq!(attacker.call(&Op::create("/l", &vec![7; 1_000_000], PERSISTENT)).err, 0);
     assert_eq!(attacker.call(&Op::create("/p", b"", PERSISTENT)).err, 0);
     let children: Vec<Op> =
         (0..1_000).map(|n| Op::create(&format!("/p/{n:0100}"), b"", PERSISTENT)).collect();
     assert_eq!(attacker.call(&Op::multi(&children)).err, 0);
+
     for (opcode, path) in [(4, "/l"), (8, "/p")] {
         for _ in 0..5 {
             // Pulsar splits its batch only after a lost connection.
@@ -46,11 +48,13 @@ fn multi_read_with_a_huge_reply_ends_the_connection() {
             attacker.expect_disconnect();
             attacker = target.open_session();
         }
+
         // Replies within the limit are sent in full.
         let reply = attacker.call(&multi_read(opcode, path, 20));
         assert_eq!(reply.err, 0, "a multiRead of operation {opcode}");
         assert!(reply.body.len() > 20 * 100_000, "{}", reply.body.len());
     }
+
     target.check_with_memory("multiReads with 50 GB of replies");
 }
 
@@ -60,6 +64,7 @@ fn repeated_checks_of_a_long_acl_do_not_block_the_member() {
     if is_apache() {
         return; // ZooKeeper needs minutes.
     }
+
     let mut attacker = target.open_session();
     let create = Op::raw(1, |out| {
         out.text("/l");
@@ -78,21 +83,23 @@ fn repeated_checks_of_a_long_acl_do_not_block_the_member() {
         out.int(0);
     });
     assert_eq!(attacker.call(&create).err, 0);
+
     let reply = attacker.call(&multi_read(4, "/l", 50_000));
     assert_eq!(reply.err, 0);
     assert!(reply.body.len() > 50_000 * 60, "{}", reply.body.len());
     let checks: Vec<Op> = (0..50_000).map(|_| Op::check("/l", 0)).collect();
     check_multi_succeeded(&attacker.call(&Op::multi(&checks)));
+
     target.check("long ACLs");
 }
 
 #[test]
 fn changes_below_a_large_znode_use_bounded_memory() {
     let mut target = Target::standalone();
-    // Each created or deleted child writes the parent to the state on disk again: one gigabyte in
-    // all.
+    // Each created or deleted child rewrites the parent in the state on disk: one gigabyte in all.
     let mut attacker = target.open_session();
     assert_eq!(attacker.call(&Op::create("/l", &vec![7; 1_000_000], PERSISTENT)).err, 0);
+
     for n in 0..500 {
         attacker.send(&Op::create(&format!("/l/{n}"), b"", PERSISTENT)).unwrap();
     }
@@ -101,6 +108,7 @@ fn changes_below_a_large_znode_use_bounded_memory() {
         attacker.send(&Op::delete(&format!("/l/{n}"))).unwrap();
     }
     (0..500).for_each(|_| assert_eq!(attacker.expect_reply().err, 0));
+
     target.check_with_growth(GROWTH_MAX + WRITE_BUFFERS_MAX, "changes below a large znode");
 }
 
@@ -109,12 +117,14 @@ fn unread_child_lists_use_bounded_memory() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
     assert_eq!(attacker.call(&Op::create("/p", b"", PERSISTENT)).err, 0);
+
     for batch in 0..20 {
         let creates: Vec<Op> =
             (0..1_000).map(|n| Op::create(&format!("/p/{batch}-{n}"), b"", PERSISTENT)).collect();
         check_multi_succeeded(&attacker.call(&Op::multi(&creates)));
     }
-    // Requests 8,000 replies, each with 20,000 children.
+
+    // Request 8,000 replies, each with 20,000 children.
     let mut floods = Vec::new();
     for _ in 0..8 {
         let mut flood = target.open_session().into_stream();
@@ -124,6 +134,7 @@ fn unread_child_lists_use_bounded_memory() {
         let _ = flood.write_all(&all);
         floods.push(flood);
     }
+
     target.check_with_memory("child lists that no client reads");
     drop(floods);
     target.check_with_memory("disconnects with unread child lists");
@@ -132,6 +143,7 @@ fn unread_child_lists_use_bounded_memory() {
 #[test]
 fn credentials_of_a_connection_are_limited() {
     let mut target = Target::standalone();
+
     // Each write in the log includes the client's identities, so long ones would be logged every
     // time.
     let mut attacker = target.open_session();
@@ -144,12 +156,14 @@ fn credentials_of_a_connection_are_limited() {
     if is_apache() {
         return; // ZooKeeper keeps them all.
     }
+
     (0..harness::size(3, 100)).for_each(|n| assert_eq!(attacker.call(&Op::auth("digest", &long(n))).err, 0));
     assert_eq!(digests(&mut attacker), 0, "credentials of 900 kB must give no identity");
     for n in 0..harness::size(2 * proto::limits::IDENTITIES_MAX, 10_000) {
         assert_eq!(attacker.call(&Op::auth("digest", format!("user{n}:password").as_bytes())).err, 0);
     }
     assert_eq!(digests(&mut attacker), proto::limits::IDENTITIES_MAX);
+
     target.check_with_memory("thousands of credentials");
 }
 
@@ -159,19 +173,23 @@ fn acl_that_expands_to_millions_of_entries_is_rejected() {
     if is_apache() {
         return; // ZooKeeper needs minutes.
     }
+
     let mut attacker = target.open_session();
     for n in 0..100 {
         assert_eq!(attacker.call(&Op::auth("digest", format!("user{n}:password").as_bytes())).err, 0);
     }
+
     // Each `auth` entry stands for all identities of the client: four million entries.
     let create = |path: &str, entries: i32| {
         create_with_acl_entries(path, PERSISTENT, (0..entries).map(|entry| (31, "auth", entry.to_string())))
     };
+
     assert_eq!(attacker.call(&create("/few", 10)).err, 0);
     for n in 0..5 {
         let reply = attacker.call(&create(&format!("/many-{n}"), 40_000));
         assert_eq!(error_code(&reply), INVALID_ACL);
     }
+
     target.check_with_memory("ACLs that expand to millions of entries");
 }
 
@@ -181,10 +199,12 @@ fn multi_with_many_expanding_acls_is_rejected() {
     if is_apache() {
         return; // ZooKeeper stores all of them.
     }
+
     let mut attacker = target.open_session();
     for n in 0..100 {
         assert_eq!(attacker.call(&Op::auth("digest", format!("user{n}:password").as_bytes())).err, 0);
     }
+
     // Each ACL expands to 3,200 entries and differs from all others: six million entries in all.
     let create = |list: i32| {
         create_with_acl_entries(
@@ -193,11 +213,13 @@ fn multi_with_many_expanding_acls_is_rejected() {
             (0..32).map(|entry| (32 * list + entry + 1, "auth", "")),
         )
     };
+
     let few: Vec<Op> = (0..10).map(create).collect();
     check_multi_succeeded(&attacker.call(&Op::multi(&few)));
     let many: Vec<Op> = (0..1_900).map(create).collect();
     let errors = attacker.call(&Op::multi(&many)).multi_errors();
     assert_eq!(errors.iter().find(|error| **error != 0), Some(&INVALID_ACL));
+
     target.check_with_memory("many ACLs that expand to many entries");
 }
 
@@ -207,13 +229,16 @@ fn changes_of_a_znode_with_a_long_acl_use_bounded_memory() {
     if is_apache() {
         return; // ZooKeeper keeps no history of changes.
     }
+
     let mut attacker = target.open_session();
     // Every client may write this znode, but not read it.
     let entry = |n| if n == 0 { (2, "world", "anyone".into()) } else { (2, "digest", format!("user{n}:x")) };
     let create = create_with_acl_entries("/x", PERSISTENT, (0..10_000).map(entry));
     assert_eq!(attacker.call(&create).err, 0);
+
     let sets = vec![Op::set_data("/x", b"", -1); 30_000];
     check_multi_succeeded(&attacker.call(&Op::multi(&sets)));
+
     // The history of these changes is written to disk with the next write.
     for _ in 0..3 {
         std::thread::sleep(Duration::from_secs(1));
@@ -228,6 +253,7 @@ fn repeated_quota_setup_is_throttled() {
     if is_apache() {
         return; // ZooKeeper counts for minutes.
     }
+
     let mut attacker = target.open_session();
     assert_eq!(attacker.call(&Op::create("/a", b"", PERSISTENT)).err, 0);
     for batch in 0..20 {
@@ -235,15 +261,18 @@ fn repeated_quota_setup_is_throttled() {
             (0..1_000).map(|n| Op::create(&format!("/a/{batch}-{n}"), b"", PERSISTENT)).collect();
         check_multi_succeeded(&attacker.call(&Op::multi(&creates)));
     }
+
     for path in ["/zookeeper/quota/a", "/zookeeper/quota/a/zookeeper_limits"] {
         assert_eq!(attacker.call(&Op::create(path, b"count=-1,bytes=-1", PERSISTENT)).err, 0);
     }
+
     // Each new `zookeeper_stats` znode makes the member count all znodes below `/a`.
     let stats = "/zookeeper/quota/a/zookeeper_stats";
     let setup = [Op::create(stats, b"", PERSISTENT), Op::delete(stats)];
     check_multi_succeeded(&attacker.call(&Op::multi(&setup)));
     let reply = attacker.call(&Op::multi(&setup.iter().cloned().cycle().take(6_000).collect::<Vec<_>>()));
     assert_eq!(reply.multi_errors().iter().find(|error| **error != 0), Some(&SYSTEM_ERROR));
+
     target.check("repeated setup of a quota");
 }
 
@@ -254,6 +283,7 @@ fn repeated_watch_in_one_list_sends_each_missed_event_once() {
     assert_eq!(attacker.call(&Op::create("/x", b"", PERSISTENT)).err, 0);
     let sets = vec![Op::set_data("/x", b"", -1); 1_000];
     check_multi_succeeded(&attacker.call(&Op::multi(&sets)));
+
     let same = vec!["/x"; 150_000];
     let xid = attacker.send(&Op::set_watches2(0, [&[], &[], &[], &same, &[]])).unwrap();
     let mut events = 0;
@@ -263,6 +293,7 @@ fn repeated_watch_in_one_list_sends_each_missed_event_once() {
             Packet::Reply(reply) => break reply,
         }
     };
+
     assert_eq!((reply.xid, reply.err), (xid, 0));
     assert_eq!(events, if is_apache() { 0 } else { 1_001 });
     target.check_with_memory("a list with the same watch many times");
@@ -276,20 +307,24 @@ fn watches_with_long_paths_are_replicated_after_an_outage() {
     let mut target = Target::start(&EnsembleOptions::members(3));
     target.ensemble.wait_until_recovered();
     let mut attacker = target.open_session().into_stream();
-    // Without a leader, watch updates accumulate. Together these are larger than the maximum
-    // message.
+
+    // Without a leader, watch updates accumulate until they exceed the maximum message size.
     [2, 3].into_iter().for_each(|id| target.ensemble.kill(id));
+
     let mut all = BytesMut::new();
     for xid in 0..WATCHES {
         let path = format!("/{xid}{}", "x".repeat(70_000));
         all.extend_from_slice(&framed(xid, &Op::exists(&path, true)));
     }
     all.extend_from_slice(&framed(WATCHES, &Op::create("/next", b"", PERSISTENT)));
+
     let mut writing = attacker.try_clone().unwrap();
     let writer = std::thread::spawn(move || writing.write_all(&all).unwrap());
     std::thread::sleep(Duration::from_secs(1));
     [2, 3].into_iter().for_each(|id| target.ensemble.start_member(id));
-    // Replies of 20 bytes with `NoNode`, and the reply to the create with its path.
+
+    // Expect a 20-byte `NoNode` reply for each watch, and then the reply to the create with its
+    // path.
     let mut answers = vec![0; 20 * WATCHES as usize + 20 + 4 + "/next".len()];
     attacker.set_read_timeout(Some(wait::TIMEOUT)).unwrap();
     attacker.read_exact(&mut answers).unwrap();
@@ -302,6 +337,7 @@ fn watches_with_long_paths_are_replicated_after_an_outage() {
 fn watches_do_not_retain_their_request_frames() {
     let mut target = Target::standalone();
     let (mut attacker, response) = Connection::open(target.address(), 60_000);
+
     // Bytes after the last field have no meaning, and must not stay in memory with the path.
     let padded = |op: &Op| {
         let mut body = BytesMut::from(&op.body[..]);
@@ -312,12 +348,14 @@ fn watches_do_not_retain_their_request_frames() {
     if is_apache() {
         return; // ZooKeeper needs minutes.
     }
+
     for n in 0..250 {
         let path = format!("/absent-{n}");
         assert_eq!(attacker.call(&padded(&Op::exists(&path, true))).err, -101);
         assert_eq!(attacker.call(&padded(&Op::add_watch(&path, 1))).err, 0);
     }
     target.check_with_memory("watches from large frames");
+
     attacker.disconnect();
     let (mut resumed, _) = Connection::connect(target.address(), &ConnectRequest::resume(&response, 0));
     for n in 0..250 {
@@ -325,10 +363,12 @@ fn watches_do_not_retain_their_request_frames() {
         assert!([0, -121].contains(&err), "{err}");
     }
     target.check_with_memory("removal of watches by large frames");
+
     for n in 0..600 {
         let reply = resumed.call(&padded(&Op::create(&format!("/small-{n}"), b"x", PERSISTENT)));
         assert_eq!(reply.err, 0);
     }
+
     // The log keeps its newest entries in memory, and RocksDB has its write buffers.
     target.check_with_growth(GROWTH_MAX + WRITE_BUFFERS_MAX, "small znodes from large frames");
 }

@@ -12,9 +12,9 @@ use super::target::{Target, connect_request_record, frame_record, read_to_end};
 /// Checks that a member closes the connection without a response to this record.
 #[track_caller]
 fn check_disconnected(target: &Target, what: &str, record: &[u8]) {
-    let mut stranger = target.dial();
-    stranger.write_all(&frame_record(record)).unwrap();
-    assert_eq!(read_to_end(&mut stranger, what), b"", "{what}");
+    let mut client = target.dial();
+    client.write_all(&frame_record(record)).unwrap();
+    assert_eq!(read_to_end(&mut client, what), b"", "{what}");
 }
 
 /// Returns the connect response to this record.
@@ -29,6 +29,7 @@ fn connect_requests_of_every_length() {
     let mut target = Target::standalone();
     let complete = connect_request_record(&ConnectRequest::new(30_000));
     assert_eq!(complete.len(), 45);
+
     for length in 0..=96 {
         let mut record = complete.clone();
         record.resize(length, 0);
@@ -49,6 +50,7 @@ fn connect_requests_of_every_length() {
 fn only_the_right_password_resumes_a_session() {
     let mut target = Target::standalone();
     let (mut owner, session) = Connection::open(target.address(), 30_000);
+
     let long = vec![7; 900_000];
     let shorter = &session.password[..15];
     let longer = [&session.password[..], &[0]].concat();
@@ -62,6 +64,7 @@ fn only_the_right_password_resumes_a_session() {
         ("with one more byte", Some(&longer)),
         ("of 900,000 bytes", Some(&long)),
     ];
+
     for (what, password) in passwords {
         // ZooKeeper disconnects the owner of a session before it looks at the password.
         let session_id = if is_apache() { session.session + 0x1_0000 } else { session.session };
@@ -74,6 +77,7 @@ fn only_the_right_password_resumes_a_session() {
             record.long(id);
             record.buffer(password);
             record.boolean(false);
+
             let what = format!("password {what}, session {id:#x}");
             let response = connect(&target, &what, &record);
             assert_eq!(response.session != 0, opens, "{what}");
@@ -81,6 +85,7 @@ fn only_the_right_password_resumes_a_session() {
             assert_eq!(response.password.len(), 16, "{what}");
             assert_eq!(response.password == [0; 16], !opens, "{what}");
         }
+
         assert_eq!(owner.call(&Op::ping()).err, 0, "the owner's session after a password {what}");
         target.check(&format!("a password {what}"));
     }
@@ -97,6 +102,7 @@ fn invalid_password_length_closes_the_connection() {
         record.long(0);
         record.int(length);
         record.put_slice(&[0; 16]);
+
         let what = format!("a password with an announced length of {length}");
         check_disconnected(&target, &what, &record);
         target.check(&what);
@@ -116,12 +122,14 @@ fn extreme_numbers_in_a_connect_request_are_accepted() {
             record.long(0);
             record.buffer(Some(&[0; 16]));
             record.put_u8(0xff);
+
             let what = format!("version {protocol}, zxid {number}, timeout {number}");
             let response = connect(&target, &what, &record);
             assert_eq!((response.protocol_version, response.timeout_ms), (0, 1_000), "{what}");
             assert_eq!(response.read_only, Some(false), "{what}");
         }
     }
+
     target.check("connect requests with extreme numbers");
 }
 
@@ -129,12 +137,14 @@ fn extreme_numbers_in_a_connect_request_are_accepted() {
 fn second_connect_request_is_an_unknown_operation() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
+
     // Read as a request, the xid is the protocol version and the operation is the upper half of the
     // zxid.
     let second = connect_request_record(&ConnectRequest {
         last_zxid: 0x7777_0000_0000,
         ..ConnectRequest::new(30_000)
     });
+
     attacker.write(&frame_record(&second)).unwrap();
     let reply = attacker.expect_reply();
     assert_eq!((reply.xid, reply.err), (0, -6));
@@ -147,15 +157,18 @@ fn session_id_without_password_does_not_affect_the_owner() {
     if is_apache() {
         return; // ZooKeeper disconnects the owner before it looks at the password.
     }
+
     let (mut owner, session) = Connection::open(target.address(), 30_000);
     assert_eq!(owner.call(&Op::create("/owned", b"", 1)).err, 0);
     assert_eq!(owner.call(&Op::get_data("/owned", true)).err, 0);
+
     for round in 0..200_u8 {
         let request = ConnectRequest { password: vec![round; 16], ..ConnectRequest::resume(&session, 0) };
         let (mut intruder, answer) = Connection::connect(target.address(), &request);
         assert_eq!((answer.session, answer.timeout_ms, answer.password), (0, 0, vec![0; 16]));
         intruder.expect_disconnect();
     }
+
     target.check("200 attempts with wrong passwords");
     // The session still has its watch and its ephemeral.
     let mut other = target.open_session();

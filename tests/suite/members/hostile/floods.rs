@@ -17,7 +17,8 @@ fn unread_replies_use_bounded_memory() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
     assert_eq!(attacker.call(&Op::create("/large", &vec![7; 500_000], PERSISTENT)).err, 0);
-    // Requests ten gigabytes of replies. The member must stop reading requests long before it has
+
+    // Request ten gigabytes of replies. The member must stop reading requests long before it has
     // created them all.
     let mut floods = Vec::new();
     for _ in 0..4 {
@@ -31,12 +32,14 @@ fn unread_replies_use_bounded_memory() {
         }
         floods.push(flood);
     }
+
     target.check_with_memory("four clients that do not read");
     for flood in &mut floods {
         // A client receives its replies as soon as it reads.
         let mut buffer = vec![0; 2 << 20];
         flood.read_exact(&mut buffer).unwrap();
     }
+
     drop(floods);
     target.check_with_memory("disconnects of four clients that did not read");
 }
@@ -46,6 +49,7 @@ fn large_batch_of_pipelined_requests_is_answered_in_order() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
     assert_eq!(attacker.call(&Op::create("/many", b"", PERSISTENT)).err, 0);
+
     let mut all = BytesMut::new();
     for number in 0..20_000 {
         let op = match number % 4 {
@@ -56,10 +60,12 @@ fn large_batch_of_pipelined_requests_is_answered_in_order() {
         };
         all.extend_from_slice(&framed(number, &op));
     }
+
     let mut writing = attacker.into_stream();
     let mut reading = writing.try_clone().unwrap();
     let writer = std::thread::spawn(move || writing.write_all(&all).map(|()| writing));
     reading.set_read_timeout(Some(wait::TIMEOUT)).unwrap();
+
     for expected in 0..20_000 {
         let mut prefix = [0; 4];
         reading.read_exact(&mut prefix).unwrap();
@@ -72,6 +78,7 @@ fn large_batch_of_pipelined_requests_is_answered_in_order() {
             target.check("some of 20,000 pipelined requests");
         }
     }
+
     drop(writer.join().unwrap().unwrap());
     target.check_with_memory("20,000 pipelined requests");
 }
@@ -92,18 +99,18 @@ fn half_closed_connections_are_closed() {
             bytes
         }),
     ] {
-        let mut stranger = target.dial();
-        stranger.write_all(&bytes).unwrap();
-        stranger.shutdown(Shutdown::Write).unwrap();
+        let mut client = target.dial();
+        client.write_all(&bytes).unwrap();
+        client.shutdown(Shutdown::Write).unwrap();
         // The member closes the connection, because the client cannot send anything more.
-        let _answers = read_to_end(&mut stranger, what);
+        let _answers = read_to_end(&mut client, what);
         target.check(what);
 
-        let mut stranger = target.dial();
-        stranger.shutdown(Shutdown::Read).unwrap();
-        stranger.write_all(&bytes).unwrap();
+        let mut client = target.dial();
+        client.shutdown(Shutdown::Read).unwrap();
+        client.write_all(&bytes).unwrap();
         target.check(what);
-        drop(stranger);
+        drop(client);
         target.check(what);
     }
 }
@@ -112,38 +119,42 @@ fn half_closed_connections_are_closed() {
 fn abrupt_disconnects_release_sessions_and_connections() {
     let mut target = Target::standalone();
     let connect_request = encode_connect_request(&ConnectRequest::new(1_000));
+
     for number in 0..2_000 {
-        let mut stranger = target.dial();
+        let mut client = target.dial();
         match number % 5 {
             0 => {}
-            1 => stranger.write_all(&connect_request[..number % connect_request.len()]).unwrap(),
-            2 => stranger.write_all(&connect_request).unwrap(),
+            1 => client.write_all(&connect_request[..number % connect_request.len()]).unwrap(),
+            2 => client.write_all(&connect_request).unwrap(),
             3 => {
                 // The client leaves replies unread, which resets the connection.
-                stranger.write_all(&connect_request).unwrap();
+                client.write_all(&connect_request).unwrap();
                 for xid in 0..10 {
-                    stranger.write_all(&framed(xid, &Op::create("/vanished-", &[7; 100], 3))).unwrap();
+                    client.write_all(&framed(xid, &Op::create("/vanished-", &[7; 100], 3))).unwrap();
                 }
             }
             _ => {
-                stranger.write_all(&connect_request).unwrap();
+                client.write_all(&connect_request).unwrap();
                 let mut answer = [0; 41];
-                stranger.read_exact(&mut answer).unwrap();
-                stranger.write_all(&framed(1, &Op::exists("/witness", true))).unwrap();
+                client.read_exact(&mut answer).unwrap();
+                client.write_all(&framed(1, &Op::exists("/witness", true))).unwrap();
             }
         }
-        drop(stranger);
+
+        drop(client);
         if number % 250 == 249 {
             target.check("abrupt disconnects");
         }
     }
     target.check_with_memory("2,000 abrupt disconnects");
+
     // The sessions expire, which deletes their ephemerals.
     let mut other = target.open_session();
     wait::until("the ephemerals of the lost clients were deleted", || {
         let left = other.call(&Op::get_children("/", false)).children();
         (!left.iter().any(|name| name.starts_with("vanished-"))).then_some(())
     });
+
     wait::until("only the witness was connected", || {
         let answer = target
             .ensemble
@@ -159,6 +170,7 @@ fn abrupt_disconnects_release_sessions_and_connections() {
 fn huge_watch_lists_are_accepted_and_freed() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
+
     let paths: Vec<String> =
         (0..harness::size(20_000, 100_000)).map(|number| format!("/absent/{number}")).collect();
     for batch in paths.chunks(10_000) {
@@ -166,6 +178,7 @@ fn huge_watch_lists_are_accepted_and_freed() {
         assert_eq!(attacker.call(&Op::set_watches2(0, [&[], &batch, &[], &batch, &batch])).err, 0);
     }
     target.check("very many watches");
+
     assert_eq!(attacker.call(&Op::create("/absent", b"", PERSISTENT)).err, 0);
     assert_eq!(attacker.call(&Op::ping()).err, 0);
     attacker.send(&Op::create("/absent/77", b"", PERSISTENT)).unwrap();
@@ -175,6 +188,7 @@ fn huge_watch_lists_are_accepted_and_freed() {
     }
     // A one-shot, a persistent and a recursive watch of one client cause a single event.
     assert_eq!(events, [(1, "/absent/77".to_owned())]);
+
     // Watches in a `setWatches` list fire at once for a znode that was created since, once for each
     // repetition.
     let existing = vec!["/absent/77"; 30_000];
@@ -188,6 +202,7 @@ fn huge_watch_lists_are_accepted_and_freed() {
             }
         }
     }
+
     attacker.disconnect();
     target.check_with_memory("the removal of very many watches");
 }
@@ -196,10 +211,12 @@ fn huge_watch_lists_are_accepted_and_freed() {
 fn repeated_watch_is_stored_once() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
+
     let same = vec!["/same"; 30_000];
     for _ in 0..4 {
         assert_eq!(attacker.call(&Op::set_watches2(0, [&[], &same, &[], &same, &same])).err, 0);
     }
+
     attacker.send(&Op::create("/same", b"", PERSISTENT)).unwrap();
     assert_eq!(attacker.expect_event(), (1, "/same".to_owned()));
     assert_eq!(attacker.expect_reply().err, 0);
@@ -209,6 +226,7 @@ fn repeated_watch_is_stored_once() {
 #[test]
 fn abandoned_sessions_can_be_resumed() {
     let mut target = Target::standalone();
+
     let mut abandoned = Vec::new();
     for _ in 0..1_000 {
         let (connection, response) = Connection::open(target.address(), 60_000);
@@ -216,6 +234,7 @@ fn abandoned_sessions_can_be_resumed() {
         abandoned.push(response);
     }
     target.check_with_memory("1,000 abandoned sessions");
+
     // The sessions are alive and can be resumed.
     for response in abandoned.iter().step_by(100) {
         let (mut resumed, _) = Connection::connect(target.address(), &ConnectRequest::resume(response, 0));
@@ -228,16 +247,21 @@ fn abandoned_sessions_can_be_resumed() {
 fn requests_after_close_session_are_ignored() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
+
     let mut all = framed(1, &Op::close_session());
     for xid in 2..2_000 {
         all.extend_from_slice(&framed(xid, &Op::create(&format!("/later-{xid}"), b"", PERSISTENT)));
     }
+
+    // The stream ends with an incomplete frame.
     let mut half = BytesMut::new();
     half.int(1 << 19);
     all.extend_from_slice(&half);
+
     attacker.write(&all).unwrap();
     assert_eq!(attacker.expect_reply().xid, 1);
     attacker.expect_disconnect();
+
     let mut other = target.open_session();
     let children = other.call(&Op::get_children("/", false)).children();
     assert!(!children.iter().any(|name| name.starts_with("later-")), "{children:?}");

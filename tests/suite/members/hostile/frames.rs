@@ -42,9 +42,9 @@ fn invalid_frame_closes_the_connection_of_a_session() {
 fn invalid_first_frame_closes_the_connection() {
     let mut target = Target::standalone();
     for (what, bytes) in INVALID_FRAMES {
-        let mut stranger = target.dial();
-        stranger.write_all(bytes).unwrap_or_else(|error| panic!("cannot send a frame {what}: {error}"));
-        assert_eq!(read_to_end(&mut stranger, &format!("a frame {what}")), b"", "a first frame {what}");
+        let mut client = target.dial();
+        client.write_all(bytes).unwrap_or_else(|error| panic!("cannot send a frame {what}: {error}"));
+        assert_eq!(read_to_end(&mut client, &format!("a frame {what}")), b"", "a first frame {what}");
         target.check(&format!("a frame {what}"));
     }
 }
@@ -53,13 +53,16 @@ fn invalid_first_frame_closes_the_connection() {
 fn session_sent_byte_by_byte_is_served() {
     let mut target = Target::standalone();
     let mut slow = harness::Connection::dial(target.address()).unwrap();
+
     let mut bytes = encode_connect_request(&ConnectRequest::new(30_000));
     bytes.put_slice(&framed(1, &Op::create("/slow", b"byte by byte", 0)));
     bytes.put_slice(&framed(2, &Op::get_data("/slow", true)));
     bytes.put_slice(&framed(3, &Op::close_session()));
+
     for byte in bytes {
         slow.write(&[byte]).unwrap();
     }
+
     // The connect response reads like a reply whose xid is the protocol version.
     assert_eq!(slow.expect_reply().xid, 0);
     assert_eq!(slow.expect_reply().path(), "/slow");
@@ -74,19 +77,22 @@ fn incomplete_frames_do_not_affect_other_clients() {
     let connect_request = encode_connect_request(&ConnectRequest::new(30_000));
     let request = framed(1, &Op::create("/never", &[7; 100], 0));
     let mut connections = Vec::new();
+
     // Stop at every byte of a connect request and of another request, and keep all connections
     // open.
     for end in 1..connect_request.len() {
-        let mut stranger = target.dial();
-        stranger.write_all(&connect_request[..end]).unwrap();
-        connections.push(stranger);
+        let mut client = target.dial();
+        client.write_all(&connect_request[..end]).unwrap();
+        connections.push(client);
     }
+
     for end in 1..request.len() {
         let mut attacker = target.open_session();
         attacker.write(&request[..end]).unwrap();
         connections.push(attacker.into_stream());
     }
     target.check("incomplete frames");
+
     drop(connections);
     let mut other = target.open_session();
     assert_eq!(other.call(&Op::exists("/never", false)).err, -101);
@@ -98,16 +104,18 @@ fn announced_frame_length_allocates_no_memory() {
     if is_apache() {
         return; // ZooKeeper allocates the announced length and runs out of memory.
     }
+
     let mut target = Target::standalone();
     let prefix = u32::try_from(FRAME_BYTES_MAX).unwrap().to_be_bytes();
     // The clients announce a gigabyte in all, and send only the four bytes of each length.
     let connections: Vec<_> = (0..1_000)
         .map(|_| {
-            let mut stranger = target.dial();
-            stranger.write_all(&prefix).unwrap();
-            stranger
+            let mut client = target.dial();
+            client.write_all(&prefix).unwrap();
+            client
         })
         .collect();
+
     target.check_with_memory("1,000 announced frames");
     drop(connections);
 }
@@ -123,6 +131,7 @@ fn default_jute_maxbuffer_is_exact() {
         frame.put_i32(-2);
         frame.put_i32(11);
         frame.resize(4 + bytes, 7);
+
         // The member may close the connection before it has received everything.
         let _ = attacker.write(&frame);
         match passes {
@@ -138,6 +147,7 @@ fn configured_jute_maxbuffer_is_enforced() {
     if is_apache() {
         return; // ZooKeeper reads this only from a system property.
     }
+
     let mut target = Target::start(&EnsembleOptions::members(1).with_config_line("jute.maxbuffer=4096"));
     for (data, passes) in [(4_000, true), (4_096, false)] {
         let mut attacker = target.open_session();

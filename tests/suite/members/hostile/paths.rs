@@ -52,7 +52,8 @@ fn request(opcode: i32, path: Option<&[u8]>, rest: impl FnOnce(&mut BytesMut)) -
     })
 }
 
-/// Replaces the empty path of a request, of which only the length is encoded.
+/// Puts `path` into a request that was built with an empty path, which is encoded as just its
+/// length.
 fn with_path(path: Option<&[u8]>, op: &Op) -> Op {
     request(op.opcode, path, |out| out.extend_from_slice(&op.body[size_of::<i32>()..]))
 }
@@ -78,6 +79,7 @@ fn invalid_path_is_rejected_with_the_code_of_each_operation() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
     assert_eq!(attacker.call(&create(Some(b"/x"), PERSISTENT)).err, 0);
+
     for (what, path, [created, deleted, exists]) in PATHS {
         let mut check = |operation: &str, op: &Op, expected: i32| {
             assert_eq!(
@@ -86,6 +88,7 @@ fn invalid_path_is_rejected_with_the_code_of_each_operation() {
                 "{operation} of a path with {what}: {path:?}"
             );
         };
+
         let path = Some(path);
         check("create", &create(path, PERSISTENT), created);
         check("delete", &with_version(2, path), deleted);
@@ -98,10 +101,12 @@ fn invalid_path_is_rejected_with_the_code_of_each_operation() {
         check("getChildren2", &request(12, path, |out| out.boolean(false)), NO_NODE);
         check("getAllChildrenNumber", &request(104, path, |_| {}), NO_NODE);
         check("removeWatches", &request(18, path, |out| out.int(3)), NO_WATCHER);
+
         // These operations do not validate the path.
         check("sync", &request(9, path, |_| {}), 0);
         check("getEphemerals", &request(103, path, |_| {}), 0);
     }
+
     target.check("invalid paths");
 }
 
@@ -111,9 +116,11 @@ fn path_that_is_deep_and_long_is_rejected() {
     if is_apache() {
         return; // ZooKeeper has no such limit.
     }
+
     let mut attacker = target.open_session();
     let mut path = String::new();
     let mut levels = 0;
+
     let error = loop {
         path.push('/');
         path.extend(std::iter::repeat_n('x', 1_000));
@@ -122,6 +129,7 @@ fn path_that_is_deep_and_long_is_rejected() {
             code => break code,
         }
     };
+
     assert_eq!((levels, error), (64, BAD_ARGUMENTS));
     target.check("deep paths");
 }
@@ -131,6 +139,7 @@ fn invalid_path_is_rejected_in_a_multi() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
     assert_eq!(attacker.call(&create(Some(b"/x"), PERSISTENT)).err, 0);
+
     for (what, path, [created, deleted, _]) in PATHS {
         let path = Some(path);
         for (op, expected) in [
@@ -143,6 +152,7 @@ fn invalid_path_is_rejected_in_a_multi() {
             assert_eq!(reply.multi_errors(), [0, expected], "operation {} with {what}: {path:?}", op.opcode);
         }
     }
+
     target.check("multis with invalid paths");
 }
 
@@ -151,6 +161,7 @@ fn null_path_is_malformed() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
     let boolean = |opcode| request(opcode, None, |out| out.boolean(false));
+
     for op in [
         create(None, PERSISTENT),
         with_version(2, None),
@@ -163,13 +174,16 @@ fn null_path_is_malformed() {
     ] {
         assert_eq!(error_code(&attacker.call(&op)), MALFORMED, "operation {}", op.opcode);
     }
+
     // These operations validate the path first, so they report bad arguments.
     for op in [set_data(None), set_acl(None)] {
         assert_eq!(error_code(&attacker.call(&op)), BAD_ARGUMENTS, "operation {}", op.opcode);
     }
+
     for op in [create(None, PERSISTENT), with_version(2, None), set_data(None), with_version(13, None)] {
         assert_eq!(error_code(&attacker.call(&Op::multi(&[op]))), MALFORMED);
     }
+
     target.check("null paths");
 }
 
@@ -177,6 +191,7 @@ fn null_path_is_malformed() {
 fn empty_path_is_rejected_in_writes() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
+
     for (op, expected) in [
         (create(Some(b""), PERSISTENT), BAD_ARGUMENTS),
         (with_version(2, Some(b"")), BAD_ARGUMENTS),
@@ -185,6 +200,7 @@ fn empty_path_is_rejected_in_writes() {
     ] {
         assert_eq!(error_code(&attacker.call(&op)), expected, "operation {}", op.opcode);
     }
+
     target.check("empty paths");
 }
 
@@ -192,6 +208,7 @@ fn empty_path_is_rejected_in_writes() {
 fn watch_on_an_invalid_path_is_accepted() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
+
     for (what, path, [.., exists]) in PATHS {
         let reply = attacker.call(&request(3, Some(path), |out| out.boolean(true)));
         assert_eq!(error_code(&reply), exists, "exists of a path with {what}");
@@ -202,6 +219,7 @@ fn watch_on_an_invalid_path_is_accepted() {
         let reply = attacker.call(&request(18, Some(path), |out| out.int(3)));
         assert_eq!(error_code(&reply), 0, "removeWatches of a path with {what}");
     }
+
     target.check("watches on invalid paths");
 }
 
@@ -209,6 +227,7 @@ fn watch_on_an_invalid_path_is_accepted() {
 fn sequential_path_is_validated_with_its_number() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
+
     for (path, err) in [
         ("/", 0),
         ("/s", 0),
@@ -220,6 +239,7 @@ fn sequential_path_is_validated_with_its_number() {
         let reply = attacker.call(&create(Some(path.as_bytes()), SEQUENTIAL));
         assert_eq!(error_code(&reply), err, "{path:?}");
     }
+
     target.check("prefixes of sequential znodes");
 }
 
@@ -229,8 +249,10 @@ fn paths_of_a_megabyte_use_bounded_memory() {
     let mut attacker = target.open_session();
     let long = [&b"/"[..], &vec![b'x'; 1_000_000]].concat();
     let deep = b"/x".repeat(500_000);
+
     assert_eq!(attacker.call(&create(Some(&long), PERSISTENT)).err, 0);
     assert_eq!(attacker.call(&request(3, Some(&long), |out| out.boolean(true))).err, 0);
+
     for _ in 0..20 {
         for (path, missing) in [(&deep, true), (&long, false)] {
             let err = attacker.call(&request(3, Some(path), |out| out.boolean(true))).err;
@@ -239,8 +261,10 @@ fn paths_of_a_megabyte_use_bounded_memory() {
         }
         assert_eq!(attacker.call(&create(Some(&deep), PERSISTENT)).err, NO_NODE);
     }
+
     // Each change is compared with the watches, including those with paths of a megabyte.
     target.check_with_memory("paths of a megabyte");
+
     attacker.send(&with_version(2, Some(&long))).unwrap();
     while matches!(attacker.receive().unwrap(), Packet::Event { .. }) {}
     assert_eq!(attacker.call(&request(3, Some(&long), |out| out.boolean(false))).err, NO_NODE);

@@ -16,12 +16,14 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 fn invalid_inputs() -> Vec<(&'static str, Vec<u8>)> {
     let mut random = fastrand::Rng::with_seed(20_261_122);
     let mut noise = |bytes: usize| (0..bytes).map(|_| random.u8(..)).collect::<Vec<u8>>();
+
     // An HTTP/2 frame: length, type, flags, stream and payload.
     let frame = |kind: u8, flags: u8, stream: u32, length: u32, payload: &[u8]| {
         [&length.to_be_bytes()[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
     };
     let http2 = |frames: &[Vec<u8>]| [PREFACE, &frames.concat()].concat();
     let settings = frame(4, 0, 0, 0, &[]);
+
     vec![
         ("nothing", Vec::new()),
         ("one byte", vec![0]),
@@ -67,6 +69,7 @@ fn send(address: SocketAddr, bytes: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(5)).unwrap();
     stream.set_write_timeout(Some(Duration::from_secs(2))).unwrap();
     stream.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
+
     // The server may close the connection before it has read everything.
     let _ = stream.write_all(bytes);
     let mut buffer = [0; 4_096];
@@ -80,6 +83,7 @@ fn invalid_input_on_the_peer_port_is_harmless() {
     if is_apache() {
         return;
     }
+
     let address = peer_address(&target.ensemble);
     let mut connections = Vec::new();
     for (what, bytes) in invalid_inputs() {
@@ -88,9 +92,11 @@ fn invalid_input_on_the_peer_port_is_harmless() {
         }
         target.check(what);
     }
+
     // 300 connections that send nothing.
     connections.extend((0..300).map(|_| TcpStream::connect(address).unwrap()));
     target.check_with_memory("invalid input on the peer port");
+
     drop(connections);
     target.check_with_memory("disconnects from the peer port");
     target.ensemble.wait_for_leader();
@@ -101,6 +107,7 @@ fn invalid_input_on_the_operator_ports_is_harmless() {
     if is_apache() {
         return;
     }
+
     let mut port_range = PortRange::reserve().unwrap();
     let [admin, metrics] =
         [(); 2].map(|()| SocketAddr::from((Ipv4Addr::LOCALHOST, port_range.take().unwrap())));
@@ -113,6 +120,7 @@ fn invalid_input_on_the_operator_ports_is_harmless() {
         .with_config_line("metricsProvider.httpHost=127.0.0.1")
         .with_config_line(&format!("metricsProvider.httpPort={}", metrics.port()));
     let mut target = Target::start(&options);
+
     for port in [admin, metrics] {
         for (what, bytes) in invalid_inputs() {
             for _ in 0..3 {
@@ -121,6 +129,7 @@ fn invalid_input_on_the_operator_ports_is_harmless() {
             target.check(what);
         }
         target.check_with_memory("invalid input on a port for operators");
+
         // The port still answers valid requests.
         let mut answer = String::new();
         let mut stream = TcpStream::connect(port).unwrap();

@@ -19,12 +19,14 @@ fn valid_requests() -> Vec<(&'static str, Op)> {
             out.text(id);
         }
     };
+
     let with_path = |opcode, rest: &dyn Fn(&mut BytesMut)| {
         Op::raw(opcode, |out| {
             out.text("/x");
             rest(out);
         })
     };
+
     let watched: &[&str] = &["/y", "/z"];
     let create = |opcode| {
         Op::raw(opcode, |out| {
@@ -34,6 +36,7 @@ fn valid_requests() -> Vec<(&'static str, Op)> {
             out.int(2);
         })
     };
+
     vec![
         ("create", create(1)),
         ("delete", with_path(2, &|out| out.int(7))),
@@ -99,6 +102,7 @@ fn connect_and_create(target: &Target) -> Connection {
 fn unknown_operation_has_no_effect() {
     let mut target = Target::standalone();
     let mut reader = connect_and_create(&target);
+
     let numbers =
         [0, -1, 10, 13, 23, 99, 108, 200, 1_000, -2, -9, -12, i32::MIN, i32::MAX, 500, 507, 71, 0x7275_6f6b];
     for opcode in numbers {
@@ -107,6 +111,7 @@ fn unknown_operation_has_no_effect() {
             assert_eq!(error_code(&reply), UNIMPLEMENTED, "operation {opcode}");
         }
     }
+
     assert_eq!(reader.call(&Op::get_data("/x", false)).data().0.unwrap().len(), 0);
     target.check("unknown operations");
 }
@@ -117,19 +122,23 @@ fn internal_zookeeper_operation_closes_the_connection() {
     if is_apache() {
         return; // ZooKeeper executes both for any client.
     }
+
     let create_session = Op::raw(-10, |out| out.int(30_000));
     let delete_container = Op::raw(20, |out| out.text("/x"));
     connect_and_create(&target);
+
     for op in [create_session, delete_container, Op::raw(-10, |_| {}), Op::raw(20, |_| {})] {
         let mut attacker = target.open_session();
         // Earlier requests are answered, later ones are ignored.
         attacker.send(&Op::set_data("/x", b"before", -1)).unwrap();
         let xid = attacker.send(&op).unwrap();
         attacker.send(&Op::create("/after", b"", PERSISTENT)).unwrap();
+
         assert_eq!(attacker.expect_reply().err, 0);
         let reply = attacker.expect_reply();
         assert_eq!((reply.xid, error_code(&reply)), (xid, UNIMPLEMENTED), "operation {}", op.opcode);
         attacker.expect_disconnect();
+
         let mut other = target.open_session();
         assert_eq!(other.call(&Op::exists("/x", false)).err, 0, "after operation {}", op.opcode);
         assert_eq!(other.call(&Op::exists("/after", false)).err, -101, "after operation {}", op.opcode);
@@ -141,12 +150,14 @@ fn internal_zookeeper_operation_closes_the_connection() {
 fn truncated_record_is_malformed_in_every_operation() {
     let mut target = Target::standalone();
     let mut attacker = connect_and_create(&target);
+
     for (name, complete) in valid_requests() {
         for length in 0..complete.body.len() {
             let what = format!("{name} truncated to {length} of {} bytes", complete.body.len());
             let truncated = Op { opcode: complete.opcode, body: complete.body.slice(..length) };
             assert_eq!(error_code(&reply_to(&mut attacker, &truncated, &what)), MALFORMED, "{what}");
         }
+
         let reply = reply_to(&mut attacker, &complete, name);
         assert_ne!(reply.err, MALFORMED, "{name}");
         target.check(name);
@@ -159,12 +170,14 @@ fn truncated_credentials_are_malformed() {
     if is_apache() {
         return; // ZooKeeper closes the connection without a reply.
     }
+
     let mut attacker = target.open_session();
     let complete = Op::auth("digest", b"user:password");
     for length in 0..complete.body.len() {
         let truncated = Op { opcode: complete.opcode, body: complete.body.slice(..length) };
         assert_eq!(error_code(&attacker.call(&truncated)), MALFORMED, "truncated to {length} bytes");
     }
+
     assert_eq!(attacker.call(&complete).err, 0);
     target.check("truncated credentials");
 }
@@ -173,6 +186,7 @@ fn truncated_credentials_are_malformed() {
 fn trailing_bytes_are_ignored() {
     let mut target = Target::standalone();
     let mut attacker = connect_and_create(&target);
+
     for (name, request) in valid_requests() {
         let expected = reply_to(&mut attacker, &request, name).err;
         for trailing in [&[0_u8][..], &[0xff; 3], &[0; 4], &[0xff; 4], &[0x7f; 1_000]] {
@@ -190,6 +204,7 @@ fn trailing_bytes_are_ignored() {
 fn invalid_counts_and_lengths_use_bounded_memory() {
     let mut target = Target::standalone();
     let mut attacker = connect_and_create(&target);
+
     for (name, valid) in valid_requests() {
         // Overwrite every four bytes of the record, so that each length and count is hit.
         for at in 0..valid.body.len().saturating_sub(3) {
@@ -212,6 +227,7 @@ fn invalid_counts_and_lengths_use_bounded_memory() {
 fn invalid_acl_count_is_rejected() {
     let mut target = Target::standalone();
     let mut attacker = connect_and_create(&target);
+
     // As in Java, a negative count means an empty list, which is no valid ACL.
     for (count, err) in [
         (-1, INVALID_ACL),
@@ -231,6 +247,7 @@ fn invalid_acl_count_is_rejected() {
         });
         assert_eq!(error_code(&attacker.call(&create)), err, "an ACL with count {count}");
     }
+
     target.check("ACLs with invalid counts");
 }
 
@@ -238,6 +255,7 @@ fn invalid_acl_count_is_rejected() {
 fn null_watch_list_is_malformed() {
     let mut target = Target::standalone();
     let mut attacker = connect_and_create(&target);
+
     for (opcode, lists) in [(101, 3), (105, 5)] {
         for null in 0..lists {
             let op = Op::raw(opcode, |out| {
@@ -248,12 +266,14 @@ fn null_watch_list_is_malformed() {
             });
             assert_eq!(error_code(&attacker.call(&op)), MALFORMED, "operation {opcode}, list {null}");
         }
+
         let empty = Op::raw(opcode, |out| {
             out.long(i64::MIN);
             (0..lists).for_each(|_| out.int(i32::MIN));
         });
         assert_eq!(error_code(&attacker.call(&empty)), 0, "operation {opcode} with lists of negative count");
     }
+
     target.check("null watch lists");
 }
 
@@ -261,9 +281,11 @@ fn null_watch_list_is_malformed() {
 fn unknown_watch_modes_and_znode_types_are_rejected() {
     let mut target = Target::standalone();
     let mut attacker = connect_and_create(&target);
+
     for number in [i32::MIN, -1, 2, 3, 256, i32::MAX] {
         assert_eq!(error_code(&attacker.call(&Op::add_watch("/x", number))), MALFORMED, "mode {number}");
     }
+
     for opcode in [17, 18] {
         for number in [i32::MIN, -1, 0, 6, 7, 256, i32::MAX] {
             let op = Op::raw(opcode, |out| {
@@ -273,12 +295,14 @@ fn unknown_watch_modes_and_znode_types_are_rejected() {
             assert_eq!(error_code(&attacker.call(&op)), MALFORMED, "operation {opcode}, type {number}");
         }
     }
+
     // An unknown znode type is a bad argument, but makes a whole multi malformed.
     for flags in [i32::MIN, -1, 7, 8, 256, i32::MAX] {
         let create = Op::create("/y", b"", flags);
         assert_eq!(error_code(&attacker.call(&create)), -8, "flags {flags}");
         assert_eq!(error_code(&attacker.call(&Op::multi(&[create]))), MALFORMED, "flags {flags} in a multi");
     }
+
     target.check("unknown modes and types");
 }
 
@@ -286,6 +310,7 @@ fn unknown_watch_modes_and_znode_types_are_rejected() {
 fn invalid_multis_are_malformed() {
     let mut target = Target::standalone();
     let mut attacker = connect_and_create(&target);
+
     let set = Op::set_data("/x", b"never", -1);
     let read = Op::get_data("/x", false);
     let raw = |opcode: i32, parts: &[&Op], has_end: bool| {
@@ -304,6 +329,7 @@ fn invalid_multis_are_malformed() {
         (0..10_000).for_each(|_| multi_header(out, 14, false));
         out.put_slice(&nested.body);
     });
+
     let rows = [
         ("a multi without an end", raw(14, &[&set], false)),
         ("a multiRead without an end", raw(22, &[&read], false)),
@@ -324,10 +350,12 @@ fn invalid_multis_are_malformed() {
         ("an unknown operation in a multi", raw(14, &[&set, &Op::raw(9_999, |_| {})], true)),
         ("an error in a multi", raw(14, &[&set, &Op::raw(-1, |out| out.int(-101))], true)),
     ];
+
     for (what, op) in rows {
         assert_eq!(error_code(&reply_to(&mut attacker, &op, what)), MALFORMED, "{what}");
         target.check(what);
     }
+
     // Only the `done` field marks the end.
     let early = Op::raw(14, |out| {
         multi_header(out, 5, true);
@@ -343,15 +371,18 @@ fn huge_multi_is_atomic() {
     if is_apache() {
         return; // ZooKeeper reads jute.maxbuffer only from a system property.
     }
+
     let count = harness::size(10_000, 100_000);
     let mut target = Target::start(&EnsembleOptions::members(1).with_config_line("jute.maxbuffer=16777216"));
     let mut attacker = connect_and_create(&target);
+
     let set = Op::raw(5, |out| {
         out.text("/x");
         out.buffer(Some(b"1"));
         out.int(-1);
     });
     let mut operations = vec![set; count];
+
     let reply = attacker.call(&Op::multi(&operations));
     assert_eq!((reply.err, reply.body.len()), (0, count * (9 + 68) + 9));
     assert_eq!(attacker.call(&Op::exists("/x", false)).stat().version, count as i32);
@@ -362,6 +393,7 @@ fn huge_multi_is_atomic() {
     let errors = attacker.call(&Op::multi(&operations)).multi_errors();
     assert_eq!((errors.len(), errors.iter().filter(|err| **err == 0).count()), (count, count - 1));
     assert_eq!(errors.last(), Some(&-103));
+
     // The first operation fails.
     operations.swap(0, count - 1);
     let errors = attacker.call(&Op::multi(&operations)).multi_errors();
@@ -372,6 +404,7 @@ fn huge_multi_is_atomic() {
         (0..count).map(|number| Op::create(&format!("/x/{number}"), b"", PERSISTENT)).collect();
     assert_eq!(attacker.call(&Op::multi(&creates)).err, 0);
     assert_eq!(attacker.call(&Op::exists("/x", false)).stat().num_children, count as i32);
+
     let deletes: Vec<Op> = (0..count).map(|number| Op::delete(&format!("/x/{number}"))).collect();
     assert_eq!(attacker.call(&Op::multi(&deletes)).multi_errors().len(), count);
     assert_eq!(attacker.call(&Op::exists("/x", false)).stat().num_children, 0);
@@ -382,11 +415,13 @@ fn huge_multi_is_atomic() {
 fn huge_acl_is_validated_quickly() {
     let mut target = Target::standalone();
     let mut attacker = connect_and_create(&target);
+
     // ZooKeeper compares each entry with all others, so it gets only a few thousand.
     let entries = if is_apache() { 2_000 } else { 30_000 };
     let create = |path: &str, scheme: &str, id: &dyn Fn(usize) -> String| {
         create_with_acl_entries(path, PERSISTENT, (0..entries).map(|entry| (31, scheme, id(entry))))
     };
+
     assert_eq!(attacker.call(&create("/same", "world", &|_| "anyone".into())).err, 0);
     assert_eq!(attacker.call(&create("/all", "digest", &|entry| format!("user{entry}:hash"))).err, 0);
     assert_eq!(
@@ -397,6 +432,7 @@ fn huge_acl_is_validated_quickly() {
         if entry == 1_999 { "bad".into() } else { format!("10.0.0.{}", entry % 256) }
     });
     assert_eq!(error_code(&attacker.call(&one_bad)), INVALID_ACL);
+
     let read = |path: &str| Op::raw(6, |out| out.text(path));
     // The ACL does not match this client, so it may not even read the ACL.
     assert_eq!(error_code(&attacker.call(&read("/all"))), -102);

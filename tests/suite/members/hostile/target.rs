@@ -39,9 +39,11 @@ impl Target {
     pub(crate) fn start(options: &EnsembleOptions) -> Self {
         let ensemble = Ensemble::start(options);
         let pid = ensemble.pid(1).unwrap();
+
         let (mut witness, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
         assert_eq!(witness.call(&Op::create("/witness", b"", PERSISTENT)).err, 0);
         assert_eq!(witness.call(&Op::add_watch("/witness", 1)).err, 0);
+
         let mut target = Self { ensemble, pid, initial_memory: 0, witness, witness_writes: 0 };
         target.check("before anything");
         target.initial_memory = target.resident_memory();
@@ -68,8 +70,8 @@ impl Target {
         stream
     }
 
-    /// Fails unless the member runs without a panic and the witness is served and receives only its
-    /// own event.
+    /// Asserts that the member still runs without a panic, and that the witness is served and
+    /// receives only its own event.
     #[track_caller]
     pub(crate) fn check(&mut self, after: &str) {
         assert_eq!(self.ensemble.pid(1), Some(self.pid), "after {after}");
@@ -80,16 +82,19 @@ impl Target {
         );
         let log = self.ensemble.log(1);
         assert!(!log.contains("panicked at"), "the member panicked after {after}: {log}");
+
         self.witness_writes += 1;
         let written = Op::set_data("/witness", self.witness_writes.to_string().as_bytes(), -1);
         self.witness
             .send(&written)
             .unwrap_or_else(|error| panic!("the witness lost its connection after {after}: {error}"));
+
         match self.witness.receive() {
             Ok(Packet::Event { kind: DATA_CHANGED, path, .. }) if path == "/witness" => {}
             other => panic!("after {after} the witness expected the event of its write, got {other:?}"),
         }
         assert_eq!(self.witness.expect_reply().err, 0, "after {after}");
+
         let pong = self.witness.call(&Op::ping());
         assert_eq!((pong.err, pong.body.len()), (0, 0), "after {after}");
     }
@@ -109,6 +114,7 @@ impl Target {
         if is_apache() {
             return;
         }
+
         let size = self.initial_memory;
         let within_limit = wait::within(Duration::from_secs(10), || {
             (self.resident_memory().saturating_sub(size) <= bytes).then_some(())

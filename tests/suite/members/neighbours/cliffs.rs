@@ -1,4 +1,4 @@
-//! Tests that a warning about a znode begins at 80 % of a limit, and ends with its cause.
+//! Tests that a warning about a znode appears at 80 % of a limit, and disappears with its cause.
 use harness::Op;
 use proto::request::ZnodeCounters;
 
@@ -9,18 +9,20 @@ fn value_list_and_counter_are_named_from_80_percent_and_also_after_a_restart() {
     let mut ensemble = start(1, "jute.maxbuffer=100000");
     let named = |ensemble: &_| {
         ["value of /value", "children of /list", "counter of /queue"]
-            .map(|it| status(ensemble, 1).contains(it))
+            .map(|warning| status(ensemble, 1).contains(warning))
     };
-    // With its length, each name takes 1,000 bytes.
+    // Including its length prefix, each name takes 1,000 bytes.
     let child = |number: usize| format!("/list/{number:0996}");
     let value = |bytes| Op::set_data("/value", &vec![7; bytes], -1);
     let counter =
         ZnodeCounters { path: "/queue".into(), sequence: 1_717_986_918, ..ZnodeCounters::default() };
+
+    // Stop one step below each threshold. A failed multi must not count.
     let mut client = ensemble.open(1);
     succeed(&mut client, ["/value", "/list", "/queue"].map(create));
     succeed(
         &mut client,
-        (0..79).map(|it| create(&child(it))).chain([value(79_999), Op::raise_counters(&counter)]),
+        (0..79).map(|number| create(&child(number))).chain([value(79_999), Op::raise_counters(&counter)]),
     );
     let last = [value(80_000), create(&child(79)), create("/queue/item")];
     client.call(&Op::multi(&[&last[..], &[Op::check("/", 9)]].concat()));
@@ -33,9 +35,12 @@ fn value_list_and_counter_are_named_from_80_percent_and_also_after_a_restart() {
     assert_eq!(named(&ensemble), [true; 3]);
 
     let mut client = ensemble.open(1);
-    succeed(&mut client, (80..110).map(|it| create(&child(it))).chain([Op::get_children("/list", false)]));
+    succeed(
+        &mut client,
+        (80..110).map(|number| create(&child(number))).chain([Op::get_children("/list", false)]),
+    );
     ensemble.wait_for_line(1, &["larger than jute.maxbuffer", "/list"]);
-    succeed(&mut client, (79..110).map(|it| Op::delete(&child(it))));
+    succeed(&mut client, (79..110).map(|number| Op::delete(&child(number))));
     succeed(&mut client, [value(79_999), Op::delete("/queue/item"), Op::delete("/queue"), create("/queue")]);
     assert_eq!(named(&ensemble), [false; 3]);
 }

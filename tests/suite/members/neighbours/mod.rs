@@ -1,4 +1,7 @@
-//! Tests that one bad client is contained and named. `make compare` measures the times.
+//! Tests that a noisy neighbour, a client that misbehaves, is contained and named.
+//!
+//! These tests check outcomes. `make compare` measures the latencies.
+
 mod cliffs;
 mod reserve;
 mod shares;

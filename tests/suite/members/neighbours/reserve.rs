@@ -1,4 +1,5 @@
-//! Tests that the client which fills the memory is stopped first.
+//! Tests that the client which fills the memory is stopped first, while others can use the memory
+//! reserve.
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use harness::{Connection, Ensemble, EnsembleOptions, Op};
 
 use super::{create, start, status, succeed};
 
-/// A writer's share is a 640th of this, and that of an address or a subtree a 40th.
+/// The memory limit. A writer's share of the reserve is 1/640 of it, and that of an address or a
+/// subtree is 1/40.
 const LIMIT_BYTES: usize = 8 << 20;
 
 fn open_from(ensemble: &Ensemble, id: usize, host: u8) -> Connection {
@@ -19,15 +21,15 @@ fn open_from(ensemble: &Ensemble, id: usize, host: u8) -> Connection {
     client
 }
 
-/// Creates ever smaller children until all are rejected. Returns their bytes of data.
+/// Creates ever smaller children until all are rejected. Returns the total size of their data.
 fn leak(client: &mut Connection, parent: &str) -> usize {
     let mut leaked = 0;
     for bytes in [50_000, 1_000, 0] {
         let burst = vec![Op::create(&format!("{parent}/"), &vec![7; bytes], SEQUENTIAL); 8];
         let is_stopped = (0..200).any(|_| {
             let replies = pipeline(client, &burst).unwrap();
-            leaked += bytes * replies.iter().filter(|it| it.err == 0).count();
-            replies.iter().all(|it| it.err == SYSTEM_ERROR)
+            leaked += bytes * replies.iter().filter(|reply| reply.err == 0).count();
+            replies.iter().all(|reply| reply.err == SYSTEM_ERROR)
         });
         assert!(is_stopped, "{parent}");
     }
@@ -50,16 +52,20 @@ fn others_take_locks_for_ever_and_the_leak_stays_stopped_in_a_new_session_and_un
     let mut ensemble = start_full(3);
     let leader = ensemble.wait_for_leader();
     let id = ensemble.follower();
-    // Together they are several shares, but each returns with its session.
+
+    // Together these locks take several shares, but each one is released with its session.
     for _ in 0..50 {
         succeed(&mut open_from(&ensemble, id, 3), [lock("/apps/good"), Op::close_session()]);
     }
+
     ensemble.kill(leader);
     ensemble.wait_for_leader();
+
     let mut leaky = open_from(&ensemble, id, 2);
     let mixed = pipeline(&mut leaky, &["/apps/leaky", "/other", "/apps/leaky", "/other"].map(lock)).unwrap();
-    assert_eq!(Vec::from_iter(mixed.iter().map(|it| it.err)), [SYSTEM_ERROR, 0, SYSTEM_ERROR, 0]);
+    assert_eq!(Vec::from_iter(mixed.iter().map(|reply| reply.err)), [SYSTEM_ERROR, 0, SYSTEM_ERROR, 0]);
     succeed(&mut open_from(&ensemble, id, 3), [lock("/apps/good"), Op::set_data("/apps/good", b"green", -1)]);
+
     let status = status(&ensemble, id);
     assert!(
         status.contains("/apps/leaky has grown most") && status.contains("quota set '/apps/leaky'"),
@@ -93,6 +99,7 @@ fn status_reports_no_rejections_once_the_leak_is_deleted() {
         leak(&mut client, "/apps/leaky");
         status(&ensemble, 1).contains("writes are rejected").then_some(())
     });
+
     let removed = harness::run_corral(&["rm", "-r", "/apps/leaky", "--server", &ensemble.connect_string()]);
     assert!(removed.status.success(), "{removed:?}");
     let status = status(&ensemble, 1);
@@ -112,6 +119,7 @@ fn second_leak_gets_one_share_and_a_whole_fleet_only_a_part_of_the_reserve() {
 fn bytes_that_one_client_adds_and_another_removes_return_to_the_first() {
     let ensemble = start_full(1);
     let [mut first, mut second] = [3, 4].map(|host| open_from(&ensemble, 1, host));
+
     for _ in 0..200 {
         // The first child makes its parent larger, and the deletion of the last one smaller.
         succeed(&mut first, [create("/apps/good/first")]);
@@ -119,6 +127,7 @@ fn bytes_that_one_client_adds_and_another_removes_return_to_the_first() {
         succeed(&mut first, [Op::delete("/apps/good/first")]);
         succeed(&mut second, [Op::delete("/apps/good/second")]);
     }
+
     for _ in 0..200 {
         succeed(&mut first, [Op::set_data("/apps/good", &[7; 500], -1)]);
         succeed(&mut second, [Op::set_data("/apps/good", b"", -1)]);

@@ -1,4 +1,4 @@
-//! Tests that each client gets its share beside slow, paused and heavy ones.
+//! Tests that each client gets its fair share next to slow, paused and heavy clients.
 
 use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +20,7 @@ fn slow_readers_of_large_values_delay_no_other_read_and_no_reconnect() {
     let ensemble = start(1, "corral.memoryMaxMiB=204");
     let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     let value = vec![7; VALUE_BYTES];
-    succeed(&mut client, (0..READERS).map(|it| Op::create(&format!("/{it}"), &value, PERSISTENT)));
+    succeed(&mut client, (0..READERS).map(|number| Op::create(&format!("/{number}"), &value, PERSISTENT)));
     succeed(&mut client, [Op::create("/config", &value[..100_000], PERSISTENT)]);
 
     let is_done = AtomicBool::new(false);
@@ -47,8 +47,9 @@ fn slow_readers_of_large_values_delay_no_other_read_and_no_reconnect() {
         succeed(&mut client, [Op::get_data("/0", false)]);
         ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", ..1 << 20);
 
-        // Now only the replies keep their values, and seventeen of them exhaust the pool.
-        succeed(&mut client, (0..READERS).map(|it| Op::set_data(&format!("/{it}"), &value, -1)));
+        // After these writes only the replies hold the old values, and seventeen of them exhaust
+        // the pool.
+        succeed(&mut client, (0..READERS).map(|number| Op::set_data(&format!("/{number}"), &value, -1)));
         succeed(&mut client, [Op::get_data("/config", false), Op::get_data("/0", false)]);
         let (mut returned, _) =
             Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, 0));
@@ -85,7 +86,7 @@ fn slow_uploads_delay_no_fast_one() {
         }
 
         ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", 31 << 20..);
-        assert_eq!(client.call(&write).stat().version, 1, "it has waited for a slow write");
+        assert_eq!(client.call(&write).stat().version, 1, "the fast write waited for a slow one");
         succeed(&mut client, [Op::multi(&vec![Op::set_data("/", b"", -1); 4_000])]);
     });
 }
@@ -108,6 +109,7 @@ fn clients_with_one_thread_read_and_write_many_large_values() {
             });
         }
     });
+
     wait::until("the memory was free again", || {
         (ensemble.metric(1, "corral_client_buffer_bytes") < 100_000).then_some(())
     });
@@ -129,7 +131,9 @@ fn cache_that_pauses_in_its_catch_up_leaves_others_their_pipelines() {
 
     let (mut cache, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, seen));
     cache.write(&encode_request(1, &Op::get_data("/", false)).repeat(1_000)).unwrap();
-    wait::until("its reads waited", || (ensemble.metric(1, "outstanding_requests") > 500).then_some(()));
+    wait::until("the cache's reads waited", || {
+        (ensemble.metric(1, "outstanding_requests") > 500).then_some(())
+    });
 
     let before = ensemble.metric(1, "cnt_fsynctime");
     pipeline(&mut writer, &vec![Op::set_data("/other", b"", -1); WRITES]).unwrap();

@@ -13,11 +13,11 @@ use super::super::chart::{RESTRICTED, SERVICE, command, pod, render, server_line
 use super::{CLIENT, kerberos_name, public_directory, publish, sasl_name, start_realm};
 use crate::prepared;
 
-/// Every secret of these values has the name `keys`.
+/// The base values of each release. All secrets are named `keys`.
 const VALUES: &str =
     "kerberos.keytabSecret=keys,kerberos.realm=CORRAL.TEST,auth.required=true,auth.superDigestSecret=keys";
 
-/// Does the kubelet's part for one release: it fills volumes and variables.
+/// Stands in for the kubelet: fills the volumes and environment variables of one release.
 struct Kubelet {
     chart: Value,
     config: TempDir,
@@ -30,12 +30,13 @@ impl Kubelet {
         let chart = render(&format!("{VALUES},{values}"));
         let config = public_directory();
         let volumes = list(&pod(&chart)["spec"]["volumes"]);
-        let projected = &volumes.iter().find(|it| it["name"] == "config").unwrap()["projected"];
+        let projected = &volumes.iter().find(|volume| volume["name"] == "config").unwrap()["projected"];
         for item in list(&projected["sources"][0]["downwardAPI"]["items"]) {
             let annotation = &pod(&chart)["metadata"]["annotations"][field_key(item)];
             publish(config.path(), text(&item["path"]), text(annotation));
         }
         publish(config.path(), "servers.cfg", server_lines(&chart));
+
         Self { chart, config, secret: public_directory(), network: Network::create() }
     }
 
@@ -43,12 +44,13 @@ impl Kubelet {
         publish(self.secret.path(), "keytab", fs::read(realm.file(keytab)).unwrap());
     }
 
-    /// The arguments of `docker run` for the container of a pod with this number.
+    /// The arguments of `docker run` for the container of the pod with this ordinal.
     fn arguments(&self, template: &Value, ordinal: &str) -> Vec<String> {
         let container = &template["spec"]["containers"][0];
         let mut arguments = Vec::from(RESTRICTED.map(str::to_owned));
         arguments.push(format!("--network={}", self.network.0));
-        for mount in list(&container["volumeMounts"]).iter().filter(|it| it["name"] != "data") {
+
+        for mount in list(&container["volumeMounts"]).iter().filter(|mount| mount["name"] != "data") {
             assert!(mount["subPath"].is_null(), "the kubelet would not renew {mount}");
             let directory = if mount["name"] == "config" { &self.config } else { &self.secret };
             arguments.push(format!(
@@ -57,6 +59,7 @@ impl Kubelet {
                 text(&mount["mountPath"])
             ));
         }
+
         let mut variables: Vec<(&str, String)> = Vec::new();
         for variable in list(&container["env"]) {
             let source = &variable["valueFrom"];
@@ -68,6 +71,7 @@ impl Kubelet {
             };
             variables.push((text(&variable["name"]), value));
         }
+
         arguments.extend(variables.iter().map(|(name, value)| format!("--env={name}={value}")));
         arguments.push(prepared("CORRAL_IMAGE"));
         arguments.extend(command(container).iter().map(|word| expand(word, &variables)));
@@ -85,6 +89,7 @@ impl Kubelet {
             Container::run(&Vec::from_iter(names.iter().chain(&arguments).map(String::as_str)))
         };
         let members = Vec::from_iter((0..server_lines(&self.chart).lines().count()).map(start));
+
         for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
             let probe = command(&pod(&self.chart)["spec"]["containers"][0][probe]["exec"]);
             members.iter().for_each(|member| member.wait_for(&probe));
@@ -92,8 +97,8 @@ impl Kubelet {
         members
     }
 
-    /// Runs the checks before an upgrade and before a rollback. Both must reject the release with
-    /// this reason, or pass without one.
+    /// Runs the jobs that precede an upgrade and a rollback. Both must reject the release with
+    /// `reason`, or pass if it is `None`.
     #[track_caller]
     fn expect_checks(&self, reason: Option<&str>) {
         for job in ["Job/zk-corral-check", "Job/zk-corral-recheck"] {
@@ -133,15 +138,18 @@ fn expand(value: &str, variables: &[(&str, String)]) -> String {
 
 #[test]
 fn each_pod_has_its_own_principal_and_takes_a_renewed_keytab() {
-    // Helm's `--set` takes away one of the backslashes.
+    // Helm's `--set` removes one of the backslashes.
     let rule = r"RULE:[2:$1.$0](app\\.CORRAL.*)s/\\..*/-mapped/";
     let kubelet = Kubelet::new(&format!(
         "kerberos.rules[0]={rule},kerberos.rules[1]=DEFAULT,\
          kerberos.removeHostFromPrincipal=true,kerberos.removeRealmFromPrincipal=true"
     ));
+
     let realm = start_realm();
-    let principals =
-        [0, 1, 2].map(|it| format!("zookeeper/zk-corral-client-{it}.test.svc.cluster.local@CORRAL.TEST"));
+    let principals = [0, 1, 2]
+        .map(|ordinal| format!("zookeeper/zk-corral-client-{ordinal}.test.svc.cluster.local@CORRAL.TEST"));
+
+    // The checks reject a keytab that lacks the principal of one pod.
     realm.add(&principals[0], "members.keytab");
     realm.add(&principals[1], "members.keytab");
     kubelet.set_keytab(&realm, "members.keytab");
@@ -168,6 +176,7 @@ fn shared_principal_works_beside_users_with_passwords() {
     let digest = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     let kerberos = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true \
                     keyTab=\"/kerberos/keytab\" principal=\"${principal}\";";
+
     publish(kubelet.secret.path(), "jaas.conf", format!("Server {{ {digest} user_bob=secret; }};"));
     kubelet.expect_checks(Some(kerberos));
 

@@ -1,4 +1,4 @@
-//! Logs in by Kerberos at the image, at the packages and at the pods of the chart.
+//! Tests Kerberos logins against the image, the packages and the pods of the chart.
 
 mod chart;
 
@@ -16,7 +16,7 @@ use crate::prepared;
 
 const CLIENT: &str = "app/host@CORRAL.TEST";
 
-/// Names the files of [`server_files`], at `/kerberos`.
+/// JVM flags that point to the files of [`server_files`], mounted at `/kerberos`.
 const FLAGS: &str =
     "-Djava.security.auth.login.config=/kerberos/jaas.conf -Djava.security.krb5.conf=/kerberos/krb5.conf";
 
@@ -28,14 +28,14 @@ fn start_realm() -> Realm {
     realm
 }
 
-/// The name that a member gives to [`CLIENT`], which asks for a ticket for `server_principal`.
+/// The name under which a member authenticates [`CLIENT`], with a ticket for `server_principal`.
 #[track_caller]
 fn kerberos_name(realm: &Realm, member: &Container, server_principal: &str) -> String {
     let flags = realm.jvm_flags("client.jaas", &realm.jaas_section("Client", CLIENT, "client.keytab"));
     sasl_name(member, &format!("{} -Dzookeeper.server.principal={server_principal}", flags.join(" ")))
 }
 
-/// The name that a member gives to `zkCli.sh` with these flags.
+/// The name under which a member authenticates `zkCli.sh` with these flags.
 #[track_caller]
 fn sasl_name(member: &Container, flags: &str) -> String {
     let mut zkcli = Command::new("/usr/share/zookeeper/bin/zkCli.sh");
@@ -52,12 +52,12 @@ fn public_directory() -> TempDir {
     directory
 }
 
-/// Replaces a file by another one, as the kubelet does.
+/// Replaces a file atomically, as the kubelet does.
 fn publish(directory: &Path, name: &str, content: impl AsRef<[u8]>) {
-    let draft = directory.join("draft");
-    fs::write(&draft, content).unwrap();
-    fs::set_permissions(&draft, Permissions::from_mode(0o644)).unwrap();
-    fs::rename(draft, directory.join(name)).unwrap();
+    let staging = directory.join("staging");
+    fs::write(&staging, content).unwrap();
+    fs::set_permissions(&staging, Permissions::from_mode(0o644)).unwrap();
+    fs::rename(staging, directory.join(name)).unwrap();
 }
 
 fn server_files(realm: &Realm) -> TempDir {
@@ -79,6 +79,7 @@ fn image_accepts_kerberos_with_the_variables_of_each_image() {
     let image = prepared("CORRAL_IMAGE");
     let files = server_files(&realm);
     let volume = format!("--volume={}:/kerberos:ro", files.path().display());
+
     let official = [
         format!("SERVER_JVMFLAGS={FLAGS}"),
         format!("ZOO_CFG_EXTRA=authProvider.1={PROVIDER} kerberos.removeHostFromPrincipal=true"),
@@ -94,12 +95,14 @@ fn image_accepts_kerberos_with_the_variables_of_each_image() {
         format!("ZOOKEEPER_AUTH_PROVIDER_SASL={PROVIDER}"),
         "ZOOKEEPER_KERBEROS_REMOVE_HOST_FROM_PRINCIPAL=true".to_owned(),
     ];
+
     for variables in [official, bitnami, confluent] {
         let mut options = vec!["--read-only", "--cap-drop=ALL", "--network", &network.0, &volume];
         options.extend(variables.iter().flat_map(|variable| ["--env", variable]));
         options.push(&image);
         let member = Container::run(&options);
         member.wait_for(&["corral", "health"]);
+
         assert_eq!(kerberos_name(&realm, &member, SERVER_PRINCIPAL), "app@CORRAL.TEST", "{variables:?}");
     }
 }
@@ -109,11 +112,13 @@ fn packages_accept_kerberos_in_the_sandbox_of_their_unit() {
     let realm = start_realm();
     let network = Network::create();
     let files = server_files(&realm);
+
     // The hosts download nothing, so they get MIT's libraries from the image.
     let image = Container::run(&["--network=none", &prepared("CORRAL_IMAGE")]);
     for library in image.shell("ls /usr/lib/*/libgssapi* /lib/*/libk* /lib/*/libcom_err*").lines() {
         docker(&["cp", &format!("{}:{library}", image.0), &files.path().display().to_string()]);
     }
+
     for install in [
         "dpkg --install /packages/corral_*-1_*.deb",
         "rpm --install --nodeps /packages/corral-[0-9]*-1.*.rpm",
@@ -125,6 +130,7 @@ fn packages_accept_kerberos_in_the_sandbox_of_their_unit() {
         host.shell(&format!(
             "{install}; sed -i /^clientPortAddress/d /etc/corral/zoo.cfg; systemctl start corral"
         ));
+
         // The host lacks the library, which only a member with Kerberos needs.
         host.wait_for(&["corral", "health"]);
         let refusal = host.shell(&format!(
