@@ -63,13 +63,13 @@ struct IdleSessionsState {
     expired: AtomicUsize,
     connections_lost: AtomicUsize,
     longest_disconnect: Mutex<Duration>,
-    /// Sessions whose task has panicked, as it does at a broken rule of the wire.
+    /// Sessions whose task has panicked, which happens when a member breaks a rule of the wire.
     panicked: AtomicUsize,
 }
 
 impl IdleSessions {
-    /// Opens the sessions without waiting for them. Each one begins with a member of `first` and
-    /// tries `members` in turn after a disconnect.
+    /// Opens the sessions without waiting for them. Each one first connects to a member of `first`
+    /// and tries `members` in turn after a disconnect.
     ///
     /// # Panics
     /// If the limit for open files is too low.
@@ -80,6 +80,7 @@ impl IdleSessions {
             limit > total as u64 + 500,
             "{total} sessions need more than the limit of {limit} open files"
         );
+
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
@@ -95,6 +96,7 @@ impl IdleSessions {
             longest_disconnect: Mutex::default(),
             panicked: AtomicUsize::new(0),
         });
+
         for number in 0..options.sessions {
             let first = first[number % first.len()];
             let session = IdleSession {
@@ -112,6 +114,7 @@ impl IdleSessions {
                 }
             });
         }
+
         Self { runtime: Some(runtime), shared }
     }
 
@@ -179,7 +182,7 @@ pub fn take_all_file_descriptors() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// One idle session. It is no [`Session`](crate::Session), because that would need a thread.
+/// One idle session. It is not a [`Session`](crate::Session), because that would need a thread.
 struct IdleSession {
     shared: Arc<IdleSessionsState>,
     number: usize,
@@ -195,6 +198,7 @@ impl IdleSession {
         let members = &shared.members;
         let mut address = first;
         let mut next_member = self.number % members.len();
+
         loop {
             let disconnected_at = Instant::now();
             let connected = loop {
@@ -210,14 +214,17 @@ impl IdleSession {
                 address = members[next_member];
                 sleep(RETRY_DELAY).await;
             };
+
             {
                 let mut longest = shared.longest_disconnect.lock().unwrap_or_else(PoisonError::into_inner);
                 *longest = disconnected_at.elapsed().max(*longest);
             }
+
             shared.connected.fetch_add(1, Ordering::SeqCst);
             let _broken = self.send_pings(connected).await;
             shared.connected.fetch_sub(1, Ordering::SeqCst);
             shared.connections_lost.fetch_add(1, Ordering::SeqCst);
+
             next_member = (next_member + 1) % members.len();
             address = members[next_member];
         }
@@ -230,6 +237,7 @@ impl IdleSession {
     ) -> io::Result<Result<FrameStream<TcpStream>, SessionLost>> {
         let shared = self.shared.clone();
         let _permit = shared.connect_permits.acquire().await.map_err(io::Error::other)?;
+
         // A frozen member accepts the connection and never answers.
         let deadline = Instant::now() + self.request.timeout() / 3;
         let stream = timeout_at(deadline, TcpStream::connect(address)).await??;
@@ -240,6 +248,7 @@ impl IdleSession {
         if let Err(lost) = self.request.accept(&response) {
             return Ok(Err(lost));
         }
+
         if let (false, Some(parent)) = (self.has_ephemeral, &shared.options.ephemerals_parent) {
             let create = Op::create(&format!("{parent}/e{}", self.number), b"", flags::EPHEMERAL);
             connection.write(&encode_request(1, &create)).await?;
@@ -254,6 +263,7 @@ impl IdleSession {
             }
             self.has_ephemeral = true;
         }
+
         if shared.options.watches > 0 {
             connection.write(&encode_request(SET_WATCHES_XID, &self.set_watches())).await?;
             match decode_packet(timeout_at(deadline, connection.read_frame()).await??)? {
@@ -261,6 +271,7 @@ impl IdleSession {
                 other => return Err(io::Error::other(format!("the watches were not set: {other:?}"))),
             }
         }
+
         Ok(Ok(connection))
     }
 
@@ -281,6 +292,7 @@ impl IdleSession {
         // Spread the pings of all sessions over time.
         let mut next = Instant::now() + interval.mul_f64(fastrand::f64());
         let mut last_message_at = Instant::now();
+
         loop {
             tokio::select! {
                 frame = connection.read_frame() => {

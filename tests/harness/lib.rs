@@ -6,28 +6,29 @@
 //! [`load_check::check_load`] compares these records with the final state of each member.
 //!
 //! With `CORRAL_TEST_SERVER=apache` in the environment, the ensembles run Apache ZooKeeper from
-//! Debian's package, and with `apache-3.9` a later release. This shows the behaviour to expect.
+//! Debian's package, and with `apache-3.9` a later release. That shows which behaviour to expect.
 //!
 //! # False alarms
 //!
-//! These situations look like faults of the server, and are not:
+//! These situations look like faults of the server, but are not:
 //!
-//! * **Unanswered requests.** Their outcome must come from the observer's log. Conclusions from
-//!   later replies can be wrong when no leader lives for long.
-//! * **Stalls of the machine.** A pause of a second causes an election, so a test that needs its
-//!   leader to stay uses `with_slow_elections`. A session that must live needs a timeout well above
-//!   3 s. The timeouts of `wait` do not count a stall, and `make test-stalled` causes some.
-//!   Promises about time belong in the simulation.
-//! * **Fast machines.** A load that must make writes slow may do so only beside other tests. Run
-//!   such a test alone too, with `CORRAL_BIN` set to the result of `make build`.
+//! * **Unanswered requests.** Their outcome must come from the reference observer's log. Inferring
+//!   it from later replies can go wrong when no leader lasts long.
+//! * **Stalls of the machine.** A pause of a second causes an election, so a test that needs a
+//!   stable leader uses `with_slow_elections`. A session that must survive needs a timeout well
+//!   above 3 s. The timeouts of `wait` exclude stalls, and `make test-stalled` causes some.
+//!   Guarantees about timing belong in the simulation.
+//! * **Fast machines.** A load that is meant to slow writes down may do so only while other tests
+//!   are running. Run such a test alone too, with `CORRAL_BIN` set to the result of `make build`.
 //! * **Stalls of a shared disk.** When no member has finished an fsync for `syncLimit`, all members
 //!   disconnect their clients. So members keep their files in `/dev/shm` if it has 4 GiB free,
 //!   except in tests of disks and in benchmarks.
-//! * **New ensembles.** A member that is stopped within the first moments has no vote after its
-//!   restart until it has reached all others. `Ensemble::start` waits for that. After
-//!   `Ensemble::prepare`, call `wait_until_recovered`.
-//! * **Records follow replies.** A member counts and logs after it has answered. So wait for a
-//!   metric, a line or a verdict. `tidy` refuses an assertion that reads one only once.
+//! * **New ensembles.** A member that is stopped right after its first start cannot vote after its
+//!   restart until it has reached all the others. `Ensemble::start` waits until that risk is over.
+//!   After `Ensemble::prepare`, call `wait_until_recovered`.
+//! * **Records follow replies.** A member updates its metrics and logs after it has replied. So
+//!   wait for a metric, a log line or a verdict. `tidy` rejects an assertion that reads one only
+//!   once.
 //! * **Session expiry.** Sessions do not age without a leader. So a test that waits for
 //!   expiries starts to wait again when the leader changes.
 //! * **Digests at the same zxid** can differ, because entries without a zxid advance the replicated

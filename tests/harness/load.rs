@@ -1,4 +1,7 @@
-//! A load of many sessions that write continuously and record every reply.
+//! Runs many sessions that write continuously and record every reply.
+//!
+//! A test runs a [`Load`] while it injects faults. Afterwards it pauses the load, and
+//! [`check_load`](crate::load_check::check_load) compares the records with each member's tree.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -21,12 +24,12 @@ pub const SHARED: &str = "/load/shared";
 /// Session timeout, longer than any injected fault.
 const TIMEOUT_MS: i32 = 20_000;
 
-/// The writes that a session makes at full speed beyond those that a test has waited for. So the
-/// fault that follows meets writes in flight.
+/// How many more writes a session makes at full speed after those that a test has waited for. This
+/// ensures that the next fault hits writes in flight.
 const FURTHER_WRITES: u64 = 15;
 
-/// Its pause between two steps afterwards. A load at full speed would starve the members of other
-/// tests, and cause elections there.
+/// A session's pause between two steps after that. A load at full speed would starve the members of
+/// other tests, and cause elections there.
 const STEP_PAUSE: Duration = Duration::from_millis(400);
 
 /// The writes of one session, as far as the client knows their outcome.
@@ -60,7 +63,7 @@ pub struct WriteRecord {
 pub struct WriteCount {
     /// Acknowledged writes.
     pub acknowledged: i32,
-    /// Writes without a reply. Each may have been executed or not.
+    /// Writes without a reply. Each may or may not have been executed.
     pub unknown: i32,
     /// Version after the last acknowledged write.
     pub version: i32,
@@ -135,12 +138,14 @@ impl Load {
                 let offset = number % members.len().max(1);
                 members.rotate_left(offset);
                 let session = Session::open(&members, TIMEOUT_MS).expect("open a session of the load");
+
                 let shared = Arc::new(WorkerState::default());
                 {
                     let mut record = shared.record.lock().unwrap_or_else(PoisonError::into_inner);
                     record.number = number;
                     record.session = session.id();
                 }
+
                 let writer = LoadWriter { session, shared: Arc::clone(&shared), number, step: 0 };
                 let control = Arc::clone(&control);
                 let thread = std::thread::spawn(move || writer.run(&control));
@@ -163,6 +168,7 @@ impl Load {
     pub fn wait_for_progress(&self, more: u64) {
         let count = |worker: &Worker| worker.shared.acknowledged.load(Ordering::SeqCst);
         self.hurry(more);
+
         for worker in &self.workers {
             let condition = format!("a session had {more} more acknowledged writes");
             wait::until(&condition, || {
@@ -174,11 +180,11 @@ impl Load {
             });
         }
 
-        // The quickest sessions may rest already.
+        // Wake the fastest sessions, which may already have slowed down.
         self.hurry(0);
     }
 
-    /// Lets each session make this many writes at full speed, and [`FURTHER_WRITES`].
+    /// Lets each session make this many writes at full speed, plus [`FURTHER_WRITES`].
     fn hurry(&self, writes: u64) {
         for Worker { thread, shared } in &self.workers {
             shared.awaited.store(shared.acknowledged.load(Ordering::SeqCst) + writes, Ordering::SeqCst);
@@ -197,6 +203,7 @@ impl Load {
             worker.shared.is_idle.store(false, Ordering::SeqCst);
         }
         self.control.pause.store(true, Ordering::SeqCst);
+
         for worker in &self.workers {
             wait::until("all sessions of the load were connected and idle", || {
                 let ended = worker.shared.has_ended.load(Ordering::SeqCst);
@@ -246,6 +253,7 @@ impl LoadWriter {
                 if control.pause.load(Ordering::SeqCst) { self.ping_while_paused() } else { self.write() };
             self.update_record(|record, session| record.connections_lost = session.connections_lost);
         }
+
         if let Err(reason) = result {
             self.update_record(|record, _| {
                 record.violations.push(format!("the session was lost: {reason:?}"));
@@ -253,6 +261,7 @@ impl LoadWriter {
         } else {
             let _closed = self.session.call(&Op::close_session());
         }
+
         self.shared.has_ended.store(true, Ordering::SeqCst);
     }
 
@@ -278,9 +287,11 @@ impl LoadWriter {
         let root = session_root(self.number);
         self.write_named(format!("{root}/n{}", self.step), flags::PERSISTENT)?;
         self.write_sequential(&format!("{root}/q-"))?;
+
         if self.step % 16 == 1 {
             self.write_named(format!("{root}/e{}", self.step), flags::EPHEMERAL)?;
         }
+
         self.increment_counter(&format!("{root}/counter"), |record| &mut record.counter_writes)?;
         self.increment_counter(SHARED, |record| &mut record.shared_writes)?;
         self.read_own_write(&format!("{root}/counter"))

@@ -20,6 +20,7 @@ pub fn check_load(members: &[SocketAddr], records: &[WriteRecord]) -> usize {
             TreeSnapshot::read(*member, ROOT).unwrap_or_else(|error| panic!("read {member}: {error}"))
         })
         .collect();
+
     let mut violations = Vec::new();
     for (member, tree) in members.iter().zip(&trees) {
         violations.extend(
@@ -30,6 +31,7 @@ pub fn check_load(members: &[SocketAddr], records: &[WriteRecord]) -> usize {
             differences.into_iter().map(|line| format!("{member} differs from {}: {line}", members[0])),
         );
     }
+
     let count = violations.len();
     violations.truncate(40);
     assert!(violations.is_empty(), "{count} violations. The first are:\n{}", violations.join("\n"));
@@ -45,6 +47,7 @@ pub fn find_violations(records: &[WriteRecord], tree: &TreeSnapshot) -> Vec<Stri
         check_sequential(record, tree, &mut violations);
         check_counter(&format!("{}/counter", record.root()), record.counter_writes, tree, &mut violations);
     }
+
     let shared =
         records.iter().map(|record| record.shared_writes).fold(WriteCount::default(), |sum, count| {
             WriteCount {
@@ -65,11 +68,13 @@ fn check_named(record: &WriteRecord, tree: &TreeSnapshot, violations: &mut Vec<S
             }
             continue;
         };
+
         let owner = if record.ephemeral.contains(path) { record.session } else { 0 };
         if znode.stat.ephemeral_owner != owner {
             violations
                 .push(format!("{path} has owner {:#x}, expected {owner:#x}", znode.stat.ephemeral_owner));
         }
+
         let step = path.rsplit(['n', 'e']).next().and_then(|digits| digits.parse().ok()).unwrap_or_default();
         if tree.text(path) != Some(znode_data(record.number, step)) {
             violations.push(format!("{path} contains {:?}", tree.text(path)));
@@ -84,6 +89,7 @@ fn check_sequential(record: &WriteRecord, tree: &TreeSnapshot, violations: &mut 
                 .push(format!("{path} was acknowledged with {value} and contains {:?}", tree.text(path)));
         }
     }
+
     // Conversely, each existing znode was written once, by a write that was acknowledged or has an
     // unknown outcome.
     let prefix = format!("{}/q-", record.root());
@@ -91,6 +97,7 @@ fn check_sequential(record: &WriteRecord, tree: &TreeSnapshot, violations: &mut 
     for path in tree.0.keys().filter(|path| path.starts_with(&prefix)) {
         found.entry(tree.text(path).unwrap_or_default()).or_default().push(path);
     }
+
     for (value, paths) in found {
         if paths.len() > 1 {
             violations.push(format!("{value} was written once and exists as {paths:?}"));
@@ -108,6 +115,7 @@ fn check_counter(path: &str, count: WriteCount, tree: &TreeSnapshot, violations:
         violations.push(format!("{path} is missing"));
         return;
     };
+
     let version = znode.stat.version;
     if version < count.acknowledged || version > count.acknowledged + count.unknown {
         violations.push(format!(
@@ -161,6 +169,7 @@ mod tests {
     fn check(damage: impl FnOnce(&mut TreeSnapshot), expected: &str) {
         let mut tree = example_tree();
         damage(&mut tree);
+
         let violations = find_violations(&[example_record()], &tree);
         assert!(
             violations.iter().any(|line| line.contains(expected)),
@@ -172,6 +181,7 @@ mod tests {
     fn correct_tree_has_no_violations() {
         let mut tree = example_tree();
         assert_eq!(find_violations(&[example_record()], &tree), Vec::<String>::new());
+
         put(&mut tree, "/load/s0/n2", "s0-2", 0, 0);
         put(&mut tree, "/load/s0/q-0000000002", "s0-2", 0, 0);
         put(&mut tree, "/load/s0/counter", "s0-3", 3, 0);

@@ -20,7 +20,7 @@ const PORTS: u16 = 10;
 /// The running command. It is stopped on drop.
 #[derive(Debug)]
 pub struct LocalEnsemble {
-    /// The working directory, which has `corral-data`.
+    /// The working directory, which contains `corral-data`.
     pub directory: TempDir,
     first_port: u16,
     process: Child,
@@ -29,7 +29,7 @@ pub struct LocalEnsemble {
 impl LocalEnsemble {
     /// Starts three members with the ports of [`reserve_ports`], and waits for a leader.
     pub fn start(first_port: u16) -> Self {
-        let directory = tempfile::tempdir().expect("create a folder");
+        let directory = tempfile::tempdir().expect("create a directory");
         let output = File::create(directory.path().join("output")).expect("create a file");
 
         let mut command = corral_command(&["ensemble"]);
@@ -56,15 +56,15 @@ impl LocalEnsemble {
         })
     }
 
-    /// Presses Ctrl-C, and waits for the end.
+    /// Presses Ctrl-C, and waits until the command has exited.
     pub fn stop(&mut self) -> ExitStatus {
         self.stop_by(Signal::INT)
     }
 
-    /// Ends the command by this signal.
+    /// Ends the command with this signal.
     ///
     /// # Panics
-    /// If its end cannot be awaited.
+    /// If waiting for the process fails.
     pub fn stop_by(&mut self, signal: Signal) -> ExitStatus {
         if matches!(self.process.try_wait(), Ok(None)) {
             send_signal(&self.process, signal);
@@ -79,11 +79,12 @@ impl Drop for LocalEnsemble {
     }
 }
 
-/// Reserves enough ports in a row, and returns the first.
+/// Reserves enough consecutive ports, and returns the first.
 pub fn reserve_ports() -> (u16, PortRange) {
     let mut range = PortRange::reserve().expect("reserve ports");
     let mut first = 0;
     let mut count = 0;
+
     while count < PORTS {
         let port = range.take().expect("a free port");
         // They come in descending order.

@@ -30,6 +30,7 @@ static int find(const char *name, char answer[ANSWER_BYTES]) {
   const char *path = getenv("CORRAL_NAMES");
   FILE *table = path == NULL ? NULL : fopen(path, "re");
   if (table == NULL) return 0;
+
   char host[256];
   int found = 0;
   while (!found && fscanf(table, "%255s %63s", host, answer) == 2) found = strcmp(host, name) == 0;
@@ -41,6 +42,7 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
                 struct addrinfo **result) {
   lookup real = (lookup)dlsym(RTLD_NEXT, "getaddrinfo");
   if (!is_replaced(name)) return real(name, service, hints, result);
+
   for (int step = 0; step < HANG_STEPS; step++) {
     char answer[ANSWER_BYTES];
     if (!find(name, answer)) return EAI_NONAME;

@@ -1,4 +1,4 @@
-//! Options of a test ensemble.
+//! Defines the options of a test ensemble: its size, its timers, and the faults that it allows.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -31,8 +31,9 @@ pub struct EnsembleOptions {
     pub observers: usize,
     /// `tickTime` in milliseconds.
     pub tick_ms: u64,
-    /// Whether the members send half of the usual heartbeats. Most of a test's CPU time would
-    /// go to idle members, so `make test` asks for that and for a long tick. Later gates do not.
+    /// Whether the members send heartbeats half as often as usual. Otherwise most of a test's CPU
+    /// time goes to idle members, so `make test` enables this, along with a long tick. The later
+    /// gates do not.
     pub has_slow_timers: bool,
     /// Additional lines for the `zoo.cfg` of every member.
     pub config_lines: Vec<String>,
@@ -44,14 +45,14 @@ pub struct EnsembleOptions {
     /// `SERVER_JVMFLAGS`.
     pub jvm_flags: Vec<String>,
     /// Whether the members' files are on a disk. By default they are in memory, because a killed
-    /// process loses nothing that it has written, synced or not.
+    /// process loses nothing that it has written, fsynced or not.
     pub on_disk: bool,
     /// Whether there is an additional observer that keeps the complete log. No fault is injected
     /// into it, and [`ids`](crate::Ensemble::ids) does not contain it.
     pub has_reference_observer: bool,
     /// Whether [disk faults](crate::Ensemble::set_disk_fault) can be injected.
     pub has_disk_faults: bool,
-    /// Delay that is added to each disk sync from the first start on.
+    /// Delay that is added to each fsync from the first start on.
     pub sync_delay: Duration,
     /// Whether each member has an [`AdminServer`](crate::Ensemble::admin_address).
     pub has_admin_server: bool,
@@ -122,7 +123,7 @@ impl EnsembleOptions {
         self
     }
 
-    /// Delays each disk sync.
+    /// Delays each fsync.
     #[must_use]
     pub fn with_sync_delay(mut self, delay: Duration) -> Self {
         self.sync_delay = delay;
@@ -168,7 +169,7 @@ impl EnsembleOptions {
 
     /// Parent directory for the members' files.
     pub(crate) fn parent_directory(&self) -> PathBuf {
-        let has_space = statvfs(MEMORY).is_ok_and(|it| it.f_bavail * it.f_frsize >= FREE_MEMORY_MIN);
+        let has_space = statvfs(MEMORY).is_ok_and(|stats| stats.f_bavail * stats.f_frsize >= FREE_MEMORY_MIN);
         if has_space && !self.on_disk { MEMORY.into() } else { scratch_directory() }
     }
 }

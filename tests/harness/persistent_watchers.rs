@@ -1,8 +1,9 @@
 //! Runs thousands of clients with a recursive watch on one thread, and counts their events.
 //!
-//! Each client reads all that arrives, pings after a third of its timeout, and gives up a member
-//! that is silent for two thirds, as Java's does. It does not reconnect. A member may send a
-//! billion events, so they are counted in place, without the [wire checker](crate::wire).
+//! Like the Java client, each client reads everything that arrives, pings after a third of its
+//! timeout, and gives up on a member that is silent for two thirds. It does not reconnect. A member
+//! may send a billion events, so they are counted in place, without the
+//! [wire checker](crate::wire).
 
 use std::cell::RefCell;
 use std::io::{self, ErrorKind};
@@ -25,7 +26,7 @@ const RECURSIVE: i32 = 1;
 /// The xid of a watch event.
 const EVENT_XID: i32 = -1;
 
-/// Sessions that are opened side by side.
+/// The number of sessions that are opened concurrently.
 const OPENING_THREADS: usize = 32;
 
 thread_local! {
@@ -52,11 +53,11 @@ struct Progress {
 /// What all clients have seen.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WatchersReport {
-    /// Their events together.
+    /// The total number of events.
     pub events: u64,
-    /// Those that have received exactly the expected events.
+    /// The clients that have received exactly the expected events.
     pub complete: usize,
-    /// Those that have lost their connection, or given it up.
+    /// The clients that have lost their connection or given up on it.
     pub disconnected: usize,
     /// The longest time between two pings of a client. It shows whether the clients were too slow.
     pub longest_ping_gap: Duration,
@@ -85,11 +86,13 @@ impl PersistentWatchers {
                 lock(&progress).is_disconnected = true;
             });
         };
+
         std::thread::scope(|scope| {
             for first in 0..OPENING_THREADS {
                 scope.spawn(move || (first..count).step_by(OPENING_THREADS).for_each(open));
             }
         });
+
         Self { _runtime: runtime, clients }
     }
 
@@ -102,8 +105,8 @@ impl PersistentWatchers {
         for client in &self.clients {
             let progress = *lock(client);
             report.events += progress.events;
-            report.complete +=
-                usize::from((progress.events, progress.digest) == (expected.len() as u64, digest));
+            let is_complete = (progress.events, progress.digest) == (expected.len() as u64, digest);
+            report.complete += usize::from(is_complete);
             report.disconnected += usize::from(progress.is_disconnected);
             report.longest_ping_gap = report.longest_ping_gap.max(progress.longest_ping_gap);
         }
@@ -115,7 +118,8 @@ fn lock(progress: &Mutex<Progress>) -> MutexGuard<'_, Progress> {
     progress.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Squared, so that a lost event and a repeated one hardly ever cancel out.
+/// Hashes a path. The hash is squared, so that a lost event and a repeated one hardly ever cancel
+/// out.
 fn path_digest(path: &[u8]) -> u64 {
     let last = u64::from_le_bytes(*path.last_chunk().expect("a path of eight bytes"));
     let mixed = last.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(32);

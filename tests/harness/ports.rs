@@ -14,8 +14,8 @@ const FIRST: u16 = 12_000;
 const PORTS_IN_RANGE: u16 = 32;
 const RANGES: u16 = 600;
 
-/// A reserved range of ports. An abstract socket with its name keeps other tests away. Unlike a
-/// locked file, it leaves nothing behind that belongs to one user.
+/// A reserved range of ports. An abstract Unix socket named after the range locks out other tests.
+/// Unlike a locked file, it leaves nothing behind that belongs to one user.
 #[derive(Debug)]
 pub struct PortRange {
     free: Vec<u16>,
@@ -32,6 +32,7 @@ impl PortRange {
         for range in (0..RANGES).map(|offset| (start + offset) % RANGES) {
             let name = SocketAddr::from_abstract_name(format!("corral-test-ports-{range}"))?;
             let Ok(lock) = UnixDatagram::bind_addr(&name) else { continue };
+
             let first = FIRST + range * PORTS_IN_RANGE;
             let free: Vec<u16> = (first..first + PORTS_IN_RANGE).filter(|port| is_free(*port)).collect();
             if free.len() > usize::from(PORTS_IN_RANGE) / 2 {

@@ -11,6 +11,7 @@ use crate::{build_once, scratch_directory};
 pub(crate) fn compile_library(name: &str) -> Result<PathBuf> {
     let source = crate::tests_directory().join("harness").join(name);
     let library = scratch_directory().join(name).with_extension("so");
+
     let mut compile = Command::new("cc");
     compile.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(&source).arg("-ldl");
     build_once(&library, &[source], &mut [&mut compile])?;

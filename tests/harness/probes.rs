@@ -20,6 +20,7 @@ pub fn accepts_sessions(address: SocketAddr) -> bool {
     let Ok((mut connection, response)) = Connection::try_connect(address, &request, TIMEOUT) else {
         return false;
     };
+
     response.session != 0
         && connection.send(&Op::close_session()).is_ok()
         && connection.receive_within(TIMEOUT).is_ok()
@@ -33,6 +34,7 @@ pub fn four_letter(address: SocketAddr, word: &str) -> Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, REPLY_TIMEOUT).context("connect")?;
     stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
     stream.write_all(word.as_bytes()).context("send the word")?;
+
     let mut answer = String::new();
     stream.read_to_string(&mut answer).context("read the answer")?;
     if answer.is_empty() {

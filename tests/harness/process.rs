@@ -1,4 +1,6 @@
-//! Reads what the kernel reports about a process. Each function returns `None` after its end.
+//! Reads what the kernel reports about a process in `/proc`.
+//!
+//! Each function returns `None` if the process has exited.
 
 use std::fs;
 use std::time::Duration;
@@ -17,7 +19,7 @@ pub struct Thread {
     pub cpu_time: Duration,
 }
 
-/// A number with a name, such as `VmRSS` in the file `status`.
+/// A named number, such as `VmRSS` in the file `status`.
 pub fn figure(pid: u32, file: &str, key: &str) -> Option<u64> {
     let text = read(pid, file)?;
     let value = text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':'))?;
@@ -33,11 +35,13 @@ pub fn cpu_times(pid: u32) -> Option<[Duration; 2]> {
 pub fn threads(pid: u32) -> Option<Vec<Thread>> {
     let entries = fs::read_dir(format!("/proc/{pid}/task")).ok()?;
     let ids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+
     let thread = |id| {
         let name = read(pid, &format!("task/{id}/comm"))?.trim().to_owned();
         let nanos = read(pid, &format!("task/{id}/schedstat"))?.split(' ').next()?.parse().ok()?;
         Some(Thread { id, name, cpu_time: Duration::from_nanos(nanos) })
     };
+
     Some(ids.filter_map(thread).collect())
 }
 

@@ -18,7 +18,7 @@ pub fn corral_command(arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs a [`corral_command`] to its end.
+/// Runs a [`corral_command`] to completion.
 pub fn run_corral(arguments: &[&str]) -> Output {
     corral_command(arguments).output().expect("run corral")
 }

@@ -1,4 +1,4 @@
-//! Runs MIT's KDC on loopback, and writes the files with which servers and clients use it.
+//! Runs an MIT Kerberos KDC on loopback, and writes the files that servers and clients need.
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpStream};
@@ -51,10 +51,12 @@ impl Realm {
         let port = ports.take().expect("a port for the KDC");
         let directory = tempfile::Builder::new().prefix("realm-").tempdir_in(scratch_directory());
         let mut realm =
-            Self { name, kdc: None, directory: directory.expect("a folder for the KDC"), _ports: ports };
+            Self { name, kdc: None, directory: directory.expect("a directory for the KDC"), _ports: ports };
+
         for file in ["krb5.conf", "kdc.conf"] {
             realm.write(file, &configuration(name, realm.directory.path(), port));
         }
+
         for side in [name, FOREIGN_REALM, FAR_REALM] {
             run(realm.command("/usr/sbin/kdb5_util").args(["-r", side, "create", "-s", "-P", "master"]));
         }
@@ -63,12 +65,14 @@ impl Realm {
                 realm.admin(side, &["addprinc", "-pw", "trust", &format!("krbtgt/{to}@{from}")]);
             }
         }
+
         let mut kdc = realm.command("/usr/sbin/krb5kdc");
         kdc.envs(["KRB5_CONFIG", "KRB5_KDC_PROFILE"].map(|variable| (variable, realm.file("kdc.conf"))));
         kdc.args(["-n", "-r", name, "-r", FOREIGN_REALM, "-r", FAR_REALM])
             .stdin(Stdio::null())
             .stderr(Stdio::null());
         let kdc = realm.kdc.insert(kdc.spawn().expect("start krb5kdc"));
+
         wait::until("the KDC listened", || {
             assert!(matches!(kdc.try_wait(), Ok(None)), "the KDC has exited");
             TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()
@@ -83,7 +87,7 @@ impl Realm {
 
     /// Writes a file into the realm's directory, and returns its path.
     pub fn write(&self, name: &str, text: &str) -> PathBuf {
-        fs::write(self.file(name), text).expect("the realm's folder is writable");
+        fs::write(self.file(name), text).expect("the realm's directory is writable");
         self.file(name)
     }
 
@@ -148,7 +152,7 @@ impl Realm {
         ]
     }
 
-    /// Makes the members accept Kerberos logins as [`SERVER_PRINCIPAL`], by `server.jaas`.
+    /// Makes the members accept Kerberos logins as [`SERVER_PRINCIPAL`], using `server.jaas`.
     pub fn secure(&self, options: EnsembleOptions) -> EnsembleOptions {
         self.secure_with(
             options,
@@ -157,7 +161,7 @@ impl Realm {
         )
     }
 
-    /// Makes the members accept SASL logins by a JAAS file with these sections.
+    /// Makes the members accept SASL logins using a JAAS file with these sections.
     pub fn secure_with(
         &self,
         mut options: EnsembleOptions,

@@ -2,7 +2,7 @@
 //!
 //! A blocked relay holds data back and delivers it later. Neither end notices, as with a network
 //! that drops all packets for a while. A disconnected relay loses the data in flight, and both ends
-//! notice at once. A delayed relay delivers everything later, and as fast as it arrives.
+//! notice at once. A delayed relay adds latency, but does not limit the throughput.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -11,8 +11,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Pieces of data that a relay holds for each direction of a connection. The sender waits when
-/// there are more.
+/// The most chunks of data that a relay holds for each direction of a connection. The sender waits
+/// when there are more.
 const PIECES_MAX: usize = 4_096;
 
 /// Accepts connections and forwards data in both directions until it is dropped.
@@ -43,7 +43,7 @@ struct LinkState {
     is_backward_blocked: bool,
     is_disconnected: bool,
     is_closed: bool,
-    /// A connection stalls at the first piece from the dialling member that is larger.
+    /// A connection stalls at the first larger chunk from the dialling member.
     forward_bytes_max: Option<usize>,
     /// Time that data takes in each direction.
     delay: Duration,
@@ -65,6 +65,7 @@ impl Relay {
         // an outgoing connection.
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let address = listener.local_addr()?;
+
         let link = Arc::<Link>::default();
         let shared = link.clone();
         thread::spawn(move || {
@@ -77,6 +78,7 @@ impl Relay {
                 thread::spawn(move || link.connect(&stream, target));
             }
         });
+
         Ok(Self { address, link })
     }
 
@@ -87,7 +89,10 @@ impl Relay {
 
     /// Blocks both directions.
     pub fn block(&self) {
-        self.link.update(|state| (state.is_forward_blocked, state.is_backward_blocked) = (true, true));
+        self.link.update(|state| {
+            state.is_forward_blocked = true;
+            state.is_backward_blocked = true;
+        });
     }
 
     /// Blocks one direction; data in the other direction is still delivered. New connections wait
@@ -150,8 +155,9 @@ impl Relay {
     /// Delivers the data that was held back, and accepts connections again.
     pub fn restore(&self) {
         self.link.update(|state| {
-            (state.is_forward_blocked, state.is_backward_blocked, state.is_disconnected) =
-                (false, false, false);
+            state.is_forward_blocked = false;
+            state.is_backward_blocked = false;
+            state.is_disconnected = false;
             state.forward_bytes_max = None;
         });
     }
@@ -182,6 +188,7 @@ impl Link {
         if !self.wait_until(|state| !state.is_forward_blocked && !state.is_backward_blocked) {
             return;
         }
+
         let Ok(server) = TcpStream::connect(target) else { return };
         let ends = || {
             for end in [client, &server] {
@@ -190,6 +197,7 @@ impl Link {
             io::Result::Ok((client.try_clone()?, server.try_clone()?))
         };
         let (Ok((client_copy, server_copy)), Ok((client_end, server_end))) = (ends(), ends()) else { return };
+
         {
             let mut state = self.lock();
             if state.is_disconnected || state.is_closed {
@@ -197,6 +205,7 @@ impl Link {
             }
             state.sockets.extend([client_end, server_end]);
         }
+
         let link = self.clone();
         let back = thread::spawn(move || link.copy(&server_copy, &client_copy, Direction::Backward));
         self.copy(client, &server, Direction::Forward);
@@ -218,7 +227,7 @@ impl Link {
         });
     }
 
-    /// Queues data until the sender ends, which an empty piece reports, or the connection fails.
+    /// Queues data until the sender ends, which an empty chunk reports, or the connection fails.
     fn receive(&self, mut from: &TcpStream, pieces: &SyncSender<(Instant, Vec<u8>)>) {
         let mut chunk = [0; 64 << 10];
         loop {
@@ -238,7 +247,7 @@ impl Link {
         }
     }
 
-    /// Delivers each piece when it is due and the direction is open. Returns whether the sender has
+    /// Delivers each chunk when it is due and the direction is open. Returns whether the sender has
     /// ended; otherwise the connection has failed.
     fn deliver(
         &self,
@@ -250,12 +259,14 @@ impl Link {
             Direction::Forward => !state.is_forward_blocked,
             Direction::Backward => !state.is_backward_blocked,
         };
+
         for (due, piece) in pieces {
             thread::sleep(due.saturating_duration_since(Instant::now()));
             let bandwidth = self.lock().bandwidth;
             thread::sleep(
-                bandwidth.map_or(Duration::ZERO, |it| Duration::from_secs(piece.len() as u64) / it),
+                bandwidth.map_or(Duration::ZERO, |rate| Duration::from_secs(piece.len() as u64) / rate),
             );
+
             let fits = |state: &LinkState| {
                 direction == Direction::Backward
                     || state.forward_bytes_max.is_none_or(|max| piece.len() <= max)
@@ -263,6 +274,7 @@ impl Link {
             if !self.wait_until(|state| is_open(state) && fits(state)) {
                 return false;
             }
+
             if piece.is_empty() {
                 let _closed = to.shutdown(Shutdown::Write);
                 return true;
@@ -271,6 +283,7 @@ impl Link {
                 return false;
             }
         }
+
         // A blocked receiver must not notice a failed connection either.
         self.wait_until(is_open);
         false
@@ -313,6 +326,7 @@ mod tests {
         let mut client = TcpStream::connect(relay.address()).unwrap();
         let (mut server, _) = listener.accept().unwrap();
         let mut byte = [0];
+
         client.write_all(b"a").unwrap();
         server.read_exact(&mut byte).unwrap();
         assert_eq!(byte, *b"a");
@@ -356,6 +370,7 @@ mod tests {
             late.read(&mut byte).map_or(true, |count| count == 0),
             "a disconnected relay refuses connections"
         );
+
         relay.restore();
         client = TcpStream::connect(relay.address()).unwrap();
         (server, _) = listener.accept().unwrap();
@@ -377,6 +392,7 @@ mod tests {
         drop(relay);
         assert!(client.write_all(b"d").is_err() || client.read(&mut byte).map_or(true, |count| count == 0));
     }
+
     #[test]
     fn delayed_relay_delivers_data_later_and_not_more_slowly() {
         const ROUND_TRIP: Duration = Duration::from_millis(200);
@@ -386,6 +402,7 @@ mod tests {
         relay.set_round_trip(ROUND_TRIP);
         let mut client = TcpStream::connect(relay.address()).unwrap();
         let (mut server, _) = listener.accept().unwrap();
+
         let begun = Instant::now();
         let echo = thread::spawn(move || {
             let mut byte = [0];
@@ -394,11 +411,13 @@ mod tests {
                 server.write_all(&byte).unwrap();
             }
         });
+
         for _ in 0..PIECES {
             client.write_all(b"a").unwrap();
             thread::sleep(Duration::from_millis(1));
         }
         client.read_exact(&mut [0; PIECES as usize]).unwrap();
+
         let took = begun.elapsed();
         assert!(took >= ROUND_TRIP, "{took:?}");
         assert!(took < ROUND_TRIP * PIECES / 2, "the pieces were delivered one after the other: {took:?}");

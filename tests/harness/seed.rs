@@ -3,8 +3,8 @@
 use std::process::Command;
 
 /// Returns `CORRAL_SEED`, or a seed that is derived from the commit, or 0 without git. So each
-/// commit tries other choices, and a second run repeats them. The seed is printed, so that the
-/// output of a failed test has it.
+/// commit tries different choices, and a second run repeats them. The seed is printed, so that the
+/// output of a failed test includes it.
 ///
 /// # Panics
 /// If `CORRAL_SEED` is not a number.

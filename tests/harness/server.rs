@@ -65,17 +65,18 @@ impl ServerKind {
     /// If its jars are missing and cannot be downloaded, and for Corral.
     pub fn zookeeper_command(self, zoo_cfg: &Path, flags: &[String]) -> Result<Command> {
         let (class_path, package) = match self {
-            Self::Corral => bail!("Corral is no version of ZooKeeper"),
+            Self::Corral => bail!("Corral is not a version of ZooKeeper"),
             Self::Apache => {
                 ensure!(Path::new(ZOOKEEPER_JAR).exists(), "no {ZOOKEEPER_JAR}: `apt-get install zookeeper`");
                 (format!("/etc/zookeeper/conf:{ZOOKEEPER_JAR}"), "")
             }
             Self::Apache39 => (format!("{}:{ADMIN_JARS}", java_class_path()?), ""),
-            // The classes have other names there, so the jars of 3.9 only add the log.
+            // The old classes are shaded, so the jars of 3.9 only add the logging library.
             Self::OldApache(version) => {
                 (format!("{}:{}", jars_of(version)?, java_class_path()?), SHADED_PREFIX)
             }
         };
+
         let mut command = java_command(&class_path);
         // Without a configuration file, log4j logs errors only.
         command.args(["-Dorg.apache.logging.log4j.level=INFO", "-Dzookeeper.jmx.log4j.disable=true"]);
@@ -107,6 +108,7 @@ impl ServerKind {
             }
             _ => self.zookeeper_command(zoo_cfg, flags)?,
         };
+
         if !preload.is_empty() {
             let libraries: Vec<_> = preload.iter().map(|library| library.display().to_string()).collect();
             command.env("LD_PRELOAD", libraries.join(":"));
@@ -114,6 +116,7 @@ impl ServerKind {
             command.env("CORRAL_CLOCK_SHIFT", clock::shift_path(zoo_cfg));
             command.env("CORRAL_NAMES", names::table_path(zoo_cfg));
         }
+
         let stderr = log.try_clone().context("duplicate the handle of the member's log")?;
         command.stdin(Stdio::null()).stdout(log).stderr(stderr);
         command.spawn().with_context(|| format!("start {:?}", command.get_program()))
@@ -152,6 +155,7 @@ pub fn jars_of(version: &str) -> Result<String> {
         .output()
         .context("run downloads/jars.sh")?;
     ensure!(output.status.success(), "external/downloads/jars.sh: {}", output.status);
+
     let directory =
         String::from_utf8(output.stdout).context("read the directory that downloads/jars.sh prints")?;
     Ok(format!("{}/*", directory.trim_end()))
@@ -193,23 +197,26 @@ fn find_or_build_corral() -> Result<PathBuf> {
         ensure!(named.is_file(), "CORRAL_BIN is {}, which does not exist", named.display());
         return Ok(named);
     }
+
     let (directory, profile) = build_directory()?;
     let binary = directory.join("corral");
     if let Some(cargo) = std::env::var_os("CARGO") {
         let mut build = Command::new(cargo);
         // Build scripts run again if they see the variables that Cargo has set for this test.
         for (name, _) in std::env::vars_os() {
-            if name
+            let is_set_by_cargo = name
                 .to_str()
-                .is_some_and(|it| it.starts_with("CARGO_PKG_") || it.starts_with("CARGO_MANIFEST_"))
-            {
+                .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"));
+            if is_set_by_cargo {
                 build.env_remove(name);
             }
         }
+
         // Only the development build is shared with the tests, and so has their features.
         if profile != "dev" {
             build.args(["--package", "corral"]);
         }
+
         let status = build
             .args(["build", "--quiet", "--bins", "--profile", &profile, "--target-dir"])
             .arg(directory.parent().unwrap_or(&directory))
@@ -221,6 +228,7 @@ fn find_or_build_corral() -> Result<PathBuf> {
             "cannot build the server under test: run `cargo build --bin corral` to see the errors"
         );
     }
+
     if !binary.is_file() {
         bail!("no server to test at {}: run `cargo build`, or set CORRAL_BIN", binary.display());
     }
@@ -236,6 +244,7 @@ pub fn build_directory() -> Result<(PathBuf, String)> {
     // The test is at target/<directory>/deps/<test>, or target/<directory>/<program>.
     let parent = test.parent().context("the test executable has no parent directory")?;
     let directory = if parent.ends_with("deps") { parent.parent().unwrap_or(parent) } else { parent };
+
     let name = directory
         .file_name()
         .and_then(|name| name.to_str())

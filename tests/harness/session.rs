@@ -1,4 +1,4 @@
-//! The reconnecting client of all tests: a session that moves to another member after a disconnect.
+//! Provides the client for most tests: a session that moves to another member after a disconnect.
 //!
 //! Most tests use [`Session::open`] and [`Session::call`], which reconnects when it must. Clients
 //! that record every message take the steps themselves: [`Session::connect`], [`Session::send`],
@@ -139,6 +139,7 @@ impl Session {
         if !self.is_connected() {
             self.connect()?;
         }
+
         match self.try_call(op) {
             Ok(reply) => Ok(CallOutcome::Reply(reply)),
             Err(_) => {
@@ -160,8 +161,8 @@ impl Session {
         }
     }
 
-    /// Sends connect requests until a member answers, and returns when the last one began. An
-    /// earlier connection stays open until then.
+    /// Sends connect requests until a member answers, and returns the time at which the last one
+    /// was sent. An earlier connection stays open until then.
     ///
     /// # Errors
     /// If the session cannot continue.
@@ -169,6 +170,7 @@ impl Session {
         let attempt = || Some((Instant::now(), self.try_connect().ok()?));
         let (began, (connection, response)) =
             wait::within(wait::TIMEOUT, attempt).ok_or(SessionLost::Unreachable)?;
+
         self.request.accept(&response)?;
         self.connection = Some(connection);
         Ok(began)
@@ -208,12 +210,14 @@ impl Session {
     /// If there is no connection, or it is broken.
     pub fn receive_until(&mut self, end: Instant) -> io::Result<Option<Packet>> {
         let connection = self.connection.as_mut().ok_or(ErrorKind::NotConnected)?;
-        // Read once also after `end`, because this process may have been the one that was stalled.
+
+        // Read once even after `end`, because this process may have been the one that was stalled.
         let remaining = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         let packet = match connection.receive_within(remaining) {
             Err(error) if error.kind() == ErrorKind::TimedOut => return Ok(None),
             result => result?,
         };
+
         if let Packet::Reply(reply) = &packet
             && (reply.xid != PING_XID || !self.options.ignores_ping_zxid)
         {
@@ -238,7 +242,7 @@ impl Session {
         loop {
             let end = Instant::now() + self.silence_limit();
             if let Packet::Reply(reply) = self.receive_until(end)?.ok_or(ErrorKind::TimedOut)? {
-                assert_eq!(reply.xid, xid, "replies must have the order of the requests");
+                assert_eq!(reply.xid, xid, "replies must be in the order of the requests");
                 return Ok(reply);
             }
         }
@@ -251,6 +255,7 @@ impl Session {
             pending.send(&self.request)?;
             return pending.response(timeout);
         }
+
         let member = match self.options.member_choice {
             MemberChoice::InTurn => self.member.map_or(0, |last| (last + 1) % self.members.len()),
             MemberChoice::Random => self.rng.usize(..self.members.len()),
@@ -262,7 +267,7 @@ impl Session {
 }
 
 impl ConnectRequest {
-    /// Takes the response to this request, so that the request resumes the session from now on.
+    /// Applies the response to this request, so that the request resumes the session from now on.
     pub(crate) fn accept(&mut self, response: &ConnectResponse) -> Result<(), SessionLost> {
         if response.session == 0 {
             return Err(SessionLost::Expired);
@@ -270,6 +275,7 @@ impl ConnectRequest {
         if self.session != 0 && response.session != self.session {
             return Err(SessionLost::OtherSession(response.session));
         }
+
         *self = Self::resume(response, self.last_zxid);
         Ok(())
     }

@@ -1,7 +1,8 @@
 //! Sends signals to child processes, and waits until SIGSTOP has taken effect.
 //!
-//! Linux gives SIGSTOP to one thread, which stops the others when it gets a CPU. On a busy machine
-//! they go on for milliseconds after `kill` has returned, long enough to answer requests.
+//! Linux delivers SIGSTOP to one thread, which stops the others when it gets a CPU. On a busy
+//! machine they keep running for milliseconds after `kill` has returned, long enough to answer
+//! requests.
 
 use std::process::Child;
 use std::time::{Duration, Instant};
@@ -12,7 +13,7 @@ use crate::wait;
 
 const POLL_INTERVAL: Duration = Duration::from_micros(200);
 
-/// Sends a signal to `child`. With SIGSTOP it returns when no thread of the child runs any more.
+/// Sends a signal to `child`. With SIGSTOP it returns once all threads of the child have stopped.
 ///
 /// # Panics
 /// If it does not stop, or its exit status was already taken.
@@ -22,6 +23,7 @@ pub fn send_signal(child: &Child, signal: Signal) {
     if signal != Signal::STOP {
         return kill_process(pid, signal).expect("signal a child");
     }
+
     let options =
         WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     let deadline = Instant::now() + wait::TIMEOUT;

@@ -1,4 +1,4 @@
-//! Chooses between the two sizes of a test.
+//! Chooses between the small and the full size of a test.
 
 /// Returns the smallest size that can break a promise. With `CORRAL_FULL_SIZE`, which the later
 /// gates set, it returns the size that the promise has in production.

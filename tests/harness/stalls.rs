@@ -1,14 +1,15 @@
-//! Measures how long the machine has stood still, so that tests can tell a stall from a fault.
+//! Measures stalls of the whole machine, so that tests can tell a stall from a fault.
 
 use std::sync::{Mutex, Once, PoisonError};
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// A shorter delay is no stall: it ends none of the time limits of a member or a command.
+/// A shorter delay does not count as a stall, because it exceeds no timeout of a member or a
+/// command.
 const STALL_MIN: Duration = Duration::from_millis(500);
 
-/// The election after a stall is over by then, also with slow disks.
+/// How long the election after a stall may take, even with slow disks.
 const RECOVERY_TIME: Duration = Duration::from_secs(5);
 
 /// `None` until the measurement has begun.
@@ -46,6 +47,7 @@ fn measure() -> Stalls {
         total: Duration::ZERO,
         last_ended_at: None,
     });
+
     let late = (now - stalls.measured_at).saturating_sub(INTERVAL);
     stalls.measured_at = now;
     stalls.longest = stalls.longest.max(late);
@@ -53,6 +55,7 @@ fn measure() -> Stalls {
         stalls.total += late;
         stalls.last_ended_at = Some(now);
     }
+
     *stalls
 }
 

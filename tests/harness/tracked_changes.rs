@@ -27,6 +27,7 @@ impl TrackedChanges {
     pub fn prepare(members: &[SocketAddr]) -> Self {
         let seed = fastrand::u64(..);
         eprintln!("seed of the changes: {seed:#x}");
+
         let mut session = Session::open(members, 40_000).expect("the ensemble serves the writer");
         assert_eq!(
             session
@@ -35,6 +36,7 @@ impl TrackedChanges {
                 .err,
             0
         );
+
         let (requests, counts) = channel();
         let (done_sender, done) = channel();
         let thread = std::thread::spawn(move || {
@@ -49,6 +51,7 @@ impl TrackedChanges {
             }
             writer.changes
         });
+
         Self { requests, done, thread }
     }
 
@@ -107,6 +110,7 @@ impl Writer {
         if !self.znodes.contains_key(&parent) {
             return self.create(&parent);
         }
+
         match (self.znodes.contains_key(&path), self.rng.usize(..5)) {
             (false, 0) => {
                 self.create(&path);
@@ -162,6 +166,7 @@ impl Writer {
             if let CallOutcome::Reply(reply) = &outcome {
                 assert_eq!(reply.err, 0, "no other client writes to {path}");
             }
+
             let after = self.read_version(path);
             if after != before {
                 match after {

@@ -39,6 +39,7 @@ impl TreeSnapshot {
         if response.session == 0 {
             return Err(io::Error::other("the member rejected a new session"));
         }
+
         let _synced = pipeline(&mut connection, &[Op::sync(root)])?;
         let mut tree = Self::default();
         let mut level = vec![root.to_owned()];
@@ -48,6 +49,7 @@ impl TreeSnapshot {
                 .flat_map(|path| [Op::get_data(path, false), Op::get_children(path, false)])
                 .collect();
             let replies = pipeline(&mut connection, &requests)?;
+
             let mut next = Vec::new();
             for (path, pair) in level.into_iter().zip(replies.chunks_exact(2)) {
                 // Skip znodes that are deleted while the tree is read.
@@ -61,6 +63,7 @@ impl TreeSnapshot {
             }
             level = next;
         }
+
         let _closed = pipeline(&mut connection, &[Op::close_session()])?;
         Ok(tree)
     }
@@ -71,7 +74,7 @@ impl TreeSnapshot {
         Some(String::from_utf8_lossy(data).into_owned())
     }
 
-    /// Describes the differences of `other` to this tree, one line each.
+    /// Describes how `other` differs from this tree, one line each.
     pub fn differences(&self, other: &Self) -> Vec<String> {
         let missing = self.0.keys().filter(|path| !other.0.contains_key(*path));
         let extra = other.0.keys().filter(|path| !self.0.contains_key(*path));
@@ -79,6 +82,7 @@ impl TreeSnapshot {
             .0
             .iter()
             .filter(|(path, znode)| other.0.get(*path).is_some_and(|other_znode| other_znode != *znode));
+
         missing
             .map(|path| format!("{path} is missing"))
             .chain(extra.map(|path| format!("{path} should not exist")))

@@ -39,6 +39,7 @@ pub fn within<T>(timeout: Duration, mut probe: impl FnMut() -> Option<T>) -> Opt
     let began_at = Instant::now();
     let end = began_at + timeout;
     let stalled_before = stalls::total();
+
     loop {
         let probed_at = Instant::now();
         if let Some(value) = probe() {

@@ -49,6 +49,7 @@ impl Watcher {
         let mut session = Session::open(members, timeout_ms).expect("open the session of a watcher");
         let reply = session.call_until_answered(&Watch::Recursive.set_request(path)).expect("set a watch");
         assert_eq!(reply.err, 0, "set a watch on {path}");
+
         let shared = Arc::new(WatcherState::default());
         let task = WatcherTask { shared: shared.clone(), session, path: path.to_owned(), behavior };
         Self { shared, thread: Some(std::thread::spawn(move || task.run())) }
@@ -88,6 +89,7 @@ impl WatcherTask {
             assert_ne!(error.kind(), ErrorKind::InvalidData, "{error}");
             self.session.disconnect();
             self.session.connect().expect("reconnect the session of a watcher");
+
             let watches = [(Watch::Recursive, self.path.as_str())];
             if let Some(op) = self.behavior.request(self.session.last_zxid(), watches) {
                 // If the connection is broken, receiving fails too.
@@ -100,11 +102,13 @@ impl WatcherTask {
     fn receive_events(&mut self) -> io::Result<()> {
         let mut last_message_at = Instant::now();
         let mut next_ping_at = Instant::now();
+
         while !self.shared.stop.load(Ordering::SeqCst) {
             if Instant::now() >= next_ping_at {
                 self.session.send(&Op::ping())?;
                 next_ping_at = Instant::now() + self.session.timeout() / 3;
             }
+
             match self.session.receive_until(Instant::now() + STOP_DELAY_MAX)? {
                 Some(Packet::Reply(reply)) => assert_eq!(reply.err, 0, "{reply:?}"),
                 Some(Packet::Event { zxid, kind, path }) => {

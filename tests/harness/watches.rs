@@ -1,5 +1,7 @@
-//! Describes watches as a client library does: the requests that set, remove and resend them, and
-//! the events that fire them.
+//! Models watches as a client library does.
+//!
+//! This covers the requests that set, remove and resend each kind of watch, and the events that
+//! fire it.
 
 use proto::EventKind;
 
@@ -99,8 +101,8 @@ impl ReconnectBehavior {
     /// All behaviours.
     pub const ALL: [Self; 3] = [Self::SetWatches2, Self::SetWatches, Self::Nothing];
 
-    /// The request that resends these watches. Like libraries, it is `None` if all its lists would
-    /// be empty.
+    /// The request that resends these watches. As in libraries, there is none if all its lists
+    /// would be empty.
     pub fn request<'a>(
         self,
         last_zxid: i64,
@@ -110,9 +112,11 @@ impl ReconnectBehavior {
         for (watch, path) in watches {
             lists[watch as usize].push(path);
         }
+
         let all = lists.each_ref().map(Vec::as_slice);
         let [one_shot @ .., _, _] = all;
         let has_paths = |lists: &[&[&str]]| lists.iter().any(|list| !list.is_empty());
+
         match self {
             Self::SetWatches2 => has_paths(&all).then(|| Op::set_watches2(last_zxid, all)),
             Self::SetWatches => has_paths(&one_shot).then(|| Op::set_watches(last_zxid, one_shot)),

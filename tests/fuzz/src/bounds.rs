@@ -1,4 +1,5 @@
 //! Checks how much memory a decoder allocates.
+
 use allocation_counter::measure;
 
 /// Bytes that a decoder may allocate for each byte of its input. The smallest list element takes

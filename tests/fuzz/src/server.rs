@@ -1,4 +1,5 @@
 //! Fuzzes the decoders of log entries and configuration files.
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;

@@ -1,4 +1,5 @@
 //! Fuzzes the decoders of the client protocol.
+
 use bytes::{Bytes, BytesMut};
 use proto::jute::{connect, frame, request};
 use proto::request::{Dialect, Write};

@@ -1,4 +1,5 @@
 //! Fuzzes the decoders of ZooKeeper's files and packets, and converts what they accept.
+
 use machine::{FeatureLevel, Machine};
 use proto::Zxid;
 use zookeeper_data::convert::Requirements;

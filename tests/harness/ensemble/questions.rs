@@ -1,4 +1,5 @@
 //! Queries a member as an operator does, through the AdminServer and the commands that explain.
+
 use serde_json::Value;
 
 use super::Ensemble;

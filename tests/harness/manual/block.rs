@@ -3,7 +3,7 @@
 /// A fenced code block.
 #[derive(Clone, Debug)]
 pub struct Block {
-    /// The last heading of the second level above the block.
+    /// The last second-level heading above the block.
     pub section: String,
     /// The line of the opening fence, counted from 1.
     pub line: usize,

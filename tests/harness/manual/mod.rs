@@ -10,7 +10,7 @@
 //! asks for, gives them to a [`Shell`], and checks their effect on the members.
 //!
 //! A block that no test runs gives the reason after its language: `sh not-run="needs a registry"`.
-//! The suite `tidy` refuses a block that has neither a test nor a reason.
+//! The suite `tidy` rejects a block that has neither a test nor a reason.
 
 mod block;
 mod output;
@@ -21,7 +21,7 @@ pub use shell::{Finished, Shell};
 
 use crate::containers::root;
 
-/// All code blocks of a page, whose path begins at the top of the repository.
+/// All code blocks of a page, whose path is relative to the root of the repository.
 #[track_caller]
 pub fn blocks(page: &str) -> Vec<Block> {
     parse(&std::fs::read_to_string(root().join(page)).expect("the page exists"))
@@ -30,7 +30,7 @@ pub fn blocks(page: &str) -> Vec<Block> {
 /// The shell blocks of a page that a test must run.
 ///
 /// # Panics
-/// If their number is not `N`, so that a new block cannot stay without a test.
+/// If their number is not `N`, so that a new block cannot go untested.
 #[track_caller]
 pub fn runnable_blocks<const N: usize>(page: &str) -> [Block; N] {
     let runnable: Vec<Block> = blocks(page).into_iter().filter(Block::is_runnable).collect();

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 
 /// Whether the lines of the page were printed, in their order.
 ///
-/// A busy machine causes further lines, and `corral status` then rightly says that writes are slow.
+/// Extra lines are ignored. A busy machine causes some, and `corral status` then correctly reports
+/// that writes are slow.
 pub(super) fn is_printed(shown: &str, printed: &str) -> bool {
     let printed = printed
         .replace("Needs attention: writes are slow. All members are healthy, and", "Healthy:")
@@ -51,7 +52,8 @@ fn is_triple(word: &str, separator: char) -> bool {
 
 /// Whether the word is a zxid, a session id, a cluster id or a digest.
 fn is_id(word: &str) -> bool {
-    word.starts_with("0x") || word.len() == 16 && word.chars().all(|digit| digit.is_ascii_hexdigit())
+    let is_bare_hex = word.len() == 16 && word.chars().all(|digit| digit.is_ascii_hexdigit());
+    word.starts_with("0x") || is_bare_hex
 }
 
 #[cfg(test)]

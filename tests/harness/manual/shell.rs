@@ -39,7 +39,7 @@ pub struct Finished {
 impl Shell {
     /// Opens a shell in a new directory. Its `corral` finds the `zoo.cfg` of this member.
     pub fn on_member(ensemble: &Ensemble, id: usize) -> Self {
-        let directory = tempfile::tempdir().expect("create a folder");
+        let directory = tempfile::tempdir().expect("create a directory");
         let terminal = || {
             File::options()
                 .append(true)
@@ -87,13 +87,13 @@ impl Shell {
             return self.succeed(&step.command);
         }
 
-        // A job in the background prints after the prompt.
+        // A background job prints after the prompt.
         self.execute(&step.command);
         self.wait_until_shown(step, || self.terminal())
     }
 
     /// Repeats each command of a transcript until it prints what the page shows. This is for
-    /// questions, because members record an event after they have answered their clients.
+    /// diagnostic commands, because members record an event after they have answered their clients.
     pub fn ask(&self, block: &Block) {
         for step in block.steps() {
             self.wait_until_shown(&step, || self.execute(&step.command).printed);
@@ -108,14 +108,14 @@ impl Shell {
         finished.printed
     }
 
-    /// Types a command, and waits for its end.
+    /// Types a command, and waits until it has finished.
     pub fn execute(&self, command: &str) -> Finished {
         let mut command = command.to_owned();
         for (on_page, in_test) in &self.replacements {
             command = command.replace(on_page, in_test);
         }
 
-        // Without an input of its own, the command could read the line that prints the prompt.
+        // The command's input is `/dev/null`, or it could consume the line that prints the prompt.
         fs::write(self.directory().join(TERMINAL), "").expect("clear the terminal");
         let mut keyboard = self.process.stdin.as_ref().expect("the shell has an input");
         writeln!(keyboard, "{{ {command}\n}} </dev/null\necho \"{PROMPT}$?\"").expect("the shell runs");

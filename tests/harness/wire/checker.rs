@@ -1,4 +1,4 @@
-//! Compares each packet of a server with the requests that are open on its connection.
+//! Checks each packet from a server against the outstanding requests on its connection.
 
 use std::collections::{HashSet, VecDeque};
 use std::fmt;
@@ -72,7 +72,7 @@ const CREATE_SESSION: i32 = -10;
 /// Follows one connection from its first byte. It does no I/O, and accepts ZooKeeper too.
 #[derive(Debug, Default)]
 pub struct WireChecker {
-    /// The beginning of a request that is not sent completely.
+    /// The beginning of a request that has not been sent completely.
     partial_request: BytesMut,
     has_connect_request: bool,
     has_connect_response: bool,
@@ -87,7 +87,8 @@ pub struct WireChecker {
     highest_zxid: i64,
     /// The paths in all of the client's lists of watches.
     listed_paths: HashSet<Text>,
-    /// Whether the last reply, pings aside, has answered a login, or a list ahead of its events.
+    /// Whether the last reply, not counting pings, was for a login or was an early reply to a watch
+    /// list. Missed events may follow such a reply.
     may_precede_missed_events: bool,
 }
 
@@ -190,7 +191,7 @@ impl WireChecker {
             return Err(WireViolation::UnsolicitedReply { xid });
         };
 
-        // Corral answers a ping ahead of its turn, and ZooKeeper a login.
+        // Corral may answer a ping early, and ZooKeeper may answer a login early.
         let may_overtake = matches!(request.kind, RequestKind::Ping | RequestKind::Login) && zxid == 0;
         if xid != oldest && !may_overtake {
             return Err(WireViolation::ReplyOutOfOrder { xid, oldest });
@@ -217,7 +218,8 @@ impl WireChecker {
         self.check_zxid(zxid, may_be_old, || format!("an event of {path}"))
     }
 
-    /// The missed events of a list precede its reply, unless that is early or they need a login.
+    /// The missed events of a watch list precede its reply, unless the reply is early or the events
+    /// need a login.
     fn may_be_missed_event(&self, path: &str) -> bool {
         let has_open_list = self.open_requests.iter().any(|request| request.kind.is_watch_list());
         let is_listed =

@@ -1,4 +1,4 @@
-//! Configures members, relays and client libraries alike: for plain text, or for TLS with SASL.
+//! Configures members, relays and client libraries consistently, for plain text or TLS with SASL.
 
 use std::path::Path;
 

@@ -4,9 +4,9 @@
 //! different ones. A test client that tolerates a deviation would hide it. So every connection of
 //! a test passes its bytes to a [`WireChecker`], whatever else the test is about.
 //!
-//! A foreign library has no checker, so it connects to a [`CheckingRelay`] in front of each member.
-//! Only the relay sees TLS records, so it also checks that none holds bytes of two packets. A
-//! [`ClientSetup`] configures the members, the relays and the library:
+//! A third-party library has no checker, so it connects to a [`CheckingRelay`] in front of each
+//! member. Only the relay sees TLS records, so it also checks that none holds bytes of two packets.
+//! A [`ClientSetup`] configures the members, the relays and the library:
 //!
 //! ```no_run
 //! # use harness::{Ensemble, EnsembleOptions, wire::ClientSetup};

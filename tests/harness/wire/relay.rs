@@ -61,7 +61,7 @@ impl CheckingRelay {
     }
 
     fn start(member: SocketAddr, tls: Option<RelayTls>) -> io::Result<Self> {
-        // The test may have a runtime of its own, or none, so the relay's runs in a thread.
+        // The test may have a runtime of its own, or none, so the relay runs its own in a thread.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         listener.set_nonblocking(true)?;

@@ -162,6 +162,7 @@ fn serve(listener: &TcpListener, certificates: &Certificates, request_bytes: usi
         .with_no_client_auth()
         .with_single_cert(chain, key)
         .unwrap();
+
     let mut tls = ServerConnection::new(Arc::new(config)).unwrap();
     let (mut socket, _) = listener.accept().unwrap();
     Stream::new(&mut tls, &mut socket).read_exact(&mut vec![0; request_bytes]).unwrap();
@@ -186,6 +187,7 @@ fn receive_records(relay: SocketAddr, certificates: &Certificates, requests: &[u
         .unwrap()
         .with_root_certificates(roots)
         .with_no_client_auth();
+
     let mut tls = ClientConnection::new(Arc::new(config), relay.ip().into()).unwrap();
     let mut socket = TcpStream::connect(relay).unwrap();
     Stream::new(&mut tls, &mut socket).write_all(requests).unwrap();
@@ -194,6 +196,7 @@ fn receive_records(relay: SocketAddr, certificates: &Certificates, requests: &[u
     socket.read_to_end(&mut encrypted).unwrap();
     let mut rest = &encrypted[..];
     let mut records = Vec::new();
+
     while let [_, _, _, high, low, ..] = *rest {
         let mut record = rest.split_off(..5 + usize::from(u16::from_be_bytes([high, low]))).unwrap();
         while !record.is_empty() {
@@ -203,6 +206,7 @@ fn receive_records(relay: SocketAddr, certificates: &Certificates, requests: &[u
         tls.reader().read_exact(&mut content).unwrap();
         records.push(content);
     }
+
     // The alert that closes the connection has no content.
     records.retain(|record| !record.is_empty());
     records

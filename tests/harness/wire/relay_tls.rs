@@ -24,7 +24,7 @@ pub(super) const RECORD_BYTES_MAX: usize = 1 << 14;
 /// A record begins with its type, its version and two bytes of length.
 const HEADER_BYTES: usize = 5;
 
-/// The certificates with which a [relay](super::CheckingRelay) meets the library and the member.
+/// The certificates that a [relay](super::CheckingRelay) presents to the library and the member.
 #[derive(Clone, Debug)]
 pub struct RelayTls {
     for_library: Arc<ServerConfig>,
@@ -84,7 +84,7 @@ fn read_identity(file: &Path) -> Result<(Vec<CertificateDer<'static>>, PrivateKe
 /// A socket that seems to receive one TLS record at a time.
 ///
 /// A TLS stream joins the plain text of all records that are ready. So no read of this socket
-/// crosses the end of a record, and the next read is not ready at first.
+/// crosses the end of a record, and the read after a record returns `Pending` once.
 #[derive(Debug)]
 pub(super) struct RecordSplitter {
     socket: TcpStream,
