@@ -1,4 +1,4 @@
-//! Checks that this user may write the data directories, and keeps the process id there.
+//! Checks that the data directories are writable, and maintains the pid file.
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -8,30 +8,33 @@ use rustix::process::{getgid, getuid};
 
 use super::container::user::is_in_image;
 
-/// The file in `dataDir` with the id of the member's process.
+/// The pid file in `dataDir`.
 pub(super) const PID_FILE: &str = "zookeeper_server.pid";
 
-/// Checks directories with the files in them, or those in which they would be created.
+/// Checks that this user can write the directories and the files in them. For a missing directory,
+/// checks its nearest existing ancestor.
 ///
 /// # Errors
-/// The command that gives them to this user. Docker creates the directory of a bind mount for root,
-/// and a member that has once run as root leaves files of root.
+/// A message with the command that fixes the ownership. This is a common problem: Docker creates
+/// the directory of a bind mount as root, and a member that once ran as root leaves root's files
+/// behind.
 pub(super) fn check_writable(dirs: &[impl AsRef<Path>]) -> Result<(), String> {
     let needs_change = |dir: &&Path| match dir.ancestors().find(|dir| dir.exists()) {
-        // `dataDir` itself may have files of others, such as those of ZooKeeper.
-        Some(found) if found.join("CURRENT").exists() => is_closed(found) || has_closed_entry(found),
-        found => found.is_some_and(is_closed),
+        // Descend only into databases. `dataDir` itself may contain other files, such as
+        // ZooKeeper's.
+        Some(found) if found.join("CURRENT").exists() => is_unwritable(found) || has_unwritable_entry(found),
+        found => found.is_some_and(is_unwritable),
     };
-    let mut closed: Vec<String> =
+    let mut unwritable: Vec<String> =
         dirs.iter().map(AsRef::as_ref).filter(needs_change).map(|dir| dir.display().to_string()).collect();
-    closed.dedup();
-    if closed.is_empty() {
+    unwritable.dedup();
+    if unwritable.is_empty() {
         return Ok(());
     }
 
     let user = getuid().as_raw();
     let group = getgid().as_raw();
-    let list = shlex::try_join(closed.iter().map(String::as_str)).unwrap_or_default();
+    let list = shlex::try_join(unwritable.iter().map(String::as_str)).unwrap_or_default();
     let remedy = match is_in_image() {
         true => format!(
             "use the image corral:drop-in without `user:`, which takes ownership of its directories. Or \
@@ -39,27 +42,27 @@ pub(super) fn check_writable(dirs: &[impl AsRef<Path>]) -> Result<(), String> {
         ),
         false => format!("run `mkdir -p {list} && chown -R {user}:{group} {list}`"),
     };
-    Err(format!("user {user} may not write to {}: {remedy}", closed.join(" and ")))
+    Err(format!("user {user} may not write to {}: {remedy}", unwritable.join(" and ")))
 }
 
-fn has_closed_entry(dir: &Path) -> bool {
+fn has_unwritable_entry(dir: &Path) -> bool {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     entries
         .filter(|path| !path.ends_with("lost+found"))
-        .any(|path| is_closed(&path) || has_closed_entry(&path))
+        .any(|path| is_unwritable(&path) || has_unwritable_entry(&path))
 }
 
-fn is_closed(path: &Path) -> bool {
+fn is_unwritable(path: &Path) -> bool {
     let needed = if path.is_dir() { Access::EXEC_OK } else { Access::READ_OK };
     access(path, Access::WRITE_OK | needed) == Err(Errno::ACCESS)
 }
 
-/// The file by which `zkServer.sh stop` finds the process. It is removed on drop.
+/// The file that `zkServer.sh stop` uses to find the process. It is removed on drop.
 pub(super) struct PidFile(PathBuf);
 
 impl PidFile {
-    /// Writes the file in `data_dir`, and the one that is `configured`. The member must have opened
-    /// its data, so that no other process owns them.
+    /// Writes the pid file in `data_dir`, and the `configured` one if any. Call this only after the
+    /// member has opened its data, so that no other process owns these files.
     pub(super) fn create_all(data_dir: &Path, configured: Option<PathBuf>) -> Vec<Self> {
         [data_dir.join(PID_FILE)].into_iter().chain(configured).map(Self::create).collect()
     }
@@ -69,6 +72,7 @@ impl PidFile {
             .parent()
             .map_or(Ok(()), fs::create_dir_all)
             .and_then(|()| fs::write(&file, std::process::id().to_string()));
+
         if let Err(error) = written {
             tracing::warn!(file = %file.display(), %error, "process id not written: scripts cannot stop this member");
         }

@@ -1,7 +1,7 @@
 //! Provides the defaults for servers, TLS and login, from the environment or from the user's file.
 //!
-//! The file has one `NAME=value` on each line, with the names of the variables. Values are literal,
-//! as in systemd's and Docker's environment files, so that a password may contain a `$`.
+//! The file has one `NAME=value` per line, with the same names as the environment variables. Values
+//! are literal, as in the environment files of systemd and Docker, so a password may contain a `$`.
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use std::{env, fmt};
 use anyhow::{Context as _, Result, anyhow};
 use node_config::{HostEnvironment as _, LocalHost};
 
-/// The variable that names another file than the user's own.
+/// The variable that overrides the location of the file.
 const FILE_VARIABLE: &str = "CORRAL_CLIENT_CONFIG";
 
 /// The variables that the file may set.
@@ -30,13 +30,13 @@ type Values = BTreeMap<&'static str, String>;
 
 static FROM_FILE: OnceLock<Values> = OnceLock::new();
 
-/// What is wrong with a line. It never quotes a value, which may be a password.
+/// What is wrong with a line. Errors never quote a value, which may be a password.
 #[derive(Debug, PartialEq, Eq)]
 enum LineError {
     NoAssignment,
     UnknownName(String),
     OpenQuote,
-    NoSwitch,
+    NotBoolean,
 }
 
 /// The value of a variable. The environment overrides the file, even with an empty value.
@@ -47,7 +47,7 @@ pub(super) fn get(name: &str) -> Option<String> {
 /// Reads the file. Until then, [`get`] sees only the environment.
 ///
 /// # Errors
-/// The file is unreadable or invalid. A command must not go to another ensemble instead.
+/// If the file is unreadable or invalid. Ignoring it could send a command to the wrong ensemble.
 pub(super) fn load() -> Result<()> {
     let named = path_variable(FILE_VARIABLE);
     let is_optional = named.is_none();
@@ -69,6 +69,7 @@ pub(super) fn load() -> Result<()> {
     {
         *value = resolve(value, &file).display().to_string();
     }
+
     FROM_FILE.get_or_init(|| values);
     Ok(())
 }
@@ -82,7 +83,8 @@ fn users_file() -> Option<PathBuf> {
     Some(directory?.join("corral/client.env"))
 }
 
-/// Finds a store, whose path may be relative to the file or to the home directory.
+/// Resolves the path of a key store or trust store, which may be relative to `file` or to the home
+/// directory.
 fn resolve(store: &str, file: &Path) -> PathBuf {
     let below_home = ["~/", "$HOME/", "${HOME}/"].iter().find_map(|home| store.strip_prefix(home));
     match below_home.zip(path_variable("HOME")) {
@@ -124,7 +126,7 @@ fn parse_line(line: &str) -> Result<(&'static str, String), LineError> {
         return Err(LineError::NoAssignment);
     }
     if *name == "CORRAL_TLS" && !["true", "false"].contains(&value.to_lowercase().as_str()) {
-        return Err(LineError::NoSwitch);
+        return Err(LineError::NotBoolean);
     }
     Ok((name, value.to_owned()))
 }
@@ -134,7 +136,7 @@ impl fmt::Display for LineError {
         match self {
             Self::NoAssignment => write!(f, "expected one `NAME=value` on each line"),
             Self::UnknownName(name) => write!(f, "unknown name `{name}`; use {}", NAMES.join(", ")),
-            Self::NoSwitch => write!(f, "CORRAL_TLS must be `true` or `false`"),
+            Self::NotBoolean => write!(f, "CORRAL_TLS must be `true` or `false`"),
             Self::OpenQuote => write!(f, "the closing quote is missing"),
         }
     }
@@ -164,7 +166,7 @@ mod tests {
             ("\nCORRAL_AUTH: digest:a:secret=", LineError::NoAssignment),
             ("\nexport CORRAL_SERVER=zoo1 CORRAL_TLS=true", LineError::NoAssignment),
             ("\nCORRAL_AUTH='digest:a:secret", LineError::OpenQuote),
-            ("\nCORRAL_TLS=flase", LineError::NoSwitch),
+            ("\nCORRAL_TLS=flase", LineError::NotBoolean),
         ] {
             assert_eq!(parse(text), Err((2, error)), "{text:?}");
         }

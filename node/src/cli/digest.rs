@@ -20,7 +20,7 @@ use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 /// Exit code if some members could not be compared.
 const UNKNOWN: u8 = 3;
 
-/// Longest wait for the comparison: slightly longer than the members' own limit.
+/// How long to wait for the comparison: slightly longer than the members' own timeout.
 const ANSWER_WAIT: Duration = Duration::from_secs(65);
 
 /// Options of `corral digest`.
@@ -95,6 +95,7 @@ pub(super) fn run(options: &DigestOptions) -> ExitCode {
         let comparison = offline::compare(&all).map_err(anyhow::Error::from);
         comparison.map(|comparison| (stopped_json(&comparison), describe_stopped(&comparison, &mut lines)))
     };
+
     match outcome {
         Ok((members, result)) => {
             let (verdict, code) = match result {
@@ -124,6 +125,7 @@ fn member_data(member: &Path) -> anyhow::Result<MemberData> {
         let DataDirs { log, state, .. } = DataDirs::of(&config);
         return Ok(MemberData { name, log, state });
     }
+
     anyhow::ensure!(member.join("state").is_dir(), "{name} contains no `state` directory");
     Ok(MemberData { name, log: member.join("log"), state: member.join("state") })
 }
@@ -144,6 +146,7 @@ fn stopped_json(comparison: &Comparison) -> Value {
 fn describe_stopped(comparison: &Comparison, lines: &mut Vec<String>) -> DigestResult {
     let Comparison { position, members, difference } = comparison;
     let mut outcome = DigestResult::Same;
+
     for ComparedMember { name, member, applied, zxid, digest, at_position } in members {
         let member = member.map_or_else(String::new, |member| format!(", member {member}"));
         let applied = applied.map_or_else(|| "no entry".to_owned(), |applied| applied.to_string());
@@ -162,6 +165,7 @@ fn describe_stopped(comparison: &Comparison, lines: &mut Vec<String>) -> DigestR
             }
         }
     }
+
     if let Some((one, other, found)) = difference {
         let one = &members[*one].name;
         let other = &members[*other].name;
@@ -170,6 +174,7 @@ fn describe_stopped(comparison: &Comparison, lines: &mut Vec<String>) -> DigestR
         lines.push(format!("  {other}: {}", found.second));
         return DigestResult::Differ;
     }
+
     if outcome == DigestResult::Same && members.len() > 1 {
         let Some(position) = position else {
             lines.push(
@@ -198,6 +203,7 @@ fn describe_running(answer: &Value, lines: &mut Vec<String>) -> anyhow::Result<D
     let members = answer["members"].as_array().context("unexpected answer: no list of members")?;
     let mut ids_by_digest: BTreeMap<(u64, String), Vec<u64>> = BTreeMap::new();
     let mut outcome = DigestResult::Same;
+
     for member in members {
         let id = member["member"].as_u64().unwrap_or_default();
         if let Some(error) = member["error"].as_str() {
@@ -205,6 +211,7 @@ fn describe_running(answer: &Value, lines: &mut Vec<String>) -> anyhow::Result<D
             outcome = DigestResult::Unknown;
             continue;
         }
+
         let text = |key: &str| member[key].as_str().unwrap_or_default().to_owned();
         let number = |key: &str| member[key].as_u64().unwrap_or_default();
         let index = number("index");
@@ -218,6 +225,7 @@ fn describe_running(answer: &Value, lines: &mut Vec<String>) -> anyhow::Result<D
         ids_by_digest.entry((index, digest)).or_default().push(id);
     }
     anyhow::ensure!(!members.is_empty(), "the answer contains no members");
+
     if ids_by_digest.len() > 1 {
         let groups: Vec<String> = ids_by_digest
             .values()
@@ -230,6 +238,7 @@ fn describe_running(answer: &Value, lines: &mut Vec<String>) -> anyhow::Result<D
         );
         return Ok(DigestResult::Differ);
     }
+
     if outcome == DigestResult::Same {
         lines.push(format!("all {} members are identical", members.len()));
     }
@@ -248,8 +257,10 @@ mod tests {
         let silent = json!({ "member": 3, "error": "unreachable" });
         let result_of =
             |members: &[&Value]| describe_running(&json!({ "members": members }), &mut Vec::new()).ok();
+
         assert_eq!(result_of(&[&one, &two]), Some(DigestResult::Same));
         assert_eq!(result_of(&[&one, &two, &silent]), Some(DigestResult::Unknown));
+
         two["digest"] = json!("cd");
         assert_eq!(result_of(&[&one, &two, &silent]), Some(DigestResult::Differ));
         assert_eq!(result_of(&[]), None);

@@ -8,29 +8,32 @@ use node_server::server::Server;
 use proto::MemberId;
 use tokio::task::spawn_blocking;
 
-/// Pause between two looks at the members.
+/// How often to check the membership for changes.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 type Lines = BTreeMap<MemberId, ServerLine>;
 
-/// Never returns. The file is written only when the members change, so an edit for the next start
-/// usually stays.
+/// Keeps the file up to date, and never returns. The file is written only when the membership
+/// changes, so an operator's edit for the next start usually survives.
 pub(super) async fn follow(server: &Server, own: MemberId, ensemble: Option<EnsembleConfig>) {
     let Some(EnsembleConfig { servers: mut written, dynamic_file: Some(file), .. }) = ensemble else {
         return std::future::pending().await;
     };
+
     let mut last_error = None;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let wanted = known_members(server, own, &written).map(|members| lines_for(own, members, &written));
         let Some(wanted) = wanted.filter(|wanted| *wanted != written) else { continue };
+
         let text: String = wanted.iter().map(|(id, line)| format!("server.{id}={line}\n")).collect();
         let target = file.clone();
         let result = spawn_blocking(move || rewrite::replace_file(&target, &text)).await;
         match result.map_err(std::io::Error::other).flatten() {
             Ok(()) => {
                 tracing::info!(file = %file.display(), "the members were written to the dynamic file");
-                (written, last_error) = (wanted, None);
+                written = wanted;
+                last_error = None;
             }
             Err(error) if last_error.replace(error.kind()) != Some(error.kind()) => tracing::warn!(
                 file = %file.display(), %error,
@@ -41,9 +44,9 @@ pub(super) async fn follow(server: &Server, own: MemberId, ensemble: Option<Ense
     }
 }
 
-/// The members of the ensemble, if the file should change to them.
+/// The members that the file should list, or `None` if it should be left alone.
 fn known_members(server: &Server, own: MemberId, file: &Lines) -> Option<Lines> {
-    // A member that was down at its removal never receives the new list.
+    // A member that was down when it was removed never receives the new list.
     let is_removed = server.status().borrow().not_ready_reason == Some(NotReadyReason::Removed);
     if !is_removed {
         return server.server_lines();
@@ -54,10 +57,13 @@ fn known_members(server: &Server, own: MemberId, file: &Lines) -> Option<Lines> 
     Some(others)
 }
 
-/// The lines with which member `own` can start again. Its line also says where it listens.
+/// Adjusts the server lines so that member `own` can restart with them. Its own line also
+/// determines where it listens.
 fn lines_for(own: MemberId, mut members: Lines, file: &Lines) -> Lines {
-    // A line without an address would look like an edit, or collide with the own one.
+    // Drop other members' wildcard lines, which would look like an edit or collide with this
+    // member's line.
     members.retain(|id, line| *id == own || !line.address().is_wildcard());
+
     let Some(old) = file.get(&own) else { return members };
     // A member that the ensemble does not list needs a line to start, but has no vote.
     let is_listed = members.contains_key(&own);
@@ -68,7 +74,8 @@ fn lines_for(own: MemberId, mut members: Lines, file: &Lines) -> Lines {
         new.clone_from(old);
         new.observer = is_observer;
     }
-    // `zoo.cfg` may have no client port, or must have the same.
+
+    // Keep the client addresses: `zoo.cfg` either has no client port, or must have the same one.
     new.client.clone_from(&old.client);
     new.secure.clone_from(&old.secure);
     members
@@ -86,7 +93,7 @@ mod tests {
 
     #[test]
     fn own_line_keeps_what_a_start_needs() {
-        // The file of member 1, the members, and the new file.
+        // Each case has member 1's old file, the membership, and the expected new file.
         for (file, members, expected) in [
             ("1=a:1:2:observer;5", "1=a:3:4;5 2=b:1:2;6", "1=a:3:4;5 2=b:1:2;6"),
             ("1=a:1:2;5", "1=a:1:2 2=b:1:2", "1=a:1:2;5 2=b:1:2"),

@@ -1,4 +1,4 @@
-//! Sends a four-letter word to a member.
+//! Implements `corral word`, which sends a four-letter word to a member.
 use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::servers::{is_tls_default, one_member};
 use super::session::open_stream;
 use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
-/// Longest wait for the answer.
+/// How long to wait for the answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
 
 /// A client port that answers four-letter words.
@@ -23,12 +23,13 @@ pub(super) struct WordPort<'a> {
 }
 
 impl WordPort<'_> {
-    /// As [`send_word`].
+    /// Like [`send_word`], but uses TLS if the port needs it.
     pub(super) async fn send(self, word: &str, limit: Duration) -> io::Result<String> {
         let address = with_client_port(self.address);
         if !self.uses_tls {
             return send_word(word, &address, limit).await;
         }
+
         let exchange = async {
             let stream = open_stream(&address, true).await;
             exchange_word(word, stream.map_err(|error| io::Error::other(format!("{error:#}")))?).await
@@ -39,7 +40,7 @@ impl WordPort<'_> {
 
 /// Sends the word and prints the answer.
 pub(super) fn run(word: &str, address: Option<String>, uses_tls: bool) -> ExitCode {
-    let uses_tls = uses_tls || address.is_some() && is_tls_default();
+    let uses_tls = uses_tls || (address.is_some() && is_tls_default());
     let (address, uses_tls) = match one_member(address) {
         Ok(OwnAddress::Plain(address)) => (address, uses_tls),
         Ok(OwnAddress::Secure(address)) => (address, true),
@@ -54,6 +55,7 @@ pub(super) fn run(word: &str, address: Option<String>, uses_tls: bool) -> ExitCo
         print_error(format_args!("`{word}` is not a four-letter word"));
         return ExitCode::from(EXIT_USAGE);
     }
+
     let runtime = match small_runtime() {
         Ok(runtime) => runtime,
         Err(code) => return code,
@@ -80,8 +82,9 @@ pub(super) fn run(word: &str, address: Option<String>, uses_tls: bool) -> ExitCo
 
 /// Appends ZooKeeper's default port 2181 to an address without a port.
 pub(super) fn with_client_port(address: &str) -> String {
-    let bare_v6 = address.parse::<std::net::Ipv6Addr>().is_ok();
-    match (bare_v6, address.ends_with(']') || !address.contains(':')) {
+    let is_bare_v6 = address.parse::<std::net::Ipv6Addr>().is_ok();
+    let lacks_port = address.ends_with(']') || !address.contains(':');
+    match (is_bare_v6, lacks_port) {
         (true, _) => format!("[{address}]:2181"),
         (false, true) => format!("{address}:2181"),
         (false, false) => address.to_owned(),

@@ -1,4 +1,6 @@
-//! Checks that a member serves clients, for the health check of a container.
+//! Implements `corral health`, which checks that a member is serving clients.
+//!
+//! It is meant for the health checks of containers, and uses only four-letter words.
 use std::io::ErrorKind;
 use std::net::TcpStream;
 use std::process::ExitCode;
@@ -10,10 +12,10 @@ use super::own_address::OwnAddress;
 use super::servers::{ConnectString, is_tls_default, one_member};
 use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
-/// Longest wait for one answer. Health checks have short timeouts.
+/// How long to wait for one answer. Health checks have short timeouts.
 const ANSWER_WAIT: Duration = Duration::from_secs(1);
 
-/// Longest wait for the answer to `isyn`, for which the member asks its peers.
+/// How long to wait for the answer to `isyn`, which makes the member query its peers.
 const SYNC_ANSWER_WAIT: Duration = Duration::from_secs(4);
 
 /// Printed if a member answers without saying whether it serves clients.
@@ -28,7 +30,7 @@ const RUNNING_WITH_TLS: &str = "running, but only TLS clients can ask whether it
 enum Health {
     Serves(&'static str),
     DoesNotServe(&'static str),
-    /// The answer does not say.
+    /// The answer is inconclusive.
     Unknown,
 }
 
@@ -43,9 +45,10 @@ pub(super) enum Members {
     All,
 }
 
-/// Prints whether each member serves clients, or is in sync, and returns the same as exit code.
+/// Prints whether each member is serving clients, or is in sync, and returns the matching exit
+/// code.
 pub(super) fn run(servers: Option<&str>, in_sync: Option<Members>, uses_tls: bool) -> ExitCode {
-    let uses_tls = uses_tls || servers.is_some() && is_tls_default();
+    let uses_tls = uses_tls || (servers.is_some() && is_tls_default());
     let member = match one_member(servers.map(str::to_owned)) {
         Ok(member) => member,
         Err(error) => {
@@ -53,6 +56,7 @@ pub(super) fn run(servers: Option<&str>, in_sync: Option<Members>, uses_tls: boo
             return ExitCode::from(EXIT_FAILURE);
         }
     };
+
     let (addresses, uses_tls) = match member {
         OwnAddress::Plain(text) => (ConnectString::parse(&text).addresses, uses_tls),
         OwnAddress::Secure(address)
@@ -66,10 +70,12 @@ pub(super) fn run(servers: Option<&str>, in_sync: Option<Members>, uses_tls: boo
         print_error("the address is empty");
         return ExitCode::from(EXIT_USAGE);
     }
+
     let runtime = match small_runtime() {
         Ok(runtime) => runtime,
         Err(code) => return code,
     };
+
     let mut code = ExitCode::SUCCESS;
     for address in &addresses {
         let port = WordPort { address, uses_tls };
@@ -89,23 +95,25 @@ pub(super) fn run(servers: Option<&str>, in_sync: Option<Members>, uses_tls: boo
     code
 }
 
-/// Says that the member serves clients, or why it does not.
+/// Returns a status message if the member is serving clients, and otherwise the reason why not.
 async fn check_serving(port: WordPort<'_>) -> Result<String, String> {
     // The whitelist of a member may exclude some of these words. The most informative come first.
     for word in ["srvr", "isro", "mntr", "stat", "ruok"] {
         let answer = port.send(word, ANSWER_WAIT).await;
-        let is_single = answer.as_ref().is_ok_and(|answer| answer.contains("\nMode: standalone"));
+        let is_standalone = answer.as_ref().is_ok_and(|answer| answer.contains("\nMode: standalone"));
         let health = match answer {
             Ok(answer) => health_of(word, &answer),
             Err(error) if error.kind() == ErrorKind::Unsupported => Health::Serves(RUNNING_WITH_TLS),
             Err(error) => return Err(error.to_string()),
         };
+
         match health {
             Health::Serves(text) => {
-                // A single server never gives up, even while its disk hangs. And members with
-                // different data serve, because a restart would not cure them.
-                let own = if is_single { find_cause(port, "iown").await } else { None };
-                // The second text is that of older builds.
+                // Warn about problems that do not fail the check. A standalone server keeps serving
+                // even while its disk hangs, and members with diverged data keep serving because a
+                // restart would not fix them.
+                let own = if is_standalone { find_cause(port, "iown").await } else { None };
+                // Older builds use the second wording.
                 let is_stall =
                     |cause: &String| cause.contains("been blocked") || cause.contains("has not ended");
                 let cause = match own.filter(is_stall) {
@@ -115,26 +123,27 @@ async fn check_serving(port: WordPort<'_>) -> Result<String, String> {
                 return Ok(cause.map_or_else(|| text.to_owned(), |cause| format!("{text}, but {cause}")));
             }
             Health::DoesNotServe(why) => {
-                // The answers of ZooKeeper's words have no place for a cause.
+                // The answers to ZooKeeper's words cannot carry a cause, so ask for it separately.
                 let cause = find_cause(port, "iown").await;
                 return Err(cause.map_or_else(|| why.to_owned(), |cause| format!("{why}: {cause}")));
             }
             Health::Unknown => {}
         }
     }
-    // The member answers, if only with refusals. Reporting it as unhealthy would restart a working
-    // member.
+
+    // The member responds, although it refused every word. Reporting it as unhealthy would restart
+    // a working member.
     Ok(RUNNING.to_owned())
 }
 
-/// Why the member is not in sync, by its own state (`iown`) or by different histories or data
-/// (`idif`). Older builds give no answer.
+/// Asks why the member is not in sync: because of its own state (`iown`), or because logs or data
+/// have diverged (`idif`). Older builds give no answer.
 async fn find_cause(port: WordPort<'_>, word: &str) -> Option<String> {
     let answer = port.send(word, ANSWER_WAIT).await.ok()?;
     answer.trim().strip_prefix("not in sync: ").map(str::to_owned)
 }
 
-/// Says that the members are in sync, or why they are not.
+/// Returns a status message if the members are in sync, and otherwise the reason why not.
 async fn check_in_sync(port: WordPort<'_>, members: Members) -> Result<String, String> {
     let word = match members {
         Members::Own => "iown",
@@ -149,8 +158,8 @@ async fn check_in_sync(port: WordPort<'_>, members: Members) -> Result<String, S
     }
 }
 
-/// Whether the member on this host refuses a question over TLS, for example because its certificate
-/// is valid for servers only. Silence is not a refusal: a frozen member must not pass for running.
+/// Whether this host's member refuses a TLS request, for example because its certificate is valid
+/// only for servers. A timeout is not a refusal, or a frozen member would be reported as running.
 fn refuses_own_certificate(address: &str) -> bool {
     let answer = WordPort { address, uses_tls: true }.send("ruok", ANSWER_WAIT);
     small_runtime().is_ok_and(|runtime| match runtime.block_on(answer) {
@@ -173,6 +182,7 @@ fn health_of(word: &str, answer: &str) -> Health {
     if answer.contains("not in the whitelist") {
         return Health::Unknown;
     }
+
     match (word, answer.trim()) {
         (_, text) if text.contains("not currently serving") => Health::DoesNotServe("does not serve clients"),
         ("isro", "null") => Health::DoesNotServe("does not serve clients"),
@@ -195,6 +205,7 @@ mod tests {
     fn answers_show_health() {
         let serves = Health::Serves("serves clients");
         let refused = Health::DoesNotServe("does not serve clients");
+
         assert_eq!(health_of("srvr", "Zookeeper version: 3.9.5\nMode: follower\n"), serves);
         assert_eq!(health_of("srvr", "This ZooKeeper instance is not currently serving requests\n"), refused);
         assert_eq!(

@@ -15,7 +15,7 @@ const TASKS: [(&str, &[&str]); 8] = [
     ("Other commands", &["bench", "completions", "version", "help"]),
 ];
 
-/// clap adds the command `help` only later.
+/// The description of `help`. clap adds that command later, so it cannot be looked up.
 const ABOUT_HELP: &str = "Describe a command and its options";
 
 /// Replaces clap's list of commands, which has no groups.
@@ -32,6 +32,7 @@ pub(super) fn list_by_task(command: Command) -> Command {
             let _ = write!(list, "\n  {literal}{name:13}{literal:#}{about}");
         }
     }
+
     command.help_template(format!("{{about}}\n\n{{usage-heading}} {{usage}}{list}{{after-help}}"))
 }
 
@@ -43,7 +44,10 @@ mod tests {
     fn every_visible_command_belongs_to_one_task() {
         let mut command = crate::cli::definition();
         command.build();
-        for name in command.get_subcommands().filter(|it| !it.is_hide_set()).map(Command::get_name) {
+
+        for name in
+            command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).map(Command::get_name)
+        {
             assert_eq!(TASKS.iter().filter(|(_, names)| names.contains(&name)).count(), 1, "{name}");
         }
         for name in TASKS.iter().flat_map(|(_, names)| *names) {

@@ -1,15 +1,16 @@
-//! Remembers where the installed member keeps its data, so that it never begins with an empty tree
-//! because a file or a disk is missing.
+//! Remembers where the installed member keeps its data.
+//!
+//! This keeps the member from starting with an empty tree because a file or a disk is missing.
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use consensus::offline::DataDirs;
 use node_config::Config;
 
-/// The directory of the service. It outlives ZooKeeper's package and any `dataDir` elsewhere.
+/// The service's state directory. It outlives ZooKeeper's package and any `dataDir` elsewhere.
 const SERVICE_DIR: &str = "/var/lib/corral";
 
-/// The file with the `dataDir` of the last start.
+/// The file that records the `dataDir` of the last start.
 pub(super) struct LastDataDir(PathBuf);
 
 impl LastDataDir {
@@ -23,15 +24,19 @@ impl LastDataDir {
     /// Checks a member that is about to start.
     ///
     /// # Errors
-    /// The advice for one that has had data, and has none now. A member of an ensemble may have a
-    /// new disk, which its peers fill, so there only data in another place counts.
+    /// Advice for the operator, if the member used to have data and has none now. A member of an
+    /// ensemble may have a new disk, which its peers will fill, so it fails only if its data still
+    /// exists in the old place.
     pub(super) fn check(&self, config: &Config) -> Result<(), String> {
         let Ok(text) = fs::read_to_string(&self.0) else { return Ok(()) };
         let last = Path::new(text.trim_end_matches('\n'));
+
         let is_alone = config.consensus.members.len() + config.consensus.observers.len() == 1;
-        if DataDirs::of(&config.consensus).exist() || !(is_alone || last.join("state").exists()) {
+        let has_data = DataDirs::of(&config.consensus).exist();
+        if has_data || !(is_alone || last.join("state").exists()) {
             return Ok(());
         }
+
         Err(format!(
             "this host has had data in {}, and there is none in {}: correct `dataDir`, mount its disk, or move the \
              data. To start without it, delete {}",
@@ -47,9 +52,11 @@ impl LastDataDir {
         if fs::read_to_string(&self.0).is_ok_and(|known| known == text) {
             return;
         }
-        // The file is replaced, because it can belong to the user of ZooKeeper's package.
+
+        // Replace the file instead of writing to it, because it may belong to the user of
+        // ZooKeeper's package.
         let next = self.0.with_extension("part");
-        // A host without the package has no such directory.
+        // This fails on a host without the package, which has no such directory.
         if let Err(error) = fs::write(&next, text).and_then(|()| fs::rename(&next, &self.0)) {
             tracing::debug!(file = %self.0.display(), %error, "the place of the data is not recorded");
         }

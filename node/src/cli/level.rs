@@ -12,7 +12,7 @@ use super::output::{print, print_failure};
 use super::servers::{check_not_empty, first_admin_server};
 use super::{EXIT_FAILURE, small_runtime};
 
-/// Longest wait for an answer: slightly longer than the members' own limit.
+/// How long to wait for an answer: slightly longer than the members' own timeout.
 const ANSWER_WAIT: Duration = Duration::from_secs(12);
 
 /// Options of `corral level`.
@@ -58,12 +58,13 @@ enum LevelCommand {
     Raise,
 }
 
-/// Prints the answer. Fails if the level was to be raised and was not.
+/// Prints the levels. Fails if a raise was requested but did not happen.
 pub(super) fn run(options: &LevelOptions) -> ExitCode {
     let runtime = match small_runtime() {
         Ok(runtime) => runtime,
         Err(code) => return code,
     };
+
     match runtime.block_on(request(options)).and_then(|answer| print_levels(&answer, options.json)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -77,6 +78,7 @@ async fn request(options: &LevelOptions) -> anyhow::Result<Value> {
     if options.command.is_some() {
         check_not_empty(options.server.as_deref())?;
     }
+
     let authorization = authorization(options.auth.as_deref())?;
     let (address, levels) = first_admin_server(options.server.as_deref(), async |address| {
         let path = format!("{}/feature_level", options.url);
@@ -84,8 +86,9 @@ async fn request(options: &LevelOptions) -> anyhow::Result<Value> {
         Ok((address.to_owned(), response.context("timed out")??))
     })
     .await?;
-    // Only the member that has answered is asked to raise the level, because a request that is
-    // repeated elsewhere could raise it twice.
+
+    // Send the raise only to the member that answered. Retrying it on another member could raise
+    // the level twice.
     let answer = async {
         let path = format!("{}/raise_feature_level", options.url);
         match options.command {
@@ -100,14 +103,16 @@ async fn request(options: &LevelOptions) -> anyhow::Result<Value> {
     timeout(ANSWER_WAIT, answer).await.context("timed out").flatten().context(address)
 }
 
-/// A leader that knows no newer level reports no obstacle, even if other members wait for one.
+/// Adds the obstacle that an outdated leader cannot report: it knows no newer level, although other
+/// members support one.
 fn with_obstacle_of_older_leader(before: &Value, mut after: Value) -> Value {
     let level = after["feature_level"].as_u64();
     let is_awaited =
-        after["members"].as_array().into_iter().flatten().any(|it| it["supported"].as_u64() > level);
+        after["members"].as_array().into_iter().flatten().any(|member| member["supported"].as_u64() > level);
+
     if is_awaited
         && before["feature_level"] == after["feature_level"]
-        && let Some(obstacles) = after["obstacles"].as_array_mut().filter(|it| it.is_empty())
+        && let Some(obstacles) = after["obstacles"].as_array_mut().filter(|list| list.is_empty())
     {
         obstacles.push("the leader supports no newer level: upgrade it".into());
     }
@@ -124,6 +129,7 @@ fn print_levels(answer: &Value, is_json: bool) -> anyhow::Result<()> {
             print(format_args!("member {}: {}", member["member"], describe_member(member)));
         }
     }
+
     let obstacles: Vec<&str> =
         answer["obstacles"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     anyhow::ensure!(obstacles.is_empty(), "the level was not raised: {}", obstacles.join("; "));
@@ -134,6 +140,7 @@ fn describe_member(member: &Value) -> String {
     let Some(silent_ms) = member["silent_ms"].as_u64() else {
         return "has not connected to the leader, so its version is unknown".to_owned();
     };
+
     let release = match member["release"].as_str().unwrap_or_default() {
         "" => "a version from before feature levels".to_owned(),
         release => format!("version {release}"),
@@ -154,6 +161,7 @@ mod tests {
         let member = |supported: u32, release: &str, silent_ms: Option<u64>| {
             describe_member(&json!({ "supported": supported, "release": release, "silent_ms": silent_ms }))
         };
+
         assert_eq!(member(1, "0.1.0", Some(0)), "version 0.1.0, supports levels up to 1");
         assert_eq!(
             member(0, "", Some(12_000)),

@@ -8,7 +8,7 @@ use node_config::{ConfigError, LoadedConfig, LocalHost};
 use super::container::user::data_directories;
 use super::data_dir::check_writable;
 
-/// Reads the configuration as [`load_config`] does, but writes and logs nothing.
+/// Like [`load_config`], but writes and logs nothing.
 ///
 /// # Errors
 /// Names the file and line of an invalid or unreadable setting.
@@ -19,9 +19,9 @@ pub(super) fn read_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, Config
     }
 }
 
-/// Loads `zoo_cfg`, or without it the configuration of the package or the container. In a container
-/// a missing `myid` is written first. Later starts then find the same member id, whatever the
-/// environment says by then.
+/// Loads `zoo_cfg`, or else the configuration of the package or the container. In a container, a
+/// missing `myid` is written first, so that later starts keep the member id even if the environment
+/// changes.
 ///
 /// # Errors
 /// Names the file and line of an invalid or unreadable setting.
@@ -29,6 +29,7 @@ pub(super) fn load_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, Config
     if let Some(file) = zoo_cfg {
         return node_config::load(file, &LocalHost);
     }
+
     if let Some(file) = node_config::container::installed_file(&LocalHost) {
         tracing::info!(file = %file.display(), "reading the installed configuration");
         return node_config::load(file, &LocalHost).map_err(|error| match file.starts_with(ZOOKEEPER_LINK) && !file.exists() {
@@ -39,24 +40,30 @@ pub(super) fn load_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, Config
             false => error,
         });
     }
+
     let (myid, number) = node_config::container::myid(&LocalHost);
     if myid.exists() {
         return node_config::container::load(&LocalHost);
     }
+
     let directory = myid.parent().unwrap_or(&myid);
-    // Before the directory exists, so that `datadir.autocreate=false` finds it missing.
+    // Load before creating the directory, so that `datadir.autocreate=false` sees that it is
+    // missing.
     match node_config::container::load(&LocalHost) {
         Err(error) if !error.is_about(&myid) => return Err(error),
-        // A file names another directory. A stray `myid` would make this host look like a
-        // container.
+        // A configuration file names another directory. A stray `myid` here would make this host
+        // look like a container.
         Ok(loaded) if loaded.config.consensus.data_dir != directory => return Ok(loaded),
         _ => {}
     }
+
     let log_dir = data_directories(None).map_or_else(|| directory.to_owned(), |[_, log_dir]| log_dir);
     check_writable(&[directory, &log_dir]).map_err(ConfigError::general)?;
     fs::create_dir_all(directory)
         .and_then(|()| fs::write(&myid, number))
         .map_err(|error| ConfigError::general(format!("cannot write {}: {error}", myid.display())))?;
-    // A wrong id must not outlive the correction of its variable.
+
+    // Remove the new `myid` on failure, or a wrong id would persist after its variable is
+    // corrected.
     node_config::container::load(&LocalHost).inspect_err(|_| drop(fs::remove_file(&myid)))
 }

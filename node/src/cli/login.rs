@@ -1,4 +1,4 @@
-//! Logs a command's connection in: by an `auth` request, or by SASL with a password or a ticket.
+//! Authenticates a command's connection: with an `auth` request, or with SASL.
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use kerberos::protocol::CLIENT_TOKENS;
@@ -9,12 +9,12 @@ use proto::jute::read::Reader;
 
 use super::reason::{Reason, rejection};
 
-/// The name of the service, as for ZooKeeper's clients.
+/// The default SASL service name, as in ZooKeeper's clients.
 const SERVICE: &str = "zookeeper";
 
 const REFUSED: &str = "the server has refused the SASL login, or offers none: its log has the cause";
 
-/// The body of a reply or its error code, unless the connection has failed.
+/// The body of a reply or its error code. The outer error means that the connection failed.
 type Reply = Result<Result<Bytes, i32>>;
 
 /// Logs in with the value of `--auth`. `call` sends a request to the server at `address`.
@@ -43,6 +43,7 @@ async fn with_password(call: &mut impl AsyncFnMut(&Op) -> Reply, credentials: &s
     let (user, password) = credentials
         .split_once(':')
         .context(Reason::Usage.with("--auth must have the form sasl:USER:PASSWORD"))?;
+
     let challenge = exchange(call, &[]).await?;
     let (response, proof) = respond_to_sasl(&challenge, SERVICE, user, &Secret(password.to_owned()))
         .context(Reason::NoAuth.with(REFUSED))?;
@@ -50,8 +51,8 @@ async fn with_password(call: &mut impl AsyncFnMut(&Op) -> Reply, credentials: &s
     Ok(())
 }
 
-/// Logs in with GSSAPI at the server with this address. `service` is its principal, only the first
-/// name of that, or empty.
+/// Logs in to the server at `address` with GSSAPI. `service` is the server's principal, its first
+/// component, or empty for the default.
 async fn with_ticket(call: &mut impl AsyncFnMut(&Op) -> Reply, service: &str, address: &str) -> Result<()> {
     let principal = principal_of(service, address);
     let failed = || {
@@ -59,6 +60,7 @@ async fn with_ticket(call: &mut impl AsyncFnMut(&Op) -> Reply, service: &str, ad
             "no Kerberos login at {principal}: run `kinit`, or name the server with --auth kerberos:PRINCIPAL"
         ))
     };
+
     let mut login = TicketLogin::start(&principal)?;
     let mut answer = None::<Vec<u8>>;
     for _ in 0..CLIENT_TOKENS {
@@ -78,7 +80,7 @@ fn principal_of(service: &str, address: &str) -> String {
     }
 }
 
-/// Sends a token, and returns that of the server, which may be empty.
+/// Sends a SASL token and returns the server's, which may be empty.
 async fn exchange(call: &mut impl AsyncFnMut(&Op) -> Reply, token: &[u8]) -> Result<Vec<u8>> {
     let body = call(&Op::sasl(token)).await?.or(Err(Reason::NoAuth.with(REFUSED)))?;
     Ok(Reader::new(body).buffer()?.unwrap_or_default().into())

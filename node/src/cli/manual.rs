@@ -11,7 +11,7 @@ use super::output::{print, print_error};
 
 /// Prints the completion script for a shell.
 pub(super) fn print_completions(mut command: Command, shell: Shell) -> ExitCode {
-    // The generator panics on a closed output.
+    // Generate into a buffer, because the generator panics if its output is closed.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "corral", &mut script);
     print(String::from_utf8_lossy(&script).trim_end());

@@ -1,4 +1,6 @@
-//! Lists and changes the members of a running ensemble, as a ZooKeeper client.
+//! Implements `corral member`, which lists and changes the members of a running ensemble.
+//!
+//! It acts as a ZooKeeper client: it reads `/zookeeper/config` and sends `reconfig` requests.
 use proto::MemberId;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,7 +19,7 @@ use super::servers::{ConnectString, check_not_empty};
 use super::session::{LoginOptions, Servers, Session};
 use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
-/// Longest wait for an answer. A reconfiguration waits until new members are in sync.
+/// How long to wait for an answer. A reconfiguration waits until new members are in sync.
 const ANSWER_WAIT: Duration = Duration::from_secs(60);
 
 /// Options of `corral member`.
@@ -111,10 +113,12 @@ pub(super) fn run(options: &MemberOptions) -> ExitCode {
             return ExitCode::from(EXIT_USAGE);
         }
     };
+
     let runtime = match small_runtime() {
         Ok(runtime) => runtime,
         Err(code) => return code,
     };
+
     let result = runtime.block_on(async {
         if !matches!(options.command, MemberCommand::List) {
             check_not_empty(options.server.as_deref())?;
@@ -126,6 +130,7 @@ pub(super) fn run(options: &MemberOptions) -> ExitCode {
         session.close().await;
         result
     });
+
     match result {
         Ok(text) => {
             print(if options.json { members_json(&text).to_string() } else { text });
@@ -143,11 +148,13 @@ async fn perform(command: &MemberCommand, version: i64, session: &mut Session) -
     session.connection.set_reply_timeout(ANSWER_WAIT);
     let members = request_member_list(session, &Op::get_data("/zookeeper/config", false)).await?;
     ensure!(!members.is_empty(), "the server is standalone and has no member list");
+
     let Some(ReconfigRequest { joining, leaving }) = reconfig_request(command, &members)? else {
         return Ok(members);
     };
-    // The new line is based on the list that was just read. The version check keeps it from undoing
-    // a concurrent change.
+
+    // A role change edits a line of the list that was just read. The version check keeps it from
+    // undoing a concurrent change.
     let version = if version == -1 && changes_role(command) { list_version(&members)? } else { version };
     request_member_list(session, &Op::reconfig(&joining, &leaving, version)).await
 }
@@ -245,6 +252,7 @@ fn with_role(text: &str, id: MemberId, observer: bool) -> Result<String> {
         line.client.is_some() || line.secure.is_some(),
         "the server line of member {id} has no client address: use `add` with a line that ends in `;host:port`"
     );
+
     line.observer = observer;
     Ok(format_line((id, line)))
 }

@@ -1,10 +1,10 @@
 //! Defines the command line of `corral` and runs the chosen command.
 //!
 //! Each command has a module, which returns the exit code. The doc comments of [`Command`] and of
-//! the options are the help texts, and [`manual`] makes manual pages of them. The commands differ
-//! in how they reach a member:
+//! the options are the help texts, from which [`manual`] also generates the manual pages. The
+//! commands differ in how they reach a member:
 //!
-//! | way | commands |
+//! | mechanism | commands |
 //! |---|---|
 //! | run members | [`serve`], [`ensemble`] |
 //! | four-letter words ([`four_letter`]) | `word`, [`health`] |
@@ -14,9 +14,9 @@
 //! | a member's files (`consensus::offline`) | `restore`, [`recover`], [`inspect`], [`digest`] |
 //! | ZooKeeper's files and peer protocol ([`migration`]) | `import`, `export`, `migrate` |
 //!
-//! [`servers`] finds the members, with the user's [`defaults`]. Results go to standard output, and
-//! errors to standard error ([`output`]), each with a [`reason`]. A new command needs a task in
-//! [`help`].
+//! [`servers`] finds the members, using the user's [`defaults`]. Results go to standard output and
+//! errors to standard error ([`output`]), and each error has a [`reason`]. A new command must be
+//! added to a group in [`help`].
 
 mod admin_client;
 mod ask;
@@ -62,10 +62,10 @@ use node_config::version;
 use output::print_error;
 use reason::Reason;
 
-/// Exit code of a failure that a changed configuration or command line does not fix.
+/// The exit code for a failure that changing the configuration or command line would not fix.
 const EXIT_FAILURE: u8 = 1;
 
-/// Exit code of an invalid configuration or command line. clap uses the same.
+/// The exit code for an invalid configuration or command line. clap uses the same code.
 const EXIT_USAGE: u8 = 2;
 
 /// A replicated server for clients of Apache ZooKeeper
@@ -203,7 +203,7 @@ CORRAL_LOG sets the log level, such as `info` or `node=debug,consensus=info`.";
 /// Runs the command that the command line names.
 pub fn run() -> ExitCode {
     let code = match parse() {
-        Ok((command, matches)) => match leave_root(&matches) {
+        Ok((command, matches)) => match drop_root(&matches) {
             Ok(()) => run_command(command),
             failure => migration::exit_code(failure),
         },
@@ -212,8 +212,8 @@ pub fn run() -> ExitCode {
     output::finish(code)
 }
 
-/// Continues as the member's user, if root runs this command in one of the images.
-fn leave_root(matches: &ArgMatches) -> anyhow::Result<()> {
+/// Switches to the member's user, if root runs this command in one of Corral's images.
+fn drop_root(matches: &ArgMatches) -> anyhow::Result<()> {
     let Some(user) = ImageUser::find()? else { return Ok(()) };
 
     if let Some(("serve" | "import" | "migrate" | "export" | "recover" | "restore", options)) =
@@ -244,6 +244,7 @@ fn print_usage(error: &clap::Error) -> ExitCode {
         output::record(error.print());
         return ExitCode::SUCCESS;
     }
+
     if std::env::args_os().any(|argument| argument == "--json") {
         output::use_json_errors();
         output::print_error_of(Reason::Usage, error.to_string().trim_start_matches("error: ").trim_end());
@@ -254,8 +255,8 @@ fn print_usage(error: &clap::Error) -> ExitCode {
 }
 
 impl Command {
-    /// Whether it reads the user's file of defaults. That file must neither stop a member nor
-    /// affect its probes.
+    /// Whether the command reads the user's defaults file. A broken file must not stop a member or
+    /// affect its health probes.
     const fn reads_defaults(&self) -> bool {
         match self {
             Self::Health { address, server, .. } | Self::Word { address, server, .. } => {
@@ -320,7 +321,7 @@ fn run_command(command: Command) -> ExitCode {
 }
 
 fn long_version() -> String {
-    // Benchmarks record this text: a debug build must not pass for a release.
+    // Benchmarks record this text, so a debug build must not be mistaken for a release.
     let build = if cfg!(debug_assertions) { "; debug build" } else { "" };
     format!("{} (for clients: ZooKeeper {}{build})", version::corral(), version::short())
 }
@@ -342,17 +343,19 @@ mod tests {
         definition().debug_assert();
     }
 
-    /// The commands that the string literals in this directory name.
+    /// The `corral` commands that are quoted in the string literals under `directory`.
     fn named_commands(directory: &std::path::Path) -> Vec<String> {
         let mut commands = Vec::new();
         for path in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
             if path.is_dir() {
                 commands.extend(named_commands(&path));
-            } else if path.extension().is_some_and(|it| it == "rs") {
+            } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let text = std::fs::read_to_string(path).unwrap();
                 let code = text.lines().map(str::trim).filter(|line| !line.starts_with("//"));
                 let code = Vec::from_iter(code.map(|line| line.trim_end_matches('\\'))).join(" ");
-                commands.extend(code.split('`').filter(|it| it.starts_with("corral ")).map(str::to_owned));
+                commands.extend(
+                    code.split('`').filter(|quoted| quoted.starts_with("corral ")).map(str::to_owned),
+                );
             }
         }
         commands
@@ -369,7 +372,7 @@ mod tests {
             Ok(_) => true,
             Err(error) => error.kind() == clap::error::ErrorKind::ValueValidation,
         };
-        // Messages speak about these, and do not advise them.
+        // Messages mention these commands without telling the user to run them.
         let subjects = ["corral COMMAND", "corral backup", "corral migrate", "corral migrate --from"];
         commands.retain(|command| !is_complete(command) && !subjects.contains(&command.as_str()));
         assert!(commands.is_empty(), "{commands:#?}");
@@ -389,7 +392,7 @@ variables can also be [set in a file](security.md#credentials-for-commands):
 | `-h`, `--help` | print the help, which has these options in full |
 ";
 
-    /// The help of a command and of all below it, as sections of a page.
+    /// Renders the help of a command and all its subcommands as sections of a page.
     fn reference(command: &mut clap::Command, name: &str) -> String {
         let mut shared = Vec::new();
         let mut help = String::new();
@@ -405,16 +408,20 @@ variables can also be [set in a file](security.md#credentials-for-commands):
                 _ => help += &format!("{line}\n"),
             }
         }
+
         // Each command of a group has its own section.
         let help =
             Vec::from_iter(help.split("\n\n").filter(|part| !part.starts_with("Commands:"))).join("\n\n");
         let help = help.replace("\nOptions:\n\n", "\n");
         let help = help.trim_end().trim_end_matches("Options:").trim_end();
+
         let mut text = format!("\n## {name}\n\n```text\n{help}\n```\n");
         if !shared.is_empty() {
             text += &format!("\nAlso {}.\n", shared.join(", "));
         }
-        for below in command.get_subcommands_mut().filter(|it| !it.is_hide_set() && it.get_name() != "help") {
+        for below in
+            command.get_subcommands_mut().filter(|below| !below.is_hide_set() && below.get_name() != "help")
+        {
             text += &reference(below, &format!("{name} {}", below.get_name()));
         }
         text
@@ -426,6 +433,7 @@ variables can also be [set in a file](security.md#credentials-for-commands):
         command.build();
         let text = INTRODUCTION.to_owned() + &reference(&mut command, "corral");
         let text: String = text.lines().map(|line| line.trim_end().to_owned() + "\n").collect();
+
         let page = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/commands.md");
         if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
             std::fs::write(&page, &text).unwrap();

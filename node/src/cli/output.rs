@@ -1,9 +1,9 @@
 //! Prints results to standard output, and notes and errors to standard error.
 //!
-//! A failed output does not stop a command halfway through a change, and does not stop a member. It
-//! is remembered, and [`finish`] turns it into the exit code. A command that only prints, and for
-//! long, ends at once ([`print_or_exit`], [`closed`]). A closed pipe is not an error, because the
-//! reader has all that it wants, as with `| head`.
+//! A write error on standard output must not stop a member, or a command that is halfway through a
+//! change. So the error is recorded, and [`finish`] turns it into the exit code. A long-running
+//! command that only prints exits at once instead ([`print_or_exit`], [`closed`]). A closed pipe is
+//! not an error, because the reader has all it wants, as with `| head`.
 use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -42,7 +42,7 @@ pub(super) fn print_json(value: &Value) {
     print(visible_json(&value.to_string()));
 }
 
-/// Prints a line, and ends the process if that fails. For commands that have nothing to finish.
+/// Prints a line, and exits if that fails. For commands that have no work to complete.
 pub(super) fn print_or_exit(text: impl Display) {
     if !record(writeln!(io::stdout(), "{text}")) {
         let is_success = finish(ExitCode::SUCCESS) == ExitCode::SUCCESS;
@@ -50,7 +50,7 @@ pub(super) fn print_or_exit(text: impl Display) {
     }
 }
 
-/// Remembers the result of a write to standard output, and returns whether it has succeeded.
+/// Records the result of a write to standard output, and returns whether it succeeded.
 pub(super) fn record(written: io::Result<()>) -> bool {
     let Err(error) = written else { return true };
     if error.kind() != io::ErrorKind::BrokenPipe {
@@ -59,23 +59,24 @@ pub(super) fn record(written: io::Result<()>) -> bool {
     false
 }
 
-/// Completes when standard output is a pipe whose reader has left, even if nothing is printed.
+/// Completes when the reader of standard output closes the pipe, even if nothing is being printed.
 pub(super) async fn closed() {
     let (sender, receiver) = oneshot::channel();
-    // Not a task of the runtime, which would wait for it at the end.
+    // Use a plain thread, because the runtime would wait for a blocking task on shutdown.
     std::thread::spawn(move || {
-        // Without an event of interest, only an error or a hangup ends the wait.
+        // With no events requested, only an error or a hangup ends the poll.
         let wait = || poll(&mut [PollFd::new(&io::stdout(), PollFlags::empty())], None);
         if retry_on_intr(wait).is_ok() {
             let _ = sender.send(());
         }
     });
+
     if receiver.await.is_err() {
         std::future::pending::<()>().await;
     }
 }
 
-/// Flushes both outputs, and returns the exit code of the process for that of its command.
+/// Flushes both outputs. Returns the command's exit code, or a failure if output was lost.
 pub(super) fn finish(code: ExitCode) -> ExitCode {
     record(io::stdout().flush());
     if let Some(error) = OUTPUT_ERROR.get() {
@@ -90,7 +91,8 @@ pub(super) fn flush_log() {
     let _ = LogOutput.flush();
 }
 
-/// Prints a line to standard error, after the log lines. It is text also with `--json`.
+/// Prints a line to standard error, after any pending log lines. It is plain text even with
+/// `--json`.
 pub(super) fn print_note(text: impl Display) {
     let _ = LogOutput.write_all(format!("corral: {text}\n").as_bytes());
 }
@@ -114,7 +116,7 @@ pub(super) fn print_error_of(reason: Reason, text: impl Display) {
     let _ = LogOutput.write_all(format!("{}\n", visible_json(&line)).as_bytes());
 }
 
-/// Counts work on standard error, if that is a terminal. The line is removed on drop.
+/// Shows a progress counter on standard error, if that is a terminal. It is cleared on drop.
 pub(super) fn progress(work: &'static str, total: Option<u64>) -> ProgressBar {
     let template = match total {
         Some(_) => "{msg}: {human_pos} of {human_len} [{bar:30}] {eta} left",

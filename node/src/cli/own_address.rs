@@ -10,8 +10,8 @@ pub(super) enum OwnAddress {
     Secure(String),
 }
 
-/// Fails if the variables name a file that cannot be read. The default addresses may then be those
-/// of another server.
+/// Fails if the environment names a configuration file that cannot be read. The default addresses
+/// might then belong to a different server.
 pub(super) fn check_own_file() -> anyhow::Result<()> {
     let advice = "correct ZOOCFGDIR and ZOOCFG, or name the server";
     container::check_named_file(&LocalHost).map_err(|error| anyhow::anyhow!("{error}: {advice}"))
@@ -40,13 +40,14 @@ pub(super) fn own_config() -> Option<Config> {
     Some(read_config(None).ok()?.config)
 }
 
-/// Why the configuration of the member on this host cannot be used, if there is one.
+/// The error in the configuration of this host's member, if there is a configuration and it is
+/// unusable.
 pub(super) fn own_config_error() -> Option<ConfigError> {
     // On a host without any configuration, only the default `myid` is missing.
     read_config(None).err().filter(|error| !error.is_about(&container::myid(&LocalHost).0))
 }
 
-/// Whether this host has a member that a package has configured.
+/// Whether this host has a member that was installed from a package.
 pub(super) fn is_installed() -> bool {
     container::installed_file(&LocalHost).is_some()
 }

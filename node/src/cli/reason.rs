@@ -1,11 +1,11 @@
-//! Names why a command has failed, in a word that scripts can rely on.
+//! Classifies the failures of commands, with stable names that scripts can rely on.
 use std::fmt::Display;
 
 use node_remote::explain_error;
 use proto::Code;
 use serde::Serialize;
 
-/// The `reason` of an error in JSON. The words are permanent, and `docs/znodes.md` lists them.
+/// The `reason` field of a JSON error. The names must never change; `docs/znodes.md` lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Reason {
@@ -15,13 +15,13 @@ pub(super) enum Reason {
     BadVersion,
     NoAuth,
     QuotaExceeded,
-    /// No server has answered.
+    /// No server responded.
     Unreachable,
     /// The connection broke, so a write may have been applied.
     ConnectionLoss,
     /// The command line is invalid.
     Usage,
-    /// The command has declined, and changed nothing.
+    /// The command refused to proceed, and changed nothing.
     Refused,
     /// A dump or a backup is damaged.
     Damaged,
@@ -30,7 +30,7 @@ pub(super) enum Reason {
     Other,
 }
 
-/// An error, or its context, with a reason.
+/// An error or error context that carries a [`Reason`].
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
 pub(super) struct Failure {
@@ -81,7 +81,7 @@ impl Reason {
     }
 }
 
-/// The error of a request for `subject` that a server has answered with this code.
+/// The error for a request about `subject` that the server rejected with `code`.
 pub(super) fn rejection(subject: &str, code: i32) -> anyhow::Error {
     Reason::of_code(code).with(format_args!("{subject}: {}", explain_error(code))).into()
 }

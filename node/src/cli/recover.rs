@@ -1,4 +1,4 @@
-//! Repairs a member with damaged data, or continues an ensemble with its last member.
+//! Repairs a member with damaged data, or forces a new ensemble from the last surviving member.
 use proto::MemberId;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -57,6 +57,7 @@ pub(super) fn run(options: &RecoverOptions) -> ExitCode {
             return ExitCode::from(EXIT_USAGE);
         }
     };
+
     let zxids_above = options.zxids_above.unwrap_or_default();
     let result = match (options.force_new_ensemble, options.accept_data_loss) {
         (false, _) => offline::recover(&config, options.even_if_well).map(|recovered| {
@@ -76,6 +77,7 @@ pub(super) fn run(options: &RecoverOptions) -> ExitCode {
             })
         }
     };
+
     result.unwrap_or_else(|fault| {
         print_error(fault);
         advice::print_for_failure("state");
@@ -100,6 +102,7 @@ fn print_recovered(member: MemberId, recovered: &Recovered) {
     for directory in old_dirs {
         print(format_args!("moved aside: {}", directory.display()));
     }
+
     match cluster {
         Some(cluster) => {
             print(format_args!("member {member} stays in ensemble {cluster}"));
@@ -108,6 +111,7 @@ fn print_recovered(member: MemberId, recovered: &Recovered) {
             "the cluster id of member {member} is lost: check the peer addresses in its configuration before the next start"
         )),
     }
+
     print(format_args!(
         "start the member again: it receives all data from the other members, and does not vote until then. Delete the \
          data that was moved aside when the member serves clients"
@@ -118,6 +122,7 @@ fn print_survivor(survivor: &Survivor) {
     let Survivor { member, cluster, voters, last, committed, zxid, znodes, sessions } = survivor;
     let ensemble = cluster.map_or_else(|| "unknown".to_owned(), |cluster| cluster.to_string());
     let voters: Vec<String> = voters.iter().map(ToString::to_string).collect();
+
     print(format_args!(
         "member {member} belonged to ensemble {ensemble}, with the voters {}",
         voters.join(", ")
@@ -128,6 +133,7 @@ fn print_survivor(survivor: &Survivor) {
         None => print("it knows of no committed entry"),
     }
     print(format_args!("its state has {znodes} znodes, and its last zxid is {zxid}"));
+
     print(
         "POSSIBLE DATA LOSS: writes after that zxid. If the lost members acknowledged any without this member, they",
     );

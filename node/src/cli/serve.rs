@@ -24,8 +24,8 @@ use super::own_address::is_installed;
 use super::{EXIT_FAILURE, EXIT_USAGE, container, dynamic_file, server_lines};
 use crate::logging;
 
-/// Longest graceful shutdown. After it the process ends anyway: all acknowledged writes are on
-/// disk.
+/// The time limit for a graceful shutdown. Exiting after it is safe, because all acknowledged
+/// writes are on disk.
 const SHUTDOWN_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Runs a member until it receives a signal or fails.
@@ -33,12 +33,12 @@ pub(super) fn run(zoo_cfg: Option<&Path>, until_stdin_ends: bool) -> ExitCode {
     run_member(zoo_cfg, None, until_stdin_ends)
 }
 
-/// The same for a member that first follows the ZooKeeper with the `zoo.cfg` in `from`.
+/// Like [`run`], but the member first follows the ZooKeeper ensemble whose `zoo.cfg` is `from`.
 pub(super) fn run_migration(zoo_cfg: Option<&Path>, from: &Path, ignores_digest: bool) -> ExitCode {
     run_member(zoo_cfg, Some(Source { zoo_cfg: from, ignores_digest }), false)
 }
 
-/// Checks what a start would check before it opens data and ports. An unknown key fails too.
+/// Runs the checks of a start, without opening data or ports. An unknown key is an error too.
 pub(super) fn check(zoo_cfg: Option<&Path>) -> ExitCode {
     let checked = start_and_load(zoo_cfg).and_then(|LoadedConfig { config, notes }| {
         match notes.iter().find(|note| note.kind == NoteKind::Unknown) {
@@ -50,15 +50,17 @@ pub(super) fn check(zoo_cfg: Option<&Path>) -> ExitCode {
         print_error(message);
         return ExitCode::from(EXIT_USAGE);
     }
+
     flush_log();
     print("the configuration is valid");
     ExitCode::SUCCESS
 }
 
-/// Starts the log, loads the configuration, and logs the notes about its keys.
+/// Starts logging, loads the configuration, and logs the notes about its keys.
 fn start_and_load(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, String> {
     logging::start().map_err(|message| message.to_string())?;
     let loaded = load_config(zoo_cfg).map_err(|error| error.to_string())?;
+
     for Note { key, text: reason, kind } in &loaded.notes {
         match kind {
             NoteKind::Ignored => tracing::info!(key, reason, "configuration key has no effect"),
@@ -78,6 +80,7 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
             return ExitCode::from(EXIT_USAGE);
         }
     };
+
     let DataDirs { log, state, .. } = DataDirs::of(&config.consensus);
     let dirs = [(&log, &config.consensus.log_dir), (&state, &config.consensus.data_dir)];
     if let Err(advice) = check_writable(&dirs.map(|(dir, parent)| if dir.exists() { dir } else { parent })) {
@@ -87,17 +90,21 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
         print_error(advice);
         return ExitCode::from(EXIT_USAGE);
     }
-    // It is never dropped, because a read of standard input or the follower of ZooKeeper may still
-    // use it when the process ends.
+
+    // The runtime is never dropped, because a read of standard input or the ZooKeeper follower may
+    // still be using it when the process exits.
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => ManuallyDrop::new(runtime),
         Err(error) => return print_failure(format_args!("cannot start the async runtime: {error}")),
     };
-    // Before the migration, so that no signal is lost between its end and the start of the member.
+
+    // Install the handlers before the migration, so that no signal is lost between the migration
+    // and the start of the member.
     let kinds = [SignalKind::terminate(), SignalKind::hangup()];
     let [Ok(terminate), Ok(hangup)] = runtime.block_on(async { kinds.map(signal) }) else {
         return print_failure("cannot install signal handlers");
     };
+
     let configured = config.migrate_from.as_deref().map(|zoo_cfg| Source { zoo_cfg, ignores_digest: false });
     let show: node_migration::Print =
         if source.is_some() { |line| print(line) } else { |line| tracing::info!("{line}") };
@@ -110,6 +117,7 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
             Err(error) if error.is::<ConfigError>() => return exit_code(Err(error)),
             Err(error) => return print_failure(format_args!("{error:#}")),
         };
+
     if config.auth.skip_acl {
         tracing::warn!("skipACL=yes: access control is off, every client has all permissions");
     }
@@ -117,7 +125,8 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
     runtime.block_on(serve(config, zoo_cfg, supervision, in_memory, terminate, hangup, until_stdin_ends))
 }
 
-/// Only the installed member is one of a kind on its host.
+/// The record of the last `dataDir`. Only the installed member has one, because only it is unique
+/// on its host.
 fn last_data_dir(zoo_cfg: Option<&Path>) -> Option<LastDataDir> {
     (zoo_cfg.is_none() && is_installed()).then(LastDataDir::of_this_host)
 }
@@ -135,7 +144,7 @@ pub(super) fn raise_file_limit() {
     }
 }
 
-/// Replaces the program of this process by a new start, so that its service manager sees no change.
+/// Restarts by `exec`, so that the service manager sees the same process throughout.
 fn restart() -> ExitCode {
     flush_log();
     let mut arguments = std::env::args_os();
@@ -143,7 +152,7 @@ fn restart() -> ExitCode {
     print_failure(format_args!("cannot restart ({error}): run the same command again"))
 }
 
-/// Moves the data of a stopped member aside, so that the leader can send its own.
+/// Moves the data of a stopped member aside and restarts it, so that it gets the leader's data.
 fn restart_without_data(config: &consensus::Config, cause: consensus::Restart) -> ExitCode {
     match offline::set_aside(config, cause) {
         Ok(directories) => {
@@ -160,7 +169,7 @@ fn restart_without_data(config: &consensus::Config, cause: consensus::Restart) -
     }
 }
 
-/// Ends a member whose shutdown is incomplete, without waiting for any of its threads.
+/// Exits after an incomplete shutdown, without waiting for any threads.
 fn abandon(reason: impl std::fmt::Display) -> ! {
     print_error(reason);
     flush_log();
@@ -193,8 +202,8 @@ async fn serve(
     let ensemble = config.ensemble.clone();
     let reloader = server_lines::Reloader::new(&config, zoo_cfg);
     let pid_file = config.pid_file.clone();
-    // A start can take long, for example while a disk or a name lookup is slow. A signal ends it
-    // too.
+    // A start can be slow, for example because of a disk or a name lookup, so a signal must be able
+    // to interrupt it.
     let server = tokio::select! {
         started = Server::start(config, in_memory) => match started {
             Ok(server) => server,
@@ -204,21 +213,23 @@ async fn serve(
     };
 
     container::advice::log_usage();
-    // Even a member that is stopped at once must have the record.
+    // Write the record before handling signals: even a member that is stopped at once needs it.
     tokio::task::block_in_place(|| node_migration::record_present_files(&consensus));
     let pid_files = PidFile::create_all(&consensus.data_dir, pid_file);
     last_data_dir(zoo_cfg).inspect(|last| last.record(&consensus.data_dir));
+
     let cause = tokio::select! {
         () = wait_for_signal(&mut terminate, &mut interrupt, until_stdin_ends) => ShutdownCause::Signal,
         () = server.wait_for_fault() => ShutdownCause::Fault,
-        Some(()) = OptionFuture::from(supervision.as_mut().map(|it| it.run(&server))) => ShutdownCause::Migration,
+        Some(()) = OptionFuture::from(supervision.as_mut().map(|watch| watch.run(&server))) => ShutdownCause::Migration,
         () = reloader.run(&server, hangup) => ShutdownCause::Fault,
         () = dynamic_file::follow(&server, member, ensemble) => ShutdownCause::Fault,
     };
+
     let needs_restart = server.status().borrow().restart.filter(|_| cause == ShutdownCause::Fault);
     tracing::info!(%member, "shutting down");
-    // Shut down after a fault too. RocksDB aborts a process that ends with an open database, and
-    // that abort would be the last line in the log instead of the fault.
+    // Shut down after a fault too. RocksDB aborts a process that exits with an open database, and
+    // that abort would replace the fault as the last line of the log.
     let code = tokio::select! {
         () = server.shutdown() => {
             if cause == ShutdownCause::Migration {
@@ -243,6 +254,7 @@ async fn serve(
             abandon(format_args!("member {member} received a second signal and ended without a complete shutdown"))
         }
     };
+
     // Do not drop the replicated state. Freeing a million znodes one by one takes a second, which
     // would delay the next start.
     std::mem::forget(server);

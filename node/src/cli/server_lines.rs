@@ -1,7 +1,8 @@
 //! Applies edited server lines to a running member.
 //!
-//! The operator asks for that by SIGHUP, as with other daemons. With `corral.reloadServerLines`,
-//! the member also notices an edit by itself, which suits a file that Kubernetes updates.
+//! As with other daemons, the operator requests a reload with SIGHUP. With
+//! `corral.reloadServerLines`, the member also polls for edits, which suits a file that Kubernetes
+//! updates.
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,7 +15,7 @@ use tracing::{info, warn};
 
 use super::load_config::read_config;
 
-/// Pause between two looks at the configuration.
+/// How often to poll the configuration.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const INVALID: &str = "the edited configuration is invalid; the server lines stay as they were";
@@ -22,14 +23,14 @@ const INVALID: &str = "the edited configuration is invalid; the server lines sta
 /// The server lines of a member's configuration. A standalone server has none.
 type Lines = Option<PublishedMembers>;
 
-/// Reads the configuration again, and uses only its server lines.
+/// Rereads the configuration and applies its server lines, ignoring all other keys.
 pub(super) struct Reloader {
     zoo_cfg: Option<PathBuf>,
     polls: bool,
     applied: Lines,
-    /// The unknown keys with which the member has started.
+    /// The unknown keys that were already present when the member started.
     tolerated_keys: BTreeSet<String>,
-    /// What the last poll has found.
+    /// The result of the previous poll.
     polled: Option<Result<Lines, String>>,
 }
 
@@ -44,7 +45,7 @@ impl Reloader {
         Self { zoo_cfg: zoo_cfg.map(PathBuf::from), polls, applied, tolerated_keys, polled: None }
     }
 
-    /// Never returns.
+    /// Reloads on SIGHUP, and polls if that is enabled. Never returns.
     pub(super) async fn run(mut self, server: &Server, mut hangup: Signal) {
         loop {
             tokio::select! {
@@ -69,8 +70,7 @@ impl Reloader {
         let is_repeated = self.polled.replace(read.clone()).as_ref() == Some(&read);
 
         match read {
-            // An editor may have written only half of the file, so lines count at their second
-            // reading.
+            // An editor may have written only half of the file, so wait until two polls agree.
             Ok(lines @ Some(_)) if is_repeated && lines != self.applied => self.apply(server, lines),
             Err(error) if !is_repeated => warn!(error, "{INVALID}"),
             _ => {}

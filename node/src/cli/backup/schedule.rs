@@ -57,7 +57,7 @@ pub(super) async fn repeat(options: &BackupOptions, interval: Duration) -> anyho
 pub(super) async fn save_and_prune(options: &BackupOptions) -> anyhow::Result<()> {
     let directory = BackupDirectory::lock(&options.path)?;
     let file = directory.file_at(SystemTime::now());
-    let backup = download::save(options, &directory.draft(), &file).await?;
+    let backup = download::save(options, &directory.staging_file(), &file).await?;
     print_backup(&backup);
     print(format_args!("saved       {}", file.display()));
 

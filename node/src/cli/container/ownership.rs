@@ -1,7 +1,7 @@
-//! Gives a data directory to the member's user, without following any link.
+//! Changes the owner of a data directory to the member's user, without following symbolic links.
 //!
-//! That user may have made the links. Each step therefore works on an open file, so that no name
-//! can lead elsewhere between the check and the change.
+//! This runs as root, and the member's user could have planted links. Each step therefore works on
+//! an open file descriptor, so that a name cannot be redirected between the check and the change.
 use std::ffi::CStr;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -13,20 +13,21 @@ use rustix::process::Uid;
 const DIRECTORY: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 const ANY_ENTRY: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
-/// What the member does with a file.
+/// The access that the member needs to a file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Access {
     Write,
-    /// ZooKeeper's files keep their owner if they can, for the way back to its image.
+    /// ZooKeeper's files keep their owner if they are readable, so that a rollback to ZooKeeper's
+    /// image works.
     Read,
 }
 
-/// Creates the directory if it is missing, and gives it to `user` with all that is in it.
+/// Creates the directory if it is missing, and recursively makes `user` its owner.
 pub(super) fn take_over(path: &Path, user: Uid) -> io::Result<()> {
     let mut directory = open("/", DIRECTORY, Mode::empty())?;
     let root = fstat(&directory)?;
     for name in path::absolute(path)?.iter().skip(1) {
-        // If this fails and the directory is missing, the next call fails too.
+        // Ignore the error: if the directory is still missing, the next call fails.
         let _ = mkdirat(&directory, name, Mode::from_raw_mode(0o755));
         directory = openat(&directory, name, DIRECTORY, Mode::empty())?;
     }
@@ -44,11 +45,12 @@ fn take_over_entry(parent: &OwnedFd, name: &CStr, user: Uid, access: Access) -> 
 
     let readable = match FileType::from_raw_mode(stat.st_mode) {
         FileType::Directory => {
-            // First, because root may lack the right to read the directory of another user.
+            // Children first, because root may be unable to read a directory that belongs to
+            // another user.
             take_over_children(&entry, user, access)?;
             Mode::ROTH | Mode::XOTH
         }
-        // A file with a second name may belong to something else.
+        // Skip files with several hard links, which may belong to something else.
         FileType::RegularFile if stat.st_nlink == 1 => Mode::ROTH,
         _ => return Ok(()),
     };
@@ -69,7 +71,7 @@ fn take_over_children(directory: &OwnedFd, user: Uid, access: Access) -> io::Res
             _ => access,
         };
 
-        // A single file, such as `myid`, may be mounted read-only.
+        // Ignore the error: a single file, such as `myid`, may be mounted read-only.
         let _ = take_over_entry(directory, child.file_name(), user, access);
     }
     Ok(())

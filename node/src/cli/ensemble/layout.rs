@@ -1,12 +1,12 @@
-//! Chooses ports and directories of a local test ensemble, and writes the configuration of each
-//! member.
+//! Chooses the ports and directories of a local test ensemble, and writes its configuration files.
 use std::io;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-/// Offset of the election port to the peer port. It is not used, but every server line names one.
+/// The distance from the peer port to the election port. Corral does not use the election port, but
+/// every server line must have one.
 const ELECTION_PORT_OFFSET: u16 = 1000;
 
 /// Options of `corral ensemble`.
@@ -33,7 +33,7 @@ pub(crate) struct EnsembleOptions {
     pub(super) admin_port: u16,
 }
 
-/// Leaves space for the ports of the other members above the first one.
+/// Parses the first port of a range, and leaves room above it for the other members.
 fn port() -> clap::builder::RangedI64ValueParser<u16> {
     clap::value_parser!(u16).range(1..=60_000)
 }
@@ -110,8 +110,9 @@ impl EnsembleOptions {
         self.peer_port + number - 1
     }
 
-    /// Checks that the client and peer ports are free, because a member would report it only in its
-    /// log. Returns a free AdminServer port for each member, which commands find by themselves.
+    /// Checks that the client and peer ports are free, because a member would report a conflict
+    /// only in its log. Returns a free AdminServer port for each member; commands discover these by
+    /// themselves.
     fn choose_ports(&self) -> Result<Vec<u16>, String> {
         let clients = (1..=self.members).map(|number| (self.client_port(number), "client"));
         let peers = (1..=self.members).map(|number| (self.peer_port(number), "peer"));
@@ -123,8 +124,7 @@ impl EnsembleOptions {
                 ),
                 _ => format!("cannot listen on port {port}: {error}"),
             })?;
-            // Keep each port open until all are checked, so that the two ranges cannot overlap
-            // either.
+            // Keep each port open until all are checked, which also detects overlapping ranges.
             listeners.push(listener);
         }
 
@@ -146,6 +146,7 @@ impl EnsembleOptions {
         if existing == 0 || existing == usize::from(self.members) {
             return Ok(());
         }
+
         Err(format!(
             "{dir} contains an ensemble of {existing} members, not {}: choose another --dir, or remove it",
             self.members,
@@ -157,11 +158,13 @@ impl EnsembleOptions {
         let directory = self.dir.join(number.to_string());
         let data = directory.join("data");
         std::fs::create_dir_all(&data)?;
+
         // Absolute paths let the member be restarted from any working directory.
         let directory = directory.canonicalize()?;
         std::fs::write(data.join("myid"), format!("{number}\n"))?;
         let zoo_cfg = directory.join("zoo.cfg");
         std::fs::write(&zoo_cfg, self.zoo_cfg(number, admin_port, &directory))?;
+
         Ok(MemberLayout {
             id: number.into(),
             client_port: self.client_port(number),
@@ -191,6 +194,7 @@ impl EnsembleOptions {
              admin.serverPort={admin_port}\n",
             self.client_port(number)
         );
+
         for number in 1..=self.members {
             let peer = self.peer_port(number);
             let election = peer + ELECTION_PORT_OFFSET;
@@ -225,6 +229,7 @@ mod tests {
         let dir = directory.path().join("größe \\ 1");
         let member = options(&dir, 3).write_member(3, 8082).expect("must write the files");
         let config = node_config::load(&member.zoo_cfg, &LocalHost).expect("must parse").config;
+
         assert_eq!(config.member.get(), 3);
         assert_eq!(config.client_listen.unwrap().port, 2183);
         assert_eq!(config.admin.map(|admin| admin.listen.port), Some(8082));
@@ -244,6 +249,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let port = listener.local_addr().expect("an address").port();
         let options = EnsembleOptions { client_port: port, ..options(Path::new("nowhere"), 1) };
+
         assert_eq!(
             options.prepare().expect_err("must fail"),
             format!(
@@ -258,6 +264,7 @@ mod tests {
         for number in 1..=3 {
             options(directory.path(), 3).write_member(number, 8080).expect("must write the files");
         }
+
         assert_eq!(options(directory.path(), 3).check_size(), Ok(()));
         let refusal = options(directory.path(), 5).check_size().expect_err("must fail");
         assert!(

@@ -15,17 +15,17 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::output::{print, print_error};
 use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
-/// Interval of the leader checks: short until there is a leader, longer afterwards.
+/// How often to look for the leader: frequently until there is one, and less often afterwards.
 const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Longest wait for the answer of a member.
+/// How long to wait for a member's answer.
 const ANSWER_WAIT: Duration = Duration::from_millis(500);
 
-/// Time without a leader at the start after which the log files are mentioned.
+/// If there is no leader this long after the start, the user is pointed to the log files.
 const LEADER_WAIT: Duration = Duration::from_secs(15);
 
-/// Time without a leader during operation that is reported. An election is shorter.
+/// A later loss of the leader is reported if it lasts this long. An election takes less.
 const LEADERLESS_WAIT: Duration = Duration::from_secs(2);
 
 /// Runs the ensemble until it receives a signal or all members have ended.
@@ -41,6 +41,7 @@ pub(super) fn run(options: &EnsembleOptions) -> ExitCode {
         Ok(runtime) => runtime,
         Err(code) => return code,
     };
+
     runtime.block_on(async {
         let (Ok(terminate), Ok(interrupt)) =
             (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
@@ -48,6 +49,7 @@ pub(super) fn run(options: &EnsembleOptions) -> ExitCode {
             print_error("cannot install signal handlers");
             return ExitCode::from(EXIT_FAILURE);
         };
+
         let mut children = Vec::new();
         for member in members {
             match MemberProcess::start(member) {
@@ -59,6 +61,7 @@ pub(super) fn run(options: &EnsembleOptions) -> ExitCode {
                 }
             }
         }
+
         let now = Instant::now();
         Ensemble { options, children, leader: None, leader_seen: now, started: now, has_started: false }
             .watch(terminate, interrupt)
@@ -71,7 +74,7 @@ struct Ensemble<'a> {
     children: Vec<MemberProcess>,
     /// The last known leader.
     leader: Option<u64>,
-    /// When a leader was seen last.
+    /// When a leader was last seen.
     leader_seen: Instant,
     started: Instant,
     /// Whether a leader was found and the addresses were printed.
@@ -79,9 +82,10 @@ struct Ensemble<'a> {
 }
 
 impl Ensemble<'_> {
-    /// Reports leader changes and ended members, until a signal arrives.
+    /// Reports leader changes and exited members until a signal arrives.
     async fn watch(mut self, mut terminate: Signal, mut interrupt: Signal) -> ExitCode {
         print(format_args!("starting {} members in {}", self.children.len(), self.options.dir.display()));
+
         let mut warned = false;
         let code = loop {
             let pause = if self.leader.is_some() { LEADER_CHECK_INTERVAL } else { STARTUP_CHECK_INTERVAL };
@@ -90,6 +94,7 @@ impl Ensemble<'_> {
                 _ = interrupt.recv() => break ExitCode::SUCCESS,
                 () = tokio::time::sleep(pause) => {}
             }
+
             if let Some(code) = self.report_ended_members() {
                 break code;
             }
@@ -103,6 +108,7 @@ impl Ensemble<'_> {
                 ));
             }
         };
+
         if code == ExitCode::SUCCESS {
             print("stopping the members");
         }
@@ -113,8 +119,8 @@ impl Ensemble<'_> {
         code
     }
 
-    /// Reports members that have ended. Returns an exit code if a member ended during the start, or
-    /// if all have ended.
+    /// Reports members that have exited. Returns an exit code if one exited during startup, or if
+    /// none is left.
     fn report_ended_members(&mut self) -> Option<ExitCode> {
         for child in &mut self.children {
             let Some(ProcessEnd { status, log_lines }) = child.take_end() else { continue };
@@ -134,6 +140,7 @@ impl Ensemble<'_> {
                 return Some(ExitCode::from(EXIT_FAILURE));
             }
         }
+
         let all_ended = self.children.iter().all(|child| !child.is_running());
         all_ended.then(|| ExitCode::from(EXIT_FAILURE))
     }
@@ -141,7 +148,7 @@ impl Ensemble<'_> {
     /// Finds the leader by four-letter words, and reports a change.
     async fn check_leader(&mut self) {
         let mut leader = None;
-        // Includes members that have ended: the user may have restarted one by hand.
+        // Ask exited members too, because the user may have restarted one by hand.
         for child in &self.children {
             let member = child.member();
             let answer = send_word("srvr", &member.client_address(), ANSWER_WAIT).await.unwrap_or_default();
@@ -150,6 +157,7 @@ impl Ensemble<'_> {
                 break;
             }
         }
+
         match leader {
             Some(id) => {
                 if !self.has_started {
@@ -175,6 +183,7 @@ impl Ensemble<'_> {
             "member {leader} is the leader, {:.1} s after the start",
             self.started.elapsed().as_secs_f64()
         ));
+
         print("");
         print(format_args!("  connect string  {connect}"));
         print(format_args!("  try             {} --server {connect}", command(&["status"])));
@@ -190,7 +199,8 @@ impl Ensemble<'_> {
     }
 }
 
-/// A shell command that names this program as the user has, because it may not be in PATH.
+/// Formats a shell command. It names this program as the user invoked it, because it may not be in
+/// `PATH`.
 fn command(arguments: &[&str]) -> String {
     let program = std::env::args_os().next().unwrap_or_default();
     let program = program.to_string_lossy();

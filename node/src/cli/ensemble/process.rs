@@ -12,18 +12,18 @@ use tokio::time::sleep;
 use super::layout::MemberLayout;
 use crate::cli::data_dir::PID_FILE;
 
-/// Pause between two looks at a process that is not a child of this one.
+/// How often to poll a process that is not our child, and so cannot be waited for.
 const END_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Log lines that are printed when a member has ended.
+/// The number of log lines to print when a member exits.
 const LOG_LINES_SHOWN: usize = 5;
 
 /// The process of a member.
 pub(super) struct MemberProcess {
     member: MemberLayout,
     process: tokio::process::Child,
-    /// Never written to. It closes when this process ends from any cause, and the member then ends
-    /// too.
+    /// The member's standard input, which is never written to. It closes when this process exits
+    /// for any reason, which makes the member exit too.
     _lifeline: Option<ChildStdin>,
     end_reported: bool,
 }
@@ -54,6 +54,7 @@ impl MemberProcess {
             .process_group(0)
             .kill_on_drop(true)
             .spawn()?;
+
         let lifeline = process.stdin.take();
         Ok(Self { member, process, _lifeline: lifeline, end_reported: false })
     }
@@ -63,27 +64,29 @@ impl MemberProcess {
         &self.member
     }
 
-    /// Whether the member runs, in this process or in one that the user has started.
+    /// Whether the member is running, either in this child process or in one that the user started.
     pub(super) fn is_running(&self) -> bool {
         !self.end_reported || self.owner_of_data().is_some()
     }
 
-    /// Returns how the process ended, only the first time after it did.
+    /// Returns how the process exited. Reports the exit only once.
     pub(super) fn take_end(&mut self) -> Option<ProcessEnd> {
         if self.end_reported {
             return None;
         }
+
         let status = match self.process.try_wait() {
             Ok(None) => return None,
             Ok(Some(status)) => describe(status),
             Err(error) => error.to_string(),
         };
+
         self.end_reported = true;
         let log = fs::read(&self.member.log).unwrap_or_default();
         Some(ProcessEnd { status, log_lines: last_lines(&String::from_utf8_lossy(&log), LOG_LINES_SHOWN) })
     }
 
-    /// Stops the member, also if the user has restarted it, and waits for its end.
+    /// Stops the member, even if the user has restarted it, and waits for it to exit.
     pub(super) async fn stop(&mut self) {
         // A process without an id has ended already.
         if let Some(child) = self.process.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
@@ -93,13 +96,15 @@ impl MemberProcess {
 
         let Some(restarted) = self.owner_of_data() else { return };
         terminate(restarted);
-        // Only its parent can wait for it, and until then it keeps its id.
+        // Only its parent can reap it, and its pid stays until then. So watch its open files
+        // instead.
         while open_files(restarted).next().is_some() {
             sleep(END_CHECK_INTERVAL).await;
         }
     }
 
-    /// The process in the member's pid file, unless another program has that id by now.
+    /// The process named in the member's pid file, unless the pid has been reused by another
+    /// program.
     fn owner_of_data(&self) -> Option<Pid> {
         let id = fs::read_to_string(self.member.data.join(PID_FILE)).ok()?;
         let process = Pid::from_raw(id.parse().ok().filter(|id| *id > 0)?)?;
@@ -108,7 +113,7 @@ impl MemberProcess {
 }
 
 fn terminate(process: Pid) {
-    // A test may have left it frozen.
+    // Also send SIGCONT, because a test may have left the process stopped.
     for signal in [Signal::TERM, Signal::CONT] {
         let _ = kill_process(process, signal);
     }

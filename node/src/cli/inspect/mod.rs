@@ -1,4 +1,4 @@
-//! Prints the log and the state in a data directory.
+//! Implements `corral inspect`, which prints the log and the state in a data directory.
 mod transactions;
 
 use std::path::{Path, PathBuf};
@@ -92,6 +92,7 @@ fn log(options: &DirectoryOptions) -> Result<(), Fault> {
             print_entry(&entry, options.json);
         }
     })?;
+
     let LogDescription { member, cluster, purged, last, committed, vote, is_recovering } = summary;
     if options.json {
         print_or_exit(json!({
@@ -107,6 +108,7 @@ fn log(options: &DirectoryOptions) -> Result<(), Fault> {
         }));
         return Ok(());
     }
+
     let or_none = |text: Option<String>| text.unwrap_or_else(|| "none".to_owned());
     print_or_exit(format_args!("member      {}", or_none(member.map(|member| member.to_string()))));
     print_or_exit(format_args!("ensemble    {}", or_none(cluster.map(|cluster| cluster.to_string()))));
@@ -157,6 +159,7 @@ fn state(options: &DirectoryOptions) -> Result<(), Fault> {
             print_record(record, options.json);
         }
     }
+
     let StateDescription { cluster, applied, zxid, digest, members, stats, .. } = &found;
     if options.json {
         print_or_exit(json!({
@@ -174,6 +177,7 @@ fn state(options: &DirectoryOptions) -> Result<(), Fault> {
         }));
         return Ok(());
     }
+
     print_or_exit(format_args!(
         "ensemble    {}",
         cluster.map_or_else(|| "none".to_owned(), |cluster| cluster.to_string())
@@ -231,6 +235,7 @@ fn print_record(record: &Record, as_json: bool) {
             format!("of session {}: {}", watch.session, kinds(watch.watches.iter().map(|watch| watch.kind))),
         ),
     };
+
     if as_json {
         print_or_exit(json!({ "record": kind, "name": name, "text": text }));
     } else {

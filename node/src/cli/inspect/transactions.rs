@@ -1,4 +1,6 @@
-//! Prints the transactions of a log with their outcome.
+//! Prints the transactions in a log, with their outcomes.
+//!
+//! The log does not store outcomes, so they are recomputed by replaying it.
 use std::path::Path;
 
 use consensus::Fault;
@@ -18,6 +20,7 @@ pub(super) fn run(dir: &Path, as_json: bool) -> Result<(), Fault> {
         let Some((session, kind, error)) = transaction_outcome(applied) else { return };
         transactions += 1;
         let request = request_json(&command.action);
+
         if as_json {
             print_or_exit(json!({
                 "zxid": applied.zxid.to_string(),
@@ -30,18 +33,22 @@ pub(super) fn run(dir: &Path, as_json: bool) -> Result<(), Fault> {
             }));
             return;
         }
+
         let session_text = session.map_or_else(String::new, |session| format!(" session {session}"));
         let request_text = request.map_or_else(|| kind.to_owned(), |request| summary(&request));
         let error_text = error.map_or_else(String::new, |code| format!(": {code}"));
         print_or_exit(format_args!("{}{session_text} {request_text}{error_text}", applied.zxid));
     });
-    // Asked only now, because a running member may compact its log between two looks at it.
+
+    // Check for compaction only after the replay has failed, because a running member may compact
+    // its log between two reads.
     if replayed.is_err()
         && transactions == 0
         && let Some(purged) = purged_position(dir)?
     {
         return print_writes(dir, purged, as_json);
     }
+
     let end = replayed?;
     if !as_json {
         let end = end.map_or_else(|| "nothing".to_owned(), |position: LogPosition| position.to_string());
@@ -50,18 +57,20 @@ pub(super) fn run(dir: &Path, as_json: bool) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Prints the writes of a compacted log. A replay would need the state at its beginning.
+/// Prints the writes in a compacted log. It cannot be replayed without the state at its beginning.
 fn print_writes(dir: &Path, purged: LogPosition, as_json: bool) -> Result<(), Fault> {
     print_note(format_args!(
         "the log starts after {purged}, so zxids and outcomes are unknown: a write below may have been \
          rejected, and a resent one appears twice"
     ));
+
     read_commands(dir, |position, command| {
         let Some(request) = request_json(&command.action) else { return };
         let (kind, session) = match command.action {
             Action::Write { session, .. } => ("write", Some(session.to_string())),
             _ => ("reap", None),
         };
+
         if as_json {
             print_or_exit(json!({
                 "index": position.index,
@@ -72,6 +81,7 @@ fn print_writes(dir: &Path, purged: LogPosition, as_json: bool) -> Result<(), Fa
             }));
             return;
         }
+
         let session = session.map_or_else(String::new, |session| format!(" session {session}"));
         print_or_exit(format_args!("{}.{}{session} {}", position.term, position.index, summary(&request)));
     })
@@ -144,13 +154,13 @@ fn write_json(write: &Write) -> Value {
             json!({ "op": "remove-recursive", "path": path.to_string(), "limit": znodes_max })
         }
         Write::RaiseCounters(all) => {
-            let parts = all.iter().map(|it| {
+            let parts = all.iter().map(|counters| {
                 json!({
                     "op": "raise-counters",
-                    "path": it.path.to_string(),
-                    "version": it.version,
-                    "aversion": it.aversion,
-                    "sequence": it.sequence,
+                    "path": counters.path.to_string(),
+                    "version": counters.version,
+                    "aversion": counters.aversion,
+                    "sequence": counters.sequence,
                 })
             });
             json!({ "op": "multi", "parts": Vec::from_iter(parts) })

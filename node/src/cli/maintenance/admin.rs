@@ -1,4 +1,4 @@
-//! Chooses the AdminServer for a command of maintenance, and prints the command's result.
+//! Chooses the AdminServer for a maintenance command, sends the command, and prints its result.
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use crate::cli::reason::Reason;
 use crate::cli::servers::{check_not_empty, first_admin_server};
 use crate::cli::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
-/// Longest wait for an answer: longer than the waits of the member together.
+/// How long to wait for an answer: longer than all of the member's own timeouts combined.
 pub(super) const ANSWER_WAIT: Duration = Duration::from_secs(20);
 
-/// Longest wait for a member to say that it serves.
+/// How long to wait for a member to confirm that it is serving.
 const PROBE_WAIT: Duration = Duration::from_secs(5);
 
 /// Whom to ask, and in which form to print the result.
@@ -43,8 +43,8 @@ pub(super) struct AdminOptions {
     pub(super) json: bool,
 }
 
-/// The AdminServer of a member that serves. An order goes to this one alone, because it may have
-/// been carried out even if its answer is lost.
+/// The AdminServer of a serving member. An admin command is sent only to this member and never
+/// retried elsewhere, because it may have been executed even if its answer is lost.
 pub(super) struct Admin<'a> {
     options: &'a AdminOptions,
     pub(super) address: String,
@@ -52,7 +52,7 @@ pub(super) struct Admin<'a> {
 }
 
 impl AdminOptions {
-    /// Runs a command with the first member that serves, and prints its error.
+    /// Runs a command against the first serving member, and prints any error.
     pub(super) fn run(&self, command: impl AsyncFnOnce(&Admin<'_>) -> Result<ExitCode>) -> ExitCode {
         let runtime = match small_runtime() {
             Ok(runtime) => runtime,
@@ -64,7 +64,7 @@ impl AdminOptions {
         })
     }
 
-    /// Prints a result in the chosen form.
+    /// Prints a result in the requested format.
     pub(super) fn print(&self, json: &Value, text: &str) {
         print(if self.json { visible_json(&json.to_string()) } else { visible_lines(text) });
     }
@@ -73,9 +73,11 @@ impl AdminOptions {
         check_not_empty(self.server.as_deref())?;
         let authorization = authorization(self.auth.as_deref())?;
         let path = format!("{}/ruok", self.url);
+
         let address = first_admin_server(self.server.as_deref(), async |address| {
             let probe = async {
-                // A member that has just been cut off still says that it serves.
+                // `ruok` is not enough: a member that has just been partitioned still claims to be
+                // serving.
                 let answer =
                     ask(address, "/api/v1/explain/elections?limit=1", &authorization, "text/plain").await?;
                 ensure!(!answer.headers().contains_key("corral-old-state"), "it has no leader, or is behind");
@@ -89,20 +91,20 @@ impl AdminOptions {
 }
 
 impl Admin<'_> {
-    /// The first member that serves now.
+    /// Searches again for a serving member.
     pub(super) async fn find_again(&self) -> Result<Self> {
         self.options.find_admin().await
     }
 
-    /// Sends a command that changes nothing. `command` includes its query.
+    /// Sends a read-only command. `command` includes its query string.
     pub(super) async fn ask(&self, command: &str) -> Result<Value> {
         let path = format!("{}/{command}", self.options.url);
         let response = timeout(ANSWER_WAIT, get(&self.address, &path, &self.authorization)).await;
         read_answer(response.context("timed out").flatten().context(self.address.clone())?).await
     }
 
-    /// Sends a command that needs an administrator. `command` includes its query.
-    pub(super) async fn order(&self, command: &str) -> Result<Value> {
+    /// Sends a command that needs an administrator. `command` includes its query string.
+    pub(super) async fn execute(&self, command: &str) -> Result<Value> {
         let path = format!("{}/{command}", self.options.url);
         let response = timeout(ANSWER_WAIT, post(&self.address, &path, &self.authorization)).await;
         let unknown = || format!("it is unknown whether {} has executed the command", self.address);
@@ -110,7 +112,7 @@ impl Admin<'_> {
     }
 }
 
-/// The JSON of an answer, or its error with advice.
+/// Reads the JSON of a response, or returns its error with advice.
 pub(super) async fn read_answer(response: Response<Incoming>) -> Result<Value> {
     let status = response.status().as_u16();
     let headers = response.headers().clone();

@@ -12,16 +12,16 @@ use tokio::time::{Instant, sleep};
 use super::admin::{Admin, AdminOptions};
 use crate::cli::output::print_note;
 
-/// Exit code if clients have come back to the member, or the quorum needs it.
+/// The exit code if clients have returned to the member, or the quorum needs it.
 const EXIT_NEEDED: u8 = 3;
 
 /// How often the member is asked for its progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Shortest time between two lines of progress.
+/// The minimum interval between two progress lines.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the drain may wait for other members, or be out of sight, before the command gives up.
+/// How long the drain may be blocked, or its progress unknown, before the command gives up.
 const OBSTACLE_WAIT: Duration = Duration::from_secs(10);
 
 /// Options of `corral drain`.
@@ -50,17 +50,19 @@ pub(in crate::cli) struct DrainOptions {
     admin: AdminOptions,
 }
 
-/// Returns when the member is empty, or accepts clients again.
+/// Drains the member and waits until it is empty, or undoes the drain.
 pub(in crate::cli) fn run(options: &DrainOptions) -> ExitCode {
     let DrainOptions { member, rate, undo, .. } = *options;
     options.admin.run(async |admin| {
         if undo {
-            let progress: DrainProgress = serde_json::from_value(admin.order(&format!("undo_drain?member={member}")).await?)?;
+            let progress: DrainProgress = serde_json::from_value(admin.execute(&format!("undo_drain?member={member}")).await?)?;
             options.admin.print(&json!(progress), &format!("Member {member} is not draining."));
             return Ok(ExitCode::SUCCESS);
         }
-        admin.order(&format!("drain?member={member}&rate={rate}")).await?;
+
+        admin.execute(&format!("drain?member={member}&rate={rate}")).await?;
         let progress = wait_until_drained(admin, member).await?;
+
         let (text, code) = match progress.returned {
             0 if progress.is_needed => (
                 format!("Member {member} is drained, but do not stop it: too many other voters are down, faulty or drained, so all writes could stop. See `corral status`."),
@@ -76,12 +78,13 @@ pub(in crate::cli) fn run(options: &DrainOptions) -> ExitCode {
                 EXIT_NEEDED,
             ),
         };
+
         options.admin.print(&json!(progress), &text);
         Ok(ExitCode::from(code))
     })
 }
 
-/// Prints the progress to standard error meanwhile.
+/// Polls until the member is drained, and prints the progress to standard error.
 async fn wait_until_drained(admin: &Admin<'_>, member: MemberId) -> Result<DrainProgress> {
     let mut advanced_at = Instant::now();
     let mut reported = None::<(DrainProgress, Instant)>;
@@ -93,8 +96,9 @@ async fn wait_until_drained(admin: &Admin<'_>, member: MemberId) -> Result<Drain
         if answer.is_err() {
             replacement = admin.find_again().await.ok().or(replacement);
         }
+
         let obstacle = match answer
-            .and_then(|it| serde_json::from_value::<DrainProgress>(it).context("unexpected answer"))
+            .and_then(|json| serde_json::from_value::<DrainProgress>(json).context("unexpected answer"))
         {
             Err(error) => Some(format!("it is unknown whether member {member} is still draining: {error:#}")),
             Ok(progress) => match progress.state {
@@ -118,6 +122,7 @@ async fn wait_until_drained(admin: &Admin<'_>, member: MemberId) -> Result<Drain
                 }
             },
         };
+
         match obstacle {
             None => advanced_at = Instant::now(),
             Some(obstacle) if advanced_at.elapsed() >= OBSTACLE_WAIT => {

@@ -1,4 +1,4 @@
-//! Ends the session of a client, or shows what that would cause.
+//! Ends a client's session, or previews the consequences.
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
@@ -29,7 +29,7 @@ pub(in crate::cli) struct EndSessionOptions {
     admin: AdminOptions,
 }
 
-/// Returns when the session has ended.
+/// Ends the session and waits until it is gone, or prints the preview.
 pub(in crate::cli) fn run(options: &EndSessionOptions) -> ExitCode {
     let query = form_urlencoded::Serializer::new(String::new()).append_pair("session", &options.id).finish();
     options.admin.run(async |admin| {
@@ -38,7 +38,7 @@ pub(in crate::cli) fn run(options: &EndSessionOptions) -> ExitCode {
                 .await
                 .context("timed out")??;
         } else {
-            let answer = admin.order(&format!("end_session?{query}")).await?;
+            let answer = admin.execute(&format!("end_session?{query}")).await?;
             let session = answer["session"].as_str().unwrap_or(&options.id);
             options.admin.print(&json!({ "session": session }), &format!("Session {session} has ended."));
         }
@@ -50,6 +50,7 @@ pub(in crate::cli) fn run(options: &EndSessionOptions) -> ExitCode {
 async fn print_preview(admin: &Admin<'_>, options: &AdminOptions, query: &str) -> Result<()> {
     let path = format!("/api/v1/preview/end?{query}");
     let request = async |accept| ask(&admin.address, &path, &admin.authorization, accept).await;
+
     if !options.json {
         let response = request("text/plain").await?;
         if response.status().is_success() {
@@ -58,7 +59,8 @@ async fn print_preview(admin: &Admin<'_>, options: &AdminOptions, query: &str) -
             return Ok(());
         }
     }
-    // An error is read in this form too.
+
+    // If the text request failed, repeat it as JSON to read the error.
     let preview = read_answer(request("application/json").await?).await?;
     options.print(&preview, preview["text"].as_str().unwrap_or_default());
     Ok(())

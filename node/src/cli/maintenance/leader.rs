@@ -25,7 +25,7 @@ pub(in crate::cli) struct LeaderOptions {
     admin: AdminOptions,
 }
 
-/// Prints who leads afterwards.
+/// Moves the leadership if a member is given, and prints the leader.
 pub(in crate::cli) fn run(options: &LeaderOptions) -> ExitCode {
     options.admin.run(async |admin| {
         let (json, text) = match options.member {
@@ -34,7 +34,7 @@ pub(in crate::cli) fn run(options: &LeaderOptions) -> ExitCode {
                 (json!({ "leader": leader }), format!("Member {leader} leads."))
             }
             Some(member) => {
-                let answer = admin.order(&format!("move_leader?member={member}")).await?;
+                let answer = admin.execute(&format!("move_leader?member={member}")).await?;
                 let previous = &answer["previous_leader_id"];
                 let text = match *previous == member.get() {
                     true => format!("Member {member} leads already."),
@@ -43,6 +43,7 @@ pub(in crate::cli) fn run(options: &LeaderOptions) -> ExitCode {
                 (json!({ "leader": member, "previous_leader": previous }), text)
             }
         };
+
         options.admin.print(&json, &text);
         Ok(ExitCode::SUCCESS)
     })
@@ -50,7 +51,7 @@ pub(in crate::cli) fn run(options: &LeaderOptions) -> ExitCode {
 
 async fn find_leader(admin: &Admin<'_>) -> Result<MemberId> {
     match admin.ask("leader").await {
-        // ZooKeeper's words for a standalone server.
+        // ZooKeeper's error text for a standalone server.
         Err(error) if error.to_string() == "server is not initialized" => {
             bail!("this is a single server, so there is no leader")
         }

@@ -57,10 +57,11 @@ pub(crate) fn run(options: &ImportOptions) -> ExitCode {
 }
 
 fn import(options: &ImportOptions) -> Result<()> {
-    // A check must not write the `myid` of a container.
+    // `--check` must not write a container's `myid`, which `load_config` would do.
     let found = own_config().filter(|_| options.check && options.zoo_cfg.is_none());
     let new =
         found.map_or_else(|| load_config(options.zoo_cfg.as_deref()).map(|loaded| loaded.config), Ok)?;
+
     let import = Import {
         from: &options.from,
         is_rehearsal: options.check,
@@ -72,7 +73,7 @@ fn import(options: &ImportOptions) -> Result<()> {
     import.run(&new)
 }
 
-/// A bar that only a terminal shows, until it is dropped.
+/// A progress bar that is shown only on a terminal, and cleared on drop.
 fn progress_bar(name: &str, length: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{msg} {wide_bar} {percent} %")
         .unwrap_or_else(|_| ProgressStyle::default_bar());

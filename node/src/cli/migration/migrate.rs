@@ -1,4 +1,4 @@
-//! Defines the options of `corral migrate`, which act on one member or, with `--via`, on all.
+//! Implements `corral migrate`, which acts on one member or, with `--via`, on all of them.
 use proto::MemberId;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -101,7 +101,7 @@ pub(crate) struct MigrateOptions {
     zoo_cfg: Option<PathBuf>,
 }
 
-/// Runs a member, or controls one or all.
+/// Runs a migrating member, or controls the migration of one or all members.
 pub(crate) fn run(options: &MigrateOptions) -> ExitCode {
     let zoo_cfg = options.zoo_cfg.as_deref();
     if let Some(from) = &options.from {
@@ -113,6 +113,7 @@ pub(crate) fn run(options: &MigrateOptions) -> ExitCode {
     if options.finish {
         return exit_code(load(zoo_cfg).and_then(|config| finish::run(&config, zoo_cfg, print_line)));
     }
+
     match &options.via {
         None => exit_code(control_one(options)),
         Some(via) => match control_all(options, via) {
@@ -133,6 +134,7 @@ fn control_one(options: &MigrateOptions) -> Result<()> {
         MigrateOptions { cancel: true, .. } => agent::request(&config, &Request::Cancel)?,
         _ => agent::request(&config, &Request::Switch { ignores_digest: options.ignore_digest })?,
     };
+
     ensure!(
         !report.is_absent(),
         "no `corral migrate --from` runs for the member with the data in {}\n{report}",
@@ -152,12 +154,14 @@ fn control_all(options: &MigrateOptions, via: &CommandTemplate) -> Result<bool> 
             .map(|(id, host)| Host::new(MemberId::new(id), host))
             .collect::<Result<_>>()?
     };
+
     let coordinator = Coordinator::new(members, via.clone(), options.start.clone(), print_line);
     let switch = SwitchOptions {
         are_clients_prepared: options.clients_prepared,
         ignores_changes: options.force,
         ignores_digest: options.ignore_digest,
     };
+
     let command = async {
         match options {
             MigrateOptions { check: true, .. } => coordinator.check(switch).await,
@@ -168,6 +172,7 @@ fn control_all(options: &MigrateOptions, via: &CommandTemplate) -> Result<bool> 
             _ => bail!("--switch with --via needs --stop, the command that stops one server of ZooKeeper"),
         }
     };
+
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         tokio::select! {
             result = command => result,

@@ -11,7 +11,7 @@ use node_config::ConfigError;
 use super::output::{print, print_error};
 use super::{EXIT_FAILURE, EXIT_USAGE};
 
-/// Prints the error of a command.
+/// Prints the error of a command, if any, and returns its exit code.
 pub(super) fn exit_code(result: anyhow::Result<()>) -> ExitCode {
     let Err(error) = result else { return ExitCode::SUCCESS };
     print_error(format_args!("{error:#}"));

@@ -13,10 +13,11 @@ use crate::cli::output::{print, print_error};
 use crate::cli::session::LoginOptions;
 use crate::cli::{EXIT_FAILURE, small_runtime};
 
-/// Exit code if there is no difference, but not all could be read. `corral digest` has the same.
+/// The exit code if no difference was found, but some znodes could not be read. `corral digest`
+/// uses the same code.
 const EXIT_INCOMPLETE: u8 = 3;
 
-/// Znodes that are requested at once.
+/// The number of znodes to request in one batch.
 const BATCH_ZNODES: usize = 64;
 
 /// Options of `corral compare`.
@@ -69,11 +70,13 @@ pub(crate) fn run(options: &CompareOptions) -> ExitCode {
         Ok(runtime) => runtime,
         Err(code) => return code,
     };
+
     let Ok(Tally { equal, different, unreadable }) =
         runtime.block_on(compare(options)).map_err(|error| print_error(format_args!("{error:#}")))
     else {
         return ExitCode::from(EXIT_INCOMPLETE);
     };
+
     let rest = if different == options.limit { "; the rest was not compared" } else { "" };
     print(format_args!("{equal} znodes are equal, {different} differ, {unreadable} cannot be read{rest}"));
     match (different, unreadable) {
@@ -92,13 +95,15 @@ async fn compare(options: &CompareOptions) -> Result<Tally> {
 }
 
 async fn walk(options: &CompareOptions, first: &mut RemoteTree, second: &mut RemoteTree) -> Result<Tally> {
-    let mut open = vec![options.path.to_string()];
+    let mut pending = vec![options.path.to_string()];
     let mut tally = Tally::default();
     let spinner = ProgressBar::new_spinner();
-    while !open.is_empty() {
-        let paths: Vec<_> = std::iter::from_fn(|| open.pop()).take(BATCH_ZNODES).collect();
+
+    while !pending.is_empty() {
+        let paths: Vec<_> = std::iter::from_fn(|| pending.pop()).take(BATCH_ZNODES).collect();
         let in_first = first.read(&paths).await.context("the first server")?;
         let in_second = second.read(&paths).await.context("the second server")?;
+
         for (path, pair) in paths.iter().zip(in_first.into_iter().zip(in_second)) {
             if let (Ok(one), Ok(other)) = &pair {
                 let children = one
@@ -106,7 +111,7 @@ async fn walk(options: &CompareOptions, first: &mut RemoteTree, second: &mut Rem
                     .union(&other.children)
                     .map(|name| format!("{}/{name}", path.trim_end_matches('/')));
                 let children: Vec<_> = children.filter(|child| !is_written_by_each_server(child)).collect();
-                open.extend(children.into_iter().rev());
+                pending.extend(children.into_iter().rev());
             }
             if let Some(finding) = tally.add(pair, options.ignore_stats) {
                 spinner.suspend(|| print(format_args!("{path} {finding}")));
@@ -121,7 +126,7 @@ async fn walk(options: &CompareOptions, first: &mut RemoteTree, second: &mut Rem
 }
 
 impl Tally {
-    /// Counts a znode as both servers have it. Returns the finding, unless they are equal.
+    /// Counts one znode, given each server's version of it. Returns a finding to print, if any.
     fn add(
         &mut self,
         pair: (Result<RemoteZnode, i32>, Result<RemoteZnode, i32>),
@@ -142,11 +147,13 @@ impl Tally {
                 (&mut self.unreadable, is_first.then_some(finding))
             }
         };
+
         *count += 1;
         finding
     }
 }
 
 fn is_written_by_each_server(path: &str) -> bool {
-    path == "/zookeeper/config" || path.starts_with(machine::QUOTAS) && path.ends_with("/zookeeper_stats")
+    let is_quota_usage = path.starts_with(machine::QUOTAS) && path.ends_with("/zookeeper_stats");
+    path == "/zookeeper/config" || is_quota_usage
 }

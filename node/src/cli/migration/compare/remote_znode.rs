@@ -24,20 +24,21 @@ pub(super) struct RemoteZnode {
 }
 
 impl RemoteTree {
-    /// Connects to the first of these servers that answers, and lets it catch up with its leader.
+    /// Connects to the first server that responds, and waits for it to catch up with its leader.
     pub(super) async fn connect(connect_string: &str, login: &LoginOptions) -> Result<Self> {
         let servers = Servers::new(
             ConnectString { needs_tls: is_tls_default(), ..ConnectString::parse(connect_string) },
             login,
         );
-        // This command names its servers without an option.
+
+        // Drop the advice about `--server`, because this command takes its servers as arguments.
         let without_advice = |error: anyhow::Error| anyhow!(format!("{error:#}").replace(NAME_OTHERS, ""));
         let mut session = servers.open_session().await.map_err(without_advice)?;
         session.call(connect_string, &Op::sync("/")).await?;
         Ok(Self { session, chroot: servers.chroot })
     }
 
-    /// Each znode below the chroot, or the error code for it.
+    /// Reads the znodes at `paths`, relative to the chroot. Returns each znode or its error code.
     pub(super) async fn read(&mut self, paths: &[String]) -> Result<Vec<Result<RemoteZnode, i32>>> {
         let requests = paths.iter().flat_map(|path| {
             let path = if path == "/" && !self.chroot.is_empty() {
@@ -48,6 +49,7 @@ impl RemoteTree {
             [Op::get_data(&path, false), Op::get_acl(&path), Op::get_children(&path, false)]
         });
         let replies = self.session.connection.call_all(&Vec::from_iter(requests)).await?;
+
         let decode = |replies: &[Result<Bytes, i32>; 3]| match replies.clone() {
             [Ok(data), Ok(acl), Ok(children)] => Ok(Ok(RemoteZnode::decode(data, acl, children)?)),
             [Err(code), ..] | [_, Err(code), _] | [.., Err(code)] => Ok(Err(code)),
@@ -64,7 +66,7 @@ impl RemoteZnode {
         Ok(Self { children, data, acl, stat })
     }
 
-    /// The fields of the stat that follow neither from the data nor from the children, by name.
+    /// The named fields of the stat that cannot be derived from the data or the children.
     fn stat_fields(&self) -> [(&'static str, i64); 9] {
         let stat = &self.stat;
         [
@@ -80,11 +82,12 @@ impl RemoteZnode {
         ]
     }
 
-    /// The differences in words. They do not quote the data, which may be secret.
+    /// Describes the differences. The data is never quoted, because it may be secret.
     pub(super) fn differences(&self, other: &Self, ignores_stats: bool) -> Vec<String> {
         let contrast = |subject, [one, other]: [String; 2]| {
             format!("{subject} is {one} in the first, {other} in the second")
         };
+
         let mut found = Vec::new();
         if self.data != other.data {
             let size = |znode: &Self| {
@@ -97,6 +100,7 @@ impl RemoteZnode {
                 contrast("data", [self, other].map(size))
             ));
         }
+
         if self.acl != other.acl {
             found.push(contrast(
                 "ACL",
@@ -104,6 +108,7 @@ impl RemoteZnode {
                     .map(|znode| format!("{:?}", Vec::from_iter(znode.acl.iter().map(Acl::to_string)))),
             ));
         }
+
         for ((name, one), (_, other)) in self
             .stat_fields()
             .into_iter()
