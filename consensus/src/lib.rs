@@ -1,8 +1,19 @@
-//! Replicates the state machine among the members of an ensemble, by Raft.
+//! Replicates the state machine among the members of an ensemble, using Raft.
 //!
 //! The server uses [`Consensus`]: it proposes writes, reads the local replica, and waits for read
 //! indexes. An [`ApplyListener`] receives what was applied. openraft, RocksDB and tonic are private
 //! to this crate.
+//!
+//! | subject | modules |
+//! |---|---|
+//! | the path of a write | [`forward`], [`leader`], [`entry`], [`apply`], [`replica`] |
+//! | who leads and serves | [`election`], [`timeouts`], [`status`] |
+//! | disks | [`log`], [`state`], [`snapshot`], [`compaction`], [`disk_space`] |
+//! | other members | [`peer`], [`membership`], [`lineage`] |
+//! | an empty or copied disk | [`recovery`] has the rules, [`bootstrap`] asks the other members |
+//! | start and stop | [`lifecycle`]; [`node`] has the handles that its tasks share |
+//! | admin commands | [`operator`] for a running member, [`offline`] for a stopped one |
+//! | foundations | [`raft`] (openraft's types), [`runtime`] (time, tasks and files) |
 
 mod apply;
 mod bootstrap;
@@ -107,8 +118,8 @@ impl Consensus {
     /// Opens the log and the state on disk, connects to the peers and takes part in elections.
     /// Returns before this member has caught up; [`Status::recovered`] tells when it has.
     /// Without a `handshake`, members neither authenticate each other nor encrypt their traffic.
-    /// `in_memory` is the state that an [`offline::NewMember`] has just written, and saves reading
-    /// it.
+    /// `in_memory` is the state that an [`offline::NewMember`] has just written, which then need
+    /// not be read back.
     ///
     /// # Errors
     /// A [`Fault`] if the data on disk is damaged, or the peer address cannot be bound.
@@ -127,9 +138,9 @@ impl Consensus {
     }
 
     /// Proposes a transaction for one of this member's clients. Proposals of one session enter the
-    /// log in the order of these calls. Each is sent again, also to a new leader, until this member
-    /// has applied it; the [`ApplyListener`] then receives the outcome. Never blocks: the number of
-    /// requests in flight is bounded for each connection.
+    /// log in the order of these calls. Each is resent, to a new leader if necessary, until this
+    /// member has applied it; the [`ApplyListener`] then receives the outcome. Never blocks: the
+    /// number of requests in flight is bounded for each connection.
     pub fn propose(&self, proposal: Proposal) {
         self.member.pending.propose(proposal);
     }
@@ -140,8 +151,8 @@ impl Consensus {
         self.member.pending.withdraw(connection);
     }
 
-    /// Drops `guard` when all of this member's proposals so far are applied. It can stand for their
-    /// memory, because proposals outlive their connection.
+    /// Drops `guard` once all of this member's proposals so far are applied. The guard can account
+    /// for their memory, because proposals outlive their connection.
     pub fn keep_until_applied(&self, guard: impl Send + 'static) {
         self.member.pending.keep_until_applied(Box::new(guard));
     }
@@ -163,8 +174,8 @@ impl Consensus {
         self.member.node.replica.try_read(read)
     }
 
-    /// Returns false while a long apply is known to hold up [`Self::read`]. Then `waker` is woken
-    /// when it is worth asking again. A caller that waits in this way takes no thread.
+    /// Returns false while a long apply is known to block [`Self::read`]. Then `waker` is woken
+    /// when it is worth asking again. A caller that waits in this way does not occupy a thread.
     pub fn is_readable(&self, waker: &Waker) -> bool {
         self.member.node.replica.read_gate.is_open(waker)
     }
@@ -172,7 +183,7 @@ impl Consensus {
     /// Waits until the replica meets `condition`, by an apply or by a snapshot. It may miss a state
     /// that does not last. `condition` must be short, because it blocks the writer.
     ///
-    /// The caller needs a time limit, because the wait does not end when the member stops.
+    /// The caller needs a timeout, because the wait does not end when the member stops.
     pub async fn wait_for(&self, condition: impl Fn(&Machine) -> bool) {
         self.member.node.replica.wait_for(condition).await;
     }
@@ -199,7 +210,8 @@ impl Consensus {
         self.member.sync_check().run(&self.member.read_index, scope).await
     }
 
-    /// A member of another ensemble that takes this one for its peer, and still calls it.
+    /// A member of another ensemble that mistakes this one for its peer, and keeps connecting to
+    /// it.
     pub fn foreign_caller(&self) -> Option<MemberId> {
         self.member.peers.identity().processes.recent_foreign_member()
     }
@@ -248,7 +260,7 @@ impl Consensus {
         self.member.node.election.timeouts.sync_limit()
     }
 
-    /// For how long a client may stay connected without a confirmation from a leader, however long
+    /// How long a client may stay connected without a confirmation from a leader, however long
     /// its session timeout is.
     pub fn confirmation_timeout(&self) -> Duration {
         self.member.leader.session_tracker.confirmation_timeout()
@@ -261,13 +273,13 @@ impl Consensus {
     }
 
     /// Records that a connection has ended. If this member fails later, the leader need not assume
-    /// that it has heard the client until then.
+    /// that the client was active until the failure.
     pub fn disconnected(&self, session: SessionId, attachment: Attachment) {
         self.member.session_touches.disconnected(session, attachment);
     }
 
-    /// Asks the leader to renew the session of a reconnecting client. That waits for no disk.
-    /// `None` if no leader can promise it at present.
+    /// Asks the leader to renew the session of a reconnecting client, without waiting for a disk.
+    /// Returns `None` if no leader can promise a renewal right now.
     pub async fn renew_session(&self, session: SessionId) -> Option<Renewal> {
         self.member.session_touches.renewals.request(session).await
     }
@@ -291,12 +303,12 @@ impl Consensus {
         }
     }
 
-    /// The members that call this one but cannot be called, each with the time since when.
+    /// The members that can connect to this one but are unreachable from it, and for how long.
     pub fn one_way_links(&self) -> BTreeMap<MemberId, Duration> {
         self.member.peers.one_way_links()
     }
 
-    /// Whether this member receives or installs a snapshot.
+    /// Whether this member is receiving or installing a snapshot.
     pub fn receives_snapshot(&self) -> bool {
         self.member.peers.snapshot_slot().is_occupied()
     }
@@ -370,7 +382,7 @@ impl Consensus {
         self.member.feature_level_query().run(true).await
     }
 
-    /// Sets what answers the questions of other members. Only the first call counts.
+    /// Sets the handler for questions from other members. Only the first call has an effect.
     pub fn set_inspector(&self, inspector: Box<dyn Inspector>) {
         self.member.inspections.inspector.get_or_init(|| inspector);
     }
@@ -403,8 +415,8 @@ impl Consensus {
     }
 
     /// Transfers leadership to another member, if this one leads and another is ready. Call this
-    /// first when the member is to stop, so that clients can go on writing meanwhile. Returns when
-    /// another member leads, or after a time limit.
+    /// first when the member is about to stop, so that clients can keep writing meanwhile. Returns
+    /// when another member leads, or after a timeout.
     pub async fn transfer_leadership(&self) {
         self.member.transfer_leadership().await;
     }

@@ -1,4 +1,4 @@
-//! Holds the handles that most tasks of a member need.
+//! Defines [`RaftNode`], the handles that most tasks of a member share.
 
 use std::sync::Arc;
 

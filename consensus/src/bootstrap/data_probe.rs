@@ -1,4 +1,7 @@
-//! Asks peers whether they have data, and of which ensemble, before this member has opened its own.
+//! Asks the peers whether they have data, and from which ensemble.
+//!
+//! These requests are sent before this member opens its own data, so they carry no cluster id, and
+//! the peers treat the sender as a foreign member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +25,7 @@ use crate::peer::identity::{CallIdentity, MemberIdentity, cluster_id_of};
 use crate::peer::{PeerHandshake, TcpTransport, Transport};
 use crate::recovery::Disk;
 
-/// The disks of the other voters that answer.
+/// Returns the disk state of each other voter that responds.
 pub(crate) async fn ask_as_foreign_member(
     config: &Config,
     network: &TcpTransport,
@@ -30,12 +33,15 @@ pub(crate) async fn ask_as_foreign_member(
     let others = config.members.keys().filter(|id| **id != config.member);
     let answers = others.map(|id| async {
         let mut disk = ask_disk(config, network, *id).await?;
-        // An older build names its ensemble only in a rejection.
+
+        // An older build reveals its cluster id only when it rejects a request.
         if disk.has_data() && disk.cluster.is_none() {
             disk.cluster = Some(ask_cluster_id(config, network, *id).await?);
         }
+
         Some((*id, disk))
     });
+
     join_all(answers).await.into_iter().flatten().collect()
 }
 
@@ -47,7 +53,7 @@ pub struct ClusterProbe {
 }
 
 impl ClusterProbe {
-    /// Prepares the questions. `handshake` is the one with which the member would start.
+    /// Creates the probe. `handshake` is the one that the member would use if it started.
     pub fn new(config: Config, handshake: Option<Arc<dyn PeerHandshake>>) -> Self {
         Self { config, network: TcpTransport::new(handshake) }
     }
@@ -60,7 +66,7 @@ impl ClusterProbe {
         join_all(answers).await.into_iter().flatten().collect()
     }
 
-    /// Whether a member is the only voter of its ensemble, as after a forced new one.
+    /// Whether a member is the only voter of its ensemble, as it is after a forced new ensemble.
     pub async fn is_only_voter(&self, peer: MemberId) -> bool {
         let disk = ask_disk(&self.config, &self.network, peer).await;
         disk.is_some_and(|disk| disk.members_at.is_some() && disk.is_alone(peer))
@@ -69,25 +75,23 @@ impl ClusterProbe {
 
 pub(super) async fn ask_disk(config: &Config, network: &TcpTransport, peer: MemberId) -> Option<Disk> {
     let channel = network.connect(peer, config.members.get(&peer)?)?;
-    let client = RecollectionClient::with_interceptor(channel, stranger(config, peer));
-    Some(
-        log_state_query::decode(
-            log_state_query::ask(client, RecallRequest::default(), PEER_REPLY_TIMEOUT).await?,
-        )
-        .0,
-    )
+    let client = RecollectionClient::with_interceptor(channel, foreign_identity(config, peer));
+
+    let reply = log_state_query::ask(client, RecallRequest::default(), PEER_REPLY_TIMEOUT).await?;
+    let (disk, _) = log_state_query::decode(reply);
+    Some(disk)
 }
 
-/// Calls as a member without a cluster id, to which every build names its own in a rejection.
+/// Sends a request without a cluster id. Every build rejects it, and names its own id in the reply.
 async fn ask_cluster_id(config: &Config, network: &TcpTransport, peer: MemberId) -> Option<ClusterId> {
     let channel = network.connect(peer, config.members.get(&peer)?)?;
-    let mut client = EnsembleClient::with_interceptor(channel, stranger(config, peer));
+    let mut client = EnsembleClient::with_interceptor(channel, foreign_identity(config, peer));
     let rejection = timeout(PEER_REPLY_TIMEOUT, client.standing(StandingRequest {})).await.ok()?.err()?;
     cluster_id_of(rejection.metadata()).ok()?
 }
 
 /// The identity of a member without data.
-fn stranger(config: &Config, to: MemberId) -> CallIdentity {
+fn foreign_identity(config: &Config, to: MemberId) -> CallIdentity {
     let own = Arc::new(MemberIdentity {
         member: config.member,
         cluster_id: KnownClusterId::new(None),

@@ -1,4 +1,4 @@
-//! Asks the members with another history to set their data aside, while this member leads.
+//! Asks members with diverged logs to move their data aside, while this member leads.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::lineage::HashedLogId;
 use crate::peer::Peers;
 use crate::runtime::watch_channel;
 
-/// Pause between two requests to a member that still differs.
+/// Pause between two requests to a member whose log still diverges.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Runs until this member stops.
@@ -23,17 +23,17 @@ pub(crate) async fn outvote(
     read_index: ReadIndex,
     mut leadership: watch_channel::Receiver<Leadership>,
 ) {
-    let history = peers.divergence_check();
+    let check = peers.divergence_check();
     loop {
-        history.differences.wait_for_peer().await;
+        check.differences.wait_for_peer().await;
         let Ok(leading) = leadership.wait_for(|now| now.is_self).await.map(|now| *now) else { return };
-        let differing = history.differences.peers();
+        let differing = check.differences.peers();
 
-        // A read index proves that a majority has this leader's entries, and follows it now.
-        // Without that, one member from an old copy could make all others give up their data.
+        // A read index proves that a majority has this leader's entries and still follows it.
+        // Otherwise, one member restored from an old copy could make all others discard their data.
         if read_index.wait().await.is_ok() && *leadership.borrow() == leading {
             let still_differs = |lacking: &Option<HashedLogId>| {
-                lacking.is_none_or(|hashed_log_id| history.lineage.lacks(hashed_log_id))
+                lacking.is_none_or(|hashed_log_id| check.lineage.lacks(hashed_log_id))
             };
             let members = differing.into_iter().filter(|(_, lacking)| still_differs(lacking));
             join_all(members.map(|(member, lacking)| ask(&peers, member, leading.term, lacking))).await;
@@ -52,6 +52,6 @@ async fn ask(peers: &Peers, member: MemberId, term: u64, lacking: Option<HashedL
         lacking: lacking.map(HashedLogId::encode),
     };
 
-    // The next heartbeat shows whether it has worked.
+    // The next heartbeat shows whether the request succeeded.
     let _ = timeout(PEER_REPLY_TIMEOUT, peer.set_aside(request)).await;
 }

@@ -1,4 +1,4 @@
-//! Lets members that wait to import ZooKeeper's files find out which of them has the newest.
+//! Finds out which of the members that wait to import ZooKeeper's files has the newest data.
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
@@ -22,18 +22,18 @@ use crate::runtime::tasks::Tasks;
 /// What a member that waits to import learns about a voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ImportPeer {
-    /// It waits too, with files that reach this far.
+    /// The voter is waiting to import too, and its files end at this position.
     Waiting(ImportPosition),
-    /// It runs without any data.
+    /// The voter is running without any data.
     Empty,
-    /// It has the data of an ensemble that the asking member can join.
+    /// The voter belongs to an ensemble that the asking member can join.
     Member(ClusterId),
-    /// It has answered, but the import cannot go on with it, for this reason.
+    /// The voter responded, but blocks the import for this reason.
     Unusable(String),
 }
 
 impl ClusterProbe {
-    /// Tells the peers this position for as long as `work` runs. The peer port is free on return.
+    /// Serves this position to the peers while `work` runs, and then releases the peer port.
     ///
     /// # Errors
     /// A [`Fault`] if the peer port cannot be opened.
@@ -52,7 +52,7 @@ impl ClusterProbe {
         Ok(result)
     }
 
-    /// Asks the other voters. Leaves out those that are silent.
+    /// Asks the other voters. Those that do not respond are omitted.
     pub async fn ask_imports(&self) -> BTreeMap<MemberId, ImportPeer> {
         let others = self.config.members.keys().filter(|id| **id != self.config.member);
         let answers = others.map(|id| async { Some((*id, self.ask_import(*id).await?)) });
@@ -69,7 +69,7 @@ impl ClusterProbe {
                 Some(ImportPeer::Unusable(format!("member {} is at its address", position.member)))
             }
             Err(status) if status.code() == Code::Unimplemented => Some(self.ask_started_member(peer).await),
-            // An error of the transport has a cause. An answer has only a message.
+            // A transport error has a source, whereas a status from the peer has only a message.
             Err(status) if status.source().is_some() => None,
             Err(status) => Some(ImportPeer::Unusable(status.message().to_owned())),
         }
@@ -95,7 +95,7 @@ impl ClusterProbe {
 }
 
 fn routes(position: ImportPosition) -> Routes {
-    // For `Unimplemented`, a running member would take this one for an older build.
+    // Not `Unimplemented`, because a running member would mistake this one for an older build.
     let reject = || async { Status::unavailable("it waits to import ZooKeeper's files").into_http::<Body>() };
     Routes::new(ImportsServer::new(ImportService(position))).into_axum_router().fallback(reject).into()
 }

@@ -1,7 +1,9 @@
-//! Asks the peers about their disks, round after round, and does what [`decide`] concludes.
+//! Polls the peers for their disk state until this member can bootstrap or join an ensemble.
 //!
-//! The rounds run while this member has a new log or no leader, or while its file names voters that
-//! its log lacks. No answer outlives its round, so a conclusion ends together with its cause.
+//! Each round asks all peers, passes their answers to [`decide`], and carries out the resulting
+//! step. Rounds run while this member has a new log or no leader, or while its configuration lists
+//! voters that its log lacks. Answers are discarded after each round, so a decision never outlives
+//! its cause.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,13 +33,13 @@ use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::{clock, watch_channel};
 use crate::{Config, NotReadyReason, Restart};
 
-/// Pause between two rounds while this member counts for no quorum, or is one by itself.
+/// Pause between rounds while this member counts toward no quorum, or is a quorum by itself.
 const URGENT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Pause between other rounds. Most elections take less, and then no round begins.
+/// Pause between all other rounds. Most elections finish sooner, and so trigger no round.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// How long a member waits before it logs why. Members that start together take less.
+/// How long a member waits before it logs why it is not ready. A joint start takes less time.
 const REPORT_AFTER: Duration = Duration::from_secs(5);
 
 /// The task that runs the rounds.
@@ -50,8 +52,8 @@ pub(crate) struct JoinTask {
 }
 
 impl JoinTask {
-    /// Runs until this member stops, or must start again. Before its first step, the member neither
-    /// stands for election nor serves.
+    /// Runs until this member stops or must restart. Until the first decision, the member neither
+    /// stands for election nor serves clients.
     pub(crate) async fn run(self) -> Option<()> {
         let mut status = self.node.status.clone();
         let log_limiter = LogLimiter::default();
@@ -66,13 +68,13 @@ impl JoinTask {
             let has_leader = own.has_leader;
             let is_settled = own.disk.log.new_log.is_none() && !own.must_ask_first();
 
-            // A leader refutes every reason for a refusal, except another ensemble.
+            // Having a leader disproves every reason to refuse, except a rival ensemble.
             let is_refuted = has_leader && (is_settled || !had_leader);
             if !own.must_ask_first() && (last_decision.is_none() || is_refuted) {
                 self.publish(last_decision.insert((Step::Wait, None)));
             }
 
-            // An ordinary member needs no round until it has lacked a leader for a while.
+            // An ordinary member needs no round until it has been without a leader for a while.
             if had_leader && is_settled {
                 tokio::select! {
                     biased;
@@ -95,17 +97,20 @@ impl JoinTask {
             ensemble = situation.ensemble();
 
             let (step, not_ready_reason) = &decision;
-            // Answers from different moments of a new ensemble's start can look like a loss.
+            // While a new ensemble starts, answers from different moments can look like a lost
+            // majority.
             let is_doubtful = !is_repeated && *not_ready_reason == Some(NotReadyReason::MajorityLost);
             if !self.keeps_refusing(&situation, has_leader) && !is_doubtful {
                 self.publish(&decision);
             }
+
             let report_after = if *step == Step::Refuse { 2 * PAUSE } else { REPORT_AFTER };
             if decided_at.elapsed() >= report_after
                 && let Some(not_ready_reason) = not_ready_reason
             {
                 report(not_ready_reason, &log_limiter);
             }
+
             self.take(*step, &situation).await?;
 
             // The next round begins early if the member finds or loses its leader.
@@ -116,7 +121,8 @@ impl JoinTask {
         }
     }
 
-    /// The silence of all peers undoes neither a removal nor a rival.
+    /// Whether an earlier refusal still holds. A round in which no peer answers disproves neither
+    /// this member's removal nor a rival ensemble.
     fn keeps_refusing(&self, situation: &Situation, has_leader: bool) -> bool {
         let was_refused = match self.readiness.borrow().not_ready_reason {
             Some(NotReadyReason::Removed) => !has_leader,
@@ -138,7 +144,7 @@ impl JoinTask {
 
         let (mut disk, membership) = log_state_query::decode(describe(raft, log, peers, &file).await?);
         disk.incarnations.insert(self.config.member, log.incarnations().of(self.config.member));
-        // After the first reconfig, the log overrules the file.
+        // After the first reconfig, the log overrules the configuration file.
         if has_server_lines(membership.membership()) {
             file = disk.voter_ids().collect();
         }
@@ -167,7 +173,8 @@ impl JoinTask {
     async fn ask(&self, own: Situation, ensemble: Option<ClusterId>) -> Option<Situation> {
         let RaftNode { id: member, addresses, .. } = &*self.node;
         let peers = &self.peers;
-        // A claim is valid only in an ensemble whose address for this member leads to this process.
+        // An incarnation claim is valid only in an ensemble whose address for this member leads to
+        // this process.
         let mut calling_ensembles = own.callers.values().flatten();
         let calling = calling_ensembles.find(|calling| ensemble.is_none_or(|own| own == **calling));
         let request = RecallRequest {
@@ -179,11 +186,10 @@ impl JoinTask {
         let must_ask_first = own.must_ask_first() && !own.has_leader;
         let calls = addresses.other_members(*member).into_iter().map(|peer| async move {
             let limit = LOG_STATE_QUERY_TIMEOUT.max(peers.timeouts().for_member(peer).election_min);
-            let (disk, membership) = log_state_query::decode(
-                log_state_query::ask(peers.recovery_client(peer)?, request, limit).await?,
-            );
+            let reply = log_state_query::ask(peers.recovery_client(peer)?, request, limit).await?;
+            let (disk, membership) = log_state_query::decode(reply);
             if must_ask_first {
-                // The only voter of its log stands right after this round, and asks for no votes.
+                // A sole voter elects itself right after this round, without requesting any votes.
                 timeout(limit, last_commit::ask(peers, peer)).await.ok()??;
             }
             Some((peer, disk, membership))
@@ -196,8 +202,8 @@ impl JoinTask {
             memberships.insert(peer, membership);
         }
 
-        // This member may have changed meanwhile. But its old votes must have expired before the
-        // peers answered.
+        // This member's state may have changed during the round, so read it again. Keep
+        // `old_votes_expired`, because the votes must have expired before the peers answered.
         let situation =
             Situation { answers, old_votes_expired: own.old_votes_expired, ..self.own_situation().await? };
         for (peer, disk) in situation.peers() {
@@ -211,7 +217,8 @@ impl JoinTask {
         let Self { node, peers, log, .. } = self;
         let RaftNode { id: member, addresses, .. } = &**node;
 
-        // That peer cannot call this member, whose election it may need to catch up.
+        // That peer cannot connect to this member, but may need it as the leader in order to catch
+        // up.
         if disk.has_data() && addresses.is_missed_by(*member, membership) {
             peers.identity().processes.set_reachable();
         }
@@ -220,7 +227,7 @@ impl JoinTask {
             return;
         }
 
-        // A new log must learn again what the lost log knew.
+        // A new log must relearn the addresses and incarnations that the lost log held.
         addresses.adopt_if_newer(membership);
         let incarnation = own.disk.incarnation(own.id);
         let has_accepted_claim = incarnation > Incarnation::FIRST && disk.incarnation(own.id) == incarnation;
@@ -231,18 +238,19 @@ impl JoinTask {
         }
     }
 
-    /// Returns `None` if this member cannot go on.
+    /// Carries out a step. Returns `None` if this member cannot continue.
     async fn take(&self, step: Step, situation: &Situation) -> Option<()> {
         let RaftNode { id: member, raft, election, .. } = &*self.node;
         let log = &self.log;
-        // What it learns and promises holds for this ensemble alone.
+
+        // What this member learns and promises from here on is valid for this ensemble only.
         if let (Step::Learn | Step::Join(_), Some(ensemble)) = (step, situation.ensemble()) {
             log.known_cluster_id().set(ensemble);
         }
 
         match step {
             Step::Bootstrap => {
-                // Every member writes the same first entry. Raft refuses if a peer has been faster.
+                // Every member writes the same first entry. Raft refuses if a peer got there first.
                 let nodes =
                     self.config.members.iter().map(|(id, address)| (*id, openraft::BasicNode::new(address)));
                 if raft.initialize(nodes.collect::<BTreeMap<_, _>>()).await.is_ok() {
@@ -280,11 +288,12 @@ impl JoinTask {
     }
 }
 
-/// Logs a hindrance with its remedy, once a minute.
+/// Logs a not-ready reason and its remedy, at most once a minute.
 pub(crate) fn report(not_ready_reason: &NotReadyReason, log_limiter: &LogLimiter<NotReadyReason>) {
     if !log_limiter.allows(not_ready_reason) {
         return;
     }
+
     match not_ready_reason {
         NotReadyReason::MajorityLost | NotReadyReason::OtherEnsemble(_) => {
             error!("{not_ready_reason}. {}", not_ready_reason.remedy());

@@ -1,4 +1,4 @@
-//! Asks the peers for their last commits, for the [survey](crate::recovery::commit_probe).
+//! Asks the peers for their last commits, for the [commit probe](crate::recovery::commit_probe).
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use crate::peer::Peers;
 use crate::raft::convert;
 use crate::runtime::watch_channel;
 
-/// Pause after a question without an answer. It is shorter than an election timeout.
+/// Pause after an unanswered request. It is shorter than an election timeout.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Asks each peer again and again, until this member has caught up with a leader.
+/// Polls each peer, until this member has caught up with a leader.
 pub(crate) async fn probe(peers: Peers, mut status: watch_channel::Receiver<Status>) {
     let keep_asking = async |peer| {
         loop {
-            // An answer counts for `syncLimit`, so it is renewed after half of that time.
+            // An answer is valid for `syncLimit`, so refresh it after half of that time.
             let has_answered = ask(&peers, peer).await.is_some();
             let pause = if has_answered { peers.timeouts().sync_limit() / 2 } else { PAUSE };
             sleep(pause).await;
@@ -40,17 +40,18 @@ pub(crate) async fn probe(peers: Peers, mut status: watch_channel::Receiver<Stat
     }
 }
 
-/// Asks one peer, and records its answer. `None` if it gives none.
+/// Asks one peer and records its answer. Returns `None` if it does not answer.
 pub(crate) async fn ask(peers: &Peers, peer: MemberId) -> Option<()> {
     let mut client = peers.recovery_client(peer)?;
     let request = LastCommitRequest { committed: peers.divergence_check().committed() };
 
     let committed = match timeout(peers.timeouts().sync_limit(), client.last_commit(request)).await {
         Ok(Ok(reply)) => reply.into_inner().committed.map(convert::decode_log_id),
-        // A wait for an older build would gain nothing.
+        // An older build will never answer, so do not wait for it.
         Ok(Err(status)) if status.code() == Code::Unimplemented => None,
         _ => return None,
     };
+
     peers.election().commit_probe.record(peer, committed);
     Some(())
 }

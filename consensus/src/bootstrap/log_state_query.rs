@@ -1,4 +1,6 @@
-//! Asks a member what is on its disk.
+//! Queries a peer's log state: its term, last entry, membership and cluster id.
+//!
+//! On the wire, this is the method `Recall` of the gRPC service `Recollection`.
 
 use std::time::Duration;
 
@@ -14,7 +16,7 @@ use crate::raft::convert;
 use crate::raft::types::{LogId, StoredMembership};
 use crate::recovery::{Disk, PeerLogState};
 
-/// Asks a peer. The rejection by a member of another ensemble is an answer too.
+/// Queries a peer. A member of another ensemble rejects the request, but that is an answer too.
 pub(crate) async fn ask(
     mut peer: RecollectionClient<IdentifiedChannel>,
     request: RecallRequest,
@@ -22,7 +24,7 @@ pub(crate) async fn ask(
 ) -> Option<RecallReply> {
     match timeout(limit, peer.recall(request)).await.ok()? {
         Ok(reply) => Some(reply.into_inner()),
-        // An older build names only its ensemble.
+        // An older build reveals only its cluster id.
         Err(rejection) if rejection.details().is_empty() => Some(RecallReply {
             cluster: cluster_id_of(rejection.metadata()).ok()??.get(),
             last: Some(convert::encode_log_id(&LogId::new_term_index(1, 1))),
@@ -32,7 +34,7 @@ pub(crate) async fn ask(
     }
 }
 
-/// Reads an answer. The membership has the addresses of the members.
+/// Decodes an answer. The returned membership contains the members' addresses.
 pub(crate) fn decode(reply: RecallReply) -> (Disk, StoredMembership) {
     let log = PeerLogState {
         term: reply.term,
@@ -51,6 +53,7 @@ pub(crate) fn decode(reply: RecallReply) -> (Disk, StoredMembership) {
         None if reply.file_voters.is_empty() => Vec::new(),
         None => vec![reply.file_voters.into_iter().map(MemberId::new).collect()],
     };
+
     let disk = Disk {
         cluster: ClusterId::new(reply.cluster),
         log,

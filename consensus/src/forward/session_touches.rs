@@ -269,7 +269,7 @@ impl TouchSender {
             interval_ms: encode_millis(self.tracker.touch_interval()),
             term: Some(leadership.term),
             boot: Some(self.touches.boot),
-            absences: self.tracker.known_absences(),
+            absences: self.tracker.last_seen_claims(),
             clock_ms: self.tracker.leader_clock_ms(leadership.term, taken_at),
             reconnecting: renewals.sessions(),
         };

@@ -1,11 +1,11 @@
-//! Tells a leader since when it has had entries, and has committed none of them.
+//! Tracks how long the leader has had uncommitted entries without committing any of them.
 
 use openraft::RaftMetrics;
 use tokio::time::Instant;
 
 use crate::raft::types::{LogId, TypeConfig};
 
-/// The commit index, and since when entries have waited behind it.
+/// The commit index, and the time since which later entries have been waiting.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     committed: Option<LogId>,
@@ -13,7 +13,8 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// `None` if all entries are committed. The time is that of the first call that has seen them.
+    /// Returns when commits stopped advancing, as first observed by a call of this method, or
+    /// `None` if all entries are committed.
     pub(super) fn stuck_since(&mut self, metrics: &RaftMetrics<TypeConfig>) -> Option<Instant> {
         let committed = metrics.cluster_committed;
         let has_backlog = metrics.last_log_index > committed.as_ref().map(LogId::index);

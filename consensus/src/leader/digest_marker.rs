@@ -1,5 +1,7 @@
-//! Appends the entries of a comparison: a marker at which all members compute a digest of their
-//! state, and the result.
+//! Appends the two log entries of a digest comparison.
+//!
+//! The first is a marker at which every member computes a digest of its state. The second records
+//! the result.
 
 use proto::MemberId;
 use std::num::NonZeroU64;
@@ -9,7 +11,7 @@ use crate::entry;
 use crate::raft::types::Batch;
 use crate::runtime::clock;
 
-/// Appends an entry with this marker and no transactions. Returns its index after its apply.
+/// Appends an entry with this marker and no transactions. Returns its index once it is applied.
 ///
 /// # Errors
 /// A message for the operator if this member does not lead.
@@ -17,7 +19,7 @@ pub(crate) async fn append_digest_marker(raft: &Raft, marker: NonZeroU64) -> Res
     append(raft, Batch(entry::encode_digest_marker(clock::wall(), marker))).await
 }
 
-/// Appends the result of a comparison, so that all members know it, also after a restart.
+/// Appends the result of a comparison, so that all members know it, even after a restart.
 ///
 /// # Errors
 /// The same as those of [`append_digest_marker`].

@@ -1,11 +1,12 @@
 //! Rejects writes that add data while too few voters have disk space.
 //!
-//! Equal members fill their disks at about the same time, and full disks take no deletes either. So
-//! each member reports a low disk to the leader, together with its session heartbeats. A voter with
-//! a low disk does not count towards the majority that new data needs. Without such a majority the
-//! leader marks its entries as it does at the memory limit, and clients can still delete data.
+//! Identical members fill their disks at about the same time, and a full disk cannot even log a
+//! delete. So each member reports low disk space to the leader along with its session heartbeats. A
+//! voter that is low on space does not count toward the majority that new data requires. Without
+//! such a majority, the leader flags its entries as it does at the memory limit, and clients can
+//! still delete data.
 //!
-//! One low disk alone rejects nothing, because a single member could then stop all writes.
+//! A single low disk rejects nothing, or else one member could stop all writes.
 
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,14 +25,14 @@ use crate::election::leadership::while_leading;
 use crate::leader::transfer::transfer_leadership_to;
 use crate::node::RaftNode;
 
-/// The reports about the disks of the voters, and the decision of this member as the leader.
+/// The voters' disk reports, and the verdict that this member derives from them while it leads.
 #[derive(Debug)]
 pub(crate) struct DiskLimit {
     own: Arc<DiskSpace>,
     /// Age above which a report no longer counts.
     report_age_max: Duration,
     reports: Mutex<DiskReports>,
-    /// A report may change the verdict.
+    /// Notified when a report may change the verdict.
     reported: Notify,
     /// `None` until the first verdict of a term.
     is_full: Mutex<Option<bool>>,
@@ -39,8 +40,8 @@ pub(crate) struct DiskLimit {
 
 #[derive(Debug)]
 struct DiskReports {
-    /// When this member began to lead. Members without a report have space at first, unless the
-    /// leader has none.
+    /// When this member became the leader. At first, members that have not reported are assumed to
+    /// have space, unless the leader itself is low.
     since: Instant,
     by_member: BTreeMap<MemberId, DiskReport>,
 }
@@ -93,7 +94,7 @@ impl DiskLimit {
         self.is_full.lock().unwrap_or_else(|| self.own.is_low())
     }
 
-    /// Whether a write of this member waits for space.
+    /// Whether one of this member's disk writes is waiting for space.
     pub(crate) fn is_own_disk_full(&self) -> bool {
         self.own.status().is_full
     }
@@ -115,8 +116,8 @@ impl DiskLimit {
         self.reports.lock().by_member.get(&member).is_some_and(|report| report.is_low)
     }
 
-    /// Judges the voters of a membership, which has two sets of them during a change. `own` is the
-    /// id of this member.
+    /// Decides whether enough voters have space. `configs` has two sets of voters during a
+    /// membership change. `own` is the id of this member.
     fn judge(&self, own: MemberId, configs: &[BTreeSet<MemberId>]) -> Verdict {
         let is_low = self.own.is_low();
         let reports = self.reports.lock();
@@ -161,6 +162,7 @@ impl DiskLimitTask {
         let mut last = Verdict::Sufficient;
         let mut low_since = None;
         let mut own_disk = self.limit.own.watch_low();
+
         loop {
             tokio::select! {
                 biased;
@@ -187,7 +189,7 @@ impl DiskLimitTask {
                 continue;
             }
 
-            // A member cuts its log when its disk becomes low, which usually cures that.
+            // A member compacts its log when it runs low on space, which usually fixes the problem.
             let low_for = low_since.get_or_insert_with(Instant::now).elapsed();
             if low_for >= LOW_DISK_LEADER_TIMEOUT || self.limit.own.is_running_out() {
                 let has_space = |id| self.limit.has_reported_space(id);
@@ -226,13 +228,17 @@ mod tests {
         let limit = limit();
         let voters = [member_ids([1, 2, 3])];
         assert_eq!(limit.judge(LEADER, &voters), Verdict::Sufficient);
+
         limit.record(MemberId::new(2), true);
         limit.record(MemberId::new(4), true);
         assert_eq!(limit.judge(LEADER, &voters), Verdict::Sufficient, "one voter and an observer may be low");
+
         limit.record(MemberId::new(3), true);
         assert_eq!(limit.judge(LEADER, &voters), Verdict::Full(member_ids([2, 3])));
+
         limit.record(MemberId::new(3), false);
         assert_eq!(limit.judge(LEADER, &voters), Verdict::Sufficient);
+
         let joint = [member_ids([1, 2, 3]), member_ids([1, 2])];
         assert_eq!(
             limit.judge(LEADER, &joint),
@@ -246,8 +252,10 @@ mod tests {
         let limit = limit();
         let voters = [member_ids([1, 2, 3])];
         limit.record(MemberId::new(2), false);
+
         tokio::time::advance(TICK * DISK_REPORT_TICKS_MAX).await;
         assert_eq!(limit.judge(LEADER, &voters), Verdict::Sufficient);
+
         limit.record(MemberId::new(2), true);
         assert_eq!(limit.judge(LEADER, &voters), Verdict::Full(member_ids([2, 3])));
     }

@@ -1,7 +1,8 @@
 //! Raises the feature level when all members support the next one.
 //!
-//! It cannot be lowered, and older builds cannot use the data afterwards. So a running ensemble
-//! keeps its level for a day, in which operators can return to the previous build.
+//! The level cannot be lowered, and older builds cannot read the data once it is raised. So a
+//! running ensemble keeps its level for a day, during which operators can roll back to the previous
+//! build.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,10 +26,10 @@ use crate::runtime::clock;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
-/// How often it checks whether the level can be raised.
+/// How often the leader checks whether the level can be raised.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The duty to raise the feature level. Clones share the requests of operators.
+/// The leader's duty to raise the feature level. Clones share the pending admin requests.
 #[derive(Clone)]
 pub(crate) struct FeatureLevelRaise {
     pub(crate) node: Arc<RaftNode>,
@@ -37,7 +38,7 @@ pub(crate) struct FeatureLevelRaise {
     pub(crate) silence_max: Duration,
     /// How long all members must have supported a level before it is used.
     pub(crate) raise_after: Duration,
-    /// Requests of operators that still wait.
+    /// The number of pending admin requests to raise the level.
     pub(crate) requests: Arc<AtomicUsize>,
 }
 
@@ -58,10 +59,10 @@ impl Drop for WaitingRequest<'_> {
 }
 
 impl FeatureLevelRaise {
-    /// Gives a new ensemble its cluster id and its level in one entry, so that no change of the
-    /// leader comes between them. It has no data that an older build could use. So a member that
-    /// has not called yet is taken to run this build, and is refused if it does not.
-    pub(super) async fn found(&self, term: u64, cluster: ClusterId) -> Result<(), AppendError> {
+    /// Gives a new ensemble its cluster id and its level in one entry, so that no leader change can
+    /// come between them. A new ensemble has no data that an older build could need. So a member
+    /// that has not connected yet is assumed to run this build, and is refused if it does not.
+    pub(super) async fn bootstrap(&self, term: u64, cluster: ClusterId) -> Result<(), AppendError> {
         let (current, is_new) =
             self.node.replica.read(|machine| (machine.feature_level(), machine.is_unwritten()));
         let levels = std::iter::successors(current.next(), |level| level.next());
@@ -73,7 +74,7 @@ impl FeatureLevelRaise {
         append(&self.node.raft, term, batch).await.await
     }
 
-    /// Waits until the level is to be raised, and returns the new one.
+    /// Waits until the level is due to be raised, and returns the new one.
     pub(super) async fn wait_until_due(&self) -> FeatureLevel {
         let mut supported_since = None;
         loop {

@@ -10,7 +10,7 @@ use crate::leader::{DiskLimit, FeatureLevelRaise, Sequencer, SessionTracker};
 pub(crate) struct LeaderHandles {
     /// Takes proposals.
     pub(crate) sequencer: Sequencer,
-    /// Takes the heartbeats of sessions.
+    /// Takes session heartbeats.
     pub(crate) session_tracker: Arc<SessionTracker>,
     /// Takes requests for a higher feature level.
     pub(crate) feature_level_raise: FeatureLevelRaise,

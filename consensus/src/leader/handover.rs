@@ -1,4 +1,4 @@
-//! Hands the leadership over when this leader cannot do its work.
+//! Transfers leadership when this leader cannot do its work.
 //!
 //! Its heartbeats would otherwise keep the other voters from electing a leader that can.
 
@@ -19,22 +19,22 @@ use crate::recovery::close_terms::close_terms;
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::watch_channel;
 
-/// The longest pause between two hand-overs for the network. After twice as long without one, the
-/// pauses begin again with the shortest.
+/// The longest pause between two handovers caused by the network. The backoff resets after twice
+/// this time without a handover.
 const BACKOFF_MAX: Duration = Duration::from_secs(64);
 
-/// Spaces the hand-overs that blame the network. If each leader fares alike, they cure nothing, and
-/// each of them aborts the snapshots in flight.
+/// Spaces out the handovers that are caused by the network. If every leader has the same problem,
+/// they fix nothing, and each one aborts the snapshot transfers in progress.
 #[derive(Debug, Default)]
 struct Backoff {
-    /// When the last hand-over began.
+    /// When the last handover began.
     begun_at: Option<Instant>,
-    /// The time that must pass after it.
+    /// The time that must pass before the next one.
     pause: Duration,
 }
 
 impl Backoff {
-    /// Whether a hand-over may begin. If so, it counts as begun.
+    /// Whether a handover may begin. If so, records that it has begun.
     fn allows(&mut self, now: Instant) -> bool {
         let age = self.begun_at.map(|begun_at| now - begun_at);
         if age.is_some_and(|age| age < self.pause) {
@@ -48,7 +48,7 @@ impl Backoff {
     }
 }
 
-/// Watches this member while it leads.
+/// The task that monitors this member's health while it leads.
 pub(crate) struct Handover<L> {
     pub(crate) raft: Raft,
     pub(crate) election: Election,
@@ -66,7 +66,7 @@ impl<L: Fn() -> bool> Handover<L> {
 
         let mut backlog = Backlog::default();
         let mut backoff = Backoff::default();
-        // A hand-over ends the term and goes on after that, so the term must not cancel it.
+        // A handover outlives the term that it ends, so the end of the term must not cancel it.
         while_leading(leadership, async move |term| {
             let term = term.number;
             let stuck_since = backlog.stuck_since(&self.raft.metrics().borrow_watched());
@@ -79,7 +79,8 @@ impl<L: Fn() -> bool> Handover<L> {
         .await;
     }
 
-    /// Why another voter should lead. This one has committed nothing since `stuck_since`.
+    /// Returns why another voter should take over, if there is a reason. This leader has committed
+    /// nothing since `stuck_since`.
     fn obstacle(&self, term: u64, stuck_since: Option<Instant>, backoff: &mut Backoff) -> Option<String> {
         let quorum = self.election.quorum(term);
         // Without a quorum nobody can take over, and a single voter has nobody to hand over to.
@@ -94,7 +95,8 @@ impl<L: Fn() -> bool> Handover<L> {
             return Some("it has not applied committed entries within syncLimit".to_owned());
         }
 
-        // The remaining causes lie in the network. They count only if the others have a quorum.
+        // The remaining causes are network faults. They count only if the other voters have a
+        // quorum.
         if !quorum.has_quorum_without_leader() {
             return None;
         }
@@ -112,13 +114,14 @@ impl<L: Fn() -> bool> Handover<L> {
 
     async fn hand_over(&self, term: u64) {
         let Self { raft, election, .. } = self;
-        // This ends the heartbeats. So an election follows even if Raft is blocked, and with it all
-        // of the following steps.
+        // This stops the heartbeats, so an election follows even if Raft is blocked and none of the
+        // following steps completes.
         election.leader_contact.record_transfer(term);
         election.eligibility.set_handed_over(true);
         transfer_leadership(raft, election).await;
 
-        // No transfer may have begun, and this member sends no heartbeats in its term any more.
+        // The transfer may not have started. End the term anyway, since its heartbeats have
+        // stopped.
         if raft.metrics().borrow_watched().current_term == term {
             let _ = close_terms(raft, term + 1).await;
         }
@@ -136,9 +139,11 @@ mod tests {
     fn hand_overs_in_a_row_slow_down_and_a_later_one_is_prompt() {
         let mut backoff = Backoff::default();
         let start = Instant::now();
-        let wishes = (0..200).chain(400..403);
+
+        let attempts = (0..200).chain(400..403);
         let begun =
-            Vec::from_iter(wishes.filter(|second| backoff.allows(start + Duration::from_secs(*second))));
+            Vec::from_iter(attempts.filter(|second| backoff.allows(start + Duration::from_secs(*second))));
+
         assert_eq!(begun, [0, 2, 6, 14, 30, 62, 126, 190, 400, 402]);
     }
 }

@@ -1,9 +1,12 @@
-//! Tells a leader since when a member that does not report can have heard no client.
+//! Tracks when each member process that serves clients was last seen by a leader.
 //!
-//! Such a member cannot tell a new leader how long its clients have been silent. So each leader
-//! names the absent processes in its answers, and the members repeat that to the next leader, which
-//! believes what a quorum says. Two quorums overlap, so no later leader assumes an earlier time
-//! than all members of one quorum claim. The sessions of a process are confirmed up to that time.
+//! A member that has stopped reporting cannot tell a new leader how long its clients have been
+//! silent. So each leader lists the overdue processes in its answers, with the time at which each
+//! was last seen (the protobuf message `Absence`). The members repeat these *claims* to the next
+//! leader, which believes what a quorum claims.
+//!
+//! Any two quorums overlap, so no later leader assumes an earlier time than all members of one
+//! quorum claim. The sessions of a process are confirmed up to that time.
 
 use proto::MemberId;
 use std::collections::BTreeMap;
@@ -19,10 +22,11 @@ use crate::raft::quorum::VoterSets;
 /// One run of a member: its id and its `boot`.
 pub(super) type Process = (MemberId, u64);
 
-/// The last sign of a process.
+/// When a process was last seen.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seen {
-    /// No leader has confirmed its sessions after this time. It can be a round trip ahead.
+    /// No leader has confirmed its sessions after this time. It can be up to a round trip in the
+    /// future.
     pub(super) at: Instant,
     /// The number of its newest connection that had a session by then.
     pub(super) connection: u64,
@@ -32,23 +36,23 @@ pub(super) struct Seen {
 #[derive(Debug)]
 pub(super) struct LastSeenTracker {
     own: MemberId,
-    /// The present voters.
+    /// The current voters.
     pub(super) voters: VoterSets,
     pub(super) elected_at: Instant,
-    pub(super) last_seen: BTreeMap<Process, Seen>,
-    /// The absences that each member has learnt from earlier leaders.
+    pub(super) processes: BTreeMap<Process, Seen>,
+    /// The last-seen times that each member has learned from earlier leaders.
     inherited: BTreeMap<MemberId, BTreeMap<Process, Seen>>,
-    /// The earliest times of the absences that each member may repeat to the next leader.
+    /// The earliest last-seen times that each member may repeat to the next leader.
     claims: BTreeMap<MemberId, BTreeMap<Process, Instant>>,
 }
 
 impl LastSeenTracker {
     pub(super) fn new(own: MemberId, voters: VoterSets, elected_at: Instant) -> Self {
-        Self { own, voters, elected_at, last_seen: [].into(), inherited: [].into(), claims: [].into() }
+        Self { own, voters, elected_at, processes: [].into(), inherited: [].into(), claims: [].into() }
     }
 
-    /// Records the absences that a member repeats, and believes those of a quorum. The member has
-    /// measured their ages between `taken_after` and `now`.
+    /// Records the last-seen times that a member claims, and accepts those that a quorum supports.
+    /// The member measured their ages between `taken_after` and `now`.
     pub(super) fn record_claims(
         &mut self,
         member: MemberId,
@@ -74,9 +78,9 @@ impl LastSeenTracker {
         self.believe_quorum(now);
     }
 
-    /// Dates back each process that this leader has not seen, as far as a quorum claims.
+    /// Backdates each process that this leader has not seen itself, as far as a quorum claims.
     fn believe_quorum(&mut self, now: Instant) {
-        for (process, seen) in &mut self.last_seen {
+        for (process, seen) in &mut self.processes {
             if seen.at > self.elected_at {
                 continue;
             }
@@ -96,18 +100,18 @@ impl LastSeenTracker {
 
     /// Records a report from one of these processes, which counts as seen `until` this time.
     pub(super) fn record_report(&mut self, sender: RangeInclusive<Process>, until: Instant) {
-        for (_, seen) in self.last_seen.range_mut(sender) {
+        for (_, seen) in self.processes.range_mut(sender) {
             seen.at = until;
         }
     }
 
-    /// The earliest time from which a later leader can take one of these processes for absent.
+    /// The earliest time that a later leader can assume as the last-seen time of these processes.
     /// `None` until a quorum has reported to this leader.
     pub(super) fn present_until(&self, processes: &RangeInclusive<Process>, now: Instant) -> Option<Instant> {
         let earliest_claim = |voter| {
             if voter == self.own {
                 // Each answer replaces what this member itself would repeat.
-                let seen = self.last_seen.range(processes.clone()).map(|(_, seen)| seen.at);
+                let seen = self.processes.range(processes.clone()).map(|(_, seen)| seen.at);
                 return Some(seen.fold(now, Instant::min));
             }
             let claimed = self.claims.get(&voter)?.range(processes.clone()).map(|(_, at)| *at);
@@ -116,25 +120,30 @@ impl LastSeenTracker {
         self.voters.reached_by_quorum(earliest_claim)
     }
 
-    /// Names the processes that were last seen before `overdue`, for the answer to `member`.
+    /// Lists the processes that were last seen before `overdue`, for the answer to `member`.
     pub(super) fn announce(&mut self, member: MemberId, overdue: Instant, now: Instant) -> Vec<Absence> {
         let claims = self.claims.entry(member).or_default();
-        let mut absences = Vec::new();
-        for (&process, seen) in self.last_seen.iter().filter(|(_, seen)| seen.at < overdue) {
+        let mut announced = Vec::new();
+        for (&process, seen) in self.processes.iter().filter(|(_, seen)| seen.at < overdue) {
             // The answer may be lost, so the member's earlier claims still count.
             let claim = claims.entry(process).or_insert(seen.at);
             *claim = seen.at.min(*claim);
 
-            let (absent_member, boot) = process;
+            let (overdue_member, boot) = process;
             let ago_ms = encode_millis(now - seen.at);
-            absences.push(Absence { member: absent_member.get(), boot, connection: seen.connection, ago_ms });
+            announced.push(Absence {
+                member: overdue_member.get(),
+                boot,
+                connection: seen.connection,
+                ago_ms,
+            });
         }
-        absences
+        announced
     }
 
     /// The latest time at which this process can have reported a client to any leader.
     pub(super) fn seen_at(&self, process: Process) -> Instant {
-        self.last_seen.get(&process).map_or(self.elected_at, |seen| seen.at)
+        self.processes.get(&process).map_or(self.elected_at, |seen| seen.at)
     }
 }
 
@@ -144,79 +153,84 @@ mod tests {
 
     use super::*;
 
-    const ABSENT: Process = (MemberId::new(5), 77);
+    const SILENT: Process = (MemberId::new(5), 77);
 
-    /// Member 1 leads five voters. The first members claim an absence of these milliseconds.
+    /// Member 1 leads five voters. Members 1, 2, ... claim to have last seen `SILENT` this many
+    /// milliseconds ago.
     fn elected(claims: &[Option<u32>], connection: u64) -> (LastSeenTracker, Instant) {
         let voters = VoterSets::from_ids(&[&[1, 2, 3, 4, 5]]);
         let now = Instant::now();
-        let mut absences = LastSeenTracker::new(MemberId::new(1), voters, now);
-        absences.last_seen.insert(ABSENT, Seen { at: now, connection: 7 });
+        let mut tracker = LastSeenTracker::new(MemberId::new(1), voters, now);
+        tracker.processes.insert(SILENT, Seen { at: now, connection: 7 });
+
         for (member, claim) in (1..).zip(claims) {
             let claim =
-                claim.map(|ago_ms| Absence { member: ABSENT.0.get(), boot: ABSENT.1, ago_ms, connection });
-            absences.record_claims(MemberId::new(member), claim.as_slice(), now, now);
+                claim.map(|ago_ms| Absence { member: SILENT.0.get(), boot: SILENT.1, ago_ms, connection });
+            tracker.record_claims(MemberId::new(member), claim.as_slice(), now, now);
         }
-        (absences, now)
+
+        (tracker, now)
     }
 
     #[test]
-    fn absence_is_as_long_as_a_quorum_says() {
+    fn last_seen_time_is_what_a_quorum_claims() {
         for (claims, expected) in
             [([Some(900), Some(700), Some(800)], 700), ([Some(900), None, Some(800)], 0)]
         {
-            let (absences, now) = elected(&claims, 7);
-            assert_eq!((now - absences.seen_at(ABSENT)).as_millis(), expected);
+            let (tracker, now) = elected(&claims, 7);
+            assert_eq!((now - tracker.seen_at(SILENT)).as_millis(), expected);
         }
     }
 
     #[test]
-    fn restarted_member_in_the_first_quorum_does_not_erase_an_absence() {
-        let (mut absences, now) = elected(&[Some(900), Some(900), None], 7);
-        absences.record_claims(MemberId::new(2), &[], now, now);
-        absences.record_claims(
+    fn restarted_member_in_the_first_quorum_does_not_erase_a_last_seen_time() {
+        let (mut tracker, now) = elected(&[Some(900), Some(900), None], 7);
+
+        tracker.record_claims(MemberId::new(2), &[], now, now);
+        tracker.record_claims(
             MemberId::new(4),
             &[Absence { member: 5, boot: 77, ago_ms: 900, connection: 7 }],
             now,
             now,
         );
-        assert_eq!((now - absences.seen_at(ABSENT)).as_millis(), 900);
+
+        assert_eq!((now - tracker.seen_at(SILENT)).as_millis(), 900);
     }
 
     #[test]
-    fn absence_does_not_cover_a_client_that_has_connected_since() {
-        let (absences, now) = elected(&[Some(900); 3], 6);
-        assert_eq!(absences.seen_at(ABSENT), now);
+    fn claim_does_not_cover_a_client_that_has_connected_since() {
+        let (tracker, now) = elected(&[Some(900); 3], 6);
+        assert_eq!(tracker.seen_at(SILENT), now);
     }
 
     #[test]
-    fn absence_limits_a_confirmation_until_a_quorum_has_withdrawn_it() {
-        let (mut absences, elected_at) = elected(&[None; 5], 7);
+    fn claim_limits_a_confirmation_until_a_quorum_has_withdrawn_it() {
+        let (mut tracker, elected_at) = elected(&[None; 5], 7);
         let now = elected_at + Duration::from_secs(5);
-        assert!((1..=4).all(|member| absences.announce(MemberId::new(member), now, now).len() == 1));
+        assert!((1..=4).all(|member| tracker.announce(MemberId::new(member), now, now).len() == 1));
         assert_eq!(
-            absences.present_until(&((MemberId::new(5), 78)..=(MemberId::new(5), 78)), now),
+            tracker.present_until(&((MemberId::new(5), 78)..=(MemberId::new(5), 78)), now),
             Some(now),
             "a new process"
         );
 
-        absences.record_report(ABSENT..=ABSENT, now);
-        assert_eq!(absences.announce(MemberId::new(2), now, now), []);
-        assert_eq!(absences.present_until(&(ABSENT..=ABSENT), now), Some(elected_at), "a lost answer");
+        tracker.record_report(SILENT..=SILENT, now);
+        assert_eq!(tracker.announce(MemberId::new(2), now, now), []);
+        assert_eq!(tracker.present_until(&(SILENT..=SILENT), now), Some(elected_at), "a lost answer");
 
-        absences.record_claims(MemberId::new(2), &[], now, now);
-        assert_eq!(absences.present_until(&(ABSENT..=ABSENT), now), Some(now));
+        tracker.record_claims(MemberId::new(2), &[], now, now);
+        assert_eq!(tracker.present_until(&(SILENT..=SILENT), now), Some(now));
     }
 
     #[test]
     fn late_report_does_not_make_its_claims_younger() {
-        let (mut absences, elected_at) = elected(&[None], 7);
+        let (mut tracker, elected_at) = elected(&[None], 7);
         let [taken_at, now] = [1, 5].map(|seconds| elected_at + Duration::from_secs(seconds));
-        absences.record_report(ABSENT..=ABSENT, now);
-        assert_eq!(absences.present_until(&(ABSENT..=ABSENT), now), None, "no quorum has reported");
+        tracker.record_report(SILENT..=SILENT, now);
+        assert_eq!(tracker.present_until(&(SILENT..=SILENT), now), None, "no quorum has reported");
 
         let claim = Absence { member: 5, boot: 77, ago_ms: 1_000, connection: 7 };
-        (2..=3).for_each(|member| absences.record_claims(MemberId::new(member), &[claim], taken_at, now));
-        assert_eq!(absences.present_until(&(ABSENT..=ABSENT), now), Some(elected_at));
+        (2..=3).for_each(|member| tracker.record_claims(MemberId::new(member), &[claim], taken_at, now));
+        assert_eq!(tracker.present_until(&(SILENT..=SILENT), now), Some(elected_at));
     }
 }

@@ -1,10 +1,10 @@
 //! Sets the replicated clock back when it is ahead of the leader's clock.
 //!
-//! The replicated clock follows the timestamps in the log, but it goes back only by more than an
-//! hour ([`advance_clock`](machine::advance_clock)). After a smaller correction it would stand
-//! still until real time reaches it: znodes would get equal times, and no TTL would run out. That
-//! rule is part of released feature levels. So the leader steps back by more than an hour, with an
-//! entry that has no other effect, and its next entry brings the clock to the right time.
+//! The replicated clock follows the timestamps in the log, but moves backward only if the step is
+//! larger than an hour ([`advance_clock`](machine::advance_clock)). After a smaller correction it
+//! would stand still until real time caught up: znodes would get identical timestamps, and no TTL
+//! would expire. That rule is part of released feature levels. So the leader steps back by more
+//! than an hour, using an entry with no other effect, and its next entry sets the right time.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -86,11 +86,13 @@ mod tests {
         for (ahead, expected) in rows {
             let mut machine = Machine::new();
             apply_at(&mut machine, WALL + ahead);
+
             if let Some(correction) = LogClock::new(&machine).correction(WALL) {
                 for command in entry::decode(&correction).unwrap() {
                     assert_eq!(machine.apply(&command).outcome, machine::Outcome::Obsolete);
                 }
             }
+
             apply_at(&mut machine, WALL);
             assert_eq!(machine.clock() - WALL, expected, "{ahead} ms ahead");
         }

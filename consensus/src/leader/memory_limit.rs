@@ -5,10 +5,10 @@
 //! obey the entry. It sets the same flag while disks are low, see `disk_limit`. Clients that have
 //! added little may use the `reserve`.
 //!
-//! Entries in flight count too, and their effect on the size is unknown until they are applied. So
-//! from close to the limit on, the leader sends one entry at a time, and each meets a state in
-//! which all earlier ones are applied. The limit can be exceeded by what one entry adds, or by a
-//! few entries that a new leader has taken over and not applied yet.
+//! Entries in flight count too, but their effect on the size is unknown until they are applied. So
+//! near the limit, the leader proposes one entry at a time, and flags each according to a state
+//! that includes all earlier ones. The limit can be exceeded by what one entry adds, or by a few
+//! entries that a new leader has inherited and not yet applied.
 //!
 //! Entries carry a flag and not the limit itself. Otherwise every error in the estimate of the
 //! size, and every change of its constants, would make members diverge.
@@ -25,7 +25,7 @@ use super::reserve::{Charge, Reserve, may_add_data};
 use crate::entry::decode_action;
 use crate::replica::ApplyHook;
 
-/// Upper limit of the ratio between the memory that a request takes once it is applied and its size
+/// Upper bound on the ratio between the memory that a request takes once it is applied and its size
 /// in the log. The worst case is a create inside a multi: some fifty bytes become up to six
 /// hundred, for an ephemeral znode without data that is its parent's first child.
 const GROWTH_FACTOR_MAX: u64 = 12;
@@ -47,7 +47,7 @@ pub(crate) struct MemoryLimit {
     has_low_disks: AtomicBool,
 }
 
-/// The writes of one entry that use the reserve. They count until this is dropped.
+/// The writes of one entry that use the reserve. They are charged until this is dropped.
 pub(crate) struct Admitted<'a> {
     limit: &'a MemoryLimit,
     charges: Vec<Charge>,
@@ -81,7 +81,7 @@ impl MemoryLimit {
     }
 
     /// Returns how many of the next transactions can share an entry while the state is full, and
-    /// whether they use the reserve. The flag of an entry counts for all its writes.
+    /// whether they use the reserve. The flag of an entry applies to all its writes.
     pub(crate) fn admit<'a>(
         &self,
         machine: &Machine,
@@ -119,8 +119,8 @@ impl MemoryLimit {
 
     /// How many entries may be in flight.
     pub(crate) fn entries_in_flight_max(&self) -> usize {
-        // Above the limit, the reserve must know each writer's session, which a follower may have
-        // opened before this leader has applied that entry.
+        // Above the limit, the reserve must know each writer's session. A follower may have opened
+        // that session before this leader has applied the entry.
         let is_near = |max| self.used() + MARGIN_BYTES > max;
         if self.max.is_some_and(is_near) { 1 } else { BATCHES_IN_FLIGHT_MAX }
     }
@@ -158,8 +158,8 @@ impl MemoryLimit {
     /// Logs that the leader rejects writes although this member has enough memory. The entry does
     /// not say whether the disks or the leader's own limit are the cause.
     fn log_low_disks(&self, flags: EntryFlags) {
-        // Only the first rejection tells, because entries in flight keep their flag when memory
-        // is freed.
+        // Only the first rejection reveals the cause, because entries in flight keep their flag
+        // after memory is freed.
         let is_rejecting = flags.contains(EntryFlags::MEMORY_FULL);
         if self.is_rejecting.swap(is_rejecting, Ordering::Relaxed) == is_rejecting {
             return;
@@ -242,6 +242,7 @@ mod tests {
                 "{bytes} bytes"
             );
         }
+
         let unbounded = limit_with(None, u64::MAX);
         assert_eq!((unbounded.entries_in_flight_max(), unbounded.is_full()), (BATCHES_IN_FLIGHT_MAX, false));
     }
@@ -274,6 +275,7 @@ mod tests {
         let empty = machine.state_bytes();
         let limit = MemoryLimit::new(Some(empty), &machine);
         assert!(!limit.is_full());
+
         let connection = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
         let open = Action::Open {
             connection,
@@ -281,10 +283,12 @@ mod tests {
             timeout_ms: 1_000,
             address: Text::from("10.0.0.1"),
         };
+
         let command = Command { time: 1, flags: EntryFlags::default(), action: open };
         let applied = machine.apply(&command);
         limit.applied(&machine, &command, &applied);
         assert!(limit.is_full() && limit.used() == machine.state_bytes());
+
         limit.replaced(&Machine::new());
         assert!(!limit.is_full() && limit.used() == empty);
     }

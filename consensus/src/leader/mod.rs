@@ -20,8 +20,8 @@
 //!
 //! # One session expires
 //!
-//! 1. This member is elected. The [`SessionTracker`] assumes that each client was heard just now,
-//!    until the client's member says when it really was.
+//! 1. This member is elected. The [`SessionTracker`] assumes that each client was active just now,
+//!    until the client's member reports when it really was.
 //! 2. Members report the requests of their clients, and each report moves a deadline. Time in which
 //!    clients cannot be served does not count.
 //! 3. A deadline passes. [`SessionExpiry`] pushes an expiry into the [`Sequencer`], where it waits

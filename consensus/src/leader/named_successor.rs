@@ -1,10 +1,10 @@
-//! Transfers leadership to the member that an operator names, if that member can take it at once.
+//! Transfers leadership to the member that an operator names, if it can take over immediately.
 //!
-//! A transfer cannot be taken back, and one that fails pauses all writes until the next election.
-//! So the leader first tests the successor, while it still accepts writes. Heartbeats prove too
-//! little, because a member with a hung disk answers them. The test is an entry without
-//! transactions, which the successor must make durable. Whether it has its vote, only the successor
-//! knows for sure, so the caller asks it.
+//! A transfer cannot be undone, and a failed one pauses all writes until the next election. So the
+//! leader first tests the successor, while it still accepts writes. Heartbeats prove too little,
+//! because a member with a hung disk still answers them. The test is an empty entry, which the
+//! successor must make durable. Only the successor knows for sure whether it may vote, so the
+//! caller asks it about that.
 
 use std::time::Duration;
 
@@ -24,11 +24,12 @@ use crate::raft::progress::is_responding;
 use crate::raft::types::{Batch, TypeConfig};
 use crate::runtime::clock;
 
-/// Time for the test entry. A successor that needs longer would not win its election in time.
+/// Timeout for the test entry. A successor that needs longer would not win its election in time.
 const TEST_ENTRY_TIMEOUT: Duration = LEADER_TRANSFER_TIMEOUT.checked_div(2).unwrap();
 
-/// The successor saves the entries in flight, the last ones and its vote, and then asks for votes.
-/// No step takes longer than the test entry. A near voter would be faster, so all others wait.
+/// The successor saves the entries in flight, the final entries and its vote, and then requests
+/// votes. No step takes longer than the test entry. A nearby voter would be faster, so all other
+/// voters wait that long.
 const STEPS_OF_SUCCESSOR: u32 = 4;
 
 /// Why the leader has not begun a transfer. The text is for the operator, and "it" is the
@@ -41,10 +42,10 @@ pub enum TransferRefusal {
     /// The voters are being replaced.
     #[error("a membership change is in progress")]
     MembershipChanges,
-    /// The successor is an observer, or no member.
+    /// The successor is an observer, or not a member.
     #[error("it is not a voter")]
     NoVoter,
-    /// The successor answers no heartbeats.
+    /// The successor does not answer heartbeats.
     #[error("it is not responding to the leader")]
     Silent,
     /// The successor would pass the leadership on.
@@ -60,18 +61,18 @@ pub enum TransferRefusal {
     Lagging,
 }
 
-/// A transfer to a certain member.
+/// A transfer to a specific member.
 pub(crate) struct NamedSuccessor<'a> {
     pub(crate) raft: &'a Raft,
     pub(crate) election: &'a Election,
     pub(crate) disk_limit: &'a DiskLimit,
-    /// Another member than this one.
+    /// Never this member itself.
     pub(crate) successor: MemberId,
 }
 
 impl NamedSuccessor<'_> {
-    /// Tests the successor and transfers the leadership. `Ok` says that this member's term is over,
-    /// but not who leads next. The future must not be cancelled.
+    /// Tests the successor and transfers the leadership. `Ok` means that this member's term is
+    /// over, but not who leads next. The future must not be cancelled.
     pub(crate) async fn transfer(self) -> Result<(), TransferRefusal> {
         self.check()?;
 

@@ -22,17 +22,17 @@ impl PendingTransactions {
         self.transactions.push_back(transaction);
     }
 
-    /// Whether there are as many as one entry may carry.
+    /// Whether enough transactions are waiting to fill an entry.
     pub(super) fn fills_entry(&self) -> bool {
         self.transactions.len() >= BATCH_TRANSACTIONS_MAX || self.bytes >= BATCH_BYTES_MAX
     }
 
     /// Whether to propose an entry now, with `in_flight` transactions proposed and not yet applied.
     ///
-    /// The cost of an entry hardly depends on its size, so few large entries are faster than many
-    /// small ones. Transactions therefore wait until they are `1 / entries` of all, or until those
-    /// in flight are applied. A single transaction never waits. Under load there are mostly that
-    /// many `entries` in flight, of equal size.
+    /// The cost of an entry hardly depends on its size, so a few large entries are faster than many
+    /// small ones. Transactions therefore wait until they make up `1 / entries` of all unapplied
+    /// ones, or until those in flight are applied. A lone transaction never waits. Under load, this
+    /// usually keeps `entries` entries of equal size in flight.
     pub(super) fn should_propose(&self, in_flight: usize, entries: usize) -> bool {
         let waiting = self.transactions.len();
         let unapplied = waiting + in_flight;
@@ -42,7 +42,7 @@ impl PendingTransactions {
         waiting > 0 && (has_equal_share || self.fills_entry())
     }
 
-    /// As many as one entry may carry, but at least one if there is any.
+    /// The transactions of the next entry: as many as fit, but at least one if any is waiting.
     pub(super) fn next_entry(&self) -> impl ExactSizeIterator<Item = &Bytes> {
         let mut bytes = 0;
         let mut count = 0;
@@ -53,6 +53,7 @@ impl PendingTransactions {
             }
             count += 1;
         }
+
         self.transactions.iter().take(count.max(1))
     }
 

@@ -20,7 +20,7 @@ use crate::node::RaftNode;
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
 
-/// The delay that deletions make up for by following each other without a pause.
+/// The largest delay that the reaper makes up for by skipping pauses between deletions.
 const LATENESS_MADE_UP: Duration = Duration::from_millis(5);
 
 /// The task that looks for znodes to delete.
@@ -43,7 +43,7 @@ impl Reaper {
         .await;
     }
 
-    /// Checks all candidates once each interval. The first check is one interval after this member
+    /// Checks all candidates once per interval. The first check is one interval after this member
     /// became leader, as in ZooKeeper.
     async fn check_repeatedly(&self) {
         loop {
@@ -99,18 +99,19 @@ impl ContainerCleanup {
     }
 }
 
-/// Returns the expired znodes of the next portion, and the end of the portion if more may follow.
+/// Scans the next chunk of candidates. Returns the expired znodes, and the last path of the chunk
+/// if more may follow.
 fn next_expired(
     machine: &Machine,
     after: Option<&ZnodePath>,
     now: i64,
     never_used_ms: i64,
 ) -> (Vec<ZnodePath>, Option<ZnodePath>) {
-    let portion: Vec<_> = machine.expirable_znodes(after).take(REAPER_ZNODES_PER_LOCK_MAX).collect();
-    let is_full = portion.len() == REAPER_ZNODES_PER_LOCK_MAX;
-    let last = if is_full { portion.last().copied().cloned() } else { None };
+    let chunk: Vec<_> = machine.expirable_znodes(after).take(REAPER_ZNODES_PER_LOCK_MAX).collect();
+    let is_full = chunk.len() == REAPER_ZNODES_PER_LOCK_MAX;
+    let last = if is_full { chunk.last().copied().cloned() } else { None };
 
     let expired =
-        portion.into_iter().filter(|path| machine.may_expire(path, now, never_used_ms)).cloned().collect();
+        chunk.into_iter().filter(|path| machine.may_expire(path, now, never_used_ms)).cloned().collect();
     (expired, last)
 }

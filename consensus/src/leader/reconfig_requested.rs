@@ -5,7 +5,7 @@ use tokio::sync::Notify;
 
 use crate::replica::ApplyHook;
 
-/// Reports accepted requests.
+/// Signals that a `reconfig` request was accepted.
 #[derive(Debug, Default)]
 pub(crate) struct ReconfigRequested(Notify);
 

@@ -1,13 +1,14 @@
-//! Lets the clients that have added little go on writing when others have filled the memory.
+//! Lets clients that have added little data keep writing when others have filled the memory.
 //!
-//! From shortly before the limit, every member counts what each *writer* adds. A writer is an
-//! address within one top-level subtree, so a new session is the same writer, and two applications
-//! on one host are two. While the state is full, the leader puts the writes of those within their
-//! share into entries without the flag `MEMORY_FULL`. No rule of apply depends on the counts, so
-//! members may differ in them, and a restart forgets them.
+//! Shortly below the memory limit, every member starts to count the bytes that each *writer* adds.
+//! A writer is a client address within one top-level subtree, so a new session is the same writer,
+//! and two applications on one host are different writers. While the state is full, the leader puts
+//! the writes of writers within their share into entries without the flag `MEMORY_FULL`. Apply
+//! never depends on the counts, so they may differ between members, and a restart resets them.
 //!
 //! A leak from many addresses, or into many subtrees, has many shares. So each address and each
 //! subtree can take only a part of the reserve.
+
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
@@ -16,22 +17,21 @@ use proto::limits::{MEMORY_RESERVE_BYTES, RESERVE_ZNODES_MAX};
 use proto::request::Write;
 use proto::{ZnodePath, path};
 
-/// The counted span before the limit, divided by these, is the share of a writer, of an address
-/// and of a subtree.
+/// The shares of a writer, an address and a subtree are `Reserve::span` divided by these.
 const SHARE_DIVISORS: [u64; 3] = [64, 4, 4];
 
-/// Bytes that count for a writer, and perhaps for its address and its subtree.
+/// Bytes that are charged to a writer, and possibly to its address and its subtree.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Charge {
-    /// Their hashes.
+    /// The hashes of the writer, the address and the subtree.
     accounts: [u64; 3],
-    /// Whether the bytes are from the reserve. Otherwise they count only for the writer.
+    /// Whether the bytes are from the reserve. Otherwise only the writer is charged.
     is_from_reserve: bool,
     bytes: i64,
 }
 
 impl Charge {
-    /// Whether both count for the same accounts.
+    /// Whether both are charged to the same accounts.
     fn is_like(self, other: Self) -> bool {
         self.accounts == other.accounts && self.is_from_reserve == other.is_from_reserve
     }
@@ -42,8 +42,9 @@ impl Charge {
 pub(super) struct Reserve {
     max: u64,
     added: HashMap<u64, u64>,
-    /// A lock is deleted by the end of a session, and an item by its consumer. Both return to the
-    /// share of their creator. So do the bytes by which a value has grown, when it shrinks again.
+    /// Who was charged for each znode. A lock is deleted when its session ends, and a queue item by
+    /// its consumer, but both are refunded to their creator. The same goes for a value that grows
+    /// and then shrinks again.
     creators: HashMap<ZnodePath, Charge>,
     /// The most that the admitted writes in flight can add.
     in_flight: u64,
@@ -55,7 +56,7 @@ impl Reserve {
         Self { max, added: HashMap::new(), creators: HashMap::new(), in_flight: 0 }
     }
 
-    /// Counts a command. The state had `before` bytes.
+    /// Accounts for an applied command. `before` is the size of the state before it.
     pub(super) fn applied(&mut self, machine: &Machine, before: u64, action: &Action, applied: &Applied) {
         let after = machine.state_bytes();
         let is_far_below_limit = after + self.span() < self.max;
@@ -67,13 +68,13 @@ impl Reserve {
             return;
         }
 
-        // What the deletions have freed goes to the creators, and the rest counts for the writer.
+        // Refund deleted znodes to their creators, and charge the rest to the writer.
         let refunded = self.refund_deleted(applied);
         let bytes = after.cast_signed() - before.cast_signed() + refunded;
         let Some(accounts) = accounts(machine, action) else { return };
 
-        // A creator was also charged for what its znode shares with others, such as an ACL. That
-        // may stay when the znode goes, but it is not the fault of the client that deletes.
+        // The creator was also charged for what its znode shares with others, such as an ACL. That
+        // may outlive the znode, but the deleting client must not pay for it.
         let bytes = if may_add_data(action) { bytes } else { bytes.min(0) };
         let charge = Charge { accounts, is_from_reserve: before > self.max, bytes };
 
@@ -113,7 +114,7 @@ impl Reserve {
         }
     }
 
-    /// Admits a write to the reserve if it fits. The caller releases the result after its apply.
+    /// Admits a write to the reserve if it fits. The caller releases the result once it is applied.
     pub(super) fn claim(&mut self, machine: &Machine, action: &Action) -> Option<Charge> {
         let accounts = accounts(machine, action)?;
         let bytes = growth_max(machine, action)?;
@@ -131,13 +132,13 @@ impl Reserve {
         Some(charge)
     }
 
-    /// Takes back the result of [`Self::claim`].
+    /// Releases a charge from [`Self::claim`].
     pub(super) fn release(&mut self, charge: Charge) {
         self.in_flight -= charge.bytes.unsigned_abs();
         self.count(Charge { bytes: -charge.bytes, ..charge });
     }
 
-    /// Counts a write of one value. A smaller one first repays the writer that has made it larger.
+    /// Accounts for a changed value. If it shrank, the writer that enlarged it is refunded first.
     fn value_changed(&mut self, path: &ZnodePath, mut charge: Charge) {
         let has_room = self.creators.len() < RESERVE_ZNODES_MAX;
         match self.creators.get_mut(path) {
@@ -155,7 +156,7 @@ impl Reserve {
         self.count(charge);
     }
 
-    /// The bytes before the limit at which counting begins.
+    /// How many bytes below the limit counting begins.
     fn span(&self) -> u64 {
         MEMORY_RESERVE_BYTES.min(self.max / 10)
     }

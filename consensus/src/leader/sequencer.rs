@@ -38,11 +38,12 @@ use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 
-/// Pause after a rejected entry. A new leader is mostly rejected because no quorum has answered it
-/// yet, which takes one round trip.
+/// Pause after a rejected entry. A new leader's entries are usually rejected because no quorum has
+/// responded yet, which takes one round trip.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
-/// How long [`Sequencer::propose_until`] waits for an applied proposal before it proposes again.
+/// How long [`Sequencer::propose_until`] waits for a proposal to be applied before it proposes
+/// again.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
 
 /// The Raft operations that the sequencer needs.
@@ -66,7 +67,8 @@ pub(crate) trait RaftLog: Send + Sync + 'static {
     fn batched(&self, _waited: Duration) {}
 }
 
-/// Why an entry may be missing in the log. The caller cannot know whether the entry was committed.
+/// Why an entry may be missing from the log. The caller cannot know whether the entry was
+/// committed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct AppendError(pub(crate) String);
@@ -148,8 +150,8 @@ impl Sequencer {
         generation.map(|generation| self.sender_for(generation)).ok_or(GenerationEnded)
     }
 
-    /// Proposes a transaction whenever this member leads, again and again until `is_applied`. It
-    /// may be applied several times.
+    /// Proposes a transaction repeatedly, whenever this member leads, until `is_applied` holds. The
+    /// transaction may be applied several times.
     ///
     /// # Errors
     /// [`GenerationEnded`] if the member stops.
@@ -231,8 +233,8 @@ struct SequencerTask<L> {
     generation_sender: watch_channel::Sender<Option<u64>>,
     queue: mpsc::Receiver<QueuedTransaction>,
     flags: EntryFlags,
-    /// The number of entries in flight to aim at. More than two gain nothing if each must wait for
-    /// the sync before it.
+    /// The target number of entries in flight. More than two gain nothing if each must wait for the
+    /// previous fsync.
     entries_under_load: usize,
     memory_limit: Arc<MemoryLimit>,
     disk_limit: Arc<DiskLimit>,
@@ -270,13 +272,13 @@ impl<L: RaftLog> SequencerTask<L> {
         let ended = self.propose_entries(term).await;
         self.generation_sender.send_replace(None);
 
-        // Frees the callers that wait for space in the queue. Items of a past generation are
-        // dropped.
+        // Unblock the callers that wait for space in the queue, by dropping this generation's
+        // items.
         while self.queue.try_recv().is_ok() {}
         ended
     }
 
-    /// Proposes all entries that the window allows, waits for the next event, and repeats that.
+    /// Proposes all entries that the window allows, waits for the next event, and repeats.
     async fn propose_entries(&mut self, term: &LeaderTerm) -> Result<(), AppendError> {
         // The entries in flight borrow the limit, so it cannot be borrowed from `self`.
         let memory_limit = self.memory_limit.clone();
@@ -327,7 +329,8 @@ impl<L: RaftLog> SequencerTask<L> {
         let lacks_memory = memory_limit.is_full();
         let lacks_disk = self.disk_limit.is_full();
 
-        // Some writes may exceed the memory limit by using its reserve, but none the disk limit.
+        // Some writes may exceed the memory limit by using its reserve, but none may exceed the
+        // disk limit.
         let (count, admitted) = if lacks_memory && !lacks_disk {
             self.log.read(|machine| memory_limit.admit(machine, waiting.next_entry()))
         } else {
@@ -519,7 +522,8 @@ mod tests {
         [BATCH_BYTES_MAX + 1, BATCH_BYTES_MAX - 1, 1, 1]
             .map(sized)
             .into_iter()
-            .for_each(|it| waiting.push(it));
+            .for_each(|transaction| waiting.push(transaction));
+
         assert_eq!(
             take_entry(&mut waiting).len(),
             1,
@@ -528,6 +532,7 @@ mod tests {
         assert_eq!(take_entry(&mut waiting).len(), 2);
         assert_eq!(take_entry(&mut waiting).len(), 1);
         assert!(take_entry(&mut waiting).is_empty());
+
         (0..=BATCH_TRANSACTIONS_MAX).for_each(|_| waiting.push(Bytes::new()));
         assert_eq!(take_entry(&mut waiting).len(), BATCH_TRANSACTIONS_MAX);
         assert_eq!(take_entry(&mut waiting).len(), 1);
@@ -537,10 +542,12 @@ mod tests {
     fn transactions_wait_until_they_equal_those_in_flight() {
         let mut waiting = PendingTransactions::default();
         assert!(!waiting.should_propose(0, 2), "nothing waits");
+
         waiting.push(Bytes::new());
         assert!(waiting.should_propose(0, 2) && waiting.should_propose(1, 2));
         assert!(!waiting.should_propose(2, 2));
         assert!(waiting.should_propose(3, 4) && !waiting.should_propose(4, 4), "a third, for four entries");
+
         waiting.push(vec![0; BATCH_BYTES_MAX].into());
         assert!(waiting.should_propose(1_000, 2), "the entry is full, so waiting gains nothing");
     }
@@ -549,14 +556,17 @@ mod tests {
     async fn waiting_transactions_share_the_next_entry() {
         let (sequencer, log, _leadership, _tasks) = start(leader_in(3));
         let sender = sequencer.sender().await.unwrap();
+
         // Each entry is as large as all earlier ones together.
         let mut expected = vec![(3, vec![0]), (3, vec![1]), (3, vec![2, 3]), (3, vec![4, 5, 6, 7])];
         assert_eq!(expected.len(), BATCHES_IN_FLIGHT_MAX);
+
         for n in 0..18 {
             sender.push(expiry_of(n)).await.unwrap();
             run_ready_tasks().await;
         }
         assert_eq!(log.entries(), expected);
+
         log.complete(1, Ok(()));
         run_ready_tasks().await;
         expected.push((3, (8..18).collect()));
@@ -568,13 +578,16 @@ mod tests {
         let (sequencer, log, _leadership, _tasks) = start(leader_in(3));
         let sender = sequencer.sender().await.unwrap();
         let clone = sender.clone();
+
         sender.push(expiry_of(1)).await.unwrap();
         run_ready_tasks().await;
         log.complete(0, Err(AppendError("lease expired".to_owned())));
         sender.push(expiry_of(2)).await.unwrap();
+
         clone.ended().await;
         sender.ended().await;
         assert_eq!(sender.push(expiry_of(3)).await, Err(GenerationEnded));
+
         // The next generation starts without them.
         let sender = sequencer.sender().await.unwrap();
         sender.push(expiry_of(4)).await.unwrap();
@@ -589,14 +602,17 @@ mod tests {
         let memory_limit = Arc::new(MemoryLimit::new(Some(empty.state_bytes()), &empty));
         let (sequencer, log, _leadership, _tasks) = start_with(leader_in(3), memory_limit.clone());
         let sender = sequencer.sender().await.unwrap();
+
         for n in 0..3 {
             sender.push(expiry_of(n)).await.unwrap();
             run_ready_tasks().await;
         }
         assert_eq!(log.entries(), [(3, vec![0])]);
+
         log.complete(0, Ok(()));
         run_ready_tasks().await;
         assert_eq!(log.entries().last(), Some(&(3, vec![1, 2])));
+
         memory_limit.set_used(empty.state_bytes() + 1);
         log.complete(1, Ok(()));
         for n in 3..5 {
@@ -604,9 +620,11 @@ mod tests {
             run_ready_tasks().await;
         }
         assert_eq!(log.entries()[2..], [(3, vec![3])]);
+
         log.complete(2, Ok(()));
         run_ready_tasks().await;
         assert_eq!(log.entries()[3..], [(3, vec![4])]);
+
         let own = EntryFlags::QUOTA_ENFORCED;
         let full = EntryFlags::QUOTA_ENFORCED | EntryFlags::MEMORY_FULL;
         assert_eq!(log.flags(), [own, own, full, full]);
@@ -616,12 +634,15 @@ mod tests {
     async fn new_term_starts_a_new_generation() {
         let (sequencer, log, leadership, _tasks) = start(leader_in(3));
         let sender = sequencer.sender().await.unwrap();
+
         leadership.send_replace(leader_in(5));
         sender.ended().await;
+
         let sender = sequencer.sender().await.unwrap();
         sender.push(expiry_of(1)).await.unwrap();
         run_ready_tasks().await;
         assert_eq!(log.entries(), [(5, vec![1])]);
+
         leadership.send_replace(Leadership { is_self: false, ..leader_in(6) });
         sender.ended().await;
         run_ready_tasks().await;

@@ -1,4 +1,7 @@
-//! Computes when a silent session ends, from the times at which clients could not be served.
+//! Computes when a silent session expires, without counting the time of outages.
+//!
+//! A *gap* is a period in which the ensemble could not serve clients, such as an election. A client
+//! cannot keep its session alive during a gap, so the session does not age.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -8,12 +11,12 @@ use tokio::time::Instant;
 
 use crate::raft::convert::{decode_age, encode_millis};
 
-/// Returns when a session ends whose client was last heard at `heard_at`.
+/// Returns when a session expires if its client was last heard from at `heard_at`.
 ///
-/// The session's clock stands still in each gap of the service. After a gap of half the timeout the
-/// clock starts again, because the client has lost its connection and may have backed off for as
-/// long. It does so once in each silence, or recurring gaps would keep the locks of a dead client
-/// for ever.
+/// The session's clock pauses during each gap. After a gap of at least half the timeout, the clock
+/// restarts from zero, because the client has lost its connection and may have backed off for just
+/// as long. It restarts only once per silence, or recurring gaps would keep a dead client's locks
+/// forever.
 pub(super) fn expires_at(heard_at: Instant, timeout: Duration, gaps: &[Range<Instant>]) -> Instant {
     let mut end = heard_at + timeout;
     let mut has_restarted = false;
@@ -35,7 +38,7 @@ pub(super) fn expires_at(heard_at: Instant, timeout: Duration, gaps: &[Range<Ins
     end
 }
 
-/// When the ensemble has served. Each leader continues the record of its predecessor.
+/// When the ensemble was able to serve. Each leader continues its predecessor's record.
 #[derive(Debug)]
 pub(super) struct ServiceRecord {
     /// The recent gaps, in order.
@@ -45,7 +48,7 @@ pub(super) struct ServiceRecord {
 }
 
 impl ServiceRecord {
-    /// Reads the record from a leader's answer. If that has none, the whole past is a gap.
+    /// Reads the record from a leader's answer. If the answer has none, the whole past is a gap.
     pub(super) fn decode(received_at: Instant, ages: &[u32]) -> Self {
         let at = |age: &u32| decode_age(received_at, *age);
         let gaps = ages.as_chunks().0.iter().map(|[start, end]| at(start)..at(end)).collect();
@@ -57,7 +60,7 @@ impl ServiceRecord {
         self.served_until = self.served_until.max(until);
     }
 
-    /// Records that the service has returned at this time.
+    /// Records that the service has resumed at this time.
     pub(super) fn end_gap(&mut self, at: Instant) {
         if self.served_until < at {
             self.gaps.push(self.served_until..at);

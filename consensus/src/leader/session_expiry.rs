@@ -1,4 +1,4 @@
-//! Ends the sessions of silent clients, while this member leads and clients can be served.
+//! Expires the sessions of silent clients, while this member leads and clients can be served.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl SessionExpiry {
             let previous = std::mem::replace(&mut served_at, self.served_at(term));
             let Some(served_at) = served_at else { continue };
 
-            // This also finds a pause of this member, in which it has read no reports.
+            // This also detects a pause of this process, during which it read no reports.
             let has_gap = previous.is_none_or(|previous| served_at - previous > tracker.delay_max());
             #[cfg(any(test, feature = "simulation"))]
             let has_gap = has_gap && !is_injected(Bug::SessionsAgeInOutage);
@@ -72,7 +72,7 @@ impl SessionExpiry {
         }
     }
 
-    /// Continues the record of the service up to `served_at`, and returns the expired sessions.
+    /// Extends the service record up to `served_at`, and returns the expired sessions.
     fn advance_clocks(
         &self,
         served_at: Instant,
@@ -93,14 +93,14 @@ impl SessionExpiry {
         clocks.take_expired(served_at, self.tracker.tick)
     }
 
-    /// Until when the ensemble is known to have served. `None` if it does not serve.
+    /// The latest time at which the ensemble is known to have served. `None` if it is not serving.
     fn served_at(&self, term: u64) -> Option<Instant> {
         let election = &self.tracker.election;
         let quorum = self.tracker.service(term)?;
         let served_at = Instant::now().min(quorum.heard_at()? + election.timeouts.near().heartbeat);
 
-        // If nobody can call this leader, it hands over. But its followers need a while to find
-        // that out, in which their clients must not lose their time.
+        // If no member can connect to this leader, it hands over. But its followers take a while to
+        // detect that, and their clients' sessions must not age in the meantime.
         let may_await_handover = quorum.has_quorum_without_leader() && !quorum.is_out_of_reach();
         if !may_await_handover {
             return Some(served_at);
@@ -113,19 +113,20 @@ impl SessionExpiry {
         Some(served_at.min(reachable_until))
     }
 
-    /// Proposes the end of these sessions in portions, so that writes enter the log in between.
+    /// Proposes the expiry of these sessions in chunks, so that client writes enter the log in
+    /// between.
     async fn propose_expiries(&self, sender: &ProposalSender, expired: Vec<(SessionId, Attachment)>) {
-        let few = expired.len() <= LOGGED_SESSIONS_MAX;
-        if !few {
+        let logs_each = expired.len() <= LOGGED_SESSIONS_MAX;
+        if !logs_each {
             info!(sessions = expired.len(), "expiring many sessions at once");
         }
 
         let mut items = 0;
         for (session, attachment) in expired {
-            let describe = |it: &Session| (it.timeout_ms, it.address.to_string());
+            let describe = |state: &Session| (state.timeout_ms, state.address.to_string());
             let (timeout_ms, address) =
                 self.node.replica.read(|machine| machine.session(session).map(describe)).unzip();
-            if few {
+            if logs_each {
                 info!(%session, timeout_ms, address, %attachment, "{EXPIRING}");
             } else {
                 debug!(%session, timeout_ms, address, %attachment, "{EXPIRING}");

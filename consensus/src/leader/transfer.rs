@@ -17,7 +17,7 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 
 /// Transfers leadership to the voter with the most complete log, if this member leads and a voter
 /// has answered recently. Returns when another member leads, or after `LEADER_TRANSFER_TIMEOUT`.
-/// An election follows then.
+/// In the latter case, an election follows.
 ///
 /// Once the transfer has started, this member proposes nothing more in its term, whether or not it
 /// succeeds. New proposals stay pending and are sent to the next leader.
@@ -43,7 +43,7 @@ pub(super) async fn transfer_leadership_to(
     // Copied at once, because Raft blocks while a reference to its metrics is held.
     let metrics = raft.metrics().borrow_watched().clone();
 
-    // A member that still recovers its vote refuses leadership. It may have recovered since its
+    // A member that is still in voter recovery refuses leadership. It may have recovered since its
     // last request, so it remains the second choice.
     let is_preferred = |id| may_lead(id) && !election.recovering_peers.contains(id);
     let successor = successor(&metrics, silence_max, is_preferred)
@@ -76,7 +76,7 @@ pub(super) async fn transfer_to(raft: &Raft, election: &Election, term: u64, suc
         return;
     }
 
-    // Raft may wait for the disk, and then its metrics do not show the successor.
+    // Raft may be waiting for the disk, in which case its metrics do not show the successor.
     if election.leader_contact.last_heartbeat(term + 1).is_some() {
         info!(leader = successor.get(), term = term + 1, "transferred leadership");
         return;
@@ -88,8 +88,9 @@ pub(super) async fn transfer_to(raft: &Raft, election: &Election, term: u64, suc
         return;
     }
 
-    // Without its election timer, openraft never gives a transfer up. If no other voter may stand,
-    // the ensemble would keep a leader that sends nothing. In the next term it may stand again.
+    // Without its election timer, openraft never abandons a transfer. If no other voter may stand,
+    // the ensemble would be left with a leader that sends nothing. In the next term, this member
+    // may stand again.
     if is_leader(raft) {
         let _ = close_terms(raft, term + 1).await;
     }
@@ -139,6 +140,7 @@ mod tests {
             voters.iter().map(|id| (*id, openraft::BasicNode::default())).collect();
         let membership = Membership::new(vec![voters], nodes).unwrap();
         let log_id = |index| LogId::new_term_index(3, index);
+
         let mut metrics = RaftMetrics::new_initial(MemberId::new(1));
         metrics.membership_config = Arc::new(StoredMembership::new(None, membership));
         metrics.replication =
@@ -150,6 +152,7 @@ mod tests {
                 .map(|(id, _, has_answered)| (MemberId::new(*id), has_answered.then_some(now)))
                 .collect(),
         );
+
         metrics
     }
 

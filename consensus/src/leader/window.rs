@@ -13,7 +13,7 @@ pub(super) struct Window {
     is_slow: bool,
 }
 
-/// What one entry takes of the [`Window`].
+/// One entry's share of the [`Window`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EntrySize {
     pub(super) transactions: usize,

@@ -1,5 +1,7 @@
-//! Sends the server lines of this member's configuration file to each new leader, and again when
-//! they change.
+//! Sends the server lines of this member's configuration file to the leader.
+//!
+//! The leader changes the membership once a majority has the same lines. So each member announces
+//! them to every new leader, and again when they change.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,10 +23,11 @@ use crate::peer::Peers;
 /// Pause after an announcement that no leader has received.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// Pause after one that was received. A late message of an earlier process may have replaced it.
+/// Pause before a delivered announcement is repeated. A delayed message from an earlier process may
+/// have overwritten it.
 const REPEAT_PAUSE: Duration = Duration::from_secs(10);
 
-/// Announces the lines.
+/// The task that announces the server lines.
 pub(super) struct Announcer {
     pub(super) node: Arc<RaftNode>,
     pub(super) peers: Peers,
@@ -50,7 +53,8 @@ impl Announcer {
 
             let is_received = match known {
                 Some((leader, term)) => leader == self.node.id || self.send(&list, leader, Some(term)).await,
-                // No other file may name this observer, and any voter may lead.
+                // This observer may be missing from all other files, and any voter may be the
+                // leader.
                 None if list.is_observer(self.node.id) && !is_managed => {
                     let voters = list.voters().into_iter();
                     join_all(voters.map(|voter| self.send(&list, voter, None))).await;
@@ -89,7 +93,7 @@ impl Announcer {
     }
 }
 
-/// Logs that a reconfiguration has made the file obsolete, and returns whether one has.
+/// Warns if a reconfiguration has made the file obsolete, and returns whether it has.
 fn warn_if_overruled(configured: &ServerList, edited: &BTreeSet<MemberId>, status: &Status) -> bool {
     let logged = ServerList(status.server_lines.clone());
     let has_old_address = |id: &MemberId| {

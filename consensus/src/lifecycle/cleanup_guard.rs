@@ -1,7 +1,7 @@
-//! Protects the files of log and state from cleanup jobs, such as `find -mtime +7 -delete`.
+//! Protects the log and state files from cleanup jobs, such as `find -mtime +7 -delete`.
 //!
-//! Most of these files are written once, and are needed for weeks. So this task keeps their times
-//! recent. It also has log and state write again what was deleted nevertheless.
+//! Most of these files are written once, but are needed for weeks. So this task keeps their
+//! timestamps fresh. If files are deleted anyway, it makes the log and the state rewrite them.
 
 use std::fs;
 use std::io;
@@ -22,10 +22,10 @@ use crate::offline::DataDirs;
 use crate::runtime;
 use crate::runtime::metronome::Metronome;
 
-/// Pause between two renewals of the times. Cleanup jobs count in days.
+/// Pause between two refreshes of the timestamps. Cleanup jobs count in days.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 
-/// The files of a running member, and the parts that can write them again.
+/// The files of a running member, and the parts that can rewrite them.
 pub(super) struct CleanupGuard {
     pub(super) node: Arc<RaftNode>,
     pub(super) dirs: DataDirs,
@@ -55,7 +55,7 @@ impl CleanupGuard {
         tokio::join!(restore_log, restore_state, renew_regularly);
     }
 
-    /// Writes the state again from memory, if one of its files was deleted. Otherwise the loss
+    /// Rewrites the state from memory if one of its files was deleted. Otherwise the loss
     /// would show only at the next start, when the last copy is gone.
     async fn restore_state(&self) -> Result<(), Fault> {
         let Some(database) = self.node.store.database() else { return Ok(()) };
@@ -83,7 +83,7 @@ impl CleanupGuard {
     }
 }
 
-/// Sets the times of all files below `dir` to the present.
+/// Sets the timestamps of all files under `dir` to the current time.
 fn renew_times(dir: &Path) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
@@ -96,7 +96,8 @@ fn renew_times(dir: &Path) {
     }
 }
 
-/// It must not open the file, because closing a `LOCK` would release that lock.
+/// Updates the timestamps. This must not open the file, because closing a `LOCK` would release that
+/// lock.
 fn touch(file: &Path) -> io::Result<()> {
     let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
     let times = Timestamps { last_access: now, last_modification: now };

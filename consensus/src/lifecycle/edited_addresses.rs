@@ -1,4 +1,4 @@
-//! Logs and stores which addresses of this member's file overrule those in the log.
+//! Logs and stores which addresses in this member's configuration override those in the log.
 
 use proto::MemberId;
 use tracing::{info, warn};
@@ -6,7 +6,7 @@ use tracing::{info, warn};
 use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
 
-/// Logs the edits that a start has found.
+/// Logs the edits that were found at startup.
 pub(super) fn report(addresses: &PeerAddresses, members: impl Iterator<Item = MemberId>) {
     let edited = addresses.edited();
     for member in members.filter(|id| edited.contains(id)) {

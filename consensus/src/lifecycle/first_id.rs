@@ -1,4 +1,4 @@
-//! Opens the data of a member, also that of a single server that starts with its first `myid`.
+//! Opens a member's data, and renumbers it if a standalone server has been given its first `myid`.
 
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ use crate::runtime::blocking;
 use crate::runtime::log_limiter::LogLimiter;
 use crate::{Config, Fault};
 
-/// Pause between two questions to a voter that does not answer.
+/// Pause between two requests to a voter that does not answer.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Opens log and state. If they belong to a single server without an id, they get this member's.
+/// Opens the log and the state. Those of a standalone server without an id get this member's id.
 pub(super) async fn open_or_renumber(
     config: &Config,
     network: &TcpTransport,
@@ -35,11 +35,12 @@ pub(super) async fn open_or_renumber(
         Err(fault @ Fault::Other(_)) => fault,
         opened => return opened,
     };
-    // The fault stands, unless the missing id explains it.
+
+    // Return the fault, unless the missing id explains it.
     let server = on_disk(config, |config| UnnumberedServer::find(config).ok_or(fault)).await?;
 
-    // An operator may have copied `dataDir` to the new hosts, and each copy would lead alone. A
-    // copy waits here too and does not answer, so none of them begins.
+    // An operator may have copied `dataDir` to the new hosts, and each copy would lead on its own.
+    // Each copy waits here too and does not answer, so none of them starts.
     let mut situation = situation_of(config, &server);
     let log_limiter = LogLimiter::default();
     let old_dirs = loop {
@@ -62,7 +63,8 @@ fn situation_of(config: &Config, server: &UnnumberedServer) -> Situation {
         id: config.member,
         file: config.members.keys().copied().collect(),
         disk: Disk {
-            // No peer shares this id. One with the real id would be a copy, which leads by itself.
+            // No peer shares this id. A peer with the real id would be a copy that leads on its
+            // own.
             cluster: ClusterId::new(u64::MAX),
             log: PeerLogState { last_log_id: Some(server.last()), ..PeerLogState::default() },
             voters: vec![[config.member].into()],

@@ -1,4 +1,6 @@
-//! Starts what a member does for its own clients through the leader, even if it leads itself.
+//! Starts the tasks that talk to the leader on behalf of this member's clients.
+//!
+//! They run on every member, including the leader itself.
 
 use std::sync::Arc;
 
@@ -13,8 +15,8 @@ use crate::node::RaftNode;
 use crate::peer::warm_up;
 use crate::runtime::tasks::Tasks;
 
-/// Starts to forward proposals, to request read indexes and to report session heartbeats. Also
-/// starts the recovery of a lost vote, which needs a read index.
+/// Starts forwarding proposals, requesting read indexes and reporting session heartbeats. Also
+/// starts voter recovery, which needs a read index.
 pub(super) fn start(
     tasks: &Tasks,
     started: &StartedRaft,

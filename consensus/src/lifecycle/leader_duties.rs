@@ -20,11 +20,11 @@ use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 use crate::{ApplyListener, Config, Status};
 
-/// Members call their leader at least once a tick. One that has missed this many may be stopped,
-/// and return with another build.
+/// Members contact their leader at least once per tick. One that has missed this many ticks may
+/// have been stopped, and may come back with another build.
 const TICKS_OF_SILENCE_MAX: u32 = 5;
 
-/// The duties that follow what is applied, even while another member leads.
+/// The duties that track applied entries, even while another member leads.
 pub(super) struct LeaderDuties {
     session_tracker: Arc<SessionTracker>,
     reconfig_requested: Arc<ReconfigRequested>,

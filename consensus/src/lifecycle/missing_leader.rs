@@ -1,4 +1,4 @@
-//! Logs why this member has no leader: its contact with each other member.
+//! Logs which peers are reachable while this member has no leader.
 
 use proto::MemberId;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ const FIRST_REPORT_AFTER: Duration = Duration::from_secs(5);
 /// Time between two reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Reports the contact with these members.
+/// The task that logs these reports.
 pub(super) struct MissingLeaderReport {
     pub(super) node: Arc<RaftNode>,
     pub(super) peers: Peers,
@@ -44,7 +44,8 @@ impl MissingLeaderReport {
     async fn report_repeatedly(&self, status: &watch_channel::Receiver<Status>) {
         sleep(FIRST_REPORT_AFTER).await;
         loop {
-            // A new member knows its leader only after its snapshot, which logs its own progress.
+            // A new member learns of its leader only after the snapshot transfer, which logs its
+            // own progress.
             while self.peers.snapshot_slot().is_occupied() {
                 sleep(FIRST_REPORT_AFTER).await;
             }

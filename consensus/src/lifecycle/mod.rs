@@ -1,35 +1,37 @@
-//! Connects, starts and stops the parts of a running member.
+//! Wires together, starts and stops the parts of a running member.
 //!
-//! # The order of a start
+//! # Startup order
 //!
-//! 1. The member gets a tokio runtime of its own, opens log and state, and checks that they belong
-//!    together ([`first_id`], [`resources`]). If the state is ahead of the log, the log and its
-//!    vote are brought in line ([`reconcile`]).
+//! 1. The member gets its own tokio runtime, opens the log and the state, and checks that they
+//!    belong together ([`first_id`], [`resources`]). If the state is ahead of the log, the log and
+//!    its vote are brought in line ([`reconcile`]).
 //! 2. The hooks that follow each apply are created, because Raft may apply entries while it starts.
-//! 3. Raft starts, with the election timer and the compaction of the log ([`start_raft`]). Before
-//!    the first call, the member finds the [`edited_addresses`] in its file.
+//! 3. Raft starts, along with the election timer, log compaction and the [`cleanup_guard`]
+//!    ([`start_raft`]). Before it contacts a peer, the member finds the [`edited_addresses`] in its
+//!    configuration.
 //! 4. The [`leader_duties`] start and wait for this member to lead. The [`follower_duties`] start
 //!    and wait for any leader.
-//! 5. The status is published. Four tasks follow it: [`last_commit`], [`announce`],
+//! 5. The status is published. Four tasks react to it: [`last_commit`], [`announce`],
 //!    [`missing_leader`] and the [`Handover`]. A leader also outvotes [`diverged_logs`].
-//! 6. The member listens for its peers ([`peer_port`]). It does so only now, because their calls
+//! 6. The member listens for its peers ([`peer_port`]). This comes last, because their requests
 //!    need all of the above.
-//! 7. In the background, [`join`] decides whether the member founds an ensemble, joins one,
-//!    waits or refuses.
+//! 7. In the background, the [`JoinTask`] asks the other members, and the rules in
+//!    [`recovery`](crate::recovery) decide whether this member bootstraps an ensemble, joins one,
+//!    waits or refuses to serve.
 //!
-//! The start returns without waiting for a leader. If a step fails, log and state are closed again.
+//! Startup returns without waiting for a leader. If a step fails, log and state are closed again.
 //!
 //! # Who owns what
 //!
 //! * [`Resources`] is what step 1 has opened: log, state store, the loaded state machine, the
 //!   network, and the future that closes the files. The simulation supplies its own. Step 3
 //!   consumes it.
-//! * [`RaftNode`] holds the handles that most tasks share: Raft, replica, election and status. A
-//!   task that calls other members also gets [`Peers`], and one that reaches the leader's duties
-//!   gets [`LeaderHandles`].
+//! * [`RaftNode`] (in `node.rs`) holds the handles that most tasks share: Raft, replica, election
+//!   and status. A task that contacts other members also gets [`Peers`], and one that reaches the
+//!   leader's duties gets [`LeaderHandles`].
 //! * [`Engine`] owns what ends at [`shutdown`]: the tasks, Raft, the open files and the runtime.
 //! * [`Member`] owns what [`Consensus`](crate::Consensus) uses for clients and operators, and the
-//!   engine until the stop. It outlives the engine, so a late caller can still read the replica.
+//!   engine until shutdown. It outlives the engine, so a late caller can still read the replica.
 
 mod announce;
 mod cleanup_guard;
@@ -109,8 +111,8 @@ impl Member {
         starting.await.map_err(|error| Fault::Other(format!("could not start the member: {error}")))?
     }
 
-    // Not an `async fn`, whose body would be compiled in each crate that awaits it, and with that
-    // body all of openraft.
+    // Not an `async fn`, because its body, and with it all of openraft, would be compiled in each
+    // crate that awaits it.
     fn spawn_start(
         config: Config,
         network: TcpTransport,
@@ -182,8 +184,10 @@ impl Member {
     pub(crate) async fn stop(&self) {
         let Some(engine) = self.engine.lock().take() else { return };
         let handle = engine.runtime.handle();
+
         // Raft cannot stop while it waits for a write.
         self.node.disk_space.stop_waiting();
+
         // On the member's own runtime, so that it completes even if the caller is cancelled.
         if let Err(error) = runtime::spawn_on(&handle, engine.shut_down()).await {
             warn!(%error, "member not stopped cleanly");
@@ -202,6 +206,7 @@ async fn build_or_close(
     if started.is_err() {
         close.await;
     }
+
     started
 }
 
@@ -284,7 +289,7 @@ async fn build(
     let outvoting = diverged_logs::outvote(peers.clone(), member.read_index.clone(), node.leadership.clone());
     tasks.spawn("outvote other histories", outvoting);
 
-    // The peer port opens last, because the calls of the peers need all other parts.
+    // The peer port opens last, because the peers' requests need all other parts.
     let service = PeerServiceParts {
         node: node.clone(),
         peers: peers.clone(),

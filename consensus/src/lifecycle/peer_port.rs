@@ -1,4 +1,4 @@
-//! Listens for peers at the address of this member's file, and at a new one that the log gives it.
+//! Listens for peers at the configured address, and at any new one that a `reconfig` assigns.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 use crate::{Config, Fault, Status};
 
-/// Serves the peers. A standalone server must have none in its log.
+/// Serves the peers. A standalone server must not have any peers in its log.
 pub(super) async fn listen(
     config: &Config,
     tasks: &Tasks,
@@ -42,6 +42,7 @@ async fn check_is_alone(node: &RaftNode) -> Result<(), Fault> {
     if voters.iter().all(|voter| *voter == node.id) {
         return Ok(());
     }
+
     Err(Fault::Other(format!(
         "the configuration is for a standalone server, but the log belongs to an ensemble with the voters \
          {voters:?}. They may have acknowledged writes that are missing here. Restore the server lines, or \
@@ -55,7 +56,7 @@ struct MovingPort {
     addresses: PeerAddresses,
     /// This member's address in its file.
     configured: Option<String>,
-    /// Where it listens for that address.
+    /// The local address on which this member listens for it.
     listen: String,
 }
 
@@ -87,7 +88,7 @@ impl MovingPort {
         }
     }
 
-    /// Where to listen for an address in the log that is not the one of the file.
+    /// Where to listen, if the address in the log differs from the configured one.
     fn wanted(&self) -> Option<String> {
         let address = self.addresses.called_at(self.own)?;
         if self.configured.as_ref() == Some(&address) {

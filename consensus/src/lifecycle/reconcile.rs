@@ -2,7 +2,8 @@
 //!
 //! The state can be ahead of the log after any crash, because an entry is applied as soon as a
 //! quorum has it. And log and state may lie on two volumes, each of which can be lost or restored
-//! from a copy of any age. The state contains only committed entries, so it decides. Afterwards:
+//! from a copy of any age. The state contains only committed entries, so it is authoritative.
+//! Afterwards:
 //!
 //! * The log leads to the state, or ends before it.
 //! * The term of the vote is at least that of the last entry and that of the state.
@@ -25,7 +26,7 @@ use crate::state::AppliedPosition;
 /// Brings the log in line with the state at `position`, and finds the cluster id.
 ///
 /// # Errors
-/// A [`Fault`] of the disk, or if log and state have committed different entries.
+/// A [`Fault`] if the disk fails, or if the log and the state have committed different entries.
 pub(super) async fn reconcile(log: &LogStore, position: &AppliedPosition) -> Result<(), Fault> {
     let failed = |error| Fault::disk("bring the log in line with the state", error);
     check_not_diverged(log, position)?;
@@ -53,8 +54,8 @@ fn check_not_diverged(log: &LogStore, position: &AppliedPosition) -> Result<(), 
     ))
 }
 
-/// Enters the term of the newest entry. With a lower one, this member could be elected for a term
-/// that precedes its own entries.
+/// Raises the vote's term to that of the newest entry. With a lower term, this member could be
+/// elected for a term that precedes its own entries.
 async fn raise_term(log: &LogStore, applied: Option<LogId>) -> io::Result<()> {
     #[cfg(any(test, feature = "simulation"))]
     if is_injected(Bug::VoteBehindState) {
@@ -75,6 +76,7 @@ async fn raise_term(log: &LogStore, applied: Option<LogId>) -> io::Result<()> {
              this has happened to a majority after a crash, their last writes may be lost"
         );
     }
-    // This member has forgotten whom it supported in that term.
+
+    // This member has forgotten whom it voted for in that term.
     log.clone().save_vote(&vote_for_nobody(term)).await
 }

@@ -1,4 +1,4 @@
-//! Opens log, state and network before a member starts, and closes them.
+//! Opens the log, the state and the network before a member starts, and closes them.
 
 use std::fs;
 use std::future::Future;
@@ -46,8 +46,8 @@ fn create_dir(path: &Path) -> Result<(), Fault> {
     created.map_err(|error| Fault::disk(format!("create the directory {}", path.display()), error))
 }
 
-/// Refuses to begin with an empty tree where ZooKeeper has left data. Applications would take their
-/// znodes for deleted.
+/// Refuses to start with an empty tree where ZooKeeper has left data. Applications would conclude
+/// that their znodes had been deleted.
 fn check_no_zookeeper_data(dir: &Path) -> Result<(), Fault> {
     let directory = dir.join("version-2");
     let is_data = |name: &str| name.starts_with("snapshot.") || name.starts_with("log.");
@@ -58,6 +58,7 @@ fn check_no_zookeeper_data(dir: &Path) -> Result<(), Fault> {
     if !has_data {
         return Ok(());
     }
+
     Err(Fault::Other(format!(
         "{} contains ZooKeeper data. Convert it with `corral import`. To begin with an empty tree, or to \
          receive the tree from other members, move that directory away",
@@ -177,7 +178,8 @@ fn close_later(log: Log, state: StateStore, dirs: DataDirs, disk_space: Arc<Disk
             log.close();
             let durable = state.close();
 
-            // A member that stops early has not yet applied all that it answered in its last run.
+            // A member that stops early may not have applied everything that it acknowledged in its
+            // last run.
             let is_complete = durable.is_some() && durable >= last_at_open && !lacks_entries;
             if is_complete { log_link::mark_complete(&dirs) } else { Ok(()) }
         });

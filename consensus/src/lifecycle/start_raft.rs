@@ -84,7 +84,7 @@ impl StartedRaft {
             .await
             .map_err(mismatch_fault)?;
 
-        // The addresses in the log count, except those that an operator has edited in the file.
+        // The addresses in the log apply, except those that an operator has edited in the file.
         let file = config.published_members.as_ref().map(|members| ServerList::parse(&members.lines));
         let file = file.unwrap_or_default();
         let membership = raft.with_raft_state(|state| state.membership_state.effective().clone()).await;
@@ -93,7 +93,7 @@ impl StartedRaft {
         addresses.compare_file(config.member, file.clone(), log.file_edits());
         edited_addresses::report(&addresses, membership.nodes().map(|(id, _)| *id));
 
-        // The member must not stand for election before its admission.
+        // The member must not stand for election before the join task allows it.
         election.eligibility.set_excluded(Readiness::AT_START.excluded);
         let (leadership, role_changes) = election.start(tasks, &raft);
 

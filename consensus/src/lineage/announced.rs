@@ -1,7 +1,8 @@
 //! Remembers a commit index that a leader has announced, even if this log does not reach it yet.
 //!
-//! Raft applies up to that index as soon as the log has any later entry. If restored disks have
-//! elected a leader without it, this member would skip that leader's entries and serve old data.
+//! Raft applies up to that index as soon as the log has any later entry. If members with restored
+//! disks have elected a leader that lacks the announced entry, this member would skip that leader's
+//! entries and serve stale data.
 
 use std::sync::Arc;
 
@@ -20,14 +21,14 @@ impl AnnouncedCommit {
         *announced = (*announced).max(Some((term, committed)));
     }
 
-    /// Forgets an announcement that this member's own commit has passed. No leader replaces it
-    /// while this member leads, and its own history may have left the announced entry out.
+    /// Forgets an announcement that this member's own commit has passed. No other leader replaces
+    /// it while this member leads, and this member's log may not contain the announced entry.
     pub(crate) fn forget_before(&self, own_commit: LogId) {
         self.0.lock().take_if(|(_, announced)| *announced < own_commit);
     }
 
     /// Whether the leader of `term` must have the announced entry, and these entries of its log
-    /// leave no place for it. Terms never decrease along a log.
+    /// rule it out. Terms never decrease along a log.
     pub(crate) fn excludes_any(&self, term: u64, mut entries: impl Iterator<Item = LogId>) -> bool {
         let Some((announced_in, committed)) = *self.0.lock() else { return false };
         if term < announced_in {
@@ -36,8 +37,10 @@ impl AnnouncedCommit {
 
         let committed_term = term_of(Some(committed));
         entries.any(|entry| {
-            (entry.index() <= committed.index() && term_of(Some(entry)) > committed_term)
-                || (entry.index() >= committed.index() && term_of(Some(entry)) < committed_term)
+            let entry_term = term_of(Some(entry));
+            let is_too_new = entry.index() <= committed.index() && entry_term > committed_term;
+            let is_too_old = entry.index() >= committed.index() && entry_term < committed_term;
+            is_too_new || is_too_old
         })
     }
 }
@@ -50,6 +53,7 @@ mod tests {
     fn later_leader_must_have_a_place_for_the_announced_entry() {
         let announced = AnnouncedCommit::default();
         announced.record(6, LogId::new_term_index(4, 73));
+
         for (leader, (term, index), is_excluded) in [
             (7, (4, 73), false),
             (7, (3, 72), false),

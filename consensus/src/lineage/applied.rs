@@ -1,4 +1,4 @@
-//! Remembers what a state knows about the entries that it has applied, after they are purged.
+//! Remembers the lineage of applied entries, so that it outlives log compaction.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use super::fingerprint::{Fingerprint, HashedLogId};
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId, term_of};
 
-/// The evidence of a state's history. It is empty if an older build has written the state.
+/// The evidence of a state's lineage. It is empty if an older build has written the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AppliedLineage {
-    /// That of the last applied entry.
+    /// The fingerprint of the last applied entry.
     pub(super) fingerprint: Fingerprint,
     /// The latest terms with entries, oldest first and without a gap.
     terms: Arc<Vec<TermStart>>,
@@ -21,7 +21,7 @@ pub(crate) struct AppliedLineage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct TermStart {
     at: LogId,
-    /// The fingerprint of the second entry, because the first one is blank in every history.
+    /// The fingerprint of the second entry, because the first one is blank in every log.
     leadership: Fingerprint,
 }
 
@@ -46,7 +46,7 @@ impl AppliedLineage {
     /// What is known about the applied entry at `index`, without its own fingerprint.
     pub(super) fn look_up(&self, index: u64) -> Option<HashedLogId> {
         let start = self.terms.iter().rfind(|start| start.at.index() <= index)?;
-        // Two histories may share the blank entry, and part only after it.
+        // Two logs may share the blank entry, and diverge only after it.
         let leadership = if index > start.at.index() { start.leadership } else { Fingerprint::UNKNOWN };
         Some(HashedLogId {
             leadership,

@@ -1,4 +1,4 @@
-//! Records which members differ from this one, until they are cured.
+//! Records which members have diverged from this one, until they are repaired.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,12 +19,12 @@ pub(crate) struct Differences {
 
 #[derive(Debug, Default)]
 struct Found {
-    /// The peers with another history, each with its committed entry that this member lacks, if
-    /// that is how it was found.
+    /// The peers with diverged logs. If the divergence was detected by a committed entry that this
+    /// member lacks, that entry is recorded too.
     peers: BTreeMap<MemberId, Option<HashedLogId>>,
     /// The last leader that this member has rejected, and its term.
     rejected_leader: Option<(MemberId, u64)>,
-    /// Whether a leader with a majority has asked this member to set its data aside.
+    /// Whether a leader with a majority has asked this member to move its data aside.
     is_outvoted: bool,
     /// The members whose digest differed at the last comparison in the log.
     digests: BTreeSet<MemberId>,
@@ -38,7 +38,7 @@ impl Default for Differences {
 }
 
 impl Differences {
-    /// Records that a peer has another history.
+    /// Records that a peer's log has diverged.
     pub(crate) fn record(&self, peer: MemberId, lacking: Option<HashedLogId>) {
         let is_new = self.found.send_if_modified(|found| found.peers.insert(peer, lacking).is_none());
         if is_new && self.log_limiter.allows(&peer) {
@@ -62,27 +62,27 @@ impl Differences {
         self.found.borrow().rejected_leader == Some((leader, term))
     }
 
-    /// Records that a peer shares this member's history.
+    /// Records that a peer's log agrees with this member's.
     pub(crate) fn clear(&self, peer: MemberId) {
         self.found.send_if_modified(|found| found.peers.remove(&peer).is_some());
     }
 
-    /// Records that this member follows a leader, which judges the others from now on.
+    /// Records that this member follows a leader, which checks the other members from now on.
     pub(crate) fn clear_all(&self) {
         self.found.send_if_modified(|found| !std::mem::take(&mut found.peers).is_empty());
     }
 
-    /// Whether a peer has another history.
+    /// Whether a peer's log has diverged.
     pub(crate) fn contains(&self, peer: MemberId) -> bool {
         self.found.borrow().peers.contains_key(&peer)
     }
 
-    /// The peers with another history, each with the entry that this member lacks, if one is known.
+    /// The peers with diverged logs, each with the entry that this member lacks, if one is known.
     pub(crate) fn peers(&self) -> BTreeMap<MemberId, Option<HashedLogId>> {
         self.found.borrow().peers.clone()
     }
 
-    /// Waits until a peer has another history.
+    /// Waits until a peer's log has diverged.
     pub(crate) async fn wait_for_peer(&self) {
         // An error is impossible: `self` keeps the sender alive.
         drop(self.found.subscribe().wait_for(|found| !found.peers.is_empty()).await);
@@ -94,12 +94,12 @@ impl Differences {
         let _ = self.found.subscribe().changed().await;
     }
 
-    /// Records that this member must set its data aside.
+    /// Records that this member must move its data aside.
     pub(crate) fn set_outvoted(&self) {
         self.found.send_modify(|found| found.is_outvoted = true);
     }
 
-    /// Whether this member must set its data aside.
+    /// Whether this member must move its data aside.
     pub(crate) fn is_outvoted(&self) -> bool {
         self.found.borrow().is_outvoted
     }

@@ -1,4 +1,4 @@
-//! Keeps term and fingerprint of each entry in the log, so that no check waits for the disk.
+//! Caches the term and fingerprint of each log entry, so that no check waits for the disk.
 
 use std::collections::VecDeque;
 

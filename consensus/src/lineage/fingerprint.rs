@@ -1,4 +1,4 @@
-//! Tells log entries apart that have the same term and index.
+//! Distinguishes log entries that have the same term and index.
 
 use prost::Message;
 use proto::peer;
@@ -11,25 +11,26 @@ use crate::raft::types::{Batch, Entry, LogId, Payload, term_of};
 /// with the session and the sequence number of the first transaction. More would only cost time.
 const BATCH_BYTES_HASHED: usize = 256;
 
-/// A hash that identifies an entry, and with it the history before that entry.
+/// A hash that identifies an entry, and with it the whole log before that entry.
 ///
-/// A batch is written once, by one leader and on top of one history, so its own bytes are enough.
-/// Other entries can look alike in two histories, and include the fingerprint before them. The
-/// values are on disk and on the wire, and must never change.
+/// A batch is written once, by one leader and on top of one log, so its own bytes are enough. Other
+/// entries can look alike in two diverged logs, so their hash includes the previous fingerprint.
+/// The values are stored on disk and sent on the wire, and must never change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fingerprint(pub(super) u64);
 
 impl Fingerprint {
-    /// Differs from no fingerprint. An older build has left none, or the entry is purged.
+    /// Matches any fingerprint. Used if an older build stored none, or the entry is purged.
     pub(super) const UNKNOWN: Self = Self(0);
 
-    /// The fingerprint of `entry`, if this is the one of the entry before it.
+    /// The fingerprint of `entry`, where `self` is that of the previous entry.
     pub(super) fn next(self, entry: &Entry) -> Self {
         let term = term_of(Some(entry.log_id));
         let hash = |content: &[u8], context: u64| {
             let numbers = [term, entry.log_id.index(), context].map(u64::to_le_bytes);
             Self(xxh3_64_with_seed(numbers.as_flattened(), xxh3_64_with_seed(content, 0)))
         };
+
         match &entry.payload {
             Payload::Normal(Batch(batch)) => {
                 hash(&batch[..batch.len().min(BATCH_BYTES_HASHED)], batch.len() as u64)
@@ -50,7 +51,7 @@ impl Fingerprint {
     }
 }
 
-/// A log entry, with evidence of the history to which it belongs.
+/// A log id, with hashes that identify the log to which the entry belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HashedLogId {
     pub(crate) at: LogId,
@@ -60,18 +61,18 @@ pub(crate) struct HashedLogId {
 }
 
 impl HashedLogId {
-    /// The landmark of an entry of which only term and index are known.
+    /// An id without hashes, for an entry of which only the term and index are known.
     pub(crate) fn bare(at: LogId) -> Self {
         Self { at, fingerprint: Fingerprint::UNKNOWN, leadership: Fingerprint::UNKNOWN }
     }
 
-    /// Encodes the landmark for a peer.
+    /// Encodes this id for a peer.
     pub(crate) fn encode(self) -> peer::Landmark {
         let at = Some(convert::encode_log_id(&self.at));
         peer::Landmark { at, fingerprint: self.fingerprint.0, leadership: self.leadership.0 }
     }
 
-    /// Decodes the landmark of a peer. `None` if it names no entry.
+    /// Decodes the id that a peer has sent. `None` if it names no entry.
     pub(crate) fn decode(peer::Landmark { at, fingerprint, leadership }: peer::Landmark) -> Option<Self> {
         Some(Self {
             at: convert::decode_log_id(at?),

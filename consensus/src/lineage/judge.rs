@@ -1,4 +1,4 @@
-//! Creates the landmarks of this member's history, and judges those of its peers.
+//! Computes the hashed log ids of this member's entries, and checks those that its peers send.
 
 use std::sync::Arc;
 
@@ -9,14 +9,14 @@ use super::entries::EntryFingerprints;
 use super::fingerprint::{Fingerprint, HashedLogId};
 use crate::raft::types::{Entry, LogId, term_of};
 
-/// The history of this member, which log and state keep up to date. Clones share it.
+/// The lineage of this member, which the log and the state keep up to date. Clones share it.
 ///
 /// Missing evidence is not a difference: an entry that is too old to be known counts as equal.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lineage(Arc<Mutex<History>>);
+pub(crate) struct Lineage(Arc<Mutex<LineageEvidence>>);
 
 #[derive(Debug, Default)]
-struct History {
+struct LineageEvidence {
     log: EntryFingerprints,
     applied: Option<LogId>,
     state: AppliedLineage,
@@ -25,12 +25,12 @@ struct History {
 }
 
 impl Lineage {
-    /// Creates the history of a log with these entries.
+    /// Creates the lineage of a log with these entries.
     pub(crate) fn new(log: EntryFingerprints, committed: Option<LogId>) -> Self {
-        Self(Arc::new(Mutex::new(History { log, committed, ..History::default() })))
+        Self(Arc::new(Mutex::new(LineageEvidence { log, committed, ..LineageEvidence::default() })))
     }
 
-    /// The history of a state without a log, such as a snapshot.
+    /// The lineage of a state without a log, such as a snapshot.
     pub(crate) fn of_state(applied: Option<LogId>, state: &AppliedLineage) -> Self {
         let lineage = Self::default();
         lineage.set_applied(applied, state);
@@ -48,88 +48,89 @@ impl Lineage {
         self.0.lock().log.truncate(index);
     }
 
-    /// Records that the log is purged. The purge point stays, because requests name it.
+    /// Records that the log is purged. The purge point stays, because requests refer to it.
     pub(crate) fn purge(&self, upto: LogId) {
         self.0.lock().log.purge(upto.index());
     }
 
-    /// Records a commit index. That of a snapshot counts when the snapshot is installed.
+    /// Records a commit index. A snapshot's commit index counts only once the snapshot is
+    /// installed.
     pub(crate) fn commit(&self, committed: LogId) {
-        let mut history = self.0.lock();
-        if history.log.contains(committed) {
-            history.committed = history.committed.max(Some(committed));
+        let mut evidence = self.0.lock();
+        if evidence.log.contains(committed) {
+            evidence.committed = evidence.committed.max(Some(committed));
         }
     }
 
     /// Records the position of the state. A log that does not lead there is obsolete.
     pub(crate) fn set_applied(&self, applied: Option<LogId>, state: &AppliedLineage) {
         let Some(applied) = applied else { return };
-        let mut history = self.0.lock();
+        let mut evidence = self.0.lock();
 
-        let is_before_log = applied.index() < history.log.start();
-        let is_log_obsolete = !is_before_log && !history.log.contains(applied);
+        let is_before_log = applied.index() < evidence.log.start();
+        let is_log_obsolete = !is_before_log && !evidence.log.contains(applied);
         if is_log_obsolete {
-            history.log = EntryFingerprints::only(applied, state.fingerprint);
+            evidence.log = EntryFingerprints::only(applied, state.fingerprint);
         }
 
-        history.applied = Some(applied);
-        history.state = state.clone();
-        history.committed = history.committed.max(Some(applied));
+        evidence.applied = Some(applied);
+        evidence.state = state.clone();
+        evidence.committed = evidence.committed.max(Some(applied));
     }
 
-    /// The landmark of an entry of this member.
+    /// The hashed log id of an entry of this member.
     pub(crate) fn hashed_log_id(&self, at: LogId) -> HashedLogId {
         self.0.lock().hashed_log_id(at)
     }
 
-    /// The landmark of the last entry that this member knows as committed.
+    /// The hashed log id of the last entry that this member knows to be committed.
     pub(crate) fn committed(&self) -> Option<HashedLogId> {
-        let history = self.0.lock();
-        history.committed.map(|committed| history.hashed_log_id(committed))
+        let evidence = self.0.lock();
+        evidence.committed.map(|committed| evidence.hashed_log_id(committed))
     }
 
-    /// Whether this entry is not in this member's history, or not yet.
+    /// Whether this entry is not part of this member's log, or not yet.
     pub(crate) fn lacks(&self, hashed_log_id: HashedLogId) -> bool {
-        let history = self.0.lock();
-        if history.excludes(hashed_log_id) {
+        let evidence = self.0.lock();
+        if evidence.excludes(hashed_log_id) {
             return true;
         }
 
-        match history.find(hashed_log_id.at.index()) {
+        match evidence.find(hashed_log_id.at.index()) {
             Some(own) => own.at != hashed_log_id.at,
-            None => hashed_log_id.at.index() >= history.log.end(),
+            None => hashed_log_id.at.index() >= evidence.log.end(),
         }
     }
 
-    /// Whether no log that has this member's committed entries can have this entry.
+    /// Whether this entry is incompatible with the entries that this member has committed.
     pub(crate) fn excludes(&self, hashed_log_id: HashedLogId) -> bool {
         self.0.lock().excludes(hashed_log_id)
     }
 
-    /// The first known entry of a received snapshot in whose place this log has another one.
+    /// The first known entry of a received snapshot that conflicts with an entry in this log.
     pub(crate) fn first_conflict_in(&self, snapshot: &Self) -> Option<LogId> {
-        let history = self.0.lock();
+        let evidence = self.0.lock();
         let snapshot = snapshot.0.lock();
-        let last_committed = history.committed.map_or(history.log.start(), |committed| committed.index());
+        let last_committed = evidence.committed.map_or(evidence.log.start(), |committed| committed.index());
 
-        (last_committed + 1..history.log.end())
+        (last_committed + 1..evidence.log.end())
             .filter_map(|index| Some(snapshot.find(index)?.at))
-            .find(|entry| !history.log.contains(*entry))
+            .find(|entry| !evidence.log.contains(*entry))
     }
 
     /// Whether [`Self::excludes`] holds for `previous` or for any of these entries.
     pub(crate) fn excludes_any(&self, previous: Option<HashedLogId>, entries: &[Entry]) -> bool {
-        let history = self.0.lock();
-        if previous.is_some_and(|previous| history.excludes(previous)) {
+        let evidence = self.0.lock();
+        if previous.is_some_and(|previous| evidence.excludes(previous)) {
             return true;
         }
 
         // New entries are hashed when they are appended. Most requests have no others.
-        let known = entries.iter().take_while(|entry| entry.log_id.index() < history.log.end());
+        let known = entries.iter().take_while(|entry| entry.log_id.index() < evidence.log.end());
         let mut fingerprint = previous.map_or(Fingerprint::UNKNOWN, |previous| previous.fingerprint);
         for entry in known {
             fingerprint = fingerprint.next(entry);
-            if history.excludes(HashedLogId { fingerprint, ..HashedLogId::bare(entry.log_id) }) {
+            if evidence.excludes(HashedLogId { fingerprint, ..HashedLogId::bare(entry.log_id) }) {
                 return true;
             }
         }
@@ -137,10 +138,10 @@ impl Lineage {
     }
 }
 
-impl History {
+impl LineageEvidence {
     /// All that is known about the entry at `index`.
     fn find(&self, index: u64) -> Option<HashedLogId> {
-        // The state recalls the term and the leadership of applied entries, even of purged ones.
+        // The state remembers the term and the leadership of applied entries, even of purged ones.
         let is_applied = self.applied.is_some_and(|applied| index <= applied.index());
         let applied = if is_applied { self.state.look_up(index) } else { None };
         let leadership = applied.map_or(Fingerprint::UNKNOWN, |applied| applied.leadership);
@@ -171,7 +172,7 @@ impl History {
         let is_index_committed = self.committed.is_some_and(|committed| index <= committed.index());
 
         if let Some(own) = self.find(index) {
-            // Entries with the same term and index must have the same history.
+            // Entries with the same term and index must have the same lineage.
             if own.at == hashed_log_id.at {
                 return own.fingerprint.differs_from(hashed_log_id.fingerprint)
                     || own.leadership.differs_from(hashed_log_id.leadership);

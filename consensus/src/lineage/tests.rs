@@ -1,5 +1,7 @@
-//! Compares histories that are written as text: `1 1a 1b 2 2c` has the blank entries of two terms,
-//! and three batches with the contents `a`, `b` and `c`.
+//! Tests the detection of diverged logs.
+//!
+//! Logs are written as text: `1 1a 1b 2 2c` has the blank entries of two terms, and three batches
+//! with the contents `a`, `b` and `c`.
 
 use bytes::Bytes;
 use prost::Message;
@@ -10,15 +12,15 @@ use super::*;
 use crate::raft::types::{Batch, Entry, LogId, Payload};
 use crate::runtime::rng::SimRng;
 
-/// The entries of a history, after the first entry of every log.
-fn entries(history: &str) -> Vec<Entry> {
+/// Parses a log. The entry of term 0, with which every log begins, is implied.
+fn entries(log: &str) -> Vec<Entry> {
     let entry = |(index, text): (u64, &str)| {
         let (term, content) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
         let batch = Payload::Normal(Batch(Bytes::copy_from_slice(content.as_bytes())));
         let payload = if content.is_empty() { Payload::Blank } else { batch };
         Entry { log_id: LogId::new_term_index(term.parse().unwrap(), index), payload }
     };
-    (0..).zip(["0"].into_iter().chain(history.split_whitespace())).map(entry).collect()
+    (0..).zip(["0"].into_iter().chain(log.split_whitespace())).map(entry).collect()
 }
 
 fn state_after(entries: &[Entry]) -> AppliedLineage {
@@ -31,23 +33,23 @@ fn state_after(entries: &[Entry]) -> AppliedLineage {
 }
 
 /// A member that has applied the entries before the `|`, or all.
-fn member(history: &str) -> Lineage {
-    let applied = entries(history.split('|').next().unwrap());
+fn member(log: &str) -> Lineage {
+    let applied = entries(log.split('|').next().unwrap());
     let lineage = Lineage::default();
-    lineage.append(&entries(&history.replace('|', " ")));
+    lineage.append(&entries(&log.replace('|', " ")));
     lineage.set_applied(applied.last().map(|last| last.log_id), &state_after(&applied));
     lineage
 }
 
-/// The same with a state, and without a log.
-fn purged(history: &str) -> Lineage {
-    let entries = entries(history);
+/// A member that has applied all entries, and purged its whole log.
+fn purged(log: &str) -> Lineage {
+    let entries = entries(log);
     Lineage::of_state(entries.last().map(|last| last.log_id), &state_after(&entries))
 }
 
 #[test]
-fn committed_entry_of_a_peer_is_judged_against_the_own_history() {
-    // Own history, that of the peer, whether its last entry is excluded, whether it is lacking.
+fn committed_entry_of_a_peer_is_judged_against_the_own_log() {
+    // Own log, the peer's log, whether its last entry is excluded, whether it is lacking.
     let rows = [
         ("1 1a 1b", "1 1a", false, false),
         ("1 1a | 1b", "1 1a 1b", false, false),
@@ -64,6 +66,7 @@ fn committed_entry_of_a_peer_is_judged_against_the_own_history() {
         // A leader that was restored with its memory.
         ("1 1a 1b 1c", "1 1a 1b 1d", true, true),
     ];
+
     for (own, peer, is_excluded, is_lacking) in rows {
         let lineage = member(own);
         let hashed_log_id = member(peer).committed().unwrap();
@@ -95,6 +98,7 @@ fn request_is_excluded_by_any_entry_that_the_log_has_otherwise() {
         let sent = entries(leader);
         member(own).excludes_any(Some(member(leader).hashed_log_id(sent[1].log_id)), &sent[2..])
     };
+
     assert!(!judge("1 1a | 1b", "1 1a 1b 1c"));
     assert!(!judge("1 1a | 1b", "1 1a 2 2c"), "an entry that is not committed may be replaced");
     assert!(judge("1 1a 1b", "1 1a 2 2c"));
@@ -111,7 +115,7 @@ fn state_of_an_older_build_is_judged_by_term_and_index() {
 }
 
 #[test]
-fn members_with_one_history_never_differ_whatever_they_have_kept() {
+fn members_with_one_lineage_never_differ_whatever_they_have_kept() {
     for seed in 0..300 {
         let rng = SimRng::new(seed);
         let mut term = 1;
@@ -123,6 +127,7 @@ fn members_with_one_history_never_differ_whatever_they_have_kept() {
             false => format!(" {term}x{number}"),
         };
         let all = entries(&format!("1{}", (0..20).map(step).collect::<String>()));
+
         let position = |from: usize| usize::try_from(rng.in_range(from as u64..all.len() as u64)).unwrap();
         let draw = || {
             let purged = position(0);
@@ -136,6 +141,7 @@ fn members_with_one_history_never_differ_whatever_they_have_kept() {
             lineage.set_applied(Some(all[applied].log_id), &state);
             lineage
         };
+
         let one = draw();
         let other = draw();
         for (at, entry) in all.iter().enumerate() {
@@ -158,8 +164,10 @@ fn number_of_remembered_terms_is_limited() {
 /// Members of different releases compare fingerprints, and read those that another one has stored.
 #[test]
 fn stored_lineage_keeps_its_bytes() {
-    let (state, mut record) = (state_after(&entries("1 1a 2")), state::Progress::default());
+    let state = state_after(&entries("1 1a 2"));
+    let mut record = state::Progress::default();
     state.encode(&mut record);
+
     let hex: String = record.encode_to_vec().iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, "1916d4ce474c9cc5e0220f0a040801100111c1b027c57810f3c522060a0408021003");
     assert_eq!(AppliedLineage::decode(&record), state);

@@ -1,9 +1,9 @@
 //! Keeps the peer address of every member, from the log and from the configuration file.
 //!
-//! Until the first `reconfig`, the log has only the address of each member, and it serves for the
-//! members that the file does not name. The files may differ, because a member may know itself by a
-//! wildcard address. A `reconfig` writes the complete server line of every member to the log. From
-//! then on the log decides, except for the lines that were edited since
+//! Until the first `reconfig`, the log has only the address of each member, which is used for
+//! members that the file does not list. The files may differ, because a member may list itself with
+//! a wildcard address. A `reconfig` writes the complete server line of every member to the log.
+//! From then on the log takes precedence, except for lines that were edited afterwards
 //! ([`file_edits`](super::file_edits)).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,10 +39,10 @@ struct AddressTable {
 struct KnownAddresses {
     /// The membership in this member's log.
     own: StoredMembership,
-    /// The newest one of a peer, while a new log catches up. Old entries may name the hosts from
-    /// which the ensemble was copied.
+    /// The newest membership of any peer, while a new log catches up. Old entries may name the
+    /// hosts from which the ensemble was copied.
     ahead: StoredMembership,
-    /// The newest one that a peer has reported while this member had no leader.
+    /// The newest membership that a peer has reported while this member had no leader.
     reported: StoredMembership,
     /// The members in the newer one of `own` and `ahead`.
     logged: LoggedNodes,
@@ -69,7 +69,8 @@ impl PeerAddresses {
         Self { shared: Arc::new(AddressTable { configured, known: Mutex::default(), changes }) }
     }
 
-    /// Finds the edits in the `file` of member `own`. The membership in the log must be adopted.
+    /// Finds the edits in the `file` of member `own`. The membership in the log must be adopted
+    /// first.
     pub(crate) fn compare_file(&self, own: MemberId, file: ServerList, last: Option<log::FileEdits>) {
         #[cfg(any(test, feature = "simulation"))]
         if is_injected(Bug::FileEditsIgnored) {
@@ -84,7 +85,7 @@ impl PeerAddresses {
         self.update(|known| known.own = membership.clone());
     }
 
-    /// Adopts a membership from another member's log, until the own one is newer or in sync.
+    /// Adopts a membership from another member's log, until this member's own is newer or in sync.
     pub(crate) fn adopt_if_newer(&self, membership: &StoredMembership) {
         self.update(|known| {
             if membership.log_id() > known.ahead.log_id() {
@@ -136,7 +137,7 @@ impl PeerAddresses {
         if has_line { logged.or_else(configured) } else { configured().or(logged) }
     }
 
-    /// Whether a `reconfig` in this member's own log has listed or removed that member. Otherwise
+    /// Whether a `reconfig` in this member's own log has listed or removed `member`. Otherwise
     /// it may ask to be added as an observer.
     pub(crate) fn is_managed_by_reconfig(&self, member: MemberId) -> bool {
         let known = self.shared.known.lock();
@@ -144,7 +145,7 @@ impl PeerAddresses {
         has_server_lines(own) && own.get_node(&member).is_none_or(|node| parse_node(&node.addr).is_some())
     }
 
-    /// The members for which the file counts instead of the log.
+    /// The members for which the file overrides the log.
     pub(crate) fn edited(&self) -> BTreeSet<MemberId> {
         self.shared.known.lock().edits.members()
     }
@@ -169,8 +170,8 @@ impl PeerAddresses {
         }
     }
 
-    /// The `host:port` at which the peers call this member. A leader calls a moved member at the
-    /// new address at once, so the entry that moves it may be missing in that member's own log.
+    /// The `host:port` at which the peers connect to this member. The leader switches to a moved
+    /// member's new address immediately, so that member's own log may lack the entry that moves it.
     pub(crate) fn called_at(&self, member: MemberId) -> Option<String> {
         let known = self.shared.known.lock();
 
@@ -192,8 +193,8 @@ impl PeerAddresses {
             && logged_address(&nodes_of(membership), member) != logged_address(&known.logged, member)
     }
 
-    /// The hosts that may call as this member. A newer membership of a peer counts too, because the
-    /// leader may have joined or moved while this member was down.
+    /// The hosts that may connect as this member. A newer membership of a peer counts too, because
+    /// the leader may have joined or moved while this member was down.
     pub(crate) fn hosts(&self, member: MemberId) -> Vec<String> {
         let own = self.address(member);
         let reported = self.shared.known.lock().reported_address(member);
@@ -275,6 +276,7 @@ mod tests {
 
         let addresses = addresses_from(&[(1, "a:1")], &[(2, "b:1:2"), (3, "c:1:2")]);
         assert_eq!(addresses.other_members(MemberId::new(1)), [OTHER, MemberId::new(3)]);
+
         let mut moved = std::pin::pin!(addresses.clone().wait_until_moved(OTHER, "b:1".to_owned()));
         assert!(moved.as_mut().now_or_never().is_none());
         adopt_log(&addresses, &[(2, "b:1:2"), (3, "d:1:2")]);
@@ -288,14 +290,18 @@ mod tests {
         let addresses = addresses_from(&[], &[]);
         let old = membership_at(1, &[(1, "a:1:2")]);
         let new = membership_at(2, &[(1, "a:1:2"), (2, "b:1:2")]);
+
         addresses.adopt(&new);
         addresses.adopt_if_newer(&old);
         assert_eq!(addresses.address(OTHER).as_deref(), Some("b:1"));
+
         addresses.adopt(&old);
         assert_eq!(addresses.address(OTHER), None, "the end of the log was truncated");
+
         addresses.adopt_if_newer(&new);
         addresses.adopt(&old);
         assert_eq!(addresses.address(OTHER).as_deref(), Some("b:1"), "the own log catches up");
+
         addresses.settle();
         assert_eq!(addresses.address(OTHER), None);
     }
@@ -305,6 +311,7 @@ mod tests {
         let addresses = addresses_from(&[], &[(2, "[::1]:1")]);
         addresses.record_reported(membership_at(2, &[(2, "moved:1:2")]));
         assert_eq!(addresses.hosts(OTHER), ["::1", "moved"]);
+
         addresses.adopt(&membership_at(3, &[(1, "a:1:2")]));
         assert!(addresses.hosts(OTHER).is_empty());
     }

@@ -11,14 +11,14 @@ use tokio::time::Instant;
 use super::server_list::ServerList;
 use crate::runtime::watch_channel;
 
-/// How long the request of an observer counts. It is repeated several times within this time.
+/// How long an observer's request stays valid. It is repeated several times in this period.
 const REQUEST_LIFETIME: Duration = Duration::from_secs(3);
 
-/// The file of one member.
+/// The configuration file of one member.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AnnouncedFile {
     pub(crate) lines: ServerList,
-    /// The members for which it overrules the log, see [`file_edits`](super::file_edits).
+    /// The members for which it overrides the log, see [`file_edits`](super::file_edits).
     pub(crate) edited: BTreeSet<MemberId>,
 }
 
@@ -55,7 +55,7 @@ impl Announcements {
         self.received.notify_one();
     }
 
-    /// Records the lines of a peer. `term` is the one in which it follows this member, if it does.
+    /// Records the lines of a peer. `term` is set if the peer follows this member.
     pub(crate) fn record(&self, peer: MemberId, term: Option<u64>, file: AnnouncedFile) {
         if let Some(term) = term {
             self.followers.lock().insert(peer, (term, file));

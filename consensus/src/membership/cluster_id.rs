@@ -1,7 +1,7 @@
-//! Tracks the cluster id, by which members of different ensembles refuse each other.
+//! Tracks the cluster id, which lets members of different ensembles reject each other.
 //!
 //! The first leader proposes a random id. Each member stores it on disk once it has applied that
-//! entry, and from then on accepts no calls from members with another id or none.
+//! entry, and from then on rejects requests from members with a different id or none.
 
 use std::sync::Arc;
 
@@ -36,14 +36,14 @@ impl KnownClusterId {
         *self.id.borrow()
     }
 
-    /// The id that this member sends with its calls. Before an id is applied this is the one found
-    /// in the log: members that know the id would otherwise refuse to vote for the member with the
-    /// best log.
+    /// The id that this member sends with its requests. Before an id is applied this is the one
+    /// found in the log: members that know the id would otherwise refuse to vote for the member
+    /// with the best log.
     pub(crate) fn claimed(&self) -> Option<ClusterId> {
         self.get().or_else(|| self.in_log.lock().map(|(_, cluster)| cluster))
     }
 
-    /// Records the applied id, for good.
+    /// Records the applied id, permanently.
     pub(crate) fn set(&self, cluster: ClusterId) {
         let learned = self.id.send_if_modified(|known| known.replace(cluster) != Some(cluster));
         if learned {
@@ -66,8 +66,8 @@ impl KnownClusterId {
 
         let mut in_log = self.in_log.lock();
         for entry in entries {
-            // An entry written at or before that index has replaced the one with the id; or it is
-            // older and was not searched yet.
+            // An entry at or before that index has either replaced the one with the id, or is older
+            // and has not been searched yet.
             in_log.take_if(|(at, _)| entry.index() <= *at);
             if let EntryPayload::Normal(Batch(batch)) = &entry.payload
                 && in_log.is_none()
@@ -136,11 +136,14 @@ mod tests {
     fn unapplied_cluster_id_is_claimed_but_not_known() {
         let (one, other) = two_ids();
         let known_id = KnownClusterId::new(None);
+
         known_id.search([&entry_with_id(one, 1)]);
         assert_eq!((known_id.claimed(), known_id.get()), (Some(one), None));
+
         // The entry was never committed, and another leader has replaced it.
         known_id.search([&entry_with_id(other, 1)]);
         assert_eq!(known_id.claimed(), Some(other));
+
         known_id.set(other);
         known_id.search([&entry_with_id(one, 1)]);
         assert_eq!((known_id.claimed(), known_id.get()), (Some(other), Some(other)));
@@ -150,10 +153,13 @@ mod tests {
     fn first_cluster_id_in_the_log_is_claimed() {
         let (one, other) = two_ids();
         let known_id = KnownClusterId::new(None);
+
         known_id.search([&blank(1), &entry_with_id(one, 2), &blank(3), &entry_with_id(other, 4)]);
         assert_eq!(known_id.claimed(), Some(one));
+
         known_id.search([&entry_with_id(other, 5)]);
         assert_eq!(known_id.claimed(), Some(one));
+
         // The newest entries are searched first here.
         let known_id = KnownClusterId::new(None);
         known_id.search([&entry_with_id(other, 4)]);
@@ -167,9 +173,11 @@ mod tests {
     fn overwritten_cluster_id_is_not_claimed() {
         let (one, other) = two_ids();
         let known_id = KnownClusterId::new(None);
+
         known_id.search([&blank(1), &entry_with_id(one, 4)]);
         known_id.search([&blank(2), &blank(3), &blank(4), &blank(5)]);
         assert_eq!(known_id.claimed(), None);
+
         known_id.search([&entry_with_id(other, 6)]);
         assert_eq!(known_id.claimed(), Some(other));
     }

@@ -1,6 +1,6 @@
 //! Tracks which feature levels this member and its peers support.
 //!
-//! Each call between members carries the caller's levels. So the leader knows when all members
+//! Each peer request carries the sender's levels. So the leader knows when all members
 //! support the next level, and a member refuses callers whose build is too old for the ensemble.
 
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ struct SharedLevels {
     peers: Mutex<BTreeMap<MemberId, PeerReport>>,
 }
 
-/// The report of a member about itself. Levels are plain numbers, because another build may support
+/// What a member reports about itself. Levels are plain numbers, because another build may support
 /// newer ones than this build knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReportedLevels {
@@ -38,7 +38,7 @@ pub(crate) struct ReportedLevels {
     pub(crate) supported: u32,
     /// The newest level that its configuration allows the leader to choose.
     pub(crate) allowed: u32,
-    /// The version of its build; empty for one from before feature levels.
+    /// The version of its build; empty if the build predates feature levels.
     pub(crate) release: String,
 }
 
@@ -61,7 +61,7 @@ impl FeatureLevels {
         self.0.applied.load(Ordering::Relaxed)
     }
 
-    /// Whether builds from before feature levels can no longer take part.
+    /// Whether builds that predate feature levels can no longer take part.
     pub(crate) fn excludes_first_preview(&self) -> bool {
         self.applied() > FeatureLevel::FIRST.number()
     }
@@ -81,7 +81,7 @@ impl FeatureLevels {
         }
     }
 
-    /// Records the report of a peer that has just called. Returns why the two members cannot work
+    /// Records the report in a peer's request. Returns why the two members cannot work
     /// together, if they cannot.
     pub(crate) fn record(&self, peer: MemberId, levels: ReportedLevels) -> Result<(), String> {
         let applied = self.applied();
@@ -106,13 +106,13 @@ impl FeatureLevels {
         refusal
     }
 
-    /// The newest level that this member and all that have called it support and allow.
+    /// The newest level that this member and all peers that have contacted it support and allow.
     pub(crate) fn allowed_by_callers(&self) -> u32 {
         let allowed = |levels: &ReportedLevels| levels.supported.min(levels.allowed);
         self.0.peers.lock().values().map(|peer| allowed(&peer.levels)).fold(allowed(&self.own()), u32::min)
     }
 
-    /// The last report of a peer; `None` if it has not called since this member started.
+    /// The last report of a peer; `None` if it has not connected since this member started.
     pub(crate) fn last_report(&self, peer: MemberId) -> Option<PeerReport> {
         self.0.peers.lock().get(&peer).cloned()
     }
@@ -147,9 +147,11 @@ mod tests {
             levels.record(MemberId::new(2), levels_of_peer)
         };
         let newest = FeatureLevel::NEWEST.number();
+
         assert_eq!(report(0, 0), Ok(()));
         assert_eq!(report(newest, newest + 1), Ok(()), "the peer has applied a raise earlier");
         assert!(report(newest + 1, newest + 1).is_err(), "this build is too old");
+
         levels.0.applied.store(1, Ordering::Relaxed);
         assert_eq!(report(0, 1), Ok(()), "the peer will apply the raise later");
         assert!(report(0, 0).is_err(), "the build of the peer is too old");

@@ -1,14 +1,15 @@
-//! Decides which server lines of this member's file overrule the addresses in the log.
+//! Decides which server lines in this member's configuration override the addresses in the log.
 //!
-//! The log owns the addresses, but it can change them only while a leader is elected. A file that
+//! The log owns the addresses, but they can change there only while there is a leader. A file that
 //! differs from the log is either out of date, or was edited because the members have moved or are
-//! copies. The two look alike, so the member remembers the lines of its last start:
+//! copies. The two cases look alike, so the member remembers the lines from its last start:
 //!
-//! * A line that was not edited is out of date, and the log counts.
-//! * An edited line counts until the log agrees, or until the log gets a later address. The leader
-//!   writes a line into the log when a majority has the same edit.
-//! * If all peers have new addresses, the member has *moved*. It then calls no member that its file
-//!   does not name, because that one belongs to the original.
+//! * A line that was not edited is out of date, and the log wins.
+//! * An edited line wins until the log agrees with it, or gets a later address. The leader writes a
+//!   line to the log once a majority has the same edit.
+//! * If all peers have new addresses, the member has *moved*. It then contacts no member that its
+//!   file does not list, because such a member belongs to the original ensemble: it is *left
+//!   behind*.
 
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,13 +20,13 @@ use proto::server_line::ServerLine;
 use super::logged_nodes::{LoggedNodes, logged_address, parse_node};
 use super::server_list::ServerList;
 
-/// The lines of the file, and the members for which they count instead of the log.
+/// The lines of the file, and the members for which they override the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FileEdits {
     lines: ServerList,
-    /// The edited members, and those that were left behind. Each has the address that it overrules,
-    /// from the time at which this member is first in sync. Until then its log may be old, and an
-    /// address that arrives need not be later than the edit.
+    /// The edited members, and those that were left behind. Each maps to the address that it
+    /// overrides, which is recorded when this member is first in sync. Until then its log may be
+    /// old, so an address that arrives is not necessarily later than the edit.
     edits: BTreeMap<MemberId, Option<String>>,
     /// Whether this member has moved, and has not been in sync since.
     has_moved: bool,
@@ -49,7 +50,7 @@ impl FileEdits {
 
         let is_edited = |id: &MemberId| match &last {
             Some(last) => !last.lines.0.get(id).is_some_and(|line| has_same_addresses(line, &file.0[id])),
-            // An older build has left no record. A file that is only out of date has an old peer.
+            // An older build has left no record. A merely outdated file still lists an old peer.
             None => !has_old_peer && log.contains_key(id),
         };
         let edited: Vec<MemberId> = addresses().map(|(id, _)| id).filter(is_edited).collect();
@@ -67,7 +68,7 @@ impl FileEdits {
         result
     }
 
-    /// Ends the edits with which the log agrees, and those that it has overtaken.
+    /// Drops the edits that the log agrees with or has superseded.
     pub(crate) fn follow(&mut self, log: &LoggedNodes) {
         if self.has_moved {
             let left_behind = log.keys().filter(|id| !self.lines.contains(**id));
@@ -99,12 +100,12 @@ impl FileEdits {
         !self.has_moved && self.edits.values().all(Option::is_some)
     }
 
-    /// The members for which the file counts.
+    /// The members for which the file overrides the log.
     pub(crate) fn members(&self) -> BTreeSet<MemberId> {
         self.edits.keys().copied().collect()
     }
 
-    /// Whether the file counts for this member.
+    /// Whether the file overrides the log for this member.
     pub(crate) fn overrules(&self, id: MemberId) -> bool {
         self.edits.contains_key(&id)
     }
@@ -158,7 +159,7 @@ mod tests {
 
     #[test]
     fn only_edited_lines_overrule_the_log() {
-        // The last file, this one, the log, and the members for which the file counts.
+        // The last file, this one, the log, and the members for which the file wins.
         let rows: [(Option<&str>, &str, &str, &[u64]); 12] = [
             (Some("a b c"), "a b c", "a y z d", &[]),
             (Some("a b c"), "a y z", "a y z d", &[]),
@@ -184,8 +185,10 @@ mod tests {
         let edits = start(Some("a b c"), "x y z", "a b c");
         let mut edits =
             FileEdits::at_start(MemberId::new(1), file("x y z"), Some(edits.encode()), &log("a b c"));
+
         edits.follow(&log("a b q d"));
         assert_eq!(overruled(&edits), [1, 2, 3, 4], "these changes were made before the move");
+
         edits.follow(&log("x y z *"));
         assert_eq!(overruled(&edits), [0; 0]);
     }

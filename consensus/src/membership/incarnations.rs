@@ -20,7 +20,7 @@ const RANDOM_BITS: u32 = 20;
 pub(crate) struct Incarnation(pub(crate) u64);
 
 impl Incarnation {
-    /// The incarnation of a log that has claimed none, such as one of a new ensemble.
+    /// The incarnation of a log that has claimed none, such as a log in a new ensemble.
     pub(crate) const FIRST: Self = Self(0);
 
     /// Chooses a higher incarnation. Safety does not depend on `now`. The time only lets a new
@@ -35,7 +35,7 @@ impl Incarnation {
 /// The incarnations by member. A missing member has the first one.
 pub(crate) type IncarnationTable = BTreeMap<MemberId, Incarnation>;
 
-/// This member's own incarnation, and the highest known one of each peer. None ever decreases.
+/// This member's own incarnation, and the highest known one of each peer. They never decrease.
 /// Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Incarnations {
@@ -44,7 +44,7 @@ pub(crate) struct Incarnations {
 
 #[derive(Debug)]
 struct Tables {
-    /// Decides which calls are rejected.
+    /// Decides which requests are rejected.
     current: IncarnationTable,
     /// An earlier value of `current`, which survives a crash.
     durable: IncarnationTable,
@@ -128,8 +128,10 @@ mod tests {
         let incarnations = Incarnations::new(IncarnationTable::new());
         incarnations.raise(PEER, Incarnation(5));
         let written = incarnations.wait_for_change().await.unwrap();
+
         incarnations.raise(PEER, Incarnation(6));
         incarnations.set_durable(written);
+
         assert!(!incarnations.is_durable());
         assert_eq!(incarnations.durable()[&PEER], Incarnation(5));
         assert_eq!(incarnations.wait_for_change().await.unwrap()[&PEER], Incarnation(6));

@@ -1,18 +1,17 @@
-//! Knows which ensemble this member belongs to, and the addresses, incarnations and builds of its
-//! members.
+//! Tracks this member's ensemble, and the addresses, incarnations and builds of its members.
 //!
-//! Raft's log decides who votes. This module holds the other facts about members, and calls nobody.
-//! [`peer`](crate::peer) connects and admits callers by these facts, and [`leader`](crate::leader)
-//! changes the membership by them.
+//! Raft's log decides who votes. This module holds the other facts about members, and sends no
+//! messages. [`peer`](crate::peer) uses them to connect to members and to admit callers, and
+//! [`leader`](crate::leader) uses them to change the membership.
 //!
 //! | question | file | source of the answer |
 //! |---|---|---|
-//! | Is the caller of this ensemble? | [`cluster_id`] | an entry of the first leader |
+//! | Is the caller in this ensemble? | [`cluster_id`] | an entry of the first leader |
 //! | Is it the newest machine with its id? | [`incarnations`] | claims of members with a new log |
-//! | Is it the original, and no copy? | [`processes`] | the process that answers at its address |
-//! | Is its build new enough? | [`feature_levels`] | the metadata of its calls |
+//! | Is it the original, not a copy? | [`processes`] | the process that answers at its address |
+//! | Is its build new enough? | [`feature_levels`] | the metadata of its requests |
 //! | Where is a member? | [`addresses`] | the log ([`logged_nodes`]), and [`file_edits`] |
-//! | Which members do the files name? | [`announcements`], [`server_list`] | each member's file |
+//! | Which members do the files list? | [`announcements`], [`server_list`] | each member's file |
 
 pub(crate) mod addresses;
 pub(crate) mod announcements;

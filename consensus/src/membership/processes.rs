@@ -1,12 +1,12 @@
-//! Tells a member's process from that of a copy, so that two processes never act as one voter.
+//! Distinguishes a member's process from a copy, so that two processes never act as one voter.
 //!
-//! A copy of a disk has the id and the incarnation of the original. Only the address tells them
-//! apart: the member is the process that answers there. So each process has a random id, which it
-//! sends with its calls and reports when it is called. Two rules follow:
+//! A copied disk has the id and the incarnation of the original. Only the address tells them apart:
+//! the member is the process that answers there. So each process has a random id, which it sends
+//! with its requests and its replies. Two rules follow:
 //!
 //! * A member rejects a caller while another process answers at the caller's address.
-//! * A process wins no election before a peer has called it. This also stops a copy while the
-//!   original is down or cut off.
+//! * A process cannot win an election until a peer has connected to it. This also stops a copy
+//!   while the original is down or partitioned.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -22,10 +22,10 @@ use tokio::time::Instant;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
-/// Unconfirmed processes that are remembered for each member. At the limit the oldest is forgotten.
+/// How many unconfirmed processes are remembered per member. Beyond that, the oldest is dropped.
 const UNCONFIRMED_MAX: usize = 8;
 
-/// A member that runs calls each other member at least this often, to measure the round trip.
+/// A running member pings every other member at least this often, to measure the round trip.
 pub(crate) const CALL_INTERVAL_MAX: Duration = Duration::from_secs(8);
 
 /// The random id of one run of a member. Older builds have none.
@@ -41,19 +41,19 @@ struct Shared {
     is_reachable: AtomicBool,
     peers: Mutex<BTreeMap<MemberId, PeerProcesses>>,
     new_caller: Notify,
-    /// The last call of each member, with its ensemble.
+    /// The time of each member's last request, with its ensemble.
     callers: Mutex<BTreeMap<MemberId, (Instant, Option<ClusterId>)>>,
-    /// The last call from a member of another ensemble.
-    stranger: Mutex<Option<(MemberId, Instant)>>,
+    /// The last request from a member of another ensemble.
+    foreign_member: Mutex<Option<(MemberId, Instant)>>,
 }
 
 #[derive(Debug, Default)]
 struct PeerProcesses {
     /// The process that last answered at the member's address, and when it was asked.
     answering: Option<(ProcessId, Instant)>,
-    /// The other processes that have called as this member, each with its first call.
+    /// The other processes that claim to be this member, each with the time of its first request.
     unconfirmed: Vec<(ProcessId, Instant)>,
-    /// Whether one of them has called since the member was last asked.
+    /// Whether one of them has sent a request since the member was last asked.
     is_in_doubt: bool,
 }
 
@@ -66,7 +66,7 @@ impl Processes {
             peers: Mutex::default(),
             new_caller: Notify::new(),
             callers: Mutex::default(),
-            stranger: Mutex::default(),
+            foreign_member: Mutex::default(),
         }))
     }
 
@@ -80,26 +80,30 @@ impl Processes {
         self.0.is_reachable.store(true, Ordering::Relaxed);
     }
 
-    /// Records that the address which a member has for this one leads to this process.
+    /// Records that a peer's address for this member leads to this process.
     pub(crate) fn record_caller(&self, member: MemberId, cluster: Option<ClusterId>) {
         self.0.callers.lock().insert(member, (Instant::now(), cluster));
     }
 
-    /// The members that still call this process, with their ensembles.
+    /// The members that have recently contacted this process, with their ensembles.
     pub(crate) fn recent_callers(&self) -> BTreeMap<MemberId, Option<ClusterId>> {
         let mut callers = self.0.callers.lock();
         callers.retain(|_, (at, _)| at.elapsed() < CALL_INTERVAL_MAX);
         callers.iter().map(|(member, (_, cluster))| (*member, *cluster)).collect()
     }
 
-    /// Records a call from a member of another ensemble.
+    /// Records a request from a member of another ensemble.
     pub(crate) fn record_foreign_member(&self, member: MemberId) {
-        *self.0.stranger.lock() = Some((member, Instant::now()));
+        *self.0.foreign_member.lock() = Some((member, Instant::now()));
     }
 
-    /// Such a member that still calls.
+    /// A member of another ensemble that has recently contacted this process, if any.
     pub(crate) fn recent_foreign_member(&self) -> Option<MemberId> {
-        self.0.stranger.lock().filter(|(_, at)| at.elapsed() < CALL_INTERVAL_MAX).map(|(member, _)| member)
+        self.0
+            .foreign_member
+            .lock()
+            .filter(|(_, at)| at.elapsed() < CALL_INTERVAL_MAX)
+            .map(|(member, _)| member)
     }
 
     /// Whether this process may win an election.
@@ -108,11 +112,12 @@ impl Processes {
         if is_injected(Bug::CloneAdmitted) {
             return true;
         }
+
         self.0.is_reachable.load(Ordering::Relaxed)
     }
 
-    /// Records a call. Returns `false` if another process has answered at the member's address
-    /// since the first call of this one. An earlier answer may be that of its predecessor.
+    /// Records a request. Returns `false` if another process has answered at the member's address
+    /// since this one's first request. An earlier answer may have come from its predecessor.
     pub(crate) fn admits(&self, member: MemberId, caller: ProcessId) -> bool {
         #[cfg(any(test, feature = "simulation"))]
         if is_injected(Bug::CloneAdmitted) {
@@ -138,17 +143,17 @@ impl Processes {
         true
     }
 
-    /// Waits until a process calls for the first time.
+    /// Waits until a new process sends its first request.
     pub(crate) async fn wait_for_new_caller(&self) {
         self.0.new_caller.notified().await;
     }
 
-    /// Whether a member should be asked for its process. The caller must do so.
+    /// Whether a member should be asked for its process id. If so, the caller must ask it.
     pub(crate) fn take_doubt(&self, member: MemberId) -> bool {
         self.0.peers.lock().get_mut(&member).is_some_and(|peer| std::mem::take(&mut peer.is_in_doubt))
     }
 
-    /// Records the answer to a call that began at `asked_at`.
+    /// Records the answer to a request that was sent at `asked_at`.
     pub(crate) fn record_answer(&self, member: MemberId, process: Option<ProcessId>, asked_at: Instant) {
         let mut peers = self.0.peers.lock();
         let peer = peers.entry(member).or_default();
@@ -175,10 +180,12 @@ mod tests {
         let processes = Processes::new(1);
         let asked_at = Instant::now();
         sleep(MOMENT).await;
+
         assert!(processes.admits(PEER, SECOND));
         processes.record_answer(PEER, Some(FIRST), asked_at);
         assert!(processes.admits(PEER, SECOND));
         assert!(processes.take_doubt(PEER));
+
         processes.record_answer(PEER, Some(SECOND), Instant::now());
         assert!(processes.admits(PEER, SECOND) && !processes.take_doubt(PEER));
     }
@@ -189,6 +196,7 @@ mod tests {
         assert!(processes.admits(PEER, SECOND));
         processes.record_answer(PEER, Some(FIRST), Instant::now());
         assert!(processes.admits(PEER, FIRST) && !processes.admits(PEER, SECOND));
+
         sleep(MOMENT).await;
         processes.record_answer(PEER, Some(SECOND), Instant::now());
         assert!(processes.admits(PEER, SECOND));

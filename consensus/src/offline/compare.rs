@@ -46,8 +46,7 @@ pub struct ComparedMember {
 pub struct StateAtPosition {
     /// Number of log entries that were applied to get there.
     pub entries: u64,
-    /// The entries came from the log of another member, because the own log does not contain all of
-    /// them.
+    /// Whether the entries came from another member's log, because its own lacks some of them.
     pub by_another_log: bool,
     /// The last zxid at that position.
     pub zxid: Zxid,
@@ -75,18 +74,20 @@ struct OpenedMember<'a> {
     _locks: DataDirLocks,
 }
 
-/// Advances the state of each member to the same position and compares it with the first one. Uses
-/// the member's own log if possible, and otherwise that of another. Changes nothing. Holds two
+/// Advances the state of each member to the same position and compares it with the first member's.
+/// Uses the member's own log if possible, and otherwise that of another. Changes nothing. Holds two
 /// states in memory.
 ///
 /// # Errors
-/// A [`Fault`] if a member runs, its data cannot be read, or the members belong to different
+/// A [`Fault`] if a member is running, its data cannot be read, or the members belong to different
 /// ensembles.
 pub fn compare(all: &[MemberData]) -> Result<Comparison, Fault> {
     let opened: Vec<OpenedMember<'_>> = all.iter().map(open).collect::<Result<_, _>>()?;
     check_same_ensemble(&opened)?;
+
     let committed = |opened: &OpenedMember<'_>| opened.log.as_ref().and_then(|(_, log)| log.committed);
     let target = opened.iter().map(|opened| opened.applied.max(committed(opened))).max().flatten();
+
     let mut reference: Option<(usize, Machine, u64)> = None;
     let mut members = Vec::new();
     let mut difference = None;
@@ -103,6 +104,7 @@ pub fn compare(all: &[MemberData]) -> Result<Comparison, Fault> {
             digest: machine.digest(),
             at_position: Err("not compared yet".to_owned()),
         };
+
         compared.at_position = match advance(&mut machine, member, &opened, target)? {
             Err(reason) => Err(reason),
             Ok((entries, by_another_log)) => {
@@ -110,6 +112,7 @@ pub fn compare(all: &[MemberData]) -> Result<Comparison, Fault> {
                 Ok(StateAtPosition { entries, by_another_log, zxid: machine.last_zxid(), digest })
             }
         };
+
         if let Ok(StateAtPosition { digest, .. }) = compared.at_position {
             match &reference {
                 None => reference = Some((number, machine, digest)),
@@ -121,8 +124,10 @@ pub fn compare(all: &[MemberData]) -> Result<Comparison, Fault> {
                 Some(_) => {}
             }
         }
+
         members.push(compared);
     }
+
     Ok(Comparison { position: target.map(LogPosition::of), members, difference })
 }
 
@@ -134,15 +139,18 @@ fn open(data: &MemberData) -> Result<OpenedMember<'_>, Fault> {
     } else {
         None
     };
+
     let member = match &log {
         Some((log, _)) => log.member()?,
         None => None,
     };
+
     let dirs = DataDirs {
         member: member.unwrap_or(MemberId::new(0)),
         log: data.log.clone(),
         state: data.state.clone(),
     };
+
     let locks = dirs.lock()?;
     let applied = state::progress(&data.state)?.and_then(|progress| progress.applied);
     Ok(OpenedMember { data, log, applied, _locks: locks })
@@ -164,6 +172,7 @@ fn check_same_ensemble(opened: &[OpenedMember<'_>]) -> Result<(), Fault> {
             Some(_) => {}
         }
     }
+
     Ok(())
 }
 
@@ -179,6 +188,7 @@ fn advance(
     if member.applied == Some(target) {
         return Ok(Ok((0, false)));
     }
+
     let own = member.log.iter().map(|log| (log, false));
     let others = all.iter().filter(|other| !std::ptr::eq(*other, member));
     let others = others.filter_map(|other| other.log.as_ref()).map(|log| (log, true));
@@ -188,6 +198,7 @@ fn advance(
             return Ok(Ok((apply_entries(machine, log, member.applied, target)?, by_another)));
         }
     }
+
     Ok(Err(format!(
         "its state ends with {}, and no log has all entries from there to {}",
         member.applied.map_or_else(|| "no entry".to_owned(), |applied| LogPosition::of(applied).to_string()),
@@ -214,5 +225,6 @@ fn apply_entries(
         }
         entries += 1;
     }
+
     Ok(entries)
 }

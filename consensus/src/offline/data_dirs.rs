@@ -14,10 +14,10 @@ use super::staging_lock::delete_abandoned;
 use crate::runtime::clock;
 use crate::{Config, Fault, state};
 
-/// The beginning of the name of a directory with a history that a majority has outvoted.
-pub(super) const HISTORY_PREFIX: &str = "diverged-";
+/// The name prefix of a directory that holds a diverged log, or its state, after it was outvoted.
+pub(super) const DIVERGED_PREFIX: &str = "diverged-";
 
-/// The end of the name of a directory that is to replace the log or the state.
+/// The name suffix of a staging directory, which will replace the log or the state.
 pub(super) const REPLACEMENT_SUFFIX: &str = ".new";
 
 /// The data directories of a member.
@@ -45,7 +45,7 @@ impl DataDirs {
     /// Renames log and state, so that the member has no data. Returns their new paths.
     ///
     /// # Errors
-    /// A [`Fault`] if the member runs, or a directory cannot be renamed.
+    /// A [`Fault`] if the member is running, or a directory cannot be renamed.
     pub fn vacate(&self) -> Result<Vec<PathBuf>, Fault> {
         self.resume_installation()?;
 
@@ -57,8 +57,8 @@ impl DataDirs {
     /// Locks the directories, so that the member cannot start.
     ///
     /// # Errors
-    /// A [`Fault`] if the member runs, or if an interrupted installation had to be finished first,
-    /// because the data is then no longer what the operator expects.
+    /// A [`Fault`] if the member is running, or if an interrupted installation had to be finished
+    /// first, because the data is then no longer what the operator expects.
     pub(super) fn lock(&self) -> Result<DataDirLocks, Fault> {
         if let Some(report) = self.resume_installation()? {
             return Err(Fault::Other(format!("{report}. If that was this command, it is done")));
@@ -83,6 +83,7 @@ impl DataDirs {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(io_fault("open", &path, error)),
         };
+
         match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(file)),
             Err(rustix::io::Errno::ACCESS | rustix::io::Errno::AGAIN) => Err(Fault::Other(format!(
@@ -96,13 +97,13 @@ impl DataDirs {
 
     /// The directories in which [`set_aside`](super::set_aside) has left a state.
     pub fn histories_aside(&self) -> Vec<PathBuf> {
-        siblings(&self.state, HISTORY_PREFIX)
+        siblings(&self.state, DIVERGED_PREFIX)
     }
 
-    /// All directories with data that this member has given up, including those histories.
+    /// All directories with data that this member has given up, including diverged data.
     pub fn directories_aside(&self) -> BTreeSet<PathBuf> {
         let replaced = [siblings(&self.state, "state.aside-"), siblings(&self.log, "log.aside-")];
-        let outvoted = [self.histories_aside(), siblings(&self.log, HISTORY_PREFIX)];
+        let outvoted = [self.histories_aside(), siblings(&self.log, DIVERGED_PREFIX)];
         replaced.into_iter().chain(outvoted).flatten().collect()
     }
 
@@ -117,7 +118,7 @@ impl DataDirs {
         Ok(())
     }
 
-    /// Gives what root has created to the user of the member, who owns its other directories.
+    /// When run as root, gives `path` to the user who owns the member's other directories.
     pub(super) fn give_to_member(&self, path: &Path) -> Result<(), Fault> {
         let known = [&self.state, &self.log].into_iter().flat_map(|dir| dir.ancestors().take(2));
         let owner = known.filter_map(|dir| fs::metadata(dir).ok()).find(|found| found.uid() != 0);

@@ -21,6 +21,7 @@ pub(super) fn first_difference(one: &Machine, other: &Machine) -> Option<Differe
     let mut others = sorted(other).into_iter().peekable();
     let mut first = None;
     let mut records = 0;
+
     loop {
         let order = match (ones.peek(), others.peek()) {
             (Some((one, _)), Some((other, _))) => one.cmp(other),
@@ -28,14 +29,18 @@ pub(super) fn first_difference(one: &Machine, other: &Machine) -> Option<Differe
             (None, Some(_)) => std::cmp::Ordering::Greater,
             (None, None) => break,
         };
+
         let left = if order.is_le() { ones.next().map(|(_, record)| record) } else { None };
         let right = if order.is_ge() { others.next().map(|(_, record)| record) } else { None };
+
         if left == right {
             continue;
         }
+
         records += 1;
         first = first.or(Some((left, right)));
     }
+
     let (left, right) = first?;
     let record_name = left.as_ref().or(right.as_ref()).map(|record| name(&record.key())).unwrap_or_default();
     let (one, other) = describe(left.as_ref(), right.as_ref());
@@ -80,11 +85,13 @@ fn describe(one: Option<&Record>, other: Option<&Record>) -> (String, String) {
             |record: Option<&Record>| if record.is_some() { "exists" } else { "missing" }.to_owned();
         return (presence(one), presence(other));
     };
+
     let differing: Vec<_> =
         fields(one).into_iter().zip(fields(other)).filter(|((_, one), (_, other))| one != other).collect();
     let join = |list: Vec<(&str, String)>| {
         list.into_iter().map(|(name, value)| format!("{name} {value}")).collect::<Vec<_>>().join(", ")
     };
+
     let (ones, others) = differing.into_iter().unzip();
     (join(ones), join(others))
 }
@@ -164,11 +171,13 @@ mod tests {
     #[test]
     fn first_difference_names_its_record() {
         assert_eq!(first_difference(&state_with_session(9), &state_with_session(9)), None);
+
         let found = first_difference(&state_with_session(9), &state_with_session(8)).unwrap();
         assert_eq!(
             (&*found.record, &*found.first, &*found.second, found.records),
             ("session 0x100000000000001", "timeout 9", "timeout 8", 1)
         );
+
         let found = first_difference(&Machine::new(), &state_with_session(8)).unwrap();
         assert_eq!((&*found.first, &*found.second), ("missing", "exists"));
         // The session, and the global record with its zxid.
@@ -184,6 +193,7 @@ mod tests {
             flags: EntryFlags::default(),
             action: Action::RaiseFeatureLevel { to },
         });
+
         let found = first_difference(&Machine::new(), &raised).unwrap();
         assert_eq!((&*found.first, &*found.second), ("feature level 0", "feature level 1"));
     }

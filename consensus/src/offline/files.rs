@@ -1,4 +1,4 @@
-//! Renames, deletes and hands over directories, with errors that name them.
+//! Renames, deletes and changes the owner of directories, with errors that include the path.
 
 use std::fs::{self, File};
 use std::io;
@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use crate::Fault;
 
-/// Changes a directory last, so that its new owner cannot exchange an entry for a link meanwhile.
+/// Changes the owner recursively. A directory comes after its contents, so that the new owner
+/// cannot swap an entry for a symlink in the meantime.
 pub(super) fn change_owner(path: &Path, owner: (u32, u32)) -> io::Result<()> {
     if fs::symlink_metadata(path)?.is_dir() {
         fs::read_dir(path)?.try_for_each(|entry| change_owner(&entry?.path(), owner))?;
@@ -29,7 +30,7 @@ pub(super) fn delete(directory: &Path) -> Result<(), Fault> {
     }
 }
 
-/// Gives a directory another name in its parent. That name is durable on return.
+/// Renames a directory within its parent. The new name is durable on return.
 pub(super) fn rename(from: &Path, to: &Path) -> Result<(), Fault> {
     fs::rename(from, to).map_err(|error| io_fault("rename", from, error))?;
     sync_parent(to)

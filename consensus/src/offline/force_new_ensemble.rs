@@ -65,14 +65,15 @@ pub(super) struct LoadedSurvivor {
 /// Reads the data of the member. Changes nothing.
 ///
 /// # Errors
-/// A [`Fault`] if the member runs, or its data is damaged.
+/// A [`Fault`] if the member is running, or its data is damaged.
 pub fn inspect_survivor(config: &Config) -> Result<Survivor, Fault> {
     let dirs = DataDirs::of(config);
     let _locks = dirs.lock()?;
     load(&dirs).map(|loaded| loaded.survivor)
 }
 
-/// The state of the member after all entries of its log, committed or not, and the last of these.
+/// The state of the member after all entries of its log, committed or not, and the last entry's
+/// position.
 ///
 /// # Errors
 /// The same as those of [`inspect_survivor`].
@@ -94,15 +95,17 @@ pub fn force_new_ensemble(
     zxids_above: Zxid,
 ) -> Result<NewEnsemble, Fault> {
     check_room_above(zxids_above)?;
+
     let dirs = DataDirs::of(config);
     let _locks = dirs.lock()?;
     let LoadedSurvivor { survivor, mut machine, last, term } = load(&dirs)?;
+
     machine.start_new_cluster(cluster, zxids_above);
     let zxid = machine.last_zxid();
 
     let membership = single_member(config)?;
-    let draft = dirs.begin_replacement()?;
-    let old_dirs = replace_data(&dirs, draft, membership, &machine, (last, term), cluster)?;
+    let staging_lock = dirs.begin_replacement()?;
+    let old_dirs = replace_data(&dirs, staging_lock, membership, &machine, (last, term), cluster)?;
     Ok(NewEnsemble { survivor, cluster, zxid, old_dirs })
 }
 
@@ -115,11 +118,11 @@ pub(super) fn single_member(config: &Config) -> Result<Membership, Fault> {
         .map_err(|error| Fault::Other(format!("create the membership: {error}")))
 }
 
-/// Replaces the data of a member by this state, with this membership. Reads the new state back
+/// Replaces the data of a member with this state and membership. Reads the new state back
 /// before it replaces the old one. The log continues after `last`, in a later term than `term`.
 pub(super) fn replace_data(
     dirs: &DataDirs,
-    _draft: StagingLock,
+    _staging_lock: StagingLock,
     membership: Membership,
     machine: &Machine,
     (last, term): (LogId, u64),
@@ -152,10 +155,12 @@ pub(super) fn load(dirs: &DataDirs) -> Result<LoadedSurvivor, Fault> {
         Some(log) => (apply_log(dirs, log, &mut machine, &mut progress)?, log.cluster()?),
         None => (LogSummary::default(), None),
     };
+
     let last = summary.last.max(progress.applied);
     let Some(last) = last else {
         return Err(Fault::Other(format!("member {} has no data of an ensemble", dirs.member)));
     };
+
     let stats = machine.stats();
     let survivor = Survivor {
         member: dirs.member,
@@ -185,6 +190,7 @@ fn apply_log(
             return Err(Fault::Other(format!("the log in {} belongs to {owner}", dirs.log.display())));
         }
     }
+
     let summary = log.verify()?;
     if progress.applied < summary.purged {
         return Err(Fault::Damaged(
@@ -192,6 +198,7 @@ fn apply_log(
                 .to_owned(),
         ));
     }
+
     let follows = match progress.applied {
         // After a power loss the state can contain entries that replaced the end of the log. After
         // an earlier, unfinished run of this command, the log is still that of the old ensemble.
@@ -201,6 +208,7 @@ fn apply_log(
         },
         None => true,
     };
+
     for log_entry in log.entries_after(progress.applied).take_while(|_| follows) {
         let log_entry = log_entry?;
         match &log_entry.payload {
@@ -215,13 +223,14 @@ fn apply_log(
             }
         }
     }
+
     Ok(summary)
 }
 
 /// The last epoch, which is the upper half of a zxid. Clients read a zxid as a signed number.
 const EPOCH_MAX: u64 = 0x7fff_ffff;
 
-/// Checks that an epoch follows this zxid.
+/// Checks that there is room for another epoch above this zxid.
 pub(super) fn check_room_above(zxid: Zxid) -> Result<(), Fault> {
     if zxid.get() >> 32 >= EPOCH_MAX {
         return Err(Fault::Other(format!(

@@ -93,6 +93,7 @@ pub fn inspect_log(dir: &Path, mut each: impl FnMut(EntryDescription)) -> Result
     for entry in log.entries_after(summary.purged) {
         each(describe_entry(&entry?)?);
     }
+
     Ok(LogDescription {
         member: log.member()?,
         cluster: log.cluster()?,
@@ -111,6 +112,7 @@ pub fn inspect_log(dir: &Path, mut each: impl FnMut(EntryDescription)) -> Result
 pub fn inspect_state(root: &Path) -> Result<StateDescription, Fault> {
     let (machine, progress) =
         state::read(root)?.ok_or_else(|| Fault::Other(format!("there is no state in {}", root.display())))?;
+
     Ok(StateDescription {
         cluster: machine.cluster(),
         applied: progress.applied.map(LogPosition::of),
@@ -133,6 +135,7 @@ fn describe_entry(entry: &Entry) -> Result<EntryDescription, Fault> {
             commands.iter().map(|command| describe_command(&command.action)).collect()
         }
     };
+
     Ok(EntryDescription { position: LogPosition::of(entry.log_id()), time, commands: descriptions })
 }
 
@@ -171,7 +174,7 @@ fn describe_command(action: &Action) -> String {
     }
 }
 
-/// Shortens a text, which may contain 1 MB of data.
+/// Shortens a description, which may contain 1 MB of data.
 fn shorten(text: &str) -> String {
     const CHARACTERS_MAX: usize = 200;
     match text.char_indices().nth(CHARACTERS_MAX) {

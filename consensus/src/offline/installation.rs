@@ -1,20 +1,21 @@
 //! Moves a new log and a new state into place, so that a crash leaves the old data or the new data.
 //!
-//! Both are written to `log.new` and `state.new`. They may be on two disks, so no single rename can
-//! exchange both. The steps are:
+//! Both are first written to the staging directories `log.new` and `state.new`. They may be on
+//! different disks, so no single rename can swap both. The steps are:
 //!
 //! 1. `log.new` gets the file `STATE-PENDING`, and becomes `log.ready`.
 //! 2. The old log is moved aside, and `log.ready` becomes `log`.
 //! 3. The old state is moved aside, and `state.new` becomes `state`.
 //! 4. `STATE-PENDING` is deleted.
 //!
-//! A crash before step 2 changes nothing. After that, whoever opens the directories next makes the
-//! other steps. **The evidence for that lies in `log` or `state`**: a log with `STATE-PENDING`, or
-//! a state that has only a ready log. So an operator who removes both directories cancels the
-//! installation. An older release that continues with the old log cancels it too.
+//! A crash before step 2 changes nothing. After that, whoever opens the directories next completes
+//! the remaining steps. **The evidence for an unfinished installation is in `log` or `state`**: a
+//! log with `STATE-PENDING`, or a state that has only a ready log. So an operator who removes both
+//! directories cancels the installation. So does an older release that continues with the old log.
 //!
-//! Empty disks have no lock that shows a running member. So a start and a command claim them in
-//! turn: the start by creating `log`, the command by creating `state.new`. The second one refuses.
+//! Empty disks have no lock file that would reveal a running member. So a starting member and a
+//! command must claim them, one at a time: the member by creating `log`, the command by creating
+//! `state.new`. Whichever comes second refuses.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -41,7 +42,7 @@ impl DataDirs {
         self.commit(new_log)
     }
 
-    /// Moves a new log into place, and deletes any draft of a state. Returns the new path of the
+    /// Moves a new log into place, and deletes any staged state. Returns the new path of the
     /// old log, if there was one.
     pub(super) fn install_log(&self, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
         self.discard_staged()?;
@@ -54,12 +55,13 @@ impl DataDirs {
         if !self.ready_log().exists() && !self.is_state_pending() {
             return Ok(None);
         }
-        let _turn = self.take_turn()?;
+
+        let _lock = self.lock_installation()?;
 
         let is_log_ready = self.ready_log().exists();
         let is_old_log_aside = self.state.exists() && !Log::exists_in(&self.log);
         if is_log_ready && !is_old_log_aside {
-            // The rename first, because half of a ready log must never count.
+            // Rename it first, because a half-deleted log must never be mistaken for a ready one.
             let cancelled = Self::new_sibling(&self.log)?;
             rename(&self.ready_log(), &cancelled)?;
             delete(&cancelled)?;
@@ -76,10 +78,10 @@ impl DataDirs {
         Ok(Some(self.report()))
     }
 
-    /// Deletes the new state of an installation that has not been decided.
+    /// Deletes the new state of an installation that has not taken effect.
     ///
     /// # Errors
-    /// A [`Fault`] of the disk, or if a process is still writing that state.
+    /// A [`Fault`] if the disk fails, or if a process is still writing that state.
     pub fn discard_staged(&self) -> Result<(), Fault> {
         if self.is_state_pending() || !self.new_state().exists() {
             return Ok(());
@@ -88,38 +90,39 @@ impl DataDirs {
         sync_parent(&self.new_state())
     }
 
-    /// Claims empty disks for a start. The caller must keep the result until its log is locked.
+    /// Claims empty disks for a starting member. The caller must keep the result until its log is
+    /// locked.
     pub(crate) fn claim_for_start(&self) -> Result<File, Fault> {
         let failed = |error| io_fault("create the directory", &self.log, error);
         fs::create_dir_all(self.log_parent()).map_err(failed)?;
 
-        let turn = self.take_turn()?;
+        let lock = self.lock_installation()?;
         self.check_nothing_staged()?;
         create_private_dir(&self.log).map_err(failed)?;
-        Ok(turn)
+        Ok(lock)
     }
 
-    /// Claims empty disks for a command, and begins its draft.
+    /// Claims empty disks for a command, and creates its staging directory.
     pub(super) fn claim_for_staging(&self) -> Result<StagingLock, Fault> {
         self.create_parents()?;
 
-        let _turn = self.take_turn()?;
+        let _lock = self.lock_installation()?;
         self.check_vacant()?;
         StagingLock::create(&self.new_state())
     }
 
-    /// Begins a draft that is to replace existing data. The caller holds the locks of that data.
+    /// Creates a staging directory to replace existing data, whose locks the caller holds.
     pub(super) fn begin_replacement(&self) -> Result<StagingLock, Fault> {
         self.create_parents()?;
         StagingLock::create(&self.new_state())
     }
 
-    /// Begins a draft that is to replace existing directories. They may have been empty when the
-    /// caller locked them, so a member may have started in them since.
+    /// Creates a staging directory to replace existing directories. They may have been empty when
+    /// the caller locked them, so a member may have started in them since.
     pub(super) fn claim_for_replacement(&self) -> Result<(StagingLock, DataDirLocks), Fault> {
         self.create_parents()?;
 
-        let _turn = self.take_turn()?;
+        let _lock = self.lock_installation()?;
         let locks = self.lock_databases()?;
         Ok((StagingLock::create(&self.new_state())?, locks))
     }
@@ -135,27 +138,27 @@ impl DataDirs {
     }
 
     /// Refuses to begin with an empty tree where a command was about to put data. Applications
-    /// would take their znodes for deleted.
+    /// would conclude that their znodes had been deleted.
     fn check_nothing_staged(&self) -> Result<(), Fault> {
-        let draft = self.new_state();
-        if !draft.exists() {
+        let staging_dir = self.new_state();
+        if !staging_dir.exists() {
             return Ok(());
         }
 
-        check_abandoned(&draft)?;
+        check_abandoned(&staging_dir)?;
         Err(Fault::Other(format!(
             "member {} has no data, and {} is from an import, a restore or a recovery that has not \
              finished. If the other members have the tree, or if you want an empty tree, delete that \
              directory. Otherwise repeat that command",
             self.member,
-            draft.display()
+            staging_dir.display()
         )))
     }
 
     fn commit(&self, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
         self.give_to_member(new_log)?;
 
-        let _turn = self.take_turn()?;
+        let _lock = self.lock_installation()?;
         // An attempt on empty disks may have been interrupted before its step 2.
         delete(&self.ready_log())?;
         rename(new_log, &self.ready_log())?;
@@ -183,8 +186,8 @@ impl DataDirs {
         Ok(old_state)
     }
 
-    /// Waits until nobody else installs data, because a member may start while a command runs.
-    fn take_turn(&self) -> Result<File, Fault> {
+    /// Takes the lock that serializes installations, because a member may start during a command.
+    fn lock_installation(&self) -> Result<File, Fault> {
         let log_dir = self.log_parent();
         let locked = File::open(log_dir).and_then(|directory| directory.lock().map(|()| directory));
         locked.map_err(|error| io_fault("lock", log_dir, error))

@@ -1,4 +1,4 @@
-//! Ties a state to its log, so that a missing or exchanged log directory is noticed.
+//! Ties a state to its log, so that a missing or swapped log directory is noticed.
 //!
 //! The state is written in the background, so the newest acknowledged writes are only in the log.
 //! The link consists of small files, which older builds ignore. Data without them is accepted.
@@ -19,10 +19,10 @@ const ID_FILE: &str = "ID";
 /// In the state directory: that number, and in a second line the last path of the log.
 const LINK_FILE: &str = "LOG_ID";
 /// In the state directory, after a clean stop: the state has all writes that this member has
-/// answered.
+/// acknowledged.
 const COMPLETE_FILE: &str = "COMPLETE";
 
-/// Decides how a member continues that has a state and no log.
+/// Decides how a member continues if it has a state but no log.
 ///
 /// # Errors
 /// A [`Fault`] if acknowledged writes may be missing, and no other member can have them.
@@ -38,6 +38,7 @@ pub(crate) fn handle_missing_log(config: &Config, dirs: &DataDirs) -> Result<(),
         warn!(%log, previous, "the log is missing; this member cannot vote until it has resynced from the others");
         return log::create(&dirs.log, &InitialLog { member: dirs.member, cluster: None, after: None });
     }
+
     Err(Fault::Other(format!(
         "there is no log in {log}, and the state alone may lack acknowledged writes. The log was in \
          {previous}: correct `dataLogDir`, mount its disk, or move that directory here. If it is lost, run \
@@ -45,8 +46,8 @@ pub(crate) fn handle_missing_log(config: &Config, dirs: &DataDirs) -> Result<(),
     )))
 }
 
-/// Makes a log usable that could not be opened because of `damage`, if the cause is a missing
-/// segment. If the state at `applied` cannot replace that segment, the whole log counts as missing.
+/// Repairs a log that could not be opened because of `damage`, if the cause is a missing segment.
+/// If the state at `applied` cannot replace that segment, the whole log counts as missing.
 ///
 /// # Errors
 /// `damage` if it has another cause, and the errors of [`handle_missing_log`].

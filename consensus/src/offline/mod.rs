@@ -9,15 +9,16 @@
 //! | situation | tool | result |
 //! |---|---|---|
 //! | its data is damaged | [`recover()`] | an empty log, which the leader fills |
-//! | a majority has another history | [`set_aside()`] | the same |
+//! | its log has diverged from the majority's | [`set_aside()`] | the same |
 //! | the majority is lost | [`force_new_ensemble()`] | an ensemble of this member alone |
 //! | there is a backup | [`restore()`] | a member of a new ensemble |
 //! | its directories belong to a package | [`relocate()`] | the same member elsewhere |
 //! | the data comes from ZooKeeper | [`NewMember`] | a member of a new ensemble |
 //!
-//! Each of them writes the new directories beside their final place ([`DataDirs`]). Those that
-//! replace data first take the locks of the member, so it cannot run meanwhile. Old data is
-//! renamed, never deleted. What root creates gets the owner of the member's other directories.
+//! Each of them writes to staging directories beside the final ones ([`DataDirs`]), and
+//! [`installation`] moves them into place. Those that replace data first take the member's locks,
+//! so it cannot run meanwhile. Old data is renamed, never deleted. Files created by root get the
+//! owner of the member's other directories.
 
 mod compare;
 mod data_dirs;

@@ -13,15 +13,15 @@ use crate::raft::types::{LogId, Vote};
 use crate::state::{AppliedPosition, StagedState};
 use crate::{Config, Fault};
 
-/// The data of a member, beside its directories until it is finished.
+/// A member's data, which stays in a staging directory until it is finished.
 pub struct NewMember {
     dirs: DataDirs,
-    draft: StagedState,
+    staged: StagedState,
     lock: StagingLock,
 }
 
 impl NewMember {
-    /// Begins the data of the configured member. Deletes that of an unfinished attempt.
+    /// Starts staging data for the configured member. Deletes what an unfinished attempt left.
     ///
     /// # Errors
     /// A [`Fault`] if the member has data, another process is creating it, or its directories
@@ -31,18 +31,19 @@ impl NewMember {
         let lock = dirs.claim_for_staging()?;
 
         let progress = AppliedPosition::of_new_ensemble(position(), membership(config)?);
-        Ok(Self { draft: StagedState::create(&dirs.new_state(), progress)?, lock, dirs })
+        Ok(Self { staged: StagedState::create(&dirs.new_state(), progress)?, lock, dirs })
     }
 
     /// Writes and removes records.
     ///
     /// # Errors
-    /// A [`Fault`] of the disk.
+    /// A [`Fault`] if the disk fails.
     pub fn write(&self, changes: &[(RecordKey, Option<Record>)]) -> Result<(), Fault> {
-        self.draft.write(changes)
+        self.staged.write(changes)
     }
 
-    /// The directory that becomes that of the state. Files that the caller adds move with it.
+    /// The staging directory that becomes the state directory. Files that the caller adds move with
+    /// it.
     pub fn state_dir(&self) -> PathBuf {
         self.dirs.new_state()
     }
@@ -50,9 +51,9 @@ impl NewMember {
     /// Writes all records so far to disk, so that [`Self::finish`] has little left to do.
     ///
     /// # Errors
-    /// A [`Fault`] of the disk.
+    /// A [`Fault`] if the disk fails.
     pub fn flush(&self) -> Result<(), Fault> {
-        self.draft.flush()
+        self.staged.flush()
     }
 
     /// Gives the member an empty log of an existing ensemble instead, which only a leader of that
@@ -61,11 +62,11 @@ impl NewMember {
     /// # Errors
     /// The same as those of [`Self::create`].
     pub fn join(self, cluster: ClusterId) -> Result<(), Fault> {
-        let Self { dirs, draft, lock } = self;
+        let Self { dirs, staged, lock } = self;
         dirs.check_vacant()?;
 
-        // The installation deletes the draft.
-        drop(draft);
+        // The installation deletes the staging directory.
+        drop(staged);
         drop(lock);
 
         let new_log = DataDirs::new_sibling(&dirs.log)?;
@@ -78,9 +79,9 @@ impl NewMember {
     /// # Errors
     /// The same as those of [`Self::create`].
     pub fn finish(self, cluster: Option<ClusterId>) -> Result<(), Fault> {
-        let Self { dirs, draft, lock: _lock } = self;
+        let Self { dirs, staged, lock: _lock } = self;
         dirs.check_vacant()?;
-        draft.finish()?;
+        staged.finish()?;
 
         let new_log = DataDirs::new_sibling(&dirs.log)?;
         let vote = Vote::new(TERM, dirs.member);
@@ -95,7 +96,7 @@ impl NewMember {
 const TERM: u64 = 1;
 
 /// The entry after which the log of every new member begins. It is above 0, so that empty members
-/// see an ensemble that has begun.
+/// see an ensemble that has already started.
 fn position() -> LogId {
     LogId::new_term_index(TERM, 1)
 }

@@ -1,14 +1,14 @@
 //! Prepares a member with damaged or outvoted data to receive everything from the others.
 //!
 //! An empty directory is not enough, because it may belong to a new member. Two members with
-//! emptied directories could then begin a new ensemble together.
+//! emptied directories could then bootstrap a new ensemble together.
 
 use std::fs;
 use std::path::PathBuf;
 
 use proto::ClusterId;
 
-use super::data_dirs::{DataDirs, HISTORY_PREFIX};
+use super::data_dirs::{DIVERGED_PREFIX, DataDirs};
 use super::files::{io_fault, sync_parent};
 use crate::log::{self, InitialLog, OfflineLog};
 use crate::runtime::clock;
@@ -29,8 +29,8 @@ pub struct Recovered {
 /// So the member does not vote after its start until a leader has filled it.
 ///
 /// # Errors
-/// A [`Fault`] if the member runs, if there are no other members, or if nothing is damaged and
-/// `even_if_well` is not set. Data of a newer build is not damaged.
+/// A [`Fault`] if the member is running, if there are no other members, or if nothing is damaged
+/// and `even_if_well` is not set. Data of a newer build is not damaged.
 pub fn recover(config: &Config, even_if_well: bool) -> Result<Recovered, Fault> {
     let dirs = DataDirs::of(config);
     if config.members.len() < 2 {
@@ -40,8 +40,10 @@ pub fn recover(config: &Config, even_if_well: bool) -> Result<Recovered, Fault> 
             dirs.member
         )));
     }
+
     let _locks = dirs.lock()?;
     let damage = find_damage(&dirs);
+
     if !even_if_well {
         // The log of another member or of a newer version is not damaged, so a new log would not
         // help.
@@ -55,43 +57,47 @@ pub fn recover(config: &Config, even_if_well: bool) -> Result<Recovered, Fault> 
             )));
         }
     }
+
     let damage = damage.iter().map(Fault::to_string).collect();
     let cluster = read_cluster_id(&dirs);
-    Ok(Recovered { damage, old_dirs: begin_anew(&dirs, cluster)?, cluster })
+    Ok(Recovered { damage, old_dirs: reset_to_empty_log(&dirs, cluster)?, cluster })
 }
 
 /// Prepares a stopped member for the [restart](crate::Status::restart) that it has asked for.
 /// Returns the new paths of the old directories.
 ///
 /// # Errors
-/// A [`Fault`] of the disk.
+/// A [`Fault`] if the disk fails.
 pub fn set_aside(config: &Config, restart: Restart) -> Result<Vec<PathBuf>, Fault> {
     let dirs = DataDirs::of(config);
     match restart {
-        Restart::Outvoted => set_history_aside(&dirs),
-        Restart::Refill => dirs.lock().and_then(|_locks| begin_anew(&dirs, read_cluster_id(&dirs))),
+        Restart::Outvoted => set_diverged_aside(&dirs),
+        Restart::Refill => dirs.lock().and_then(|_locks| reset_to_empty_log(&dirs, read_cluster_id(&dirs))),
         Restart::Empty => dirs.vacate(),
     }
 }
 
 /// Moves log and state into a directory that the tools can read like a `dataDir`.
-fn set_history_aside(dirs: &DataDirs) -> Result<Vec<PathBuf>, Fault> {
+fn set_diverged_aside(dirs: &DataDirs) -> Result<Vec<PathBuf>, Fault> {
     let _locks = dirs.lock()?;
-    let name = format!("{HISTORY_PREFIX}{}", clock::wall());
+    let name = format!("{DIVERGED_PREFIX}{}", clock::wall());
+
     let keep = |old: PathBuf| {
         let kept = old.with_file_name(&name).join(old.file_stem().unwrap_or_default());
         let moved = fs::create_dir_all(old.with_file_name(&name)).and_then(|()| fs::rename(&old, &kept));
         moved.map_err(|error| io_fault("rename", &old, error))?;
         sync_parent(&kept).and_then(|()| sync_parent(&old)).map(|()| kept)
     };
-    begin_anew(dirs, read_cluster_id(dirs))?.into_iter().map(keep).collect()
+
+    reset_to_empty_log(dirs, read_cluster_id(dirs))?.into_iter().map(keep).collect()
 }
 
 /// Gives the member an empty log. Returns the new paths of the old directories.
-fn begin_anew(dirs: &DataDirs, cluster: Option<ClusterId>) -> Result<Vec<PathBuf>, Fault> {
+fn reset_to_empty_log(dirs: &DataDirs, cluster: Option<ClusterId>) -> Result<Vec<PathBuf>, Fault> {
     dirs.create_parents()?;
     let new_log = DataDirs::new_sibling(&dirs.log)?;
     log::create(&new_log, &InitialLog { member: dirs.member, cluster, after: None })?;
+
     // Move the state first: a damaged log refuses to start, but a new log without a state may not.
     let state = DataDirs::move_aside(&dirs.state)?;
     let log = dirs.install_log(&new_log)?;
@@ -114,10 +120,12 @@ fn find_damage(dirs: &DataDirs) -> Vec<Fault> {
             _ => Ok((offline_log.cluster()?, offline_log.verify()?)),
         }
     };
+
     let check_state = || match state::read(state)? {
         Some((machine, progress)) => Ok((machine.cluster(), progress)),
         None => Err(Fault::Damaged(format!("there is no state in {}", state.display()))),
     };
+
     match (check_log(), check_state()) {
         (Ok((_, log)), Ok((_, progress))) if progress.applied < log.purged => {
             vec![Fault::Damaged("entries between the state and the log are missing".to_owned())]

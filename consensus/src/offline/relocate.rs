@@ -1,4 +1,4 @@
-//! Gives the data of a stopped member another place or another owner.
+//! Copies the data of a stopped member to another location, or changes its owner.
 
 use std::fs::{self, File};
 use std::io;
@@ -8,22 +8,24 @@ use super::data_dirs::DataDirs;
 use super::files::{change_owner, io_fault};
 use crate::Fault;
 
-/// Files that a start creates again. To close a `LOCK` would also release it.
+/// Files that are recreated at startup. Closing a `LOCK` after copying it would also release it.
 const NOT_COPIED: [&str; 2] = ["LOCK", "ballast"];
 
-/// Copies log and state, unless they have their place already, and gives them to `owner`, as user
-/// and group. Data at the new place is renamed. The copy is durable on return.
+/// Copies the log and the state, unless they are already in place, and gives them to `owner` (user
+/// and group). Existing data at the destination is renamed. The copy is durable on return.
 ///
 /// # Errors
-/// A [`Fault`] if the member runs, or of the disk.
+/// A [`Fault`] if the member is running, or the disk fails.
 pub fn relocate(from: &DataDirs, to: &DataDirs, owner: (u32, u32)) -> Result<(), Fault> {
     let _locks = from.lock()?;
+
     for (old, new) in [(&from.state, &to.state), (&from.log, &to.log)] {
         if !new.exists() || fs::canonicalize(old).ok() != fs::canonicalize(new).ok() {
-            let draft = DataDirs::new_sibling(new)?;
-            copy(old, &draft).map_err(|error| io_fault("copy", old, error))?;
-            DataDirs::replace(new, &draft)?;
+            let staging_dir = DataDirs::new_sibling(new)?;
+            copy(old, &staging_dir).map_err(|error| io_fault("copy", old, error))?;
+            DataDirs::replace(new, &staging_dir)?;
         }
+
         let changed = fs::canonicalize(new).and_then(|dir| change_owner(&dir, owner));
         changed.map_err(|error| io_fault("change the owner of", new, error))?;
     }
@@ -32,6 +34,7 @@ pub fn relocate(from: &DataDirs, to: &DataDirs, owner: (u32, u32)) -> Result<(),
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     crate::runtime::create_private_dir(to)?;
+
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let kind = entry.file_type()?;
@@ -43,5 +46,6 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
             File::open(&target)?.sync_all()?;
         }
     }
+
     File::open(to)?.sync_all()
 }

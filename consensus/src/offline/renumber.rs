@@ -1,4 +1,4 @@
-//! Gives the data of a single server without `myid` the id that it has in its new configuration.
+//! Rewrites the data of a standalone server without `myid` under its newly configured id.
 
 use std::path::PathBuf;
 
@@ -27,8 +27,10 @@ impl UnnumberedServer {
         if !is_new_voter || OfflineLog::open(&dirs.log).ok()?.member().ok()? != Some(UNNUMBERED) {
             return None;
         }
+
         let locks = dirs.lock().ok()?;
         let loaded = load(&dirs).ok()?;
+
         // An interrupted run may have replaced the state already.
         let is_single = [[UNNUMBERED], [config.member]].iter().any(|only| loaded.survivor.voters == only);
         is_single.then_some(Self { loaded, _locks: locks })
@@ -50,13 +52,14 @@ impl UnnumberedServer {
         DataDirs::of(config).vacate()
     }
 
-    /// Writes log and state again under the new id. Cluster id, sessions and zxids stay. Returns
-    /// the new paths of the old directories.
+    /// Rewrites the log and the state under the new id, keeping cluster id, sessions and zxids.
+    /// Returns the new paths of the old directories.
     pub(crate) fn renumber(self, config: &Config) -> Result<Vec<PathBuf>, Fault> {
         let LoadedSurvivor { survivor, machine, last, term } = &self.loaded;
         let cluster = survivor.cluster.ok_or_else(|| {
             Fault::Other("this server has never served: empty its `dataDir` before it gets an id".to_owned())
         })?;
+
         let dirs = DataDirs::of(config);
         let membership = single_member(config)?;
         replace_data(&dirs, dirs.begin_replacement()?, membership, machine, (*last, *term), cluster)

@@ -25,6 +25,7 @@ pub fn replay_log(
     if let Some(purged) = summary.purged.map(LogPosition::of) {
         return Err(Fault::Other(format!("the log starts after {purged}, so the zxids cannot be computed")));
     }
+
     let mut machine = Machine::new();
     visit_committed(&log, None, summary.committed, |position, command| {
         let applied = machine.apply(command);
@@ -42,7 +43,7 @@ pub fn purged_position(dir: &Path) -> Result<Option<LogPosition>, Fault> {
     Ok(OfflineLog::open(dir)?.verify()?.purged.map(LogPosition::of))
 }
 
-/// Passes each committed command to `each`, also from a compacted log. Returns the last position.
+/// Passes each committed command to `each`, even from a compacted log. Returns the last position.
 ///
 /// # Errors
 /// A [`Fault`] at the first damage.
@@ -66,10 +67,12 @@ fn visit_committed(
         if Some(log_entry.log_id()) > committed {
             break;
         }
+
         if let EntryPayload::Normal(Batch(batch)) = &log_entry.payload {
             let position = LogPosition::of(log_entry.log_id());
             entry::decode(batch)?.iter().for_each(|command| each(position, command));
         }
     }
+
     Ok(committed.map(LogPosition::of))
 }

@@ -1,8 +1,9 @@
 //! Creates the members of a new ensemble from a backup.
 //!
-//! Each member is restored by itself, while it is stopped. A running ensemble would need the whole
-//! backup in its log, or a time in which its members have different states. The new state has no
-//! member list, so that clients are not sent to the members of the old ensemble.
+//! Each member is restored separately, while it is stopped. Restoring a running ensemble would mean
+//! either putting the whole backup in its log, or a period in which its members have different
+//! states. The new state has no member list, so that clients are not sent to the members of the old
+//! ensemble.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -99,10 +100,11 @@ pub fn ensemble_of_backup(path: &Path) -> Result<Option<ClusterId>, Fault> {
 /// of the backup, without its sessions. Changes nothing before the backup is verified.
 ///
 /// # Errors
-/// A [`Fault`] if the backup is damaged, the member runs, it has data that may not be replaced, or
-/// the new zxids would be lower than those that clients have seen.
+/// A [`Fault`] if the backup is damaged, the member is running, it has data that may not be
+/// replaced, or the new zxids would be lower than those that clients have seen.
 pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<Restored, Fault> {
     check_room_above(options.zxids_above)?;
+
     let dirs = DataDirs::of(config);
     let _locks = dirs.lock()?;
     let has_data = dirs.log.exists() || dirs.state.exists();
@@ -113,16 +115,19 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
             dirs.state.parent().unwrap_or(&dirs.state).display()
         )));
     }
+
     let mut records = Vec::new();
     let backup = read_backup(path, |record| records.push(record))?;
     let mut machine = Machine::restore(records).map_err(|error| invalid_state(path, &error))?;
     let sessions = machine.stats().sessions;
+
     let base = machine.next_epoch(options.zxids_above);
     // All members that restore the same backup with the same options get the same cluster id. So
     // they reject a member that was restored from another backup.
     let id = backup.digest.wrapping_add(base.get()).max(1);
     let cluster = ClusterId::new(id).ok_or_else(|| Fault::Other("invalid cluster id".to_owned()))?;
     machine.start_new_cluster(cluster, options.zxids_above);
+
     let (old, is_old_zxid_unknown) = if has_data { replaced_state(&dirs) } else { (None, false) };
     if let Some(old) = old {
         check_zxids_increase(dirs.member, &old, base, &machine)?;
@@ -130,14 +135,16 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
 
     let membership = membership(config)?;
     let last = LogId::new_term_index(1, backup.position.index);
+
     // On empty disks, the member may have started while the backup was read.
-    let (draft, _later_locks) = if has_data {
-        let (draft, locks) = dirs.claim_for_replacement()?;
-        (draft, Some(locks))
+    let (staging_lock, _later_locks) = if has_data {
+        let (staging_lock, locks) = dirs.claim_for_replacement()?;
+        (staging_lock, Some(locks))
     } else {
         (dirs.claim_for_staging()?, None)
     };
-    let old_dirs = replace_data(&dirs, draft, membership, &machine, (last, 1), cluster)?;
+    let old_dirs = replace_data(&dirs, staging_lock, membership, &machine, (last, 1), cluster)?;
+
     Ok(Restored {
         backup,
         cluster,
@@ -154,7 +161,7 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
 /// be replaced: it can be the reason for the restore.
 fn replaced_state(dirs: &DataDirs) -> (Option<Machine>, bool) {
     // After a crash, only the log has the last writes. An unfinished restore leaves a foreign log.
-    match load(dirs).ok().filter(|it| it.survivor.cluster == it.machine.cluster()) {
+    match load(dirs).ok().filter(|loaded| loaded.survivor.cluster == loaded.machine.cluster()) {
         Some(loaded) => (Some(loaded.machine), !Log::exists_in(&dirs.log)),
         None => (state::read(&dirs.state).ok().flatten().map(|(machine, _)| machine), true),
     }
@@ -168,6 +175,7 @@ fn check_zxids_increase(member: MemberId, old: &Machine, base: Zxid, new: &Machi
     if is_same_restore || old.get() >> 32 < base.get() >> 32 {
         return Ok(());
     }
+
     Err(Fault::Other(format!(
         "the data of member {member} stands at zxid {old}, and the new ensemble would begin at {base}: clients \
          that know the old one would be rejected. On all members add --zxids-above {old}"
@@ -184,8 +192,8 @@ pub(super) fn membership(config: &Config) -> Result<Membership, Fault> {
     Membership::new(vec![voters], nodes).map_err(|error| Fault::Other(format!("invalid membership: {error}")))
 }
 
-/// Reads the whole backup and passes each record to `each`. The records are verified only when this
-/// function has succeeded.
+/// Reads the whole backup and passes each record to `each`. The records can be trusted only once
+/// this function has succeeded.
 ///
 /// # Errors
 /// A [`Fault`] that describes the damage.
@@ -208,10 +216,12 @@ pub fn read_backup(path: &Path, mut each: impl FnMut(Record)) -> Result<BackupDe
             FeatureLevel::NEWEST
         )));
     }
+
     let mut checksum = Checksum::default();
     let mut digest = Digest::default();
     let mut records = 0;
     let mut unknown_content = None;
+
     let tail = loop {
         match file.next()? {
             Part::Piece(piece) => {
@@ -230,6 +240,7 @@ pub fn read_backup(path: &Path, mut each: impl FnMut(Record)) -> Result<BackupDe
             Part::Head(_) => return Err(file.damaged("it has two headers")),
         }
     };
+
     let is_intact = checksum.get() == (tail.bytes, tail.crc);
     if let Some(fault) = unknown_content.filter(|_| is_intact) {
         return Err(Fault::Other(format!("{}: {fault}", path.display())));
@@ -250,11 +261,13 @@ pub fn read_backup(path: &Path, mut each: impl FnMut(Record)) -> Result<BackupDe
 fn open(path: &Path) -> Result<(BackupHead, PartReader<'_>), Fault> {
     let file = File::open(path).map_err(|error| Fault::disk(format!("open {}", path.display()), error))?;
     let mut file = PartReader { path, file: BufReader::with_capacity(1 << 20, file) };
+
     let mut magic = [0; MAGIC.len()];
     let is_backup = file.file.read_exact(&mut magic).is_ok() && magic == *MAGIC;
     if !is_backup {
         return Err(Fault::Other(format!("{} is not a Corral backup", path.display())));
     }
+
     let Part::Head(head) = file.next()? else { return Err(file.damaged("it has no header")) };
     Ok((head, file))
 }
@@ -285,6 +298,7 @@ impl PartReader<'_> {
         if length > PEER_MESSAGE_BYTES_MAX {
             return Err(self.damaged("a part has an invalid length"));
         }
+
         let mut bytes = BytesMut::zeroed(length);
         self.file.read_exact(&mut bytes).map_err(|error| self.read_error(&error))?;
         let part = BackupPart::decode(Bytes::from(bytes)).ok().and_then(|part| part.part);
@@ -302,6 +316,7 @@ impl PartReader<'_> {
                 break;
             }
         }
+
         prost::decode_length_delimiter(&*bytes).map_err(|_| self.damaged("a part has an invalid length"))
     }
 

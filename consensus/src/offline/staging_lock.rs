@@ -1,7 +1,7 @@
-//! Tells a draft that a process is writing from one that an interrupted command has left.
+//! Distinguishes a staging directory in use from one that an interrupted command left behind.
 //!
-//! A member that follows ZooKeeper writes `state.new` for days. It has no log and no state yet, so
-//! their locks do not show that it runs.
+//! A member that follows ZooKeeper during a migration writes `state.new` for days. It has no log
+//! and no state yet, so their locks cannot show that it is running.
 
 use std::fs::{File, TryLockError};
 use std::io::ErrorKind;
@@ -11,28 +11,28 @@ use super::files::{delete, io_fault};
 use crate::Fault;
 use crate::runtime::create_private_dir;
 
-/// The lock on the directory of a draft. Nobody deletes the draft until it is dropped.
+/// The lock on a staging directory. Nobody deletes the directory while the lock is held.
 pub(super) struct StagingLock(File);
 
 impl StagingLock {
-    /// Creates an empty directory in place of any abandoned draft, and locks it.
-    pub(super) fn create(draft: &Path) -> Result<Self, Fault> {
-        delete_abandoned(draft)?;
+    /// Creates an empty directory in place of any abandoned one, and locks it.
+    pub(super) fn create(path: &Path) -> Result<Self, Fault> {
+        delete_abandoned(path)?;
 
-        create_private_dir(draft).map_err(|error| io_fault("create", draft, error))?;
-        let directory = File::open(draft).map_err(|error| io_fault("open", draft, error))?;
-        Self::take(directory, draft)
+        create_private_dir(path).map_err(|error| io_fault("create", path, error))?;
+        let directory = File::open(path).map_err(|error| io_fault("open", path, error))?;
+        Self::take(directory, path)
     }
 
-    fn take(directory: File, draft: &Path) -> Result<Self, Fault> {
+    fn take(directory: File, path: &Path) -> Result<Self, Fault> {
         match directory.try_lock() {
             Ok(()) => Ok(Self(directory)),
             Err(TryLockError::WouldBlock) => Err(Fault::Other(format!(
                 "another process is writing {}: the member is following ZooKeeper, or another command is \
                  still running. Wait for that process, or stop it",
-                draft.display()
+                path.display()
             ))),
-            Err(TryLockError::Error(error)) => Err(io_fault("lock", draft, error)),
+            Err(TryLockError::Error(error)) => Err(io_fault("lock", path, error)),
         }
     }
 }
@@ -44,20 +44,20 @@ impl Drop for StagingLock {
     }
 }
 
-/// Refuses if a process is writing this draft.
-pub(super) fn check_abandoned(draft: &Path) -> Result<(), Fault> {
-    let directory = File::open(draft).map_err(|error| io_fault("open", draft, error))?;
-    StagingLock::take(directory, draft).map(drop)
+/// Refuses if a process is writing this staging directory.
+pub(super) fn check_abandoned(path: &Path) -> Result<(), Fault> {
+    let directory = File::open(path).map_err(|error| io_fault("open", path, error))?;
+    StagingLock::take(directory, path).map(drop)
 }
 
-/// Deletes a draft, if it exists. Refuses if a process is writing it.
-pub(super) fn delete_abandoned(draft: &Path) -> Result<(), Fault> {
-    let directory = match File::open(draft) {
+/// Deletes a staging directory, if it exists. Refuses if a process is writing it.
+pub(super) fn delete_abandoned(path: &Path) -> Result<(), Fault> {
+    let directory = match File::open(path) {
         Ok(directory) => directory,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(io_fault("open", draft, error)),
+        Err(error) => return Err(io_fault("open", path, error)),
     };
 
-    let _lock = StagingLock::take(directory, draft)?;
-    delete(draft)
+    let _lock = StagingLock::take(directory, path)?;
+    delete(path)
 }

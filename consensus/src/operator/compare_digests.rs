@@ -20,7 +20,8 @@ use crate::peer::Peers;
 use crate::state::digest::{DigestResult, Marker, StateDigest};
 use crate::{LeaderRequestError, Role};
 
-/// How often the leader compares the members. Each reads its whole state for that.
+/// How often the leader compares the members. Each comparison makes every member read its whole
+/// state.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// While members differ, the pause between two comparisons is at least this long, and this many
@@ -46,12 +47,13 @@ pub(crate) struct DigestComparison {
 
 impl DigestComparison {
     /// Compares the members once an hour while this member leads, and more often while they differ.
-    /// A difference means that a build applies entries in another way than the others, or that
+    /// A difference means that a build applies entries differently from the others, or that
     /// memory or a disk is broken.
     pub(crate) async fn run_repeatedly(self) {
         let mut status = self.node.status.clone();
         let mut repeat_after = REPEAT_PAUSE_MIN;
         let mut due_at = Instant::now() + COMPARISON_INTERVAL;
+
         loop {
             let differs =
                 status.wait_for(|status| status.role == Role::Leader && !status.other_data.is_empty());
@@ -103,6 +105,7 @@ impl DigestComparison {
         if differing != before {
             self.report(&differing).await;
         }
+
         Ok(digests)
     }
 
@@ -113,14 +116,10 @@ impl DigestComparison {
         if is_self {
             let _ = leader::append_comparison(&self.node.raft, differing).await;
         } else if let Some(mut peer) = leader.and_then(|leader| self.peers.ensemble_client(leader)) {
-            let _ = timeout(
-                DIGEST_TIMEOUT,
-                peer.report_comparison(ComparisonReport {
-                    differing: differing.into_iter().map(MemberId::get).collect(),
-                }),
-            )
-            .await;
+            let report = ComparisonReport { differing: differing.into_iter().map(MemberId::get).collect() };
+            let _ = timeout(DIGEST_TIMEOUT, peer.report_comparison(report)).await;
         }
+
         self.peers.divergence_check().differences.set_digests(members);
     }
 
@@ -163,8 +162,8 @@ impl DigestComparison {
     }
 }
 
-/// The members whose digest is not that of more than half of those that have answered. A member
-/// that differed `before` is cured only by an answer that can be compared.
+/// The members whose digest is not shared by more than half of those that answered. A member that
+/// differed `before` is cleared only by an answer that can be compared.
 fn find_differing(members: &[MemberDigest], before: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
     let digest_of = |member: &MemberDigest| member.digest.as_ref().ok().map(|state| state.digest);
     let digests: Vec<u64> = members.iter().filter_map(digest_of).collect();
@@ -201,6 +200,7 @@ mod tests {
                 digest: (*digest > 0).then_some(state).ok_or_else(String::new),
             }
         };
+
         let members: Vec<MemberDigest> = (1..).zip(digests).map(member).collect();
         let before = before.iter().copied().map(MemberId::new).collect();
         find_differing(&members, &before).into_iter().map(MemberId::get).collect()

@@ -1,4 +1,4 @@
-//! Answers an operator's questions about the whole ensemble, on any running member.
+//! Runs the admin commands that concern the whole ensemble, on any running member.
 //!
 //! Each file asks the leader or the peers on behalf of one command: [`compare_digests`] whether all
 //! members have the same state, [`query_feature_levels`] which feature levels they support, and

@@ -9,7 +9,7 @@ use crate::election::leadership::Leadership;
 use crate::leader::FeatureLevelRaise;
 use crate::peer::Peers;
 
-/// Asks the leader which feature level each member supports. The leader answers itself.
+/// Asks the leader which feature level each member supports. On the leader, it is answered locally.
 #[derive(Clone)]
 pub(crate) struct FeatureLevelQuery {
     pub(crate) peers: Peers,
@@ -35,11 +35,13 @@ impl FeatureLevelQuery {
         if is_self {
             return Ok(if raise { self.raise.request().await } else { self.raise.report() });
         }
+
         let leader = leader.ok_or(LeaderRequestError::NoLeader)?;
         let mut peer = self.peers.ensemble_client(leader).ok_or(LeaderRequestError::NoAddress)?;
         let answer = peer.feature_levels(FeatureLevelsRequest { raise });
         let answer = timeout(2 * FEATURE_LEVEL_RAISE_TIMEOUT, answer).await;
         let answer = answer.map_err(|_| LeaderRequestError::Timeout)?;
+
         match answer {
             Ok(reply) => Ok(reply.into_inner()),
             Err(status) if status.code() == tonic::Code::Unimplemented => {

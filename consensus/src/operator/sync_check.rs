@@ -20,13 +20,13 @@ const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The members that must be in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncScope {
-    /// Only that no member is known to differ. This asks nobody.
+    /// Only checks that no member is known to differ, without asking any peer.
     Differences,
     /// Only this member.
     Own,
-    /// Also each other member that runs.
+    /// This member and every other running member.
     Running,
-    /// The same, and every voter must run.
+    /// Like `Running`, but every voter must be running.
     AllVoters,
 }
 
@@ -36,10 +36,10 @@ pub enum NotInSync {
     /// This member knows no leader.
     #[error("this member has no leader")]
     NoLeader,
-    /// A member has found another history in a peer. It may be this member, or the peer.
+    /// The logs of two members have diverged. Either of them may be the one that is wrong.
     #[error("the logs of members {0} and {1} have diverged, because a disk was restored or copied")]
     Diverged(MemberId, MemberId),
-    /// The digest of a member is not that of the majority.
+    /// The digest of a member differs from the majority's.
     #[error("the data of member {0} differs from that of the others: see `corral digest`")]
     OtherData(MemberId),
     /// The state of this member, and its cause.
@@ -51,10 +51,10 @@ pub enum NotInSync {
     /// The same for another member.
     #[error("on member {0}, {1} has been blocked for {seconds} s", seconds = .2.as_secs())]
     PeerOverdue(MemberId, Work, Duration),
-    /// Another member calls this one, but cannot be called.
+    /// Another member can connect to this one, but is unreachable from it.
     #[error("the link to member {0} is one-way: it can connect to this member, but not the other way around")]
     OneWayLink(MemberId),
-    /// This member has a new log, and counts for no majority yet.
+    /// This member has a new log, and does not count toward a majority yet.
     #[error("this member is recovering its vote")]
     NoVote,
     /// The writes of this member's clients do not reach the log.
@@ -66,19 +66,19 @@ pub enum NotInSync {
     /// This member lacks committed entries.
     #[error("this member is catching up")]
     Behind,
-    /// Another member runs, but is not ready. It reports one flag for all three causes.
+    /// Another member is running, but is not ready. It reports one flag for all three causes.
     #[error("member {0} is recovering its vote, is catching up, or has no leader")]
     PeerRecovering(MemberId),
-    /// Another member runs, but cannot write.
+    /// Another member is running, but cannot write.
     #[error("member {0} is waiting for disk space")]
     PeerDiskFull(MemberId),
-    /// Another voter is down, or this member does not reach it yet.
+    /// Another voter is down, or this member cannot reach it yet.
     #[error("member {0} is not responding")]
     PeerSilent(MemberId),
 }
 
-/// What decides whether a quorum can rely on a member that runs. `corral status`, `corral health`
-/// and `corral drain` count a voter only if it passes this check.
+/// The facts that decide whether a quorum can rely on a running member. `corral status`, `corral
+/// health` and `corral drain` count a voter only if it passes this check.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Fitness {
     pub(crate) is_disk_full: bool,
@@ -125,7 +125,7 @@ impl SyncCheck {
         join_all(checks).await.into_iter().collect()
     }
 
-    /// Checks that no member is known to have another history or other data.
+    /// Checks that no member is known to have a diverged log or different data.
     fn check_differences(&self, status: &Status, scope: SyncScope) -> Result<(), NotInSync> {
         // In a readiness probe, one wrong member must not take the others out of service.
         let counts_peers = scope != SyncScope::Own;

@@ -12,7 +12,7 @@ pub enum ConnectionFailure {
     /// Nothing listens at its address.
     #[error("its peer port refuses connections")]
     Refused,
-    /// No packet comes back, or a router reports that there is no way.
+    /// No packet comes back, or a router reports that there is no route.
     #[error("its peer port does not respond")]
     Silent,
     /// TLS or the proof of the secret has failed, for this reason.
@@ -46,7 +46,7 @@ impl ConnectionFailure {
         }
     }
 
-    /// What the operator can do, in whole sentences.
+    /// What the operator can do, in complete sentences.
     pub const fn remedy(&self) -> &'static str {
         match self {
             Self::UnknownName => "Check the host names in the server lines, and the name server.",

@@ -50,13 +50,13 @@ pub(crate) struct Peers {
 struct PeersInner {
     network: Arc<dyn Transport>,
     identity: Arc<MemberIdentity>,
-    history: DivergenceCheck,
+    divergence_check: DivergenceCheck,
     log_start: LogStart,
     addresses: PeerAddresses,
     election: Election,
     /// The connections to each member, with the machine that they lead to.
     connections: Mutex<HashMap<MemberId, (Destination, MemberConnections)>>,
-    /// The connections for proposals, likewise.
+    /// The connections for proposals, with the machines that they lead to.
     proposal_connections: Mutex<HashMap<MemberId, (Destination, ReopeningConnection)>>,
     /// The member's own runtime, which serves the connections, whichever thread opens them.
     runtime: Handle,
@@ -85,7 +85,7 @@ struct Destination {
 struct MemberConnections {
     /// Heartbeats, votes and queries: short and urgent.
     urgent: ReopeningConnection,
-    /// A call on the urgent connection.
+    /// A streaming call on the urgent connection.
     heartbeats: HeartbeatStream,
     /// Log entries from the leader to a follower.
     log: ReopeningConnection,
@@ -117,7 +117,7 @@ impl Peers {
                 incarnations,
                 processes,
             }),
-            history: DivergenceCheck::new(log),
+            divergence_check: DivergenceCheck::new(log),
             log_start: log.log_start(),
             addresses,
             election,
@@ -150,12 +150,12 @@ impl Peers {
         self.shared.failed_calls.reason(peer)
     }
 
-    /// The members that call this one but cannot be called, each with the time since when.
+    /// The members that can connect to this one but are unreachable from it, and for how long.
     pub(crate) fn one_way_links(&self) -> BTreeMap<MemberId, Duration> {
         self.shared.failed_calls.one_way_links()
     }
 
-    /// Records a call from this member.
+    /// Records a request from this peer.
     pub(super) fn record_call_from(&self, peer: MemberId) {
         self.shared.failed_calls.record_call_from(peer);
     }
@@ -170,12 +170,12 @@ impl Peers {
         self.connections(peer).map(|connections| connections.heartbeats)
     }
 
-    /// Is notified when any of these streams ends.
+    /// Notified when any heartbeat stream ends.
     pub(super) fn heartbeat_stream_broke(&self) -> &Arc<Notify> {
         &self.shared.heartbeat_stream_broke
     }
 
-    /// Records a reply in such a stream. The connection itself measures only single calls.
+    /// Records a reply in a heartbeat stream. The connection itself measures only unary calls.
     pub(super) fn record_streamed_reply(&self, peer: MemberId, round_trip: Duration) {
         self.timeouts().record_reply(peer, round_trip);
         self.shared.failed_calls.record_answer(peer, None);
@@ -201,12 +201,12 @@ impl Peers {
         &self.shared.identity
     }
 
-    /// The comparison of this member's history with those of its peers.
+    /// The check that compares this member's lineage with those of its peers.
     pub(crate) fn divergence_check(&self) -> &DivergenceCheck {
-        &self.shared.history
+        &self.shared.divergence_check
     }
 
-    /// The fence for a call to this member that begins now.
+    /// The fence for a call to this peer that begins now.
     pub(super) fn fence(&self, peer: MemberId) -> IncarnationFence {
         let incarnations = self.identity().incarnations.clone();
         IncarnationFence { peer, incarnation: incarnations.of(peer), incarnations }
@@ -239,7 +239,7 @@ impl Peers {
         &self.shared.holds
     }
 
-    /// The place of the snapshot that this member receives.
+    /// The slot for the snapshot that this member is receiving.
     pub(crate) fn snapshot_slot(&self) -> &SnapshotSlot {
         &self.shared.snapshot_slot
     }
@@ -251,7 +251,8 @@ impl Peers {
         self.urgent_channel(peer).map(new_ensemble_client)
     }
 
-    /// The same on the connection for snapshots, where a large answer delays no heartbeat.
+    /// Like [`Self::ensemble_client`], but on the connection for snapshots, where a large answer
+    /// delays no heartbeat.
     pub(crate) fn bulk_client(&self, peer: MemberId) -> Option<EnsembleClient<IdentifiedChannel>> {
         Some(new_ensemble_client(self.identify(peer, self.connections(peer)?.snapshot.channel())))
     }

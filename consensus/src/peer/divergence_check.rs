@@ -1,5 +1,7 @@
-//! Exchanges landmarks with each request and reply, and keeps members with different histories
-//! apart. [`lineage`](crate::lineage) has the idea.
+//! Keeps members with diverged logs from replicating to, or voting for, each other.
+//!
+//! Each request and reply carries [`HashedLogId`]s (the protobuf message `Landmark`), which the
+//! receiver checks against its own log. [`lineage`](crate::lineage) explains the idea.
 
 use openraft::raft::AppendEntriesRequest;
 use proto::{MemberId, peer};
@@ -15,7 +17,7 @@ use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
 use crate::runtime::injected_bugs::{Bug, has_any, is_injected};
 use crate::state::AppliedPosition;
 
-/// Compares this member's history with those of its peers. Clones share what it has found.
+/// Compares this member's lineage with those of its peers. Clones share what it has found.
 #[derive(Clone, Debug)]
 pub(crate) struct DivergenceCheck {
     pub(crate) lineage: Lineage,
@@ -35,7 +37,7 @@ impl DivergenceCheck {
         }
     }
 
-    /// Adds this member's landmarks to its request.
+    /// Adds this member's hashed log ids to its request.
     pub(super) fn sign(&self, request: peer::AppendRequest) -> peer::AppendRequest {
         let hashed_log_id = |position| self.lineage.hashed_log_id(convert::decode_log_id(position));
         let committed = request.committed.map(hashed_log_id).or_else(|| self.lineage.committed());
@@ -46,7 +48,7 @@ impl DivergenceCheck {
         }
     }
 
-    /// Judges the reply to an append request or a heartbeat.
+    /// Checks the reply to an append request or a heartbeat.
     pub(super) fn check_append_reply(
         &self,
         follower: MemberId,
@@ -58,18 +60,19 @@ impl DivergenceCheck {
         self.check_committed(follower, reply.committed, |_| follows).map(|()| reply)
     }
 
-    /// Judges the reply to a request for a vote or a pre-vote.
+    /// Checks the reply to a request for a vote or a pre-vote.
     pub(super) fn check_vote_reply(
         &self,
         voter: MemberId,
         reply: peer::VoteReply,
     ) -> Result<peer::VoteReply, Status> {
-        // The voter has compared the ends of the logs. Its state may be further, after a snapshot.
+        // The voter has compared the ends of the logs. Its state may be further ahead, after a
+        // snapshot.
         let last = reply.last.map(convert::decode_log_id);
         self.check_committed(voter, reply.committed, |at| reply.granted && Some(at) <= last).map(|()| reply)
     }
 
-    /// Records a follower that has rejected this leader for its history.
+    /// Records a follower that has rejected this leader because their logs have diverged.
     pub(super) fn record_rejection(&self, follower: MemberId, status: &Status) {
         if status.code() == Code::DataLoss {
             self.differences.record(follower, None);
@@ -103,12 +106,13 @@ impl DivergenceCheck {
 
 /// The side of a follower or a voter.
 impl DivergenceCheck {
-    /// The landmark for a reply. It must be taken before the term or the log is compared.
+    /// The id of the last committed entry, for a reply. It must be taken before the term or the log
+    /// is compared.
     pub(crate) fn committed(&self) -> Option<peer::Landmark> {
         self.lineage.committed().map(HashedLogId::encode)
     }
 
-    /// Decodes an append request or a heartbeat, unless its leader has another history.
+    /// Decodes an append request or a heartbeat, unless the leader's log has diverged.
     pub(super) fn admit_append(
         &self,
         request: peer::AppendRequest,
@@ -117,7 +121,7 @@ impl DivergenceCheck {
         let committed = request.committed_landmark.and_then(HashedLogId::decode);
         let request = message::decode_append(request)?;
 
-        // Without landmarks, as from an older build, only terms and indexes can be compared.
+        // An older build sends no hashes, so only terms and indexes can be compared.
         let previous = previous.or(request.prev_log_id.map(HashedLogId::bare));
         let committed = committed.or(request.leader_commit.map(HashedLogId::bare));
 
@@ -127,9 +131,9 @@ impl DivergenceCheck {
 
         let term = request.vote.leader_id.term;
         let entries = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
-        let commits_otherwise = committed.is_some_and(|committed| self.lineage.excludes(committed))
+        let has_conflicting_commit = committed.is_some_and(|committed| self.lineage.excludes(committed))
             || self.announced.excludes_any(term, entries);
-        self.admit(request.vote, commits_otherwise, previous, &request.entries)?;
+        self.admit(request.vote, has_conflicting_commit, previous, &request.entries)?;
 
         // Raft ignores a deposed leader.
         if let Some(committed) = request.leader_commit
@@ -145,15 +149,15 @@ impl DivergenceCheck {
         let received = Lineage::of_state(snapshot.applied, &snapshot.lineage);
         let differs =
             |one: &Lineage, other: &Lineage| one.committed().is_some_and(|commit| other.excludes(commit));
-        let commits_otherwise = differs(&received, &self.lineage) || differs(&self.lineage, &received);
-        self.admit(vote, commits_otherwise, None, &[])
+        let has_conflicting_commit = differs(&received, &self.lineage) || differs(&self.lineage, &received);
+        self.admit(vote, has_conflicting_commit, None, &[])
     }
 
-    /// Rejects the leader with this vote for its whole term, if its history differs.
+    /// Rejects the leader with this vote for its whole term, if its log has diverged.
     fn admit(
         &self,
         vote: Vote,
-        commits_otherwise: bool,
+        has_conflicting_commit: bool,
         previous: Option<HashedLogId>,
         entries: &[Entry],
     ) -> Result<(), Status> {
@@ -166,7 +170,7 @@ impl DivergenceCheck {
         let is_second_leader = own.committed && own.leader_id.term == term && own.leader_id != vote.leader_id;
         // A deposed leader may have entries that were replaced since.
         let differs =
-            commits_otherwise || is_second_leader || (contradicts_log && term >= own.leader_id.term);
+            has_conflicting_commit || is_second_leader || (contradicts_log && term >= own.leader_id.term);
 
         if is_checked() && (differs || self.differences.rejects_leader(leader, term)) {
             self.differences.reject_leader(leader, term);
@@ -175,8 +179,8 @@ impl DivergenceCheck {
         Ok(())
     }
 
-    /// Obeys a leader that has a majority. The request may be late, so the difference must still
-    /// be there.
+    /// Obeys a leader that has a majority. The request may be late, so the divergence must still
+    /// exist.
     pub(super) fn set_aside(&self, leader: MemberId, request: &peer::SetAsideRequest) {
         let lacking = request.lacking.and_then(HashedLogId::decode);
         let still_differs = self.differences.rejects_leader(leader, request.term)
@@ -194,7 +198,7 @@ impl DivergenceCheck {
 }
 
 fn is_checked() -> bool {
-    // Other bugs split the history too. The oracles must find them without this check.
+    // Other bugs make logs diverge too. The oracles must find them without this check.
     #[cfg(any(test, feature = "simulation"))]
     if has_any() && !is_injected(Bug::NewestDataOutvoted) {
         return false;

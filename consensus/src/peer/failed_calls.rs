@@ -1,4 +1,4 @@
-//! Keeps why calls to other members fail, and finds links that work in one direction only.
+//! Records why calls to other members fail, and detects links that work in one direction only.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ impl FailedCalls {
         }
     }
 
-    /// Records that a call has got no answer.
+    /// Records that a call went unanswered.
     pub(super) fn record_silence(&self, member: MemberId, reason: String) {
         let now = Instant::now();
         let mut failures = self.0.lock();
@@ -70,11 +70,12 @@ impl FailedCalls {
         }
     }
 
-    /// The members that call this one but cannot be called, each with the time since when.
+    /// The members that can connect to this one but are unreachable from it, and for how long.
     pub(super) fn one_way_links(&self) -> BTreeMap<MemberId, Duration> {
         let one_way_for = |silence: Silence| {
             let (first_call, last_call) = silence.incoming?;
-            // Both must last, because a member that starts or stops is in this state for a moment.
+            // Both conditions must persist, because a member that starts or stops is in this state
+            // for a moment.
             let lasts = last_call.min(silence.last_failure) >= first_call + OVERDUE_AFTER;
             (lasts && last_call.elapsed() < CALL_INTERVAL_MAX).then(|| silence.first_failure.elapsed())
         };
@@ -95,6 +96,7 @@ mod tests {
     async fn is_one_way(events: &str) -> bool {
         let calls = FailedCalls::default();
         let member = MemberId::new(2);
+
         for event in events.chars() {
             if "fb".contains(event) {
                 calls.record_silence(member, String::new());
@@ -107,6 +109,7 @@ mod tests {
             }
             tokio::time::advance(Duration::from_secs(1)).await;
         }
+
         calls.one_way_links().contains_key(&member)
     }
 

@@ -1,4 +1,4 @@
-//! Ends calls in flight when another machine takes the id of the peer.
+//! Aborts calls in flight when another machine takes over the peer's id.
 
 use proto::MemberId;
 use tonic::Status;

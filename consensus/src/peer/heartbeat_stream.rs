@@ -1,9 +1,9 @@
 //! Carries the heartbeats to one follower in a single call.
 //!
-//! A message in a stream costs much less than a call of its own, and the follower sees the stream
+//! A message in a stream costs much less than a separate call, and the follower sees the stream
 //! break when this process dies. But the stream is only a shortcut. It opens after the follower has
-//! answered a single call, and ends with any error. So single calls deal with rejections, wrong
-//! parties, a changed identity and older builds.
+//! answered a unary call, and ends on any error. So it is the unary calls that handle rejections,
+//! wrong addresses, changed identities and older builds.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -36,7 +36,7 @@ struct OpenedStream {
 }
 
 impl HeartbeatStream {
-    /// Opens the stream, unless it is open. `broke` is notified when it has worked and ends.
+    /// Opens the stream, unless it is open. `broke` is notified when a working stream ends.
     pub(super) fn open(&self, mut client: RaftClient<IdentifiedChannel>, broke: Arc<Notify>) {
         let mut opened = self.0.lock();
         if opened.as_ref().is_some_and(|stream| stream.callers.strong_count() > 0) {

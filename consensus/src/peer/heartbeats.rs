@@ -4,8 +4,8 @@
 //! openraft sends none while it waits for the disk, and none to a follower whose last reply is
 //! late. Then this task sends *bare* heartbeats, which carry nothing but the term.
 //!
-//! It also sends them as soon as a stream of heartbeats breaks, because the follower then takes
-//! this member for dead unless it hears otherwise.
+//! It also sends them as soon as a stream of heartbeats breaks, because the follower then presumes
+//! this member dead unless it hears otherwise.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ use crate::raft::types::Vote;
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::watch_channel;
 
-/// Rounds of heartbeats after a broken stream. The first can still meet the closed connection, or a
+/// Rounds of heartbeats after a broken stream. The first can still hit the closed connection, or a
 /// proxy that is restarting.
 const URGENT_ROUNDS: u32 = 4;
 
@@ -55,6 +55,7 @@ async fn send_in_term(raft: &Raft, peers: &Peers, term: u64) {
     let mut urgent_rounds = 0;
     let mut calls = FuturesUnordered::new();
     let mut in_flight: BTreeMap<MemberId, usize> = BTreeMap::new();
+
     loop {
         tokio::select! {
             biased;

@@ -1,5 +1,7 @@
-//! Changes the membership as the configuration files request. After the first `reconfig` they can
-//! request only new addresses, and observers that are not published.
+//! Changes the membership to match the members' configuration files.
+//!
+//! After the first `reconfig`, the files can only change addresses and add observers that are not
+//! published.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,8 +25,8 @@ use crate::runtime::log_limiter::LogLimiter;
 /// How often the leader plans again while new voters catch up.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long a step must have been missing before the reason is logged. The leader also plans again
-/// after this time.
+/// How long a change must have been pending before the reason is logged. The leader also plans
+/// again after this time.
 const REPORT_AFTER: Duration = Duration::from_secs(5);
 
 impl Reconfigurer {
@@ -40,7 +42,7 @@ impl Reconfigurer {
         let observers = own.0.keys().copied().filter(is_new);
         self.add_learners(term, observers.filter_map(|id| Some((id, own.address(id)?))).collect()).await?;
 
-        // The file of a server that becomes an ensemble names members that do not vote yet.
+        // A standalone server that is growing into an ensemble lists members that do not vote yet.
         own.0.retain(|id, line| line.observer || membership.voter_ids().any(|voter| voter == *id));
         if own.0.is_empty() { Ok(()) } else { self.publish(&own).await }
     }
@@ -55,7 +57,7 @@ impl Reconfigurer {
         }
 
         let membership = self.membership();
-        // An earlier leader has failed halfway, or this one has lost its vote and still leads.
+        // An earlier leader failed halfway, or this one is no longer a voter but still leads.
         if let [earlier @ .., voters] = membership.get_joint_config().as_slice()
             && (!earlier.is_empty() || !voters.contains(&self.node.id))
         {
@@ -119,7 +121,8 @@ impl Reconfigurer {
         }
     }
 
-    /// The log gets plain addresses. With complete server lines the files would no longer count.
+    /// Logs only plain addresses, because complete server lines in the log would override the
+    /// files.
     async fn add_learners(
         &self,
         term: u64,

@@ -1,5 +1,6 @@
-//! Founds the ensemble, changes its membership and raises its feature level while this member
-//! leads. One task does all of it, because no two of these may overlap.
+//! Bootstraps the ensemble, changes its membership and raises its feature level.
+//!
+//! One task on the leader does all three, because no two of them may overlap.
 //!
 //! An accepted `reconfig` request is part of the replicated state until it is done
 //! (`machine::Reconfiguration`). A new leader finds it there and continues, because each step below
@@ -38,7 +39,8 @@ use crate::raft::types::{LogId, Membership, TypeConfig};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
-/// How often it checks whether members are in sync, or an earlier membership change is complete.
+/// How often the leader checks whether members are in sync, or an earlier membership change is
+/// complete.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Checks whether a member answers at an address, `host:port`.
@@ -84,8 +86,9 @@ impl Reconfigurer {
             return;
         }
 
-        // Together, because the first clients of a new ensemble may read the member list at once.
-        if try_join(self.found(term), self.reconcile_membership(term)).await.is_err() {
+        // Run both concurrently, because the first clients of a new ensemble may read the member
+        // list at once.
+        if try_join(self.bootstrap(term), self.reconcile_membership(term)).await.is_err() {
             return;
         }
 
@@ -118,13 +121,13 @@ impl Reconfigurer {
     }
 
     /// Gives the ensemble its cluster id and its feature level, unless it has an id already.
-    async fn found(&self, term: u64) -> Result<(), ReconfigError> {
+    async fn bootstrap(&self, term: u64) -> Result<(), ReconfigError> {
         let Some(id) = self.new_cluster_id else { return Ok(()) };
         if self.node.replica.read(Machine::cluster).is_some() {
             return Ok(());
         }
 
-        self.feature_level.found(term, id).await.map_err(|_| ReconfigError::NotLeader)
+        self.feature_level.bootstrap(term, id).await.map_err(|_| ReconfigError::NotLeader)
     }
 
     /// Waits until this member has applied everything committed before it became leader. Otherwise
@@ -135,6 +138,7 @@ impl Reconfigurer {
         if is_injected(Bug::ReconcilesBeforeApply) {
             return Ok(());
         }
+
         let committed = self
             .node
             .raft
@@ -150,9 +154,11 @@ impl Reconfigurer {
         if self.node.replica.read(|machine| machine.pending_reconfiguration().is_some()) {
             return Ok(());
         }
+
         if !self.log_has_server_lines() {
             return self.publish_first_list(term).await;
         }
+
         let members = parse_server_lines(&self.node.replica.read(Machine::member_list));
         if members.is_empty() { Ok(()) } else { self.remove_others(term, &members).await }
     }
@@ -166,7 +172,8 @@ impl Reconfigurer {
         let changed = if wanted.len() == request.lines.len() {
             self.change_members(term, &wanted).await
         } else {
-            // Apply accepts hosts with brackets whose stored form cannot be parsed again.
+            // The state machine accepts some bracketed hosts whose stored form cannot be parsed
+            // again.
             Err(ReconfigError::Rejected("a server line has an invalid host, so its member cannot be reached"))
         };
         let is_rejected = match changed {
@@ -234,8 +241,8 @@ impl Reconfigurer {
             ));
         }
         if !new.is_empty() {
-            // First as learners with their new addresses, so that they catch up before any quorum
-            // depends on them.
+            // Add them as learners first, with their new addresses, so that they catch up before
+            // any quorum depends on them.
             self.change_membership(term, &ChangeMembers::SetNodes(new)).await?;
         }
 
@@ -247,8 +254,8 @@ impl Reconfigurer {
         self.replace_voters(term, voters).await
     }
 
-    /// Gives the members that the first `reconfig` removes their server lines too. From then on, a
-    /// learner with a plain address is an observer that only its own file names.
+    /// Logs the server lines of the members that the first `reconfig` removes, too. From then on, a
+    /// learner with a plain address is always an observer that is listed only in its own file.
     async fn mark_removed(
         &self,
         term: u64,
@@ -260,12 +267,13 @@ impl Reconfigurer {
         if removed.is_empty() {
             return Ok(());
         }
+
         let nodes = removed.iter().map(|(id, line)| (*id, logged_nodes::to_node(line))).collect();
         self.change_membership(term, &ChangeMembers::SetNodes(nodes)).await
     }
 
-    /// Transfers the leadership of a member that has lost its vote. Raft lets a learner lead, but
-    /// no member could then take over from it by a leadership transfer.
+    /// Transfers leadership away from a member that is no longer a voter. Raft lets a learner lead,
+    /// but no member could then take over from it by a leadership transfer.
     async fn step_down(&self) {
         transfer::transfer_leadership(&self.node.raft, &self.node.election).await;
     }
@@ -273,8 +281,8 @@ impl Reconfigurer {
     /// Makes these members the voters. The others remain as learners.
     async fn replace_voters(&self, term: u64, voters: BTreeSet<MemberId>) -> Result<(), ReconfigError> {
         if !voters.contains(&self.node.id) {
-            // The next leader does the rest. If no member can take over now, this one leads until
-            // it is done.
+            // The next leader does the rest. If no member can take over now, this one finishes the
+            // change itself.
             transfer::transfer_leadership_to(&self.node.raft, &self.node.election, |id| voters.contains(&id))
                 .await;
             let mut leadership = self.node.leadership.clone();
@@ -283,6 +291,7 @@ impl Reconfigurer {
                 return Err(ReconfigError::NotLeader);
             }
         }
+
         self.change_membership(term, &ChangeMembers::ReplaceAllVoters(voters)).await
     }
 
@@ -356,8 +365,8 @@ impl Reconfigurer {
         self.change_membership(term, &ChangeMembers::RemoveNodes(removed)).await
     }
 
-    /// Restores the published members and their addresses. Plain addresses from `before` return as
-    /// they were, so that the configuration files still apply.
+    /// Restores the published members and their addresses. Plain addresses from `before` are
+    /// restored unchanged, so that the configuration files still apply.
     async fn restore_members(&self, term: u64, before: &Membership) -> Result<(), ReconfigError> {
         if !self.log_has_server_lines() {
             return Ok(()); // Nothing has changed yet, and the configuration files still apply.

@@ -1,7 +1,8 @@
-//! Decides which edited addresses enter the log, so that the log stays their only owner.
+//! Decides which address edits in the configuration files are written to the log.
 //!
-//! An edit counts when a majority of the voters has it. A member that a majority has left behind
-//! loses its address, so that neither members nor clients of a copy reach the original.
+//! The log remains the only source of addresses. An edit takes effect once a majority of the voters
+//! has it. A member that a majority has dropped from their files is *left behind* and loses its
+//! address, so that neither the members nor the clients of a copied ensemble reach the original.
 
 use proto::MemberId;
 use proto::server_line::ServerLine;
@@ -95,9 +96,9 @@ impl MemberView {
 
         match (edit, requested_by_observer) {
             (Edit::Moved(line), _) => Some(line.address().host_and_port()),
-            // An observer that no other file names has moved with the others.
+            // An observer that is listed only in its own file has moved with the others.
             (Edit::LeftBehind, Some(address)) => Some(address),
-            // An empty text counts as no address.
+            // An empty string counts as no address.
             (Edit::LeftBehind, None) => Some(String::new()),
         }
     }
@@ -107,7 +108,7 @@ impl MemberView {
         let edits: Vec<Edit<'_>> =
             self.voters.iter().filter_map(|&voter| self.edit_of_voter(voter, id)).collect();
 
-        // A voter that knows itself by a wildcard agrees with any address.
+        // A voter that lists itself with a wildcard address agrees with any address.
         let has_wildcard = |own: &ServerList| own.contains(id) && own.address(id).is_none();
         let agrees_with_any = self.voters.contains(&id) && self.files.get(&id).is_some_and(has_wildcard);
 
@@ -146,7 +147,8 @@ mod tests {
         list(hosts).0.into_iter().map(|(id, line)| (id, line.to_string())).collect()
     }
 
-    /// Voters after a reconfig. Each file comes with the members that it overrules.
+    /// The view after a reconfig. Each file is paired with the members for which it overrides the
+    /// log.
     fn view(hosts: &str, files: &[(&str, &[u64])]) -> MemberView {
         MemberView {
             voters: list(hosts).voters(),
@@ -165,8 +167,10 @@ mod tests {
     fn edit_of_a_majority_is_published_and_then_logged() {
         let mut view = view("a b c", &[("* y z", &[2, 3]), ("x * z", &[1, 3])]);
         assert_eq!(view.next_address_step(), Some(Step::Publish(list("x y z"))));
+
         view.published = list("x y z");
         assert_eq!(view.next_address_step(), Some(Step::SetAddresses(nodes("x y z"))));
+
         view.logged = nodes("x y z");
         assert_eq!(view.next_address_step(), None);
     }

@@ -13,9 +13,9 @@ use crate::raft::progress::is_responding;
 use crate::raft::types::Membership;
 
 impl Reconfigurer {
-    /// Whether a majority of the current voters can be reached at their new addresses. After the
-    /// change the old addresses are no longer used, and without a quorum it cannot be reverted. A
-    /// member that is just restarting is waited for.
+    /// Whether a majority of the current voters is reachable at the new addresses. The old
+    /// addresses are not used after the change, and it cannot be reverted without a quorum. Waits
+    /// for members that are merely restarting.
     pub(super) async fn majority_answers_at(
         &self,
         membership: &Membership,
@@ -24,11 +24,11 @@ impl Reconfigurer {
         let new_address = |id: MemberId| {
             let address =
                 wanted.get(&id).map(ServerLine::address).filter(|address| !address.is_wildcard())?;
-            let member = id;
             let address = address.host_and_port();
-            (member != self.node.id && self.node.addresses.address(member)? != address)
-                .then_some((member, address))
+            let is_moving = id != self.node.id && self.node.addresses.address(id)? != address;
+            is_moving.then_some((id, address))
         };
+
         let voters: BTreeSet<MemberId> = membership.voter_ids().collect();
         let moving: Vec<_> = voters.iter().filter_map(|id| new_address(*id)).collect();
         if moving.is_empty() {
@@ -45,8 +45,8 @@ impl Reconfigurer {
             };
             let mut answering = voters.iter().filter(stays).filter(responds).count();
 
-            // A new address may lead to an empty host, which counts for no quorum before it has
-            // reached all other voters.
+            // A new address may lead to a host with an empty disk, which counts toward no quorum
+            // until it has reached all other voters.
             if answering + moving.len() == voters.len() {
                 let probes = moving.iter().map(|(member, address)| (self.probe)(*member, address.clone()));
                 answering += join_all(probes).await.into_iter().filter(|answers| *answers).count();

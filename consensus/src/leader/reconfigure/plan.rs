@@ -1,8 +1,8 @@
 //! Decides the next step from the current membership towards the one in the configuration files.
 //!
-//! The log alone decides which members vote. Server lines are a request, which counts when a
-//! majority of the current voters and a majority of the new voters have them. So one wrong file
-//! changes nothing, and files that were forgotten cannot revert a change.
+//! The log alone decides which members vote. Server lines are only a request, which takes effect
+//! once a majority of the current voters and a majority of the new voters have them. So one wrong
+//! file changes nothing, and files that nobody updated cannot revert a change.
 
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ pub(super) struct MemberView {
     pub(super) voters: BTreeSet<MemberId>,
     pub(super) learners: BTreeSet<MemberId>,
     pub(super) in_sync: BTreeSet<MemberId>,
-    /// Learners that have not answered for so long that they are taken to be gone.
+    /// Learners that have not answered for so long that they are presumed gone.
     pub(super) gone: BTreeSet<MemberId>,
     /// The server lines of each member that has announced them, and those of the leader.
     pub(super) files: BTreeMap<MemberId, ServerList>,
@@ -82,7 +82,8 @@ impl MemberView {
         Ok((list != self.published).then_some(Step::Publish(list)))
     }
 
-    /// The same after the first `reconfig`, for the observers that the published list lacks.
+    /// The next step after the first `reconfig`, when only unpublished observers are added or
+    /// removed.
     pub(super) fn next_observer_step(&self) -> Option<Step> {
         let mut added = self.requests.clone();
         added.retain(|id, _| !self.voters.contains(id) && !self.learners.contains(id));
@@ -102,7 +103,9 @@ impl MemberView {
         }
 
         let lagging: Vec<MemberId> = voters.difference(&self.in_sync).copied().collect();
-        if 2 * lagging.len() >= voters.len() || lagging.iter().any(|id| !self.voters.contains(id)) {
+        let lacks_majority = 2 * lagging.len() >= voters.len();
+        let is_new_voter_lagging = lagging.iter().any(|id| !self.voters.contains(id));
+        if lacks_majority || is_new_voter_lagging {
             return Err(Obstacle::NotInSync(lagging));
         }
 
@@ -114,8 +117,8 @@ impl MemberView {
         2 * files.filter(|file| file.has_same_members(list)).count() > voters.len()
     }
 
-    /// Whether a learner stays as an observer that only its own file names. Such an observer is not
-    /// published, and may not have reached a new leader yet.
+    /// Whether a learner stays as an observer that is listed only in its own file. Such an observer
+    /// is not published, and may not have reached a new leader yet.
     fn may_be_observer(&self, id: MemberId) -> bool {
         if self.requests.contains_key(&id) {
             return true;
@@ -135,20 +138,21 @@ impl MemberView {
         self.files.values().filter(|file| file.has_same_members(wanted))
     }
 
-    /// A real address of a member. In containers each member often knows itself as `0.0.0.0`.
+    /// A member's address that is not a wildcard. In containers, members often list themselves as
+    /// `0.0.0.0`.
     fn address(&self, id: MemberId, wanted: &ServerList) -> Option<String> {
         self.files_like(wanted).find_map(|file| file.address(id))
     }
 
-    /// The real line that most files have. The published one wins a tie, so that the list does not
-    /// change with each leader if the members know each other by different names.
+    /// The line that most files have, avoiding wildcards. The published one wins a tie, so that the
+    /// list does not change with each leader if the members know each other by different names.
     fn line_to_publish(&self, id: MemberId, wanted: &ServerList) -> ServerLine {
         let published = self.published.0.get(&id).filter(|line| line.observer == wanted.is_observer(id));
         let lines = || self.files_like(wanted).map(|file| &file.0[&id]);
         let support = |line: &&ServerLine| {
             (!line.address().is_wildcard(), lines().filter(|other| other == line).count())
         };
-        // Of equals, the last one is the maximum.
+        // `max_by_key` returns the last of several equal elements.
         lines().chain(published).max_by_key(support).unwrap_or(&wanted.0[&id]).clone()
     }
 }
@@ -170,9 +174,10 @@ mod tests {
     /// These members, all in sync. `files` are those of the members 1, 2 and so on.
     fn view(members: &str, files: &[&str]) -> MemberView {
         let published = list(members);
-        let (all, voters): (BTreeSet<MemberId>, _) =
-            (published.0.keys().copied().collect(), published.voters());
+        let all: BTreeSet<MemberId> = published.0.keys().copied().collect();
+        let voters = published.voters();
         let files = (1..).map(MemberId::new).zip(files.iter().map(|file| list(file))).collect();
+
         MemberView {
             learners: &all - &voters,
             voters,
@@ -197,10 +202,13 @@ mod tests {
             (MemberId::new(4), "zoo4:1".to_owned()),
             (MemberId::new(5), "zoo5:1".to_owned()),
         ]);
+
         assert_eq!(view("1 2 3", &[five, five]).next_step(), Ok(Some(Step::AddLearners(added))));
         assert_eq!(view("1 2 3 4o 5o", &[five, five]).next_step(), Err(Obstacle::NewVotersDisagree));
+
         let mut ready = view("1 2 3 4o 5o", &[five, five, "1 2 3", five]);
         assert_eq!(ready.next_step(), Ok(Some(Step::ReplaceVoters(member_ids(1..=5)))));
+
         ready.in_sync.remove(&MemberId::new(5));
         assert_eq!(ready.next_step(), Err(Obstacle::NotInSync(vec![MemberId::new(5)])));
     }
@@ -215,12 +223,16 @@ mod tests {
         let removed = Ok(Some(Step::RemoveLearners(member_ids([3]))));
         let mut view = view("1 2 3o", &["1 2", "1 2"]);
         assert_eq!(view.next_step(), removed, "it was taken from the files");
+
         view.published = list("1 2");
         assert_eq!(view.next_step(), Ok(None), "it has not reached this leader yet");
+
         view.files.insert(MemberId::new(3), list("1 2 3"));
         assert_eq!(view.next_step(), removed, "it is a former voter");
+
         view.files.insert(MemberId::new(3), list("1 2 3o"));
         assert_eq!((view.next_step(), view.next_observer_step()), (Ok(None), None));
+
         view.gone.insert(MemberId::new(3));
         assert_eq!(Ok(view.next_observer_step()), removed);
         assert_eq!(view.next_step(), removed);
@@ -240,11 +252,14 @@ mod tests {
             let host = |id| if id == own { "0.0.0.0".to_owned() } else { format!("new{id}") };
             ServerList::parse(&[1, 2, 3].map(|id| format!("server.{id}={}:1:2", host(id))))
         };
+
         let mut view = view("1 2 3", &["1 2 3"; 3]);
         view.files.insert(MemberId::new(1), renamed(1));
         assert_eq!(view.next_step(), Ok(None));
+
         view.files.extend([(MemberId::new(2), renamed(2)), (MemberId::new(3), renamed(3))]);
         assert_eq!(view.next_step(), Ok(Some(Step::Publish(renamed(0)))));
+
         view.published = renamed(0);
         view.files.remove(&MemberId::new(3));
         assert_eq!(view.next_step(), Ok(None));

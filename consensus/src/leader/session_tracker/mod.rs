@@ -1,4 +1,9 @@
-//! Collects when each client was last heard, while this member leads.
+//! Tracks when each client was last heard from, while this member leads.
+//!
+//! Each member periodically sends the leader a *report* of the sessions that were active. The
+//! leader moves their deadlines, and its answer confirms to the member that it may keep serving
+//! those clients. The answer also carries what the next leader needs to continue: the gaps in the
+//! service, and when the overdue members were last seen.
 
 mod renewal;
 
@@ -23,7 +28,7 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::watch_channel;
 use crate::{Config, Status};
 
-/// The longest interval between two reports of a member. A leader learns by them who can call it.
+/// The longest interval between a member's reports. They also show the leader who can reach it.
 const TOUCH_INTERVAL_MAX: Duration = Duration::from_millis(250);
 
 /// Tracks when each session expires.
@@ -53,14 +58,14 @@ pub(super) struct SessionClocks {
     term: u64,
     sessions: HashMap<SessionId, SessionClock>,
     pub(super) service: ServiceRecord,
-    absences: LastSeenTracker,
-    /// The time up to which each process has reported all that it has heard.
+    last_seen: LastSeenTracker,
+    /// The time up to which each process has reported all client activity.
     reported_until: BTreeMap<Process, Instant>,
     /// When the next report of each member is due.
     pub(super) reports_due: BTreeMap<MemberId, Instant>,
     /// The time of each [`renewal`] that a later leader can learn only from the gaps.
     renewals: BTreeMap<SessionId, Instant>,
-    /// The greatest age of a request that a near member has not reported when it crashes.
+    /// The maximum age of a request that a nearby member has not yet reported when it crashes.
     report_delay: Duration,
 }
 
@@ -71,10 +76,10 @@ struct SessionClock {
     /// The last sign of life that this leader was told of.
     heard_at: Option<Instant>,
     process: Process,
-    /// The earliest time that this process can name to a later leader as the last sign of life.
+    /// The earliest time that this process can report to a later leader as the last sign of life.
     heard_after: Option<Instant>,
     connection: ReportedConnection,
-    /// When the end of the session may be proposed again.
+    /// When the session's expiry may be proposed again.
     retry_at: Option<Instant>,
 }
 
@@ -103,8 +108,9 @@ impl SessionTracker {
         }
     }
 
-    /// Defines the service: the ensemble serves while its leader does. Only then are sessions
-    /// confirmed, and only then do they age. Returns that leader's contact with its quorum.
+    /// Returns the leader's contact with its quorum, if the ensemble is serving. By definition, the
+    /// ensemble serves while its leader does. Only then are sessions confirmed, and only then do
+    /// they age.
     pub(super) fn service(&self, term: u64) -> Option<QuorumView> {
         let serves = |status: &Status| status.term == term && status.obstacle().is_none();
         let is_serving = serves(&self.status.borrow()) && !self.election.leader_contact.is_transferred(term);
@@ -120,16 +126,16 @@ impl SessionTracker {
         }
 
         let now = Instant::now();
-        clocks.absences.voters = self.election.voters();
+        clocks.last_seen.voters = self.election.voters();
         let round_trip = self.election.timeouts.round_trips().get(member);
         clocks.record(member, report, round_trip.unwrap_or_default(), now);
 
         let interval = if report.interval_ms == 0 { self.tick } else { millis(report.interval_ms) };
         clocks.reports_due.insert(member, now + interval);
 
-        // A later leader counts from its election, or from an absence that a quorum claims.
+        // A later leader counts from its election, or from a last-seen time that a quorum claims.
         let led_at = self.service(clocks.term)?.confirmed_at()?;
-        let present_until = clocks.absences.present_until(&senders(member, report), now)?;
+        let present_until = clocks.last_seen.present_until(&senders(member, report), now)?;
 
         let is_only_voter = self.election.is_only_voter();
         let reconnecting = report.reconnecting.iter().copied().map(SessionId::from_wire);
@@ -137,27 +143,27 @@ impl SessionTracker {
 
         let answer = TouchesNoted {
             confirmed_ago_ms: encode_millis(now - led_at.min(present_until)),
-            absences: clocks.absences.announce(member, now - interval - self.delay_max(), now),
+            absences: clocks.last_seen.announce(member, now - interval - self.delay_max(), now),
             gaps_ago_ms: clocks.service.encode(now),
             term: clocks.term,
-            clock_ms: (now - clocks.absences.elected_at).as_millis() as u64,
+            clock_ms: (now - clocks.last_seen.elected_at).as_millis() as u64,
             ..TouchesNoted::default()
         };
         *self.last_answer.lock() = LastAnswer { received_at: now, answer: answer.clone() };
         Some(TouchesNoted { renewals, ..answer })
     }
 
-    /// What the clock of this term's leader shows at least, `at` this time.
+    /// A lower bound on the clock of this term's leader at the time `at`.
     pub(crate) fn leader_clock_ms(&self, term: u64, at: Instant) -> Option<u64> {
         let LastAnswer { received_at, answer } = &*self.last_answer.lock();
         (answer.term == term).then(|| answer.clock_ms + (at - *received_at).as_millis() as u64)
     }
 
-    /// The absences of the last answer, with their present ages.
-    pub(crate) fn known_absences(&self) -> Vec<Absence> {
+    /// The last-seen times from the last answer, with their ages brought up to date.
+    pub(crate) fn last_seen_claims(&self) -> Vec<Absence> {
         let LastAnswer { received_at, answer } = &*self.last_answer.lock();
         let age = encode_millis(received_at.elapsed());
-        let aged = |absence: &Absence| Absence { ago_ms: absence.ago_ms.saturating_add(age), ..*absence };
+        let aged = |claim: &Absence| Absence { ago_ms: claim.ago_ms.saturating_add(age), ..*claim };
         answer.absences.iter().map(aged).collect()
     }
 
@@ -176,7 +182,7 @@ impl SessionTracker {
         (self.tick.min(self.timeout_min) / 8).clamp(Duration::from_millis(1), TOUCH_INTERVAL_MAX)
     }
 
-    /// For how long a member keeps its clients without a confirmation.
+    /// How long a member keeps its clients without a confirmation.
     ///
     /// ZooKeeper counts `syncLimit` from the leader's last ping, which is up to half a tick old
     /// when a fault begins. With distant members or long election timeouts, that must not cut an
@@ -194,7 +200,7 @@ impl SessionTracker {
     /// Begins a term. The caller holds the replica's lock, so no session opens or ends meanwhile.
     pub(super) fn start_term(&self, term: u64, machine: &Machine) {
         // This member continues from what the previous leader has told it.
-        let claims = self.known_absences();
+        let claims = self.last_seen_claims();
         let LastAnswer { received_at, answer } = self.last_answer.lock().clone();
 
         let now = Instant::now();
@@ -202,7 +208,7 @@ impl SessionTracker {
             term,
             sessions: HashMap::new(),
             service: ServiceRecord::decode(received_at, &answer.gaps_ago_ms),
-            absences: LastSeenTracker::new(self.own, self.election.voters(), now),
+            last_seen: LastSeenTracker::new(self.own, self.election.voters(), now),
             reported_until: BTreeMap::new(),
             reports_due: BTreeMap::new(),
             renewals: BTreeMap::new(),
@@ -213,16 +219,16 @@ impl SessionTracker {
         for session in machine.sessions() {
             clocks.insert(session, None);
         }
-        clocks.absences.record_claims(self.own, &claims, now, now);
+        clocks.last_seen.record_claims(self.own, &claims, now, now);
         *self.clocks.lock() = Some(clocks);
     }
 }
 
 impl SessionClocks {
-    /// A report can be delayed by any time. So each conclusion takes the end of that delay which
-    /// cannot end a session early.
+    /// Records a report. It may have been delayed for any length of time, so each conclusion
+    /// assumes whichever delay cannot expire a session early.
     fn record(&mut self, member: MemberId, report: &Touches, round_trip: Duration, now: Instant) {
-        let elected_at = self.absences.elected_at;
+        let elected_at = self.last_seen.elected_at;
         let dated_at = report
             .clock_ms
             .map(|clock_ms| elected_at + Duration::from_millis(clock_ms).min(now - elected_at));
@@ -244,12 +250,13 @@ impl SessionClocks {
             }
         }
 
-        self.absences.record_claims(member, &report.absences, taken_after, now);
-        // The next report waits for the answer, and the member hears its clients meanwhile.
-        self.absences.record_report(senders(member, report), now + round_trip);
+        self.last_seen.record_claims(member, &report.absences, taken_after, now);
+        // The next report waits for the answer, and the member keeps serving its clients meanwhile.
+        self.last_seen.record_report(senders(member, report), now + round_trip);
 
-        // Without a date, this leader has confirmed nothing yet, or the sender is an older build.
-        for (process, _) in self.absences.last_seen.range(senders(member, report)) {
+        // Without a timestamp, this leader has confirmed nothing yet, or the sender is an older
+        // build.
+        for (process, _) in self.last_seen.processes.range(senders(member, report)) {
             self.reported_until.insert(*process, dated_at.unwrap_or(now));
         }
     }
@@ -274,15 +281,15 @@ impl SessionClocks {
         expired
     }
 
-    /// Forgets old processes and gaps. They decide nothing any more, because no silence outlasts
+    /// Forgets old processes and gaps. They cannot affect any session, because no silence outlasts
     /// two timeouts of service.
     fn forget_outdated(&mut self, now: Instant, retry: Duration) {
         let longest = self.sessions.values().map(|session| session.timeout).max().unwrap_or_default();
         let gaps = &mut self.service.gaps;
         let is_recent = |at| expires_at(at, 2 * longest + retry, gaps) > now;
 
-        self.absences.last_seen.retain(|_, seen| is_recent(seen.at));
-        self.reported_until.retain(|process, _| self.absences.last_seen.contains_key(process));
+        self.last_seen.processes.retain(|_, seen| is_recent(seen.at));
+        self.reported_until.retain(|process, _| self.last_seen.processes.contains_key(process));
 
         let outdated = gaps.iter().take_while(|gap| !is_recent(gap.end)).count();
         gaps.drain(..outdated);
@@ -300,17 +307,17 @@ impl SessionClocks {
             return true;
         }
 
-        // A process that has stopped reporting may have heard its client until then.
-        self.end(session, self.absences.seen_at(session.process)) <= now
+        // A process that has stopped reporting may have heard from its client until then.
+        self.end(session, self.last_seen.seen_at(session.process)) <= now
     }
 
     /// The client's last sign of life, as reported or assumed.
     fn heard_at(&self, session: &SessionClock) -> Instant {
-        let elected_at = self.absences.elected_at;
+        let elected_at = self.last_seen.elected_at;
 
-        // Without a report, the client counts as heard until the election or its process's absence.
+        // Without a report, assume activity until the election, or until its process was last seen.
         let assumed = match session.connection {
-            ReportedConnection::Unknown => Some(self.absences.seen_at(session.process).min(elected_at)),
+            ReportedConnection::Unknown => Some(self.last_seen.seen_at(session.process).min(elected_at)),
             ReportedConnection::Open | ReportedConnection::Ended => None,
         };
         #[cfg(any(test, feature = "simulation"))]
@@ -327,8 +334,8 @@ impl SessionClocks {
     /// Starts the clock of a session. `heard_at` is `None` for one from an earlier term.
     fn insert(&mut self, session: &Session, heard_at: Option<Instant>) {
         let process = (session.connection.member, session.connection.boot);
-        let at = heard_at.unwrap_or(self.absences.elected_at);
-        let seen = self.absences.last_seen.entry(process).or_insert(Seen { at, connection: 0 });
+        let at = heard_at.unwrap_or(self.last_seen.elected_at);
+        let seen = self.last_seen.processes.entry(process).or_insert(Seen { at, connection: 0 });
         seen.at = seen.at.max(at);
         seen.connection = seen.connection.max(session.connection.number);
 
@@ -377,7 +384,7 @@ pub(crate) fn changed_session(applied: &Applied) -> Option<SessionId> {
     }
 }
 
-/// The processes that may have sent a report. Older builds name no `boot`.
+/// The processes that may have sent a report. Older builds send no `boot`.
 fn senders(member: MemberId, report: &Touches) -> RangeInclusive<Process> {
     (member, report.boot.unwrap_or(0))..=(member, report.boot.unwrap_or(u64::MAX))
 }

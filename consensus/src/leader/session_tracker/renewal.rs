@@ -1,16 +1,18 @@
-//! Renews the session of a reconnecting client, without any disk.
+//! Renews the session of a reconnecting client without waiting for a disk.
 //!
-//! A leader that serves has applied an entry of its own term, so it knows each expiry that is under
-//! way, and can promise to propose none. But the next leader may never learn of that promise. It
-//! computes the session's end from two things, and this leader knows a bound of each:
+//! A serving leader has applied an entry of its own term, so it knows every expiry in progress, and
+//! can promise not to propose one. But the next leader may never learn of that promise. It computes
+//! the session's expiry from two inputs, and this leader knows a bound on each:
 //!
-//! * The last sign of life. The session's old process names it, or else that process's absence.
-//! * The gaps. The last one begins where this leader's record of the service ends, or earlier, and
-//!   lasts until after the last heartbeat that a quorum has answered.
+//! * The client's last sign of life. The session's old process reports it. Otherwise, the time at
+//!   which that process was last seen stands in for it.
+//! * The gaps in the service. The last gap begins no later than where this leader's service record
+//!   ends, and lasts until after the last heartbeat that a quorum acknowledged.
 //!
-//! So this leader computes the earliest end that any later one can find, and promises no more than
-//! that. Its record then stands still until the promise is obsolete. The record also stands still
-//! while nothing is committed, so a stall of any length takes no time from the session.
+//! So this leader computes the earliest expiry that any later leader could arrive at, and promises
+//! no more than that. It then stops extending its service record until the promise is obsolete. The
+//! record also stops while nothing is committed, so a stall of any length costs the session no
+//! time.
 
 use proto::peer::Renewal;
 use proto::{SessionId, lease};
@@ -23,7 +25,8 @@ use crate::raft::convert::encode_millis;
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
 impl SessionClocks {
-    /// Renews a session, if that allows a response. No later leader was elected before `led_at`.
+    /// Renews a session, if the renewal is recent enough to answer the client. No later leader was
+    /// elected before `led_at`.
     pub(super) fn renew(
         &mut self,
         id: SessionId,
@@ -39,7 +42,7 @@ impl SessionClocks {
 
         #[cfg(any(test, feature = "simulation"))]
         let is_only_voter = is_only_voter || is_injected(Bug::RenewalIgnoresSuccessor);
-        // The only voter is succeeded by its own next run, which begins every timeout again.
+        // A sole voter is succeeded by its own next process, which restarts every timeout.
         let renewed_at = if is_only_voter {
             led_at
         } else {
@@ -63,7 +66,7 @@ impl SessionClocks {
         })
     }
 
-    /// Whether a renewal still rests on the gap that a later leader would find. Forgets the others.
+    /// Whether any renewal still depends on the gap that a later leader would find. Drops the rest.
     pub(in crate::leader) fn has_open_renewals(&mut self, now: Instant) -> bool {
         let mut renewals = std::mem::take(&mut self.renewals);
         renewals.retain(|id, renewed_at| {
@@ -91,9 +94,9 @@ impl SessionClocks {
         Some(expires_at(self.earliest_sign(session, now)?, session.timeout, &gaps))
     }
 
-    /// The earliest time that a later leader can take for the client's last sign of life.
+    /// The earliest time that a later leader can assume as the client's last sign of life.
     fn earliest_sign(&self, session: &SessionClock, now: Instant) -> Option<Instant> {
-        let present_until = self.absences.present_until(&(session.process..=session.process), now)?;
+        let present_until = self.last_seen.present_until(&(session.process..=session.process), now)?;
         Some(session.heard_after?.min(present_until))
     }
 }

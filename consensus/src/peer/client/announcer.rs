@@ -1,8 +1,8 @@
 //! Tells a follower how far the leader's log is durable, in place of the commit index.
 //!
-//! openraft sends a request without entries, a commit notice, whenever the commit index rises. A
-//! follower that has acknowledged an announced entry [commits it by
-//! itself](crate::election::early_commit), so its notice is left out.
+//! Whenever the commit index rises, openraft sends a *commit notice*: a request without entries.
+//! But a follower that has acknowledged an announced entry [commits it by
+//! itself](crate::election::early_commit), so its notice is omitted.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::runtime::watch_channel;
 
 type Append = AppendEntriesRequest<TypeConfig>;
 
-/// For how long a notice waits for the follower's acknowledgement, which usually follows that of
+/// How long a notice waits for the follower's acknowledgement, which usually follows that of
 /// the other follower closely. The clients of a follower with a slow disk wait this much longer.
 const NOTICE_DELAY: Duration = Duration::from_millis(1);
 
@@ -39,7 +39,7 @@ pub(super) struct Announcer {
     notified: Option<LogId>,
     announced: Option<LogId>,
     holds_notice: bool,
-    /// Ends when that notice must be sent. Each new timer would cost a system call.
+    /// Fires when the held notice must be sent. Reused, because a new timer costs a system call.
     notice_timer: Pin<Box<Sleep>>,
 }
 
@@ -92,6 +92,7 @@ impl Announcer {
             let Some(request) = request.or_else(|| self.empty_request().filter(|_| has_announced)) else {
                 continue;
             };
+
             self.notified = self.committed;
             self.holds_notice = false;
             return Some(request);
@@ -109,6 +110,7 @@ impl Announcer {
         if !(is_notice && is_covered) {
             return Some(request);
         }
+
         if !self.holds_notice && !self.progress.has_matched(self.committed) {
             self.holds_notice = true;
             self.notice_timer.as_mut().reset(Instant::now() + NOTICE_DELAY);
@@ -132,7 +134,7 @@ impl Announcer {
         let Some(vote) = self.vote.filter(|_| self.has_unannounced_entries()) else { return false };
         drop(self.durable.borrow_and_update());
 
-        // The disk of a machine that was replaced counts for no majority. If it is replaced later,
+        // The disk of a replaced machine does not count toward a majority. If it is replaced later,
         // this member's answer to the new log includes these entries.
         if self.fence.check().is_err() {
             return false;

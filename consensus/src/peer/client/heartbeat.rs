@@ -17,7 +17,7 @@ impl PeerClient {
         rpc: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let election = self.peers.election();
-        let history = self.peers.divergence_check();
+        let divergence_check = self.peers.divergence_check();
         let fence = self.peers.fence(self.target);
         let stream = self.peers.heartbeat_stream(self.target).ok_or_else(|| self.no_address())?;
 
@@ -27,7 +27,7 @@ impl PeerClient {
             number: sent.number,
             alone: election.leader_contact.reports_no_quorum(),
             spare: election.quorum(term).is_spare(self.target),
-            ..history.sign(message::encode_append(rpc, self.peers.cluster_id().claimed()))
+            ..divergence_check.sign(message::encode_append(rpc, self.peers.cluster_id().claimed()))
         };
 
         let limit = election.timeouts.sync_limit();
@@ -35,14 +35,15 @@ impl PeerClient {
             stream.close();
             Err(Status::deadline_exceeded(format!("no answer within {limit:?}")))
         });
-        let (response, health) = history
+
+        let (response, health) = divergence_check
             .check_append_reply(self.target, reply)
             .and_then(message::decode_heartbeat_reply)
             .map_err(|status| self.call_failed(&status))?;
 
         // A conflict counts too: the follower lacks entries, but it has accepted the term.
         if !matches!(response, Err(AppendError::HigherVote(_))) && fence.check().is_ok() {
-            history.differences.clear(self.target);
+            divergence_check.differences.clear(self.target);
             election.heartbeat_acks.record(self.target, term, sent, health);
         }
         Ok(self.result_for_raft(response))

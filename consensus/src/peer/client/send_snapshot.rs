@@ -1,4 +1,4 @@
-//! Cuts a snapshot into the messages of its stream.
+//! Splits a snapshot into the messages of its stream.
 
 use proto::MemberId;
 use proto::peer::{SnapshotHead, SnapshotPart, SnapshotTail, snapshot_part};

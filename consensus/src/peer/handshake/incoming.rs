@@ -1,8 +1,8 @@
-//! Accepts connections of peers, and closes those that do not turn out to be a member's.
+//! Accepts connections on the peer port, and closes those that turn out not to be from a member.
 //!
 //! A connection is *pending* until its first call has passed the checks of name and ensemble. A
-//! handshake is not enough, because the authority may have signed for applications too. Pending
-//! connections are limited in number and in time.
+//! handshake is not enough, because the CA may have signed certificates for applications too.
+//! Pending connections are limited in number and in time.
 
 use std::collections::VecDeque;
 use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
@@ -27,8 +27,8 @@ use crate::runtime::log_limiter::LogLimiter;
 pub(crate) struct IncomingPeer {
     stream: Box<dyn PeerStream>,
     caller: Caller,
-    /// Receives a value when the connection is admitted. Without one, the end of its sender closes
-    /// the connection.
+    /// Receives a value when the connection is admitted. If the sender is dropped instead, the
+    /// connection is closed.
     pending: Option<oneshot::Receiver<()>>,
 }
 
@@ -89,6 +89,7 @@ pub(crate) async fn accept_all(
             if peer.as_ref().is_err_and(has_left) {
                 return;
             }
+
             match peer.map_err(|error| error.to_string()) {
                 Ok(peer) => serve_until_admitted(peer, &accepted).await,
                 Err(reason) if rejection_log.allows(&(from, reason.clone())) => {
@@ -109,7 +110,8 @@ pub(crate) async fn accept_all(
     }
 }
 
-/// Passes the connection on. It is closed if this future ends, or is dropped, before the admission.
+/// Hands the connection to tonic. It is closed if this future ends or is dropped before the caller
+/// is admitted.
 async fn serve_until_admitted(peer: AcceptedPeer, accepted: &mpsc::Sender<io::Result<IncomingPeer>>) {
     let (mut admit, pending) = oneshot::channel();
     let admitted = Arc::new(Notify::new());

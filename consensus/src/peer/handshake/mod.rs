@@ -19,14 +19,15 @@ pub(super) use outgoing::Connector;
 
 /// The handshake on each new connection between members.
 pub trait PeerHandshake: fmt::Debug + Send + Sync {
-    /// Performs it on a connection to `host`, which is a name or an address without brackets.
+    /// Performs the handshake on a connection to `host`, which is a name or an address without
+    /// brackets.
     fn connect<'a>(
         &'a self,
         stream: TcpStream,
         host: &'a str,
     ) -> BoxFuture<'a, io::Result<Box<dyn PeerStream>>>;
 
-    /// Performs it on an accepted connection. The error says why the caller is rejected.
+    /// Performs the handshake on an accepted connection. The error says why the caller is rejected.
     fn accept(&self, stream: TcpStream) -> BoxFuture<'_, io::Result<AcceptedPeer>>;
 }
 
@@ -39,8 +40,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> PeerStream for T {}
 pub struct AcceptedPeer {
     /// The connection.
     pub stream: Box<dyn PeerStream>,
-    /// The names that the caller has proved. It may act only as a member with such a host. With
-    /// `None` it may act as any member.
+    /// The names in the caller's verified certificate. It may act only as a member with such a
+    /// host. With `None` it may act as any member.
     pub names: Option<Arc<dyn HostNames>>,
 }
 

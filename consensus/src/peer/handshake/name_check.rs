@@ -1,7 +1,7 @@
 //! Checks that a caller's certificate names the host of the member that it claims to be.
 //!
 //! ZooKeeper compares the certificate with the caller's own address instead. Every host with a
-//! certificate of the same authority passes that check.
+//! certificate from the same CA passes that check.
 
 use proto::MemberId;
 use tonic::service::Interceptor;
@@ -13,7 +13,8 @@ use crate::membership::addresses::PeerAddresses;
 use crate::peer::identity::caller_id;
 use crate::runtime::log_limiter::LogLimiter;
 
-/// An authority usually signs for clients and other services too, so its signature is not enough.
+/// Checks the names in a certificate. A valid signature is not enough, because the CA usually signs
+/// for clients and other services too.
 #[derive(Clone, Debug)]
 pub(crate) struct NameCheck {
     addresses: PeerAddresses,
@@ -44,6 +45,7 @@ impl NameCheck {
         let Some(Caller { names: Some(names), .. }) = request.extensions().get() else {
             return Ok(());
         };
+
         let peer = caller_id(request)?;
         let hosts = self.addresses.hosts(peer);
         let reason = match &hosts[..] {
@@ -51,12 +53,16 @@ impl NameCheck {
             [host, ..] => format!("the certificate names {names}, but member {peer} is {host}"),
             [] => format!("the certificate names {names}, but no server line has a member {peer}"),
         };
-        // A caller can make up any number of ids, which must not hide the lines about real members.
+
+        // A caller can make up any number of ids, which must not hide the log lines about real
+        // members.
         let log_limiter = if hosts.is_empty() { &self.unknown_log_limiter } else { &self.log_limiter };
         if log_limiter.allows(&peer) {
             warn!(%peer, reason, "rejected a call");
         }
-        // Not "permission denied", from which a new member concludes that the ensemble has begun.
+
+        // Not "permission denied", from which a new member concludes that the ensemble already
+        // exists.
         Err(Status::unauthenticated(reason))
     }
 }

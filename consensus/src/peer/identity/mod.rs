@@ -1,5 +1,6 @@
-//! Identifies caller and callee in the metadata of each call, and checks their ids, cluster,
-//! incarnations, processes and feature levels.
+//! Identifies the caller and the callee in the metadata of each call, and checks both.
+//!
+//! The checks cover member ids, cluster id, incarnations, processes and feature levels.
 
 use std::sync::Arc;
 
@@ -22,11 +23,11 @@ use crate::runtime::log_limiter::LogLimiter;
 /// A connection that adds the caller's identity to each call.
 pub(crate) type IdentifiedChannel = InterceptedService<PeerChannel, CallIdentity>;
 
-/// Version of the peer protocol in an ensemble at feature level 0. Builds from before feature
-/// levels reject callers with another one.
+/// Version of the peer protocol in an ensemble at feature level 0. Builds that predate feature
+/// levels reject callers with any other version.
 const FIRST_VERSION: u64 = 1;
 
-/// Version of the peer protocol at all later levels, so that older builds take no part.
+/// Version of the peer protocol at all later levels, so that older builds cannot take part.
 const LEVELS_VERSION: u64 = 2;
 
 const VERSION_KEY: &str = "corral-words";
@@ -159,7 +160,7 @@ impl IdentityCheck {
             "member {} belongs to ensemble {own}, and the caller, member {from}, to {caller_ensemble}",
             self.own.member
         ));
-        // A member that has followed ZooKeeper decides by this id whether it joins.
+        // A member that has followed ZooKeeper uses this id to decide whether to join.
         refusal.metadata_mut().insert(CLUSTER_KEY, own.get().into());
         Err(refusal)
     }
@@ -171,11 +172,12 @@ impl IdentityCheck {
         if cluster.is_some() {
             self.check_cluster_id(from, cluster)?;
         }
+
         self.own.processes.record_caller(from, cluster);
         self.check_feature_levels(from, request.metadata())?;
         self.own.processes.set_reachable();
 
-        // A new process is called back at once, by which it learns that its address leads to it.
+        // Ping a new process back at once, so that it learns that its address leads to it.
         if let Some(process) = read_number(request.metadata(), PROCESS_KEY).ok().and_then(ProcessId::new) {
             self.own.processes.admits(from, process);
         }
@@ -201,8 +203,8 @@ impl IdentityCheck {
         let to = read_number(metadata, TO_KEY)?;
         let member = self.own.member.get();
 
-        // Not "failed precondition": `touch` takes that status for an answer of a member that has
-        // just started or stopped leading, and counts the leader as reachable.
+        // Not "failed precondition": `touch` interprets that status as the answer of a member that
+        // has just started or stopped leading, and counts the leader as reachable.
         if to != member {
             return Err(Status::not_found(format!(
                 "this is member {member}, not member {to}: check the `myid` of that host, and the peer addresses"
@@ -217,12 +219,11 @@ impl IdentityCheck {
     }
 
     /// Rejects callers whose build does not support this ensemble's feature level. The status
-    /// matters: a member with an empty disk takes it for a sign that the ensemble exists, and does
-    /// not found another one.
+    /// code matters: a member with an empty disk reads it as a sign that the ensemble exists, and
+    /// does not bootstrap another one.
     fn check_feature_levels(&self, from: MemberId, metadata: &MetadataMap) -> Result<(), Status> {
-        let member = from;
-        self.own.feature_levels.record(member, levels_of(metadata)?).map_err(|reason| {
-            if self.log_limiter.allows(&member) {
+        self.own.feature_levels.record(from, levels_of(metadata)?).map_err(|reason| {
+            if self.log_limiter.allows(&from) {
                 warn!(peer = from.get(), reason, "rejected a call");
             }
             Status::permission_denied(reason)
@@ -230,12 +231,11 @@ impl IdentityCheck {
     }
 
     /// Rejects the call if either side knows a higher incarnation of the other.
-    fn check_incarnations(&self, from: MemberId, metadata: &MetadataMap) -> Result<(), Status> {
+    fn check_incarnations(&self, caller: MemberId, metadata: &MetadataMap) -> Result<(), Status> {
         let MemberIdentity { member, incarnations, .. } = &*self.own;
-        let caller = from;
         let incarnation = read_incarnation(metadata, FROM_INCARNATION_KEY)?;
 
-        // This member may have missed the claim, as an observer that was down.
+        // This member may have missed the claim, for example as an observer that was down.
         incarnations.raise(caller, incarnation);
         if incarnation < incarnations.of(caller) {
             return Err(Status::permission_denied(format!(
@@ -252,8 +252,7 @@ impl IdentityCheck {
     }
 
     /// Rejects a caller that is not the process at its member's address.
-    fn check_process(&self, from: MemberId, metadata: &MetadataMap) -> Result<(), Status> {
-        let caller = from;
+    fn check_process(&self, caller: MemberId, metadata: &MetadataMap) -> Result<(), Status> {
         let process = read_number(metadata, PROCESS_KEY).ok().and_then(ProcessId::new);
         if process.is_none_or(|process| self.own.processes.admits(caller, process)) {
             return Ok(());
@@ -261,7 +260,7 @@ impl IdentityCheck {
 
         if self.log_limiter.allows(&caller) {
             warn!(
-                peer = from.get(),
+                peer = caller.get(),
                 "two processes claim to be this peer; rejecting the one that is not at its address"
             );
         }
@@ -314,6 +313,7 @@ fn levels_of(metadata: &MetadataMap) -> Result<ReportedLevels, Status> {
     let Some(levels) = metadata.get(LEVELS_KEY) else { return Ok(ReportedLevels::default()) };
     let invalid = || Status::failed_precondition(format!("invalid metadata {LEVELS_KEY}"));
     let levels = levels.to_str().map_err(|_| invalid())?;
+
     // Later builds may add numbers.
     let mut numbers = levels.split(',').map(str::parse::<u32>);
     let mut next = || numbers.next().and_then(Result::ok).ok_or_else(invalid);

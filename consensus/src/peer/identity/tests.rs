@@ -55,10 +55,12 @@ fn other_protocol_version_is_rejected() {
 #[test]
 fn caller_from_another_cluster_is_rejected() {
     let between = |from, at| check_at(&member(2, at)).call(call(&member(1, from), 2)).err();
+
     assert!(between(7, 7).is_none());
     // The callee is new, or both are bootstrapping an ensemble.
     assert!(between(7, 0).is_none());
     assert!(between(0, 0).is_none());
+
     let rejected = between(8, 7).unwrap();
     assert_eq!(rejected.code(), Code::PermissionDenied);
     assert_eq!(
@@ -72,6 +74,7 @@ fn caller_from_another_cluster_is_rejected() {
 #[test]
 fn cluster_id_in_the_log_identifies_a_caller() {
     use openraft::entry::RaftEntry;
+
     let cluster = ClusterId::new(7).unwrap();
     let batch = crate::entry::encode_batch(
         1,
@@ -80,6 +83,7 @@ fn cluster_id_in_the_log_identifies_a_caller() {
     );
     let payload = openraft::EntryPayload::Normal(crate::raft::types::Batch(batch));
     let entry = RaftEntry::new(crate::raft::types::LogId::new_term_index(1, 1), payload);
+
     let new = member(1, 0);
     new.cluster_id.search([&entry]);
     assert_eq!(rejection(call(&new, 2), &member(2, 7)), None);
@@ -92,6 +96,7 @@ fn recovering_member_may_query_without_a_cluster_id() {
         let request = check.call(call(&member(1, cluster), to));
         request.and_then(|request| check.0.admit_ensemble(&request)).err().map(|status| status.code())
     };
+
     assert_eq!(query(0, 2), None);
     assert_eq!(query(7, 2), None);
     assert_eq!(query(8, 2), Some(Code::PermissionDenied));
@@ -107,7 +112,9 @@ fn build_from_before_feature_levels_is_admitted_at_level_0_only() {
         let feature_levels = FeatureLevels::new(crate::FeatureLevelConfig::default(), machine);
         rejection(request, &MemberIdentity { feature_levels, ..member(2, 7) })
     };
+
     assert_eq!(rejection_at(&machine), None);
+
     let raise = machine::Action::RaiseFeatureLevel { to: FeatureLevel::FIRST.next().unwrap() };
     machine.apply(&machine::Command { time: 0, flags: machine::EntryFlags::default(), action: raise });
     assert_eq!(rejection_at(&machine), Some(Code::PermissionDenied));
