@@ -25,6 +25,7 @@ fn main() {
 fn read_request(bencher: Bencher, op: OpCode) {
     let sent = encoded_request(op);
     let mut received = BytesMut::with_capacity(8_192);
+
     bencher.counter(BytesCount::of_slice(&sent)).bench_local(|| {
         received.extend_from_slice(&sent);
         let frame = frame::take(&mut received, FRAME_MAX)
@@ -81,6 +82,7 @@ fn measure_writing(bencher: Bencher, write: impl Fn(&mut BytesMut)) {
 fn encoded_request(op: OpCode) -> BytesMut {
     let mut out = BytesMut::new();
     example_request(op).put(&mut out, 7);
+
     let (_, number, body) = request::read_header(out.clone().freeze().slice(4..)).expect("a header");
     let request = request::read_body(number, body).expect("a request");
     assert!(

@@ -1,4 +1,4 @@
-//! Defines a type for each kind of number, so that two kinds cannot be confused.
+//! Defines a newtype for each kind of id and counter, so that they cannot be mixed up.
 
 use std::fmt;
 use std::num::{NonZeroU64, ParseIntError};
@@ -58,14 +58,15 @@ impl SessionId {
 
     /// Creates the id of a session that a client of `member` opened in the transaction `zxid`.
     ///
-    /// The zxid makes it unique within one history. The top byte is the member, from 1 to 127,
-    /// which keeps the id positive and shows an operator where the session began.
+    /// The zxid makes it unique within one ensemble's log. The top byte is the member, from 1 to
+    /// 127, which keeps the id positive and shows an operator where the session began.
     pub fn opened(member: MemberId, zxid: Zxid) -> Self {
         Self::opened_at(member, zxid, 0)
     }
 
-    /// Like [`Self::opened`], with the log's time in milliseconds, which an empty or restored disk
-    /// does not take back. Both grow, so their sum does. The time fits until the year 2109.
+    /// Like [`Self::opened`], but adds the log's time in milliseconds, which does not go back after
+    /// a start with an empty or restored disk. Time and zxid both grow, so their sum does too. The
+    /// time fits until the year 2109.
     pub fn opened_at(member: MemberId, zxid: Zxid, time: i64) -> Self {
         let top = (member.get().max(1) - 1) % 127 + 1;
         let number = (time.cast_unsigned() << 14).wrapping_add(zxid.get());

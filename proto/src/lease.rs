@@ -1,8 +1,8 @@
 //! Divides the session timeout between a client, its member and the leader.
 //!
-//! A *renewal* is a time from which no leader ends the session within its timeout. A client trusts
-//! each packet for two thirds of the timeout, even if no other follows. So its member may send
-//! only in the first third after a renewal:
+//! A *renewal* is a moment after which no leader will end the session for one whole timeout. A
+//! client trusts each packet for two thirds of the timeout, even if no other follows. So its member
+//! may send only in the first third after a renewal:
 //!
 //! ```text
 //! renewal        ANSWERS      CLOSES                             timeout
@@ -30,10 +30,10 @@ impl Fraction {
 
 const WHOLE: u32 = 6;
 
-/// The silence of its own after which a client library pings.
+/// How long a client library stays idle before it pings.
 pub const CLIENT_PINGS: Fraction = Fraction { sixths: 2 };
 
-/// The silence of its member after which a client library gives up its connection and its locks.
+/// How long a client library waits for any packet before it gives up its connection and locks.
 pub const CLIENT_TRUSTS: Fraction = Fraction { sixths: 4 };
 
 /// The age of a renewal up to which a member sends connect responses, replies and events.
@@ -45,10 +45,10 @@ pub const HOLDS: Fraction = Fraction { sixths: 1 };
 /// The age of a renewal at which the member closes the connection.
 pub const CLOSES: Fraction = Fraction { sixths: ANSWERS.sixths + HOLDS.sixths };
 
-/// The silence by which a client has missed a ping, and its member tells each new leader so.
+/// The silence after which a client has missed a ping. Its member reports that to each new leader.
 pub const PING_MISSED: Fraction = Fraction { sixths: CLIENT_PINGS.sixths + 1 };
 
-/// The longest silence of a busy member while a ping waits. kazoo gives up when its next ping is
+/// How long a busy member may stay silent while a ping waits. kazoo gives up when its next ping is
 /// due.
 pub const PING_ANSWERED: Fraction = Fraction { sixths: CLIENT_PINGS.sixths - 1 };
 

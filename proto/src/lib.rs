@@ -16,8 +16,8 @@
 //! # One request
 //!
 //! 1. [`jute::frame::take`] splits a frame off the received bytes.
-//! 2. [`jute::request::read_header`] and [`jute::request::read_body`] make a [`Request`] of it. Its
-//!    text and data share the buffer of the frame.
+//! 2. [`jute::request::read_header`] and [`jute::request::read_body`] turn it into a [`Request`].
+//!    Its text and data share the buffer of the frame.
 //! 3. The body of a write stays unparsed, so the log carries the client's own bytes. Each member
 //!    parses it with [`jute::request::read_write`].
 //! 4. The result is a [`Reply`] or a [`Code`], and [`jute::reply::write_reply`] encodes it.

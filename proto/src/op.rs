@@ -74,7 +74,7 @@ impl Op {
     pub fn raise_all_counters(requests: &[Self]) -> Self {
         Self::new(OpCode::RaiseCounters, |body| {
             body.count(requests.len());
-            requests.iter().for_each(|it| body.extend_from_slice(&it.body[size_of::<i32>()..]));
+            requests.iter().for_each(|request| body.extend_from_slice(&request.body[size_of::<i32>()..]));
         })
     }
 
@@ -118,6 +118,7 @@ impl Op {
             (Lifetime::Ttl(_), false) => (OpCode::CreateTtl, flags::TTL),
             (Lifetime::Ttl(_), true) => (OpCode::CreateTtl, flags::TTL_SEQUENTIAL),
         };
+
         Self::new(opcode, |out| {
             out.text(path);
             out.buffer(data);

@@ -81,12 +81,11 @@ fn is_valid(path: &str) -> bool {
         return true;
     }
     let Some(rest) = path.strip_prefix('/') else { return false };
+
     let is_plain = rest.bytes().fold(true, |so_far, byte| so_far & matches!(byte, b' '..=b'~'));
-    (is_plain || !rest.chars().any(is_forbidden))
-        && rest
-            .as_bytes()
-            .split(|byte| *byte == b'/')
-            .all(|component| !matches!(component, b"" | b"." | b".."))
+    let has_valid_characters = is_plain || !rest.chars().any(is_forbidden);
+    let mut components = rest.as_bytes().split(|byte| *byte == b'/');
+    has_valid_characters && components.all(|component| !matches!(component, b"" | b"." | b".."))
 }
 
 /// Whether no path may contain this character. That includes everything above U+FFFF, which Java

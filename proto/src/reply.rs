@@ -82,8 +82,8 @@ impl Reply {
         }
     }
 
-    /// Estimates the bytes that the reply takes in memory and in its encoding. The estimate is
-    /// rather too high, because it limits memory.
+    /// Estimates the bytes that the reply takes in memory and in its encoding. The estimate errs on
+    /// the high side, because it is used to limit memory.
     pub fn estimated_bytes(&self) -> usize {
         REPLY_BYTES
             + match self {

@@ -126,6 +126,7 @@ fn peer_address(text: &str) -> Result<(PeerAddress, Option<bool>), String> {
     let (Some(peer), Some(election)) = (fields.next(), fields.next()) else {
         return Err(format!("`{text}` is not of the form host:port:port"));
     };
+
     let role = match fields.next().map(str::to_ascii_lowercase).as_deref() {
         None => None,
         Some("participant") => Some(false),
@@ -135,6 +136,7 @@ fn peer_address(text: &str) -> Result<(PeerAddress, Option<bool>), String> {
     if fields.next().is_some() {
         return Err(format!("`{text}` has too many fields; put an IPv6 address in brackets"));
     }
+
     let address = PeerAddress { host, peer_port: port(peer)?, election_port: port(election)? };
     if address.peer_port == address.election_port {
         return Err(format!(

@@ -14,6 +14,7 @@ fn generated_code_matches_the_proto_files() -> Result<(), Box<dyn Error>> {
     let committed = root.join("generated");
     let scratch = tempfile::tempdir()?;
     let output = if env::var_os("UPDATE_GOLDENFILES").is_some() { &committed } else { scratch.path() };
+
     tonic_prost_build::configure()
         // Payloads share the received buffer instead of copying it.
         .bytes(".")
@@ -22,6 +23,7 @@ fn generated_code_matches_the_proto_files() -> Result<(), Box<dyn Error>> {
         .build_transport(false)
         .out_dir(output)
         .compile_fds(protox::compile(PACKAGES.map(|package| format!("{package}.proto")), [root])?)?;
+
     for package in PACKAGES {
         let name = format!("corral.{package}.rs");
         let is_current = fs::read(committed.join(&name))? == fs::read(output.join(&name))?;

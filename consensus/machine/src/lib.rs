@@ -344,10 +344,10 @@ impl Machine {
     /// [`RestoreError`] if the records are not one complete state, or are out of order.
     pub fn restore_sorted(
         znodes: usize,
-        portions: impl IntoIterator<Item = Vec<Record>>,
+        batches: impl IntoIterator<Item = Vec<Record>>,
     ) -> Result<Self, RestoreError> {
         let (globals, tree, sessions, history, watches, pending_reconfig) =
-            records::restore(portions, znodes)?;
+            records::restore(batches, znodes)?;
         Ok(Self { globals, tree, sessions, history, watches, pending_reconfig, taken_globals: Some(globals) })
     }
 }

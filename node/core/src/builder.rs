@@ -1,7 +1,7 @@
-//! Builds the state that all connections share, and joins it with consensus.
+//! Builds the state that all connections share, and connects it to consensus.
 //!
 //! `consensus` needs the apply listener when it starts, and the connections need `consensus`. So
-//! the listener's parts are built first.
+//! the parts of the apply listener are built first.
 use std::sync::Arc;
 
 use consensus::{Consensus, LogLimiter, watch_channel};
@@ -52,7 +52,7 @@ impl ServerBuilder {
         Self::with_budget(config, budget)
     }
 
-    /// Does the same with this memory for the buffers of connections.
+    /// Like [`Self::new`], with the given budget for the buffers of connections.
     pub(crate) fn with_budget(config: Config, budget: ClientBudget) -> Self {
         let metrics = Arc::new(Metrics::default());
         let recorder = Arc::new(Recorder::new(config.recorder_bytes, consensus::wall()));
@@ -75,7 +75,7 @@ impl ServerBuilder {
         }
     }
 
-    /// Returns the listener that `consensus` calls after each apply.
+    /// Returns the apply listener that `consensus` calls after each apply.
     pub fn apply_listener(&self) -> Arc<dyn consensus::ApplyListener> {
         Arc::new(ApplyListener {
             watches: self.watches.clone(),
@@ -98,6 +98,7 @@ impl ServerBuilder {
     /// the member.
     pub fn build(self, consensus: Consensus) -> (Arc<ServerContext>, BoxFuture<'static, ()>) {
         let Self { config, metrics, registry, .. } = self;
+
         let (serving_sender, serving) = watch_channel::channel(Serving::No);
         let monitor = ServingMonitor {
             registry: registry.clone(),
@@ -108,9 +109,11 @@ impl ServerBuilder {
             let consensus = consensus.clone();
             move || consensus.unfinished_work().raft_thread
         });
+
         let leadership = Arc::new(LeadershipMetrics::default());
         let measuring_leadership = leadership.clone().run(consensus.status(), metrics.clone());
         consensus.read(|machine| self.watches.set_last_zxid(machine.last_zxid()));
+
         let shutdown = CancellationToken::new();
         let context = Arc::new(ServerContext {
             started: tokio::time::Instant::now(),
@@ -139,6 +142,7 @@ impl ServerBuilder {
             first_level_wait: std::sync::OnceLock::new(),
             shutdown: shutdown.clone(),
         });
+
         let shared = context.clone();
         let background_tasks = async move {
             tokio::select! {

@@ -39,7 +39,7 @@ pub struct ServerContext {
     pub watches: Arc<WatchManager>,
     /// The pace at which all connections together replicate their watches.
     pub(crate) watch_pace: parking_lot::Mutex<UpdatePace>,
-    /// The progress of listeners without events.
+    /// The progress of watchers that have no events.
     pub(crate) idle_watchers: IdleWatchers,
     /// The connections of this member, and the sessions attached to them.
     pub registry: Arc<Registry>,
@@ -100,10 +100,10 @@ impl ServerContext {
         is_reached()
     }
 
-    /// Hands the lead to a successor, and records why.
+    /// Transfers leadership to a successor, and records why.
     ///
     /// # Errors
-    /// Why the member keeps the lead.
+    /// Why the member remains the leader.
     pub async fn hand_over(
         &self,
         successor: proto::MemberId,

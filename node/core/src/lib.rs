@@ -1,7 +1,7 @@
 //! Serves the clients of one member: connections, sessions and watches.
 //!
-//! This crate is the path of every request, and it knows no tool for operators. It reports what it
-//! does to [`node_telemetry`], where those tools read it.
+//! This crate is the path of every request, and depends on no tool for operators. It reports what
+//! it does to [`node_telemetry`], where those tools read it.
 //!
 //! # One write
 //!

@@ -29,7 +29,7 @@ pub enum Serving {
 }
 
 /// Returns whether a member with this status may enter read-only mode if the status lasts. With a
-/// new disk or another history it may not: its tree is not an old state of the ensemble.
+/// new disk or a diverged log it may not: its tree is not an old state of the ensemble.
 fn may_serve_reads(status: &Status) -> bool {
     let has_had_data = status.cluster_id.is_some() && status.vote_recovered;
     has_had_data
@@ -266,6 +266,7 @@ mod tests {
         let [read_write_client, read_only_client, reader] = [(); 3].map(|()| Arc::new(Mailbox::default()));
         let _read_write_slot = fixture.registry.add_connection(read_write_client.clone(), false);
         let _read_only_slot = fixture.registry.add_connection(read_only_client.clone(), true);
+
         fixture.status.send_replace(status(false));
         fixture.expect_after(READ_ONLY_MODE_DELAY - MARGIN, Serving::No).await;
         assert_eq!(close_reason(&read_only_client), None);
@@ -274,12 +275,14 @@ mod tests {
             (close_reason(&read_only_client), close_reason(&read_write_client)),
             (Some(CloseReason::EnteringReadOnlyMode), None)
         );
+
         let slot = fixture.registry.add_connection(reader.clone(), true);
         let entered = fixture.registry.open_read_only(slot.id(), SessionId::NONE, &[], 4_000);
         assert!(matches!(entered, ReadOnlyConnect::Opened(_)), "{entered:?}");
 
         fixture.expect_after(READ_ONLY_MODE_DELAY, Serving::ReadOnly).await;
         assert_eq!((close_reason(&read_write_client), close_reason(&reader)), (None, None));
+
         // A leader is known, but entries acknowledged before the restart are not applied yet.
         fixture.status.send_replace(Status { recovered: false, ..status(true) });
         fixture.expect_after(MARGIN, Serving::No).await;

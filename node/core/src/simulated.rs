@@ -22,7 +22,7 @@ use crate::watch::{WatchManager, Watcher};
 pub struct SimulatedServerBuilder(ServerBuilder);
 
 impl SimulatedServerBuilder {
-    /// Prepares a member that takes a step for each missed event.
+    /// Prepares a member that replays only one missed event in each step.
     pub fn new(config: Config) -> Self {
         let mut budget = ClientBudget::new(config.consensus.state_bytes_max);
         budget.replay_step_bytes = 1;
@@ -35,12 +35,12 @@ impl SimulatedServerBuilder {
         Self(ServerBuilder::with_budget(config, ClientBudget::with_pool_bytes(6 << 10)))
     }
 
-    /// Prepares a member whose pools have this size, so that a small crowd exhausts them.
+    /// Prepares a member whose pools have this size, so that a few clients exhaust them.
     pub fn with_pool_bytes(config: Config, bytes: usize) -> Self {
         Self(ServerBuilder::with_budget(config, ClientBudget::with_pool_bytes(bytes)))
     }
 
-    /// Returns the listener that `consensus` calls after each apply.
+    /// Returns the apply listener that `consensus` calls after each apply.
     pub fn apply_listener(&self) -> Arc<dyn ApplyListener> {
         self.0.apply_listener()
     }

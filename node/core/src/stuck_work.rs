@@ -1,7 +1,7 @@
-//! Names what hangs on this member, by the age of its unfinished work.
+//! Reports which work on this member is stuck, by the age of the oldest unfinished operation.
 //!
-//! The log, `corral status` and the metrics show the same list. It is made on the threads of the
-//! clients, so it is also right while Raft is blocked.
+//! The log, `corral status` and the metrics show the same list. It is computed on the threads that
+//! serve clients, so it stays accurate while Raft is blocked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use node_telemetry::metrics::{Sample, Value};
 /// How often the list is checked for the log.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A kind of work that can hang, in the order in which one causes the other.
+/// A kind of work that can hang, ordered from cause to effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum WorkKind {
     /// An fsync of the log.
@@ -28,7 +28,7 @@ pub enum WorkKind {
     StateWrite,
     /// A step on the threads of Raft.
     RaftThread,
-    /// A call to a member whose own calls arrive.
+    /// A request to a member that can reach this one, but not the other way round.
     OneWayLink(MemberId),
     /// A write to the audit log.
     AuditWrite,
@@ -83,7 +83,9 @@ fn unfinished(context: &ServerContext) -> Vec<(WorkKind, Duration)> {
         (WorkKind::LogOutput, log_output::blocked_for()),
         (WorkKind::ClientWrite, work.client_write),
     ]);
-    ages.extend(context.ticket_checker.as_ref().map(|it| (WorkKind::TicketCheck, it.failing_for())));
+    ages.extend(
+        context.ticket_checker.as_ref().map(|checker| (WorkKind::TicketCheck, checker.failing_for())),
+    );
     ages.sort_unstable();
     ages
 }
@@ -100,6 +102,7 @@ pub fn samples(context: &ServerContext) -> Vec<Sample> {
         let oldest = ages.entry(kind.key()).or_default();
         *oldest = i64::try_from(age.as_millis()).unwrap_or(i64::MAX).max(*oldest);
     }
+
     vec![
         Sample {
             name: "corral_unfinished_work_ms",
@@ -121,6 +124,7 @@ pub async fn log_changes(context: Arc<ServerContext>) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let overdue = overdue(&context);
+
         reported.retain(|kind: &WorkKind| {
             let is_overdue = overdue.iter().any(|(other, _)| other == kind);
             if !is_overdue {
@@ -128,6 +132,7 @@ pub async fn log_changes(context: Arc<ServerContext>) {
             }
             is_overdue
         });
+
         for (kind, age) in overdue {
             if limiter.allows(&kind.key()) {
                 reported.insert(kind);

@@ -1,7 +1,7 @@
 //! Encodes large replies as chunks that share their values and lists with the tree.
 //!
-//! A thousand clients may read one value together, and a reply in Keeper's dialect can have a
-//! gigabyte of data. Copies of them would not fit into the memory.
+//! A thousand clients may read one value at once, and a reply in Keeper's dialect can have a
+//! gigabyte of data. Copies of them would not fit in memory.
 
 use std::collections::VecDeque;
 
@@ -74,7 +74,8 @@ impl ChunkWriter {
             }
             Reply::Listing(listing) => self.listing(listing),
             Reply::KeeperMultiRead(results) => {
-                // Unlike in ZooKeeper's, a failed part keeps its opcode, and has no record.
+                // Unlike in ZooKeeper's multiRead, a failed part keeps its opcode, and has no
+                // record.
                 for (op, result) in results {
                     let error = result.as_ref().map_or_else(|code| code.to_wire(), |_| 0);
                     multi::header(&mut self.open, op.to_wire(), false, error);

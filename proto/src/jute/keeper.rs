@@ -1,4 +1,4 @@
-//! Decodes requests in Keeper's dialect (`docs/protocol.md`, "Keeper's extensions").
+//! Decodes requests in ClickHouse Keeper's dialect (`docs/protocol.md`, "Keeper's extensions").
 
 use bytes::Bytes;
 
@@ -8,8 +8,8 @@ use super::request::{self, read_create};
 use crate::request::{Details, Dialect, KeeperWrite, List, Read, Request, Write};
 use crate::{OpCode, Version};
 
-/// The paths at which a client asks for the extensions. They are in no tree, because a backup would
-/// carry them to a server without these operations.
+/// The paths at which a client asks for the extensions. They are not stored in the tree, because a
+/// backup would carry them to a server without these operations.
 const FEATURE_FLAGS: &str = "/keeper/feature_flags";
 const MAX_REQUEST_SIZE: &str = "/keeper/max_request_size";
 
@@ -29,6 +29,7 @@ impl Dialect {
         let Self::Keeper { has_writes, request_bytes_max } = self else {
             return request::read_body(op, body);
         };
+
         Ok(match OpCode::from_any_dialect(op) {
             Some(OpCode::Multi) if has_writes => Request::Write(OpCode::KeeperMulti, body),
             Some(op @ (CheckNotExists | CreateIfNotExists | RemoveRecursive | CheckStat)) if has_writes => {
@@ -70,7 +71,7 @@ fn read_list(op: OpCode, r: &mut Reader) -> Result<Read, Malformed> {
 }
 
 /// Reads one operation of a multiRead. A watch is malformed, because MULTI_WATCHES is not announced
-/// and its client would wait for ever.
+/// and its client would wait forever.
 fn read_part(kind: i32, r: &mut Reader) -> Result<Read, Malformed> {
     let read = match OpCode::from_any_dialect(kind).ok_or(Malformed)? {
         OpCode::Exists => Read::Exists { path: r.text()?, watch: r.boolean()? },
@@ -80,6 +81,7 @@ fn read_part(kind: i32, r: &mut Reader) -> Result<Read, Malformed> {
         op @ (OpCode::FilteredList | OpCode::ListWithDetails) => read_list(op, r)?,
         _ => return Err(Malformed),
     };
+
     match read {
         Read::Exists { watch: true, .. }
         | Read::GetData { watch: true, .. }

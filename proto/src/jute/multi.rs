@@ -29,7 +29,7 @@ pub(super) fn read_writes(reader: &mut Reader) -> Result<Vec<Write>, Malformed> 
     read(reader, read_write)
 }
 
-/// Reads one of them.
+/// Reads one operation of a multi.
 pub(super) fn read_write(kind: i32, reader: &mut Reader) -> Result<Write, Malformed> {
     let op = OpCode::from_wire(kind).ok_or(Malformed)?;
     let write = match op {

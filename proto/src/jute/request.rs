@@ -30,6 +30,7 @@ pub fn read_body(op: i32, body: Bytes) -> Result<Request, Malformed> {
         return Ok(Request::Internal);
     }
     let Some(code) = OpCode::from_wire(op) else { return Ok(Request::Unsupported(op)) };
+
     let mut reader = Reader::new(body);
     let r = &mut reader;
     Ok(match code {

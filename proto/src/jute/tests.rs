@@ -100,6 +100,7 @@ fn requests() -> Vec<(OpCode, Vec<u8>, Request)> {
         Read::GetChildren { path: Text::from_static("/b"), watch: false },
     ];
     let find = |kind, remove| Request::FindWatches { path: Text::from_static("/a"), kind, remove };
+
     vec![
         (OpCode::Exists, watched.clone(), Request::Read(Read::Exists { path: a.clone(), watch })),
         (OpCode::GetData, watched.clone(), Request::Read(Read::GetData { path: a.clone(), watch })),
@@ -192,6 +193,7 @@ fn writes() -> Vec<(OpCode, Vec<u8>, Write)> {
         Write::Check { path: a.clone(), version },
     ];
     let ttl_bytes = concat([text("/a"), text("xy"), open_acl(), int(5), long(60_000)]);
+
     vec![
         (OpCode::Create, create_bytes.clone(), Write::Create(create)),
         (OpCode::Create, concat([text("/a"), null(), null(), int(3)]), Write::Create(bare)),
@@ -278,6 +280,7 @@ fn truncated_bodies_are_malformed_and_trailing_bytes_are_ignored() {
         let longer = [&bytes[..], b"trailing"].concat();
         assert_eq!(read_body(op.to_wire(), longer.into()), Ok(expected), "{op:?} with trailing bytes");
     }
+
     for (op, bytes, expected) in writes() {
         let bytes = Bytes::from(bytes);
         for length in 0..bytes.len() {
@@ -315,17 +318,21 @@ fn rejects_malformed_requests() {
     fn write(op: OpCode, body: Vec<u8>) {
         assert_eq!(read_write(op, body.into()), Err(Malformed));
     }
+
     // A null path.
     request(OpCode::GetData, concat([null(), byte(0)]));
     write(OpCode::Delete, concat([null(), int(-1)]));
     write(OpCode::Create, concat([null(), null(), open_acl(), int(0)]));
+
     // A null ACL in a multi.
     let create = concat([text("/a"), null(), null(), int(0)]);
     write(OpCode::Multi, concat([multi_header(1, 0, -1), create, multi_header(-1, 1, -1)]));
+
     // A length that is negative, or more than the frame holds.
     request(OpCode::Sync, concat([int(-2), byte(0)]));
     request(OpCode::Sync, concat([int(i32::MAX), byte(0)]));
     request(OpCode::Sync, concat([int(i32::MIN), byte(0)]));
+
     // A null list where a list is required, or a count that is more than the frame holds.
     request(OpCode::SetWatches, concat([long(0), null(), int(0), int(0)]));
     request(OpCode::SetWatches, concat([long(0), int(0), null(), int(0)]));
@@ -334,10 +341,12 @@ fn rejects_malformed_requests() {
     request(OpCode::SetWatches2, concat([long(0), int(0), int(0), int(0), int(0), null()]));
     request(OpCode::SetWatches, concat([long(0), int(i32::MAX), int(0), int(0)]));
     write(OpCode::SetAcl, concat([text("/a"), int(i32::MAX), int(0)]));
+
     // Unknown modes and kinds.
     request(OpCode::AddWatch, concat([text("/a"), int(2)]));
     request(OpCode::CheckWatches, concat([text("/a"), int(0)]));
     request(OpCode::RemoveWatches, concat([text("/a"), int(6)]));
+
     // Operations that are not valid in a multi or multiRead.
     let read = concat([text("/a"), byte(0)]);
     write(OpCode::Multi, concat([multi_header(4, 0, -1), read.clone(), multi_header(-1, 1, -1)]));
@@ -350,11 +359,13 @@ fn rejects_malformed_requests() {
     let delete = concat([text("/a"), int(-1)]);
     request(OpCode::MultiRead, concat([multi_header(2, 0, -1), delete, multi_header(-1, 1, -1)]));
     request(OpCode::MultiRead, concat([multi_header(12, 0, -1), read, multi_header(-1, 1, -1)]));
+
     // Unknown flags, and TTL flags without a time to live, in a multi.
     for (kind, flags) in [(1, 7), (15, -1), (1, 5), (15, 6), (19, 5)] {
         let create = concat([text("/a"), null(), open_acl(), int(flags)]);
         write(OpCode::Multi, concat([multi_header(kind, 0, -1), create, multi_header(-1, 1, -1)]));
     }
+
     // Requests that are not writes.
     write(OpCode::GetData, concat([text("/a"), byte(0)]));
     write(OpCode::Ping, Vec::new());
@@ -369,6 +380,7 @@ fn accepts_nulls_that_zookeeper_accepts() {
         panic!("invalid flags must decide the error code, not the null path");
     };
     assert_eq!((&*create.path, create.mode(true)), ("", Err(Code::BadArguments)));
+
     let read = |op: OpCode, body: Vec<u8>| read_body(op.to_wire(), body.into());
     let path = Text::new();
     assert_eq!(
@@ -379,6 +391,7 @@ fn accepts_nulls_that_zookeeper_accepts() {
         read(OpCode::RemoveWatches, concat([null(), int(3)])),
         Ok(Request::FindWatches { path, kind: WatcherType::Any, remove: true })
     );
+
     // A null scheme or null credentials authenticate no one.
     for body in [concat([int(0), null(), text("ann:a")]), concat([int(0), text("digest"), null()])] {
         let read = read(OpCode::Auth, body.clone());
@@ -391,12 +404,14 @@ fn decodes_text_and_counts_as_java_does() {
     let read = |bytes: Vec<u8>| Reader::new(bytes.into()).text().map(|text| text.to_string());
     assert_eq!(read(text("/å")), Ok("/å".to_owned()));
     assert_eq!(read(vec![0, 0, 0, 2, b'/', 0xff]), Ok("/\u{fffd}".to_owned()));
+
     // A null scheme or id becomes an identity that no client has.
     let list = concat([text("/a"), int(1), int(31), null(), null(), int(-1)]);
     let anonymous = Acl { permissions: Permissions::ALL, id: Id::new("", "") };
     let set_acl =
         Write::SetAcl { path: Text::from_static("/a"), acl: Some(vec![anonymous]), version: Version::ANY };
     assert_eq!(read_write(OpCode::SetAcl, list.into()), Ok(set_acl));
+
     // A negative count other than -1 is an empty list.
     let lists = concat([long(-1), int(-2), int(0), int(0)]);
     let nothing = Request::SetWatches(SetWatches::default());
@@ -450,16 +465,19 @@ fn decodes_connect_requests_with_and_without_read_only() {
         password: Bytes::copy_from_slice(&password),
         read_only: None,
     };
+
     assert_eq!(connect::read_connect_request(old.clone().into()), Ok(request.clone()));
     for (byte, read_only) in [(0, false), (1, true)] {
         let new = Bytes::from([&old[..], &[byte]].concat());
         let request = ConnectRequest { read_only: Some(read_only), ..request.clone() };
         assert_eq!(connect::read_connect_request(new), Ok(request));
     }
+
     let whole = Bytes::from(old);
     for length in 0..whole.len() {
         assert_eq!(connect::read_connect_request(whole.slice(..length)), Err(Malformed), "cut to {length}");
     }
+
     let no_password = concat([int(0), long(-1), int(-5), long(0), null()]);
     let request = connect::read_connect_request(no_password.into()).unwrap();
     assert_eq!((request.last_zxid, request.timeout_ms, request.password.len()), (Zxid::ZERO, -5, 0));
@@ -504,6 +522,7 @@ fn encodes_replies() {
     let names = concat([int(2), text("x"), text("yz")]);
     let acl = Acl { permissions: Permissions::READ, id: Id::new("digest", "alice:x") };
     let acl_bytes = concat([int(1), int(1), text("digest"), text("alice:x")]);
+
     check_body(&Reply::Empty, &[]);
     check_body(&Reply::Path(path("/a")), &text("/a"));
     check_body(&Reply::PathStat(path("/a"), stat()), &concat([text("/a"), stat_bytes()]));
@@ -708,6 +727,7 @@ fn multi_checks_create_flags_again() {
         let found = (create.flags, create.ttl, create.container, create.with_stat);
         assert_eq!(found, (flags, ttl, container, with_stat), "{op:?}");
     }
+
     check(OpCode::Create, 4, None, true, true);
     check(OpCode::Create2, 4, None, true, true);
     check(OpCode::CreateContainer, 1, None, true, true);

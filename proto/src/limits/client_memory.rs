@@ -6,9 +6,9 @@ use std::time::Duration;
 
 /// Bytes of the pool for replies, and of the event queues: `corral.memoryMaxMiB` divided by this.
 /// The pools for requests and for uploads are twice as large.
-/// At the limit: a message beyond its connection's equal share waits for its turn. Replies that
-/// cannot wait may take as much again. The event queues drop their oldest events, and a watcher
-/// that still needs those reads them from the history.
+/// At the limit: a message beyond its connection's equal share waits in the pool's queue. Replies
+/// that cannot wait may take as much again. The event queues drop their oldest events, and a
+/// watcher that still needs those reads them from the history.
 pub const CLIENT_POOL_DIVISOR: u64 = 16;
 
 /// Smallest result of [`CLIENT_POOL_DIVISOR`].
@@ -18,11 +18,11 @@ pub const CLIENT_POOL_BYTES_MIN: u64 = 16 << 20;
 pub const CLIENT_POOL_BYTES_MAX: u64 = 128 << 20;
 
 /// The pool for replies divided by this is the number of sockets whose receive buffer may grow.
-/// At the limit: further clients that send much get [`CLIENT_RECEIVE_BUFFER_BYTES`].
+/// At the limit: further clients that send a lot get [`CLIENT_RECEIVE_BUFFER_BYTES`].
 pub const POOL_BYTES_PER_WIDE_WINDOW: usize = 2 << 20;
 
 /// Time in which a large request may arrive in the spare memory of the pool for requests.
-/// On timeout: its rest takes a turn in the pool for uploads, behind other slow clients.
+/// On timeout: the rest of it queues for the upload pool, behind other slow clients.
 pub const FAST_UPLOAD_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Time in which a client must send or receive [`CLIENT_PROGRESS_BYTES_MIN`] of an unfinished

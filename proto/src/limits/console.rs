@@ -38,10 +38,10 @@ pub const RECORDED_USERS_CHARS_MAX: usize = 128;
 /// others are only counted.
 pub const ENDED_SESSION_PATHS_MAX: usize = 16;
 
-/// Reads for each one whose path is recorded.
+/// The path of one in this many reads is recorded.
 pub const READS_PER_SAMPLE: u64 = 64;
 
-/// Seconds for which a member keeps its figures.
+/// Seconds for which a member keeps its time series.
 pub const SERIES_SECONDS_MAX: usize = 3_600;
 
 /// Points of a line in a plot, roughly. Longer spans have more seconds in each point.
@@ -74,7 +74,7 @@ pub const PAGE_ROWS_MAX: usize = 1_000;
 /// Bytes of a znode's data that a page shows at first, and that a form edits.
 pub const DATA_SHOWN_BYTES: usize = 64 << 10;
 
-/// Bytes that data in gzip may unpack to. At the limit: it is shown packed.
+/// Bytes that gzipped data may decompress to. At the limit: it is shown compressed.
 pub const UNPACKED_BYTES_MAX: usize = 4 << 20;
 
 /// Items that an answer reads under one lock of the replica. At the limit: it releases the lock.

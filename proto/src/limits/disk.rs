@@ -1,4 +1,4 @@
-//! Defines the limits for log and state on disk, in the form that the parent module describes.
+//! Defines the limits for log and state on disk.
 
 use std::time::Duration;
 
@@ -155,5 +155,5 @@ pub const SNAPSHOT_CHUNKS_AHEAD_MAX: usize = 4;
 pub const SNAPSHOT_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Terms whose beginning a state remembers. At the limit: the oldest is forgotten. A member whose
-/// last entry is older and purged receives a snapshot, and its history is not compared.
+/// last entry is older and purged receives a snapshot, and its log is not checked for divergence.
 pub const TERMS_REMEMBERED_MAX: usize = 64;

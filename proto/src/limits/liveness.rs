@@ -1,4 +1,4 @@
-//! Defines the limits that tell slow from dead, in the form that the parent module describes.
+//! Defines the limits that distinguish a slow member from a dead one.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub const FASTER_DISK_FACTOR: u32 = 4;
 pub const OVERDUE_AFTER: Duration = Duration::from_secs(2);
 
 /// Recurring delay of a member's messages that the other members adapt to.
-/// Above it: they take a member that is silent for twice this time for dead.
+/// Above it: they presume a member dead once it is silent for twice this time.
 pub const PEER_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Heartbeats to one member that are not answered yet. At the limit: the leader sends no more.
@@ -39,5 +39,5 @@ pub const PEER_UNSENT_BYTES_MAX: u32 = 128 << 10;
 pub const HANDOVER_PAUSE: Duration = Duration::from_secs(2);
 
 /// Time for which a started member waits for the last commit of each voter, from its first contact
-/// with a candidate or a leader. On timeout: it takes the silent voters for dead.
+/// with a candidate or a leader. On timeout: it presumes the silent voters dead.
 pub const COMMIT_PROBE_TIMEOUT: Duration = Duration::from_millis(700);

@@ -109,7 +109,7 @@ pub const LISTINGS_BYTES_MAX: usize = 16 << 20;
 /// At the limit: the next write waits until the reads before it are answered.
 pub const INTERLEAVED_READS_MAX: usize = 256;
 
-/// Estimated bytes of their replies, by the state when the next write is proposed.
+/// Estimated bytes of their replies, based on the state when the next write is proposed.
 /// At the limit: as for [`INTERLEAVED_READS_MAX`].
 pub const INTERLEAVED_REPLY_BYTES_MAX: usize = 4 << 20;
 
@@ -127,7 +127,7 @@ pub const KEEPER_REQUEST_BYTES_MAX: usize = 16 << 20;
 /// At the limit: the request fails with BadArguments (-8).
 pub const KEEPER_REPLY_BYTES_MAX: usize = 128 << 20;
 
-/// See [`KEEPER_REPLY_BYTES_MAX`], which so allows a million children.
+/// See [`KEEPER_REPLY_BYTES_MAX`], which therefore allows a million children.
 pub const LISTED_CHILD_BYTES: usize = 128;
 
 /// Bytes of that data. They are not copied before they are sent, and a frame ends at 2 GiB.
@@ -341,9 +341,9 @@ pub const PEER_MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// On timeout: the member uses the last known addresses, and the late answer serves the next time.
 pub const NAME_LOOKUP_WAIT: Duration = Duration::from_millis(100);
 
-/// The same for the first attempt after a connection has broken. The followers give their leader
-/// only a few more milliseconds to reconnect.
-/// On timeout: as with [`NAME_LOOKUP_WAIT`].
+/// As [`NAME_LOOKUP_WAIT`], for the first attempt after a connection has broken. The followers give
+/// their leader only a few more milliseconds to reconnect. On timeout: as with
+/// [`NAME_LOOKUP_WAIT`].
 pub const NAME_LOOKUP_WAIT_AT_RECONNECT: Duration = Duration::from_millis(3);
 
 /// Calls whose callers gave up before this member processed them, because it had paused.
@@ -414,7 +414,7 @@ pub const UNLISTED_OBSERVER_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 /// On timeout: their clients are disconnected without the last replies and events.
 pub const MEMBER_REMOVAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time for the leader to raise the feature level after an operator's request.
+/// Time for the leader to raise the feature level after an admin command.
 /// On timeout: the request fails. A raise that is in the log already may still be applied.
 pub const FEATURE_LEVEL_RAISE_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -1,13 +1,13 @@
 //! Limits what one client can take from the others.
 use std::time::Duration;
 
-/// Time for which a connection works through its backlog.
+/// The time slice for which a connection works through its backlog.
 /// At the limit: it lets the other connections work, and waits behind those that have a backlog.
-pub const CONNECTION_TURN: Duration = Duration::from_micros(200);
+pub const CONNECTION_TIME_SLICE: Duration = Duration::from_micros(200);
 
 /// Bytes of the writes that the connections of one member have in flight while several sessions
 /// write; the last write may exceed it. Half of it stands for `globalOutstandingLimit` writes.
-/// At the limit: a write beyond its connection's equal share waits for its turn.
+/// At the limit: a write beyond its connection's equal share waits in the pool's queue.
 pub const WRITES_IN_FLIGHT_BYTES_MAX: usize = 768 << 10;
 
 /// Bytes of writes that each connection may always have in flight. Above it: they count in

@@ -42,7 +42,8 @@ pub const PENDING_WATCH_CHANGES_BYTES_MAX: usize = 8 << 20;
 /// At the limit: see [`WATCH_UPDATE_DELAY_MAX`].
 pub const PROMPT_WATCH_UPDATES_MAX: u32 = 16;
 
-/// Time after which the connection may propose one more. A member may after each delay.
+/// Time after which the connection earns one more prompt update. A member earns one after each
+/// [`WATCH_UPDATE_DELAY_MAX`].
 pub const PROMPT_WATCH_UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Time for which further updates wait for a write, or for other watches, to share an fsync with.
@@ -77,11 +78,12 @@ pub const DELIVERY_BACKLOG_MAX: Duration = Duration::from_secs(60);
 pub const CLOSE_CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Bytes of missed events that a connection encodes under one lock; a longer event is allowed.
-/// At the limit: it waits until its socket has taken them, and other connections have had a turn.
+/// At the limit: it waits until its socket has taken them, and other connections have had a time
+/// slice.
 pub const CATCH_UP_STEP_BYTES: usize = 30 << 10;
 
-/// The history divided by this is how far the replicated progress of an idle listener may lag.
-/// At the limit: its member confirms that the listener has missed nothing.
+/// The history divided by this is how far the replicated progress of an idle watcher may lag.
+/// At the limit: its member confirms that the watcher has missed nothing.
 pub const IDLE_WATCHER_HISTORY_DIVISOR: u64 = 16;
 
 /// Time for which a member collects such confirmations. On timeout: they become one transaction.

@@ -159,7 +159,7 @@ pub enum Request {
     },
     /// Returns the identities of the connection.
     WhoAmI,
-    /// A `getData` of a fact about this server, which is no znode. Carries the answer.
+    /// A `getData` of a fact about this server, which is not a znode. Carries the answer.
     Fact(Bytes),
     /// An opcode that is unknown or not supported.
     Unsupported(i32),

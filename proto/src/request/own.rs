@@ -12,13 +12,13 @@ pub const SERVER_FACTS: &str = "/zookeeper/corral-facts";
 pub struct ServerFacts {
     /// Whether it performs [`OpCode::RaiseCounters`](super::OpCode::RaiseCounters).
     pub raises_counters: bool,
-    /// Whether hard quotas reject writes; `None` if the server does not tell.
+    /// Whether hard quotas reject writes; `None` if the server does not say.
     pub enforces_quotas: Option<bool>,
     /// The bytes that the state may still grow; `None` without a limit.
     pub memory_left: Option<u64>,
 }
 
-/// The least values for the numbers of a znode that only grow.
+/// Minimum values for the counters of a znode, which only ever grow.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ZnodeCounters {
     /// The znode.

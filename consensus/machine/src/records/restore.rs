@@ -31,7 +31,7 @@ pub(crate) fn transactions_last(records: impl IntoIterator<Item = Record>) -> Ve
 /// Builds a state from records that arrive in batches. `znodes` is the expected number of znodes.
 /// Transactions must be ordered by zxid and come after the znodes.
 pub(crate) fn restore(
-    portions: impl IntoIterator<Item = Vec<Record>>,
+    batches: impl IntoIterator<Item = Vec<Record>>,
     znodes: usize,
 ) -> Result<(GlobalsRecord, Tree, Sessions, History, Watches, PendingReconfig), RestoreError> {
     let mut globals = None;
@@ -42,7 +42,7 @@ pub(crate) fn restore(
     let mut pending_children = PendingChildren::default();
     tree.reserve(znodes.min(RESERVE_MAX));
     let mut newest = Zxid::ZERO;
-    let mut reader = RecordReader::new(portions.into_iter());
+    let mut reader = RecordReader::new(batches.into_iter());
     let mut transaction = None;
 
     // Everything up to the first transaction: the history needs the complete tree.
@@ -105,24 +105,24 @@ pub(crate) fn restore(
 
 /// The records that are still to be read.
 struct RecordReader<P> {
-    portions: P,
-    portion: vec::IntoIter<Record>,
+    batches: P,
+    batch: vec::IntoIter<Record>,
     /// The number of upcoming records whose znodes were prefetched.
     prefetched: usize,
 }
 
 impl<P: Iterator<Item = Vec<Record>>> RecordReader<P> {
-    fn new(portions: P) -> Self {
-        Self { portions, portion: Vec::new().into_iter(), prefetched: 0 }
+    fn new(batches: P) -> Self {
+        Self { batches, batch: Vec::new().into_iter(), prefetched: 0 }
     }
 
     fn next(&mut self, tree: &Tree) -> Option<Record> {
-        while self.portion.len() == 0 {
-            self.portion = self.portions.next()?.into_iter();
+        while self.batch.len() == 0 {
+            self.batch = self.batches.next()?.into_iter();
         }
 
         if self.prefetched == 0 {
-            let next = self.portion.as_slice().iter().take(PREFETCH_BATCH);
+            let next = self.batch.as_slice().iter().take(PREFETCH_BATCH);
             self.prefetched = next.len();
             tree.prefetch(next.filter_map(|record| match record {
                 Record::Znode(record) => Some(&record.path),
@@ -132,7 +132,7 @@ impl<P: Iterator<Item = Vec<Record>>> RecordReader<P> {
         }
 
         self.prefetched -= 1;
-        self.portion.next()
+        self.batch.next()
     }
 }
 

@@ -253,14 +253,14 @@ mod tests {
     }
 
     #[test]
-    fn long_list_is_encoded_in_portions_and_a_change_needs_only_one() {
+    fn long_list_is_encoded_in_batches_and_a_change_needs_only_one() {
         let mut tree = Tree::new();
         (0..3 * CHILDREN_PER_LOCK_MAX).for_each(|number| create(&mut tree, &format!("/{number}")));
-        let portions = |tree: &Tree| (1..).find(|_| !tree.prepare_names(tree.get("/").unwrap()));
+        let batches = |tree: &Tree| (1..).find(|_| !tree.prepare_names(tree.get("/").unwrap()));
 
-        assert!(portions(&tree) >= Some(3));
+        assert!(batches(&tree) >= Some(3));
         delete(&mut tree, "/777");
-        assert_eq!(portions(&tree), Some(1));
+        assert_eq!(batches(&tree), Some(1));
         check(&tree, "/");
     }
 

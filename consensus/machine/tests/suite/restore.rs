@@ -24,6 +24,7 @@ fn sample_records() -> Vec<Record> {
     else {
         panic!("the session was not opened");
     };
+
     for (seq, (path, flags)) in [("/a", 0), ("/a/b", 0), ("/e", 1)].into_iter().enumerate() {
         let data = Some(bytes::Bytes::from_static(b"data"));
         let acl = Some(vec![Acl::open()]);
@@ -35,6 +36,7 @@ fn sample_records() -> Vec<Record> {
         let action = Action::Write { session, attachment, seq, identities: Vec::new(), operation };
         machine.apply(&Command { time: 8, flags: EntryFlags::default(), action });
     }
+
     // A watch that waits, and one that had fired when it was reported.
     let change = |kind, zxid| WatchChange { path: path("/a"), kind, zxid: Zxid::new(zxid), is_set: true };
     let changes = vec![change(WatchKind::Data, 3), change(WatchKind::Child, 2)];
@@ -46,6 +48,7 @@ fn sample_records() -> Vec<Record> {
         seen: Zxid::ZERO,
     };
     machine.apply(&Command { time: 8, flags: EntryFlags::default(), action });
+
     // The session reconnects and removes two watches.
     let connection = ConnectionId { number: 2, ..connection };
     let address = Text::from_static("10.0.0.1");
@@ -64,6 +67,7 @@ fn sample_records() -> Vec<Record> {
         seen: Zxid::ZERO,
     };
     machine.apply(&Command { time: 8, flags: EntryFlags::default(), action });
+
     machine.records().collect()
 }
 
@@ -168,6 +172,7 @@ fn duplicate_record_is_rejected() {
 fn missing_session_or_shared_connection_is_rejected() {
     let id = SessionId::opened(MemberId::new(1), Zxid::new(1));
     check(without(RecordKey::Session(id)), &RestoreError::MissingOwner { path: path("/e"), owner: id });
+
     let other = SessionId::opened(MemberId::new(1), Zxid::new(2));
     let second = |records: &mut Vec<Record>| {
         let second = Session { id: other, ..session(records).clone() };
@@ -213,6 +218,7 @@ fn invalid_watch_is_rejected() {
         |records| watches(records)[1].kind = WatchKind::Exist,
         &RestoreError::Duplicate(RecordKey::Watch(id, path("/a"))),
     );
+
     let unknown = SessionId::opened(MemberId::new(1), Zxid::new(2));
     let unknown_session = |records: &mut Vec<Record>| {
         let watch =
@@ -224,6 +230,7 @@ fn invalid_watch_is_rejected() {
             tombstones: Vec::new(),
         }));
     };
+
     check(unknown_session, &RestoreError::InvalidWatch(unknown, path("/b")));
     let unknown_session = |records: &mut Vec<Record>| watch(records, "/gone").session = unknown;
     check(unknown_session, &RestoreError::InvalidWatch(unknown, path("/gone")));
@@ -246,8 +253,8 @@ fn fired(zxid: u64, kind: EventKind) -> Option<FiredEvent> {
 }
 
 #[test]
-fn sorted_portions_restore_and_late_znode_is_rejected() {
-    // In portions, one of them empty.
+fn sorted_batches_restore_and_late_znode_is_rejected() {
+    // In batches, one of them empty.
     let sorted = |mut records: Vec<Record>| {
         let rest = records.split_off(records.len() / 2);
         Machine::restore_sorted(0, [records, Vec::new(), rest])
@@ -279,63 +286,68 @@ fn every_field_counts_in_the_digest() {
 
     type Damage = fn(&mut Vec<Record>);
     let damages: [(&str, Damage); 43] = [
-        ("last zxid", |it| globals(it).last_zxid = Zxid::new(99)),
-        ("clock", |it| globals(it).now += 1),
-        ("feature level", |it| globals(it).feature_level = FeatureLevel::NEWEST),
-        ("forgotten", |it| {
-            it.retain(|record| record.key() != RecordKey::History(Zxid::new(2)));
-            globals(it).pruned_to = Zxid::new(2);
+        ("last zxid", |records| globals(records).last_zxid = Zxid::new(99)),
+        ("clock", |records| globals(records).now += 1),
+        ("feature level", |records| globals(records).feature_level = FeatureLevel::NEWEST),
+        ("forgotten", |records| {
+            records.retain(|record| record.key() != RecordKey::History(Zxid::new(2)));
+            globals(records).pruned_to = Zxid::new(2);
         }),
-        ("history", |it| it.retain(|record| record.key() != RecordKey::History(Zxid::new(2)))),
-        ("kind of change", |it| history(it).changes[0].kind = ChangeKind::DataChanged),
-        ("path of change", |it| history(it).changes[0].path = path("/b")),
-        ("ACLs of change", |it| {
+        ("history", |records| records.retain(|record| record.key() != RecordKey::History(Zxid::new(2)))),
+        ("kind of change", |records| history(records).changes[0].kind = ChangeKind::DataChanged),
+        ("path of change", |records| history(records).changes[0].path = path("/b")),
+        ("ACLs of change", |records| {
             let own = [Acl { permissions: Permissions::ALL, id: Id::new("digest", "a:b") }].into();
-            history(it).changes[0].acls = Some(Box::new(ChangeAcls { own, parent: [Acl::open()].into() }));
+            history(records).changes[0].acls =
+                Some(Box::new(ChangeAcls { own, parent: [Acl::open()].into() }));
         }),
-        ("watch", |it| it.retain(|record| !matches!(record, Record::Watch(_)))),
-        ("watch kind", |it| watches(it)[0].kind = WatchKind::Exist),
-        ("watch zxid", |it| watches(it)[0].set_at = Zxid::new(2)),
-        ("watch fired", |it| watches(it)[1].fired = None),
-        ("zxid of event", |it| watches(it)[1].fired = fired(4, EventKind::ChildrenChanged)),
-        ("kind of event", |it| watches(it)[1].fired = fired(3, EventKind::Deleted)),
-        ("tombstone", |it| watch(it, "/a").tombstones.clear()),
-        ("tombstone at a path without watches", |it| {
-            it.retain(|record| !matches!(record, Record::Watch(record) if record.path.as_str() == "/gone"));
+        ("watch", |records| records.retain(|record| !matches!(record, Record::Watch(_)))),
+        ("watch kind", |records| watches(records)[0].kind = WatchKind::Exist),
+        ("watch zxid", |records| watches(records)[0].set_at = Zxid::new(2)),
+        ("watch fired", |records| watches(records)[1].fired = None),
+        ("zxid of event", |records| watches(records)[1].fired = fired(4, EventKind::ChildrenChanged)),
+        ("kind of event", |records| watches(records)[1].fired = fired(3, EventKind::Deleted)),
+        ("tombstone", |records| watch(records, "/a").tombstones.clear()),
+        ("tombstone at a path without watches", |records| {
+            records
+                .retain(|record| !matches!(record, Record::Watch(record) if record.path.as_str() == "/gone"));
         }),
-        ("kind of tombstone", |it| watch(it, "/gone").tombstones[0].kind = WatchKind::Persistent),
-        ("attachment of tombstone", |it| watch(it, "/gone").tombstones[0].by.attachment = Attachment::new(1)),
-        ("update of tombstone", |it| watch(it, "/gone").tombstones[0].by.number = 6),
-        ("password", |it| session(it).password[15] = 0),
-        ("timeout", |it| session(it).timeout_ms += 1),
-        ("attachment", |it| session(it).attachment = Attachment::new(3)),
-        ("next write", |it| session(it).next_seq = Seq::new(99)),
-        ("member", |it| session(it).connection.member = MemberId::new(2)),
-        ("boot", |it| session(it).connection.boot += 1),
-        ("connection", |it| session(it).connection.number += 1),
-        ("address", |it| session(it).address = Text::from_static("10.0.0.2")),
-        ("received", |it| session(it).received = Zxid::new(1)),
-        ("last watch update", |it| session(it).last_watch_update += 1),
-        ("data", |it| znode(it, "/a").data = Some((*b"date").into())),
-        ("null data", |it| znode(it, "/a").data = None),
-        ("acl", |it| znode(it, "/a").acl = [].into()),
-        ("czxid", |it| znode(it, "/a").czxid = Zxid::ZERO),
-        ("mzxid", |it| znode(it, "/a").mzxid = Zxid::ZERO),
-        ("pzxid", |it| znode(it, "/a").pzxid = Zxid::ZERO),
-        ("ctime", |it| znode(it, "/a").ctime -= 1),
-        ("mtime", |it| znode(it, "/a").mtime -= 1),
-        ("version", |it| znode(it, "/a").version += 1),
-        ("aversion", |it| znode(it, "/a").aversion += 1),
-        ("created", |it| znode(it, "/a").children_created += 1),
-        ("kind", |it| znode(it, "/e").kind = ZnodeKind::Persistent),
-        ("container", |it| znode(it, "/a").kind = ZnodeKind::Container),
-        ("time to live", |it| znode(it, "/a").kind = ZnodeKind::Ttl(1)),
+        ("kind of tombstone", |records| watch(records, "/gone").tombstones[0].kind = WatchKind::Persistent),
+        ("attachment of tombstone", |records| {
+            watch(records, "/gone").tombstones[0].by.attachment = Attachment::new(1)
+        }),
+        ("update of tombstone", |records| watch(records, "/gone").tombstones[0].by.number = 6),
+        ("password", |records| session(records).password[15] = 0),
+        ("timeout", |records| session(records).timeout_ms += 1),
+        ("attachment", |records| session(records).attachment = Attachment::new(3)),
+        ("next write", |records| session(records).next_seq = Seq::new(99)),
+        ("member", |records| session(records).connection.member = MemberId::new(2)),
+        ("boot", |records| session(records).connection.boot += 1),
+        ("connection", |records| session(records).connection.number += 1),
+        ("address", |records| session(records).address = Text::from_static("10.0.0.2")),
+        ("received", |records| session(records).received = Zxid::new(1)),
+        ("last watch update", |records| session(records).last_watch_update += 1),
+        ("data", |records| znode(records, "/a").data = Some((*b"date").into())),
+        ("null data", |records| znode(records, "/a").data = None),
+        ("acl", |records| znode(records, "/a").acl = [].into()),
+        ("czxid", |records| znode(records, "/a").czxid = Zxid::ZERO),
+        ("mzxid", |records| znode(records, "/a").mzxid = Zxid::ZERO),
+        ("pzxid", |records| znode(records, "/a").pzxid = Zxid::ZERO),
+        ("ctime", |records| znode(records, "/a").ctime -= 1),
+        ("mtime", |records| znode(records, "/a").mtime -= 1),
+        ("version", |records| znode(records, "/a").version += 1),
+        ("aversion", |records| znode(records, "/a").aversion += 1),
+        ("created", |records| znode(records, "/a").children_created += 1),
+        ("kind", |records| znode(records, "/e").kind = ZnodeKind::Persistent),
+        ("container", |records| znode(records, "/a").kind = ZnodeKind::Container),
+        ("time to live", |records| znode(records, "/a").kind = ZnodeKind::Ttl(1)),
     ];
     for (what, damage) in damages {
         let mut records = sample_records();
         damage(&mut records);
         assert_ne!(digest(records), whole, "{what}");
     }
+
     let mut records = sample_records();
     let path = path("/a/c");
     let added = ZnodeRecord { path, ..znode(&mut records, "/a/b").clone() };
@@ -365,6 +377,7 @@ fn restored_text_does_not_keep_its_buffer() {
 fn written_data_does_not_keep_the_request_frame() {
     let frame = bytes::Bytes::from(vec![b'1'; 1_000]);
     let text = || Text::try_from(frame.slice(0..10)).expect("text");
+
     let mut machine = Machine::new();
     let connection = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
     let open = Action::Open { connection, password: [9; 16], timeout_ms: 1_000, address: text() };
@@ -373,6 +386,7 @@ fn written_data_does_not_keep_the_request_frame() {
     else {
         panic!("the session was not opened");
     };
+
     let connection = ConnectionId { number: 2, ..connection };
     let password = vec![9; 16].into();
     machine.apply(&Command {
@@ -387,6 +401,7 @@ fn written_data_does_not_keep_the_request_frame() {
             address: text(),
         },
     });
+
     let acl = || {
         let id = Id { scheme: Text::from_static("digest"), id: format!("{}:hash", text()).into() };
         let named = Acl { permissions: Permissions::ALL, id };
@@ -407,6 +422,7 @@ fn written_data_does_not_keep_the_request_frame() {
         Write::SetAcl { path: "/a".into(), acl: acl(), version: Version::ANY },
         Write::SetData { path: "/a".into(), data: Some(frame.slice(20..30)), version: Version::ANY },
     ];
+
     for (seq, write) in writes.into_iter().enumerate() {
         let identities = vec![Id { scheme: Text::from_static("digest"), id: text() }];
         let operation = Operation { op: OpCode::Create, write: Some(write) };
@@ -416,6 +432,7 @@ fn written_data_does_not_keep_the_request_frame() {
         let applied = machine.apply(&Command { time: 8, flags: EntryFlags::default(), action });
         assert!(matches!(applied.outcome, Outcome::Answered { result: Ok(_), .. }), "{applied:?}");
     }
+
     assert!(frame.is_unique(), "the frame is still in use");
     drop(machine);
 }
@@ -424,11 +441,13 @@ fn written_data_does_not_keep_the_request_frame() {
 fn history_can_be_restored_after_the_other_records() {
     let (transactions, others): (Vec<_>, Vec<_>) =
         sample_records().into_iter().partition(|record| matches!(record, Record::History(_)));
+
     let mut machine = Machine::restore(others).expect("valid records");
     for record in transactions {
         let Record::History(transaction) = record else { continue };
         machine.restore_transaction(transaction).expect("transactions in order");
     }
+
     machine.assert_invariants();
     assert_eq!(machine.digest(), Machine::restore(sample_records()).expect("valid records").digest());
 
@@ -443,6 +462,7 @@ fn sequence_counter_wraps_to_negative_numbers() {
     znode(&mut records, "/a").children_created = i32::MAX;
     let Session { id: session, attachment, .. } = *session(&mut records);
     let mut machine = Machine::restore(records).expect("valid records");
+
     for (seq, expected) in [(1, "/a/n2147483647"), (2, "/a/n-2147483648")] {
         let acl = Some(vec![Acl::open()]);
         let create = Create {
@@ -460,5 +480,6 @@ fn sequence_counter_wraps_to_negative_numbers() {
         machine.apply(&Command { time: 9, flags: EntryFlags::default(), action });
         assert!(machine.contains(expected), "{expected}");
     }
+
     machine.assert_invariants();
 }

@@ -93,9 +93,10 @@ fn golden_traces_match() {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join(format!("../../tests/data/traces/machine/level-{level}"));
         let scripts: BTreeSet<_> = std::fs::read_dir(&directory)
-            .expect("each level has a folder with scripts")
+            .expect("each level has a directory with scripts")
             .map(|entry| entry.expect("its entries are readable").path())
             .collect();
+
         for script in &scripts {
             println!("{}", script.display());
             if level >= FIRST_UNRELEASED_LEVEL {
@@ -109,6 +110,7 @@ fn golden_traces_match() {
         }
         count += scripts.len();
     }
+
     assert!(count > 20, "only {count} scripts");
 }
 
@@ -225,6 +227,7 @@ impl goldenscript::Runner for Runner {
                 self.act(name, &verb, &mut words, full)?
             }
         };
+
         words.end()?;
         self.machine.assert_invariants();
         for (key, record) in self.machine.take_changes() {
@@ -264,6 +267,7 @@ impl Runner {
                     None => vec![b'p'; PASSWORD_BYTES],
                     Some(other) => other.into_bytes(),
                 };
+
                 if !again {
                     self.connections += 1;
                     let connection = self.connections;
@@ -271,6 +275,7 @@ impl Runner {
                         Some(ConnectionId { member: MemberId::new(member), boot: 1, number: connection });
                     client.address = address.clone();
                 }
+
                 let connection = client.connection.ok_or("the client has no session")?;
                 let action = match (verb, client.session) {
                     ("open", _) => {
@@ -290,6 +295,7 @@ impl Runner {
                         }
                     }
                 };
+
                 let applied = self.apply(action);
                 match &applied.outcome {
                     Outcome::Opened { session, .. } => {
@@ -332,6 +338,7 @@ impl Runner {
                 let seen = Zxid::new(words.number("seen")?.unwrap_or(0));
                 let next = self.machine.session(session).map_or(1, |session| session.last_watch_update + 1);
                 let number = words.number("number")?.unwrap_or(next);
+
                 let mut changes = Vec::new();
                 for (kind, name) in WatchKind::ALL.into_iter().zip(KINDS) {
                     for path in words.list(name) {
@@ -339,6 +346,7 @@ impl Runner {
                         changes.push(WatchChange { path, kind, zxid, is_set: verb == "watch" });
                     }
                 }
+
                 let applied =
                     self.apply(Action::UpdateWatches { session, attachment, number, changes, seen });
                 self.format_outcome(name, &applied, full)
@@ -396,6 +404,7 @@ impl Runner {
                     }
                     verb => Operation { op: OpCode::Create, write: Some(write(verb, words)?) },
                 };
+
                 let session = client.session.ok_or("the client has no session")?;
                 let identities = client.identities.clone();
                 let applied = self.apply(Action::Write { session, attachment, seq, identities, operation });
@@ -420,6 +429,7 @@ impl Runner {
                     }
                     verb => read(verb, words)?,
                 };
+
                 let session = client.session.unwrap_or(SessionId::NONE);
                 let identities = Identities { address: &client.address, authenticated: &client.identities };
                 let result = self.machine.read(&read, session, identities);
@@ -430,6 +440,7 @@ impl Runner {
                 )
             }
         };
+
         self.clients.insert(name.to_owned(), client);
         Ok(output)
     }
@@ -452,6 +463,7 @@ impl Runner {
             };
             let _ = writeln!(out, "{zxid} ! {kind} {path}{acls}");
         }
+
         let outcome = match &applied.outcome {
             Outcome::Opened { session, connection, timeout_ms, .. } => {
                 format!("opened {session} at {connection} timeout={timeout_ms}")
@@ -495,6 +507,7 @@ impl Runner {
             Outcome::MemberListSet => "the members are written down".to_owned(),
             Outcome::ClusterIdSet => "the ensemble has a name".to_owned(),
         };
+
         if let Some(OverQuota { path, resource, limit }) = applied.over_quota.as_deref() {
             let hardness = if limit.hard { "hard" } else { "soft" };
             let _ = writeln!(
@@ -503,6 +516,7 @@ impl Runner {
                 limit.max
             );
         }
+
         let _ = writeln!(out, "{zxid} {name} {outcome}");
         out
     }
@@ -524,19 +538,20 @@ impl Runner {
             Some(QuotaLimit { max, hard: true }) => format!("{max} at most"),
             Some(QuotaLimit { max, hard: false }) => format!("{max} without a warning"),
         };
-        let quota = |it: Quota| {
-            let QuotaLimits { count, bytes } = it.limits;
+        let format_quota = |quota: Quota| {
+            let QuotaLimits { count, bytes } = quota.limits;
             let count_limit = limit(count);
             let bytes_limit = limit(bytes);
             format!(
                 "{} in {}: {} znodes, {count_limit}; {} bytes, {bytes_limit}\n",
-                it.path,
-                it.namespace(),
-                it.count,
-                it.bytes
+                quota.path,
+                quota.namespace(),
+                quota.count,
+                quota.bytes
             )
         };
-        let mut lines: Vec<String> = self.machine.quotas().map(quota).collect();
+
+        let mut lines: Vec<String> = self.machine.quotas().map(format_quota).collect();
         lines.sort();
         lines.concat()
     }
@@ -554,11 +569,13 @@ impl Runner {
                 lines.push(format!("{name} {} {kind} armed {}{fired}\n", record.path, watch.set_at));
             }
             for WatchTombstone { kind, by } in record.tombstones {
-                let (kind, UpdateId { attachment, number }) = (KINDS[kind as usize - 1], by);
+                let kind = KINDS[kind as usize - 1];
+                let UpdateId { attachment, number } = by;
                 let by = format!("attachment={attachment} number={number}");
                 lines.push(format!("{name} {} {kind} taken away by {by}\n", record.path));
             }
         }
+
         lines.sort();
         lines.concat()
     }
@@ -595,6 +612,7 @@ fn write(verb: &str, words: &mut Words) -> Fallible<Write> {
         Some("empty") => Some(Vec::new()),
         Some(list) => Some(list.split(',').map(acl).collect::<Fallible<_>>()?),
     };
+
     Ok(match verb {
         "create" | "ensure" => {
             let kind = i32::from(words.flag("ephemeral")) + 2 * i32::from(words.flag("sequential"));
@@ -702,7 +720,7 @@ fn acl(text: &str) -> Fallible<Acl> {
 fn format_result(result: &Result<Reply, Code>, read: Option<&Read>, full: bool) -> String {
     let format_error = |code: &Code| format!("{code:?} ({})", code.to_wire());
     let stat = |stat: &Stat, short: String| if full { format_stat(stat) } else { short };
-    let version = |it: &Stat| stat(it, format!("version={}", it.version));
+    let version = |znode_stat: &Stat| stat(znode_stat, format!("version={}", znode_stat.version));
     let data = |data: &Option<ArcSlice<u8>>| match data {
         None => "null".to_owned(),
         Some(data) => format!("{:?}", String::from_utf8_lossy(data)),
@@ -721,24 +739,35 @@ fn format_result(result: &Result<Reply, Code>, read: Option<&Read>, full: bool) 
             .join(" ")
     };
     let paths = |paths: &[ZnodePath]| paths.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+
     match result {
         Err(code) => format_error(code),
         Ok(reply) => match reply {
             Reply::Empty => "done".to_owned(),
             Reply::Path(path) => path.to_string(),
-            Reply::PathStat(path, it) => format!("{path} {}", version(it)),
-            Reply::Stat(it) => stat(it, format!("version={} aversion={}", it.version, it.aversion)),
-            Reply::Data(it, stat) => format!("{} {}", data(it), version(stat)),
+            Reply::PathStat(path, znode_stat) => format!("{path} {}", version(znode_stat)),
+            Reply::Stat(znode_stat) => {
+                stat(znode_stat, format!("version={} aversion={}", znode_stat.version, znode_stat.aversion))
+            }
+            Reply::Data(value, stat) => format!("{} {}", data(value), version(stat)),
             Reply::Children(children) => format!("[{}]", names(children)),
-            Reply::ChildrenStat(children, it) => {
-                format!("[{}] {}", names(children), stat(it, format!("cversion={}", it.cversion)))
+            Reply::ChildrenStat(children, znode_stat) => {
+                format!(
+                    "[{}] {}",
+                    names(children),
+                    stat(znode_stat, format!("cversion={}", znode_stat.cversion))
+                )
             }
-            Reply::Acl(acl, it) => {
-                format!("{} {}", format_acl(acl), stat(it, format!("aversion={}", it.aversion)))
+            Reply::Acl(acl, znode_stat) => {
+                format!(
+                    "{} {}",
+                    format_acl(acl),
+                    stat(znode_stat, format!("aversion={}", znode_stat.aversion))
+                )
             }
-            Reply::Listing(it) => {
-                let details = it.stats.iter().map(version).chain(it.data.iter().map(data));
-                format!("[{}] [{}]", names(&it.names), details.collect::<Vec<_>>().join(" "))
+            Reply::Listing(listing) => {
+                let details = listing.stats.iter().map(version).chain(listing.data.iter().map(data));
+                format!("[{}] [{}]", names(&listing.names), details.collect::<Vec<_>>().join(" "))
             }
             Reply::Multi(results) | Reply::KeeperMultiRead(results) => {
                 let one = |(index, (op, result)): (usize, &(OpCode, _))| {
@@ -754,7 +783,7 @@ fn format_result(result: &Result<Reply, Code>, read: Option<&Read>, full: bool) 
             Reply::MultiFailed { operations, failed_index, code } => {
                 format!("none of {operations}: operation {failed_index} {}", format_error(code))
             }
-            Reply::Ephemerals(it) => format!("[{}]", paths(it)),
+            Reply::Ephemerals(ephemerals) => format!("[{}]", paths(ephemerals)),
             Reply::Count(count) => count.to_string(),
             other => format!("{other:?}"),
         },
@@ -842,7 +871,7 @@ impl Words {
         words
             .split(|word| word == "|")
             .filter(|words| !words.is_empty())
-            .map(|it| Self(it.to_vec()))
+            .map(|operation| Self(operation.to_vec()))
             .collect()
     }
 

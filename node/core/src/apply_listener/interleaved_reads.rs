@@ -1,4 +1,8 @@
-//! Answers the reads that stand between two writes of a session, right after the first write.
+//! Answers the reads that a session has sent between two writes, right after the first write.
+//!
+//! Answering these *interleaved* reads during apply lets the second write enter the log without
+//! waiting for them. The connection's pipeline decides which reads qualify.
+
 use std::ops::ControlFlow;
 
 use machine::{Identities, Machine};
@@ -11,8 +15,8 @@ use crate::session::mailbox::{CloseReason, Delivery, Interleaved, Mailbox, Waiti
 use crate::watch::watch_of;
 
 impl ApplyListener {
-    /// Answers reads and sets their watches. No login lies between them and their write, so they
-    /// have the identities that it had `authenticated`.
+    /// Answers reads and sets their watches. No login can come between them and the preceding
+    /// write, so they use that write's `authenticated` identities.
     pub(super) fn answer_reads(
         &self,
         machine: &Machine,
@@ -65,8 +69,8 @@ fn read_within_limit(
     identities: Identities<'_>,
     listed_bytes: &mut usize,
 ) -> ControlFlow<CloseReason, Result<Reply, Code>> {
-    // Such a reply was small when the connection left it to apply, but writes may have enlarged it
-    // since. The work grows with its size, and holds up all other clients.
+    // The reply was small when the connection handed the read over to apply, but writes may have
+    // enlarged it since. The work grows with its size, and blocks all other clients.
     let covers_many_znodes = matches!(
         read,
         Read::MultiRead(_) | Read::KeeperMultiRead(_) | Read::List(_) | Read::GetEphemerals { .. }

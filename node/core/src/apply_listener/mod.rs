@@ -57,7 +57,7 @@ pub(crate) struct ApplyListener {
 
 impl consensus::ApplyListener for ApplyListener {
     fn applied(&self, machine: &Machine, command: &Command, applied: &Applied) {
-        // The records come first, so that a client who has its reply finds them.
+        // Record the transaction first, so that a client that has its reply can find the records.
         if let Some(audit) = &self.audit {
             audit.applied(machine, command, applied);
         }
@@ -87,8 +87,8 @@ impl consensus::ApplyListener for ApplyListener {
 }
 
 impl ApplyListener {
-    /// Tells the outcome to the connection that waits for it. Every member gets here, and all but
-    /// one find no such connection.
+    /// Delivers the outcome to the connection that waits for it. This runs on every member, but
+    /// only one of them has that connection.
     fn reply(&self, machine: &Machine, command: &Command, applied: &Applied) {
         let zxid = applied.zxid;
         match &applied.outcome {

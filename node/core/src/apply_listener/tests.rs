@@ -140,6 +140,7 @@ fn connected_clients_receive_events_that_a_snapshot_skipped() {
     for path in ["/data", "/again", "/parent", "/quiet"] {
         fixture.write(writer, create(path));
     }
+
     let (mailbox, slot) = fixture.connect();
     let session = fixture.open(slot.id());
     take(&mailbox);
@@ -165,6 +166,7 @@ fn connected_clients_receive_events_that_a_snapshot_skipped() {
         assert_eq!(watches.len(), 1, "{path} {kind:?}");
     }
     take(&mailbox);
+
     let zxid_before = fixture.machine.last_zxid();
     let before = i64::try_from(fixture.machine.last_zxid().get()).unwrap();
     let missed = [
@@ -213,12 +215,15 @@ fn connected_clients_receive_events_that_a_snapshot_skipped() {
 #[test]
 fn snapshot_updates_sessions_and_connect_requests() {
     let mut fixture = Fixture::new();
-    let ((staying_mailbox, slot1), (moving_mailbox, slot2), (ending_mailbox, slot3)) =
-        (fixture.connect(), fixture.connect(), fixture.connect());
+    let (staying_mailbox, slot1) = fixture.connect();
+    let (moving_mailbox, slot2) = fixture.connect();
+    let (ending_mailbox, slot3) = fixture.connect();
+
     let [staying, moving, ending] = [&slot1, &slot2, &slot3].map(|slot| fixture.open(slot.id()));
     for mailbox in [&staying_mailbox, &moving_mailbox, &ending_mailbox] {
         assert!(matches!(take(mailbox).0[..], [Delivery::Connected(_)]));
     }
+
     let (connecting_mailbox, slot4) = fixture.connect();
     let (waiting_mailbox, _slot5) = fixture.connect();
     let expire = Action::ExpireSession { session: ending, attachment: Attachment::new(1) };
@@ -228,6 +233,7 @@ fn snapshot_updates_sessions_and_connect_requests() {
         expire,
         open(slot4.id()),
     ]);
+
     assert_eq!(take(&staying_mailbox), (vec![Delivery::SnapshotInstalled { next_seq: Seq::new(2) }], None));
     assert_eq!(take(&moving_mailbox).1, Some(CloseReason::SessionMoved));
     assert_eq!(take(&ending_mailbox).1, Some(CloseReason::SessionExpired));
@@ -243,6 +249,7 @@ fn late_watches_reach_the_present_connection_of_a_session() {
     let (mailbox, slot) = fixture.connect();
     let session = fixture.open(slot.id());
     take(&mailbox);
+
     let update = |attachment, number| Action::UpdateWatches {
         session,
         attachment: Attachment::new(attachment),
@@ -255,6 +262,7 @@ fn late_watches_reach_the_present_connection_of_a_session() {
         }],
         seen: Zxid::ZERO,
     };
+
     fixture.apply(update(1, 1));
     let (_, notices) = mailbox.take_with_notices(&mut VecDeque::new());
     assert_eq!(notices, [crate::session::mailbox::WatchNotice::UpdateApplied(1)]);

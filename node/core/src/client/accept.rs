@@ -34,7 +34,7 @@ pub(super) async fn serve_client(
     let dialect =
         if incoming.is_keeper { Box::pin(keeper_dialect(context)).await } else { Dialect::ZooKeeper };
 
-    // Boxed, because the memory of the handshake is then freed for the rest of the connection.
+    // Boxed, so that the handshake's memory is freed once the connection is established.
     let connected = Box::pin(connect(context, &mut stream, incoming, dialect, &mut inbox)).await;
     let end = match connected {
         Ok(client) => {
@@ -152,7 +152,7 @@ fn admit(
     }
 
     // The client may have given up while this member was frozen. Its request would take the session
-    // away from the member where it has continued.
+    // away from the member to which it has moved.
     if stream.is_closed_by_client() {
         return Err(ConnectionEnd::ClientDisconnected);
     }

@@ -2,11 +2,11 @@
 //!
 //! That normally takes a few milliseconds, in which the client hears nothing. But if the disks are
 //! slow, a reconnecting client gets an early connect response from [`revalidation`]. ZooKeeper
-//! needs no disk for a reconnect, so libraries expect it to go on at once. The member therefore
-//! answers what needs no log:
+//! needs no disk for a reconnect, so libraries expect it to complete at once. The member therefore
+//! answers the requests that do not need the log:
 //!
-//! * **Logins**, in their order. kazoo takes a close during its SASL exchange for a wrong password,
-//!   and never connects again.
+//! * **Logins**, in their order. kazoo mistakes a close during its SASL exchange for a wrong
+//!   password, and never connects again.
 //! * **Lists of watches**, in their order. The crate `zookeeper-client` counts as connected only
 //!   after that reply. The list itself is kept, and its missed events follow the attach.
 //! * **Pings**, even behind other requests. Each renews the session at the leader.
@@ -63,7 +63,7 @@ pub(super) struct EarlyClient {
     renewal: EarlyResponse,
     /// When the member last sent a packet.
     sent_at: Instant,
-    /// Whether the client may be within its SASL exchange, or about to begin it.
+    /// Whether the client may be in the middle of its SASL exchange, or about to begin it.
     may_be_in_sasl: bool,
 }
 
@@ -139,7 +139,7 @@ impl<S: ClientStream> AttachWait<'_, S> {
             return Some(Instant::now());
         }
 
-        // The crate `zookeeper` sends no ping while it waits for a reply. That wait must not count
+        // The `zookeeper` crate sends no ping while it waits for a reply. That wait must not count
         // against it. But the client may also be dead, so this lasts for one timeout only.
         let EarlyResponse { answers_until, response, .. } = client.renewal;
         let has_waiting_request = self.inbox.next_opcode().is_some();
@@ -255,7 +255,7 @@ impl<S: ClientStream> AttachWait<'_, S> {
         Ok((xid, result))
     }
 
-    /// Sends the client's one unsent packet, which so has a TLS record of its own.
+    /// Sends the client's single unsent packet, which thereby gets a TLS record of its own.
     async fn send(&mut self, client: &mut EarlyClient) -> io::Result<()> {
         if client.unsent.is_empty() {
             return Ok(());
@@ -273,7 +273,7 @@ impl<S: ClientStream> AttachWait<'_, S> {
 
 impl EarlyClient {
     /// Whether another attach lies between the early response and the connection's `own` attach.
-    /// The client may then have gone on elsewhere, so its requests here must not start.
+    /// The client may then have moved to another member, so its requests here must not start.
     pub(super) fn is_overtaken(&self, own: &ConnectResponse) -> bool {
         own.attachment > self.renewal.response.attachment.next()
     }

@@ -20,7 +20,7 @@ use node_security::auth::{self, AuthError, ExpectedEnsemble, SaslAnswer, SaslExc
 /// Random bytes in a SASL nonce.
 const NONCE_BYTES: usize = 24;
 
-/// Bytes of the Kerberos library's words in a log line. They quote names from the client's token.
+/// Limit for the Kerberos library's message in a log line. It quotes names from the client's token.
 const DETAIL_BYTES_MAX: usize = 512;
 
 /// Gives the client the identities that the credentials of an `auth` request prove. Returns the

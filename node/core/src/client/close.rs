@@ -1,4 +1,4 @@
-//! Names the reasons why a connection ends, and closes its socket.
+//! Defines the reasons why a connection ends, and closes its socket.
 use std::io;
 
 use proto::jute::Malformed;

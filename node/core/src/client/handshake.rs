@@ -25,11 +25,11 @@ pub(super) enum ConnectError {
     /// This member lacked transactions that the client has seen. The client tries again.
     #[error("client has seen newer transactions than this member had")]
     ClientAhead,
-    /// The client comes from an ensemble that was replaced or restored. It would retry for ever, so
+    /// The client comes from an ensemble that was replaced or restored. It would retry forever, so
     /// it receives the response for an expired session.
     #[error("client has seen zxid {0}, which this ensemble never had: its session counts as expired")]
     ForeignZxid(Zxid),
-    /// Such a client asks for a new session, and has kept its zxid. ClickHouse does so for ever.
+    /// Such a client asks for a new session, and has kept its zxid. ClickHouse does so forever.
     #[error("client has seen zxid {0}, which this ensemble never had, and keeps it: restart that client")]
     ForeignZxidWithoutSession(Zxid),
     /// No leader answered.
@@ -70,7 +70,7 @@ pub(super) async fn open_or_attach(
     }
 
     // This check must precede the attach, which would take the session away from its present
-    // connection, even if the client's history is not this ensemble's.
+    // connection, even if the client comes from another ensemble.
     let mut handshake = Handshake { context, connection, request, timeout_ms, address, mailbox, taken };
     handshake.check_zxid().await?;
 
@@ -126,13 +126,13 @@ impl Handshake<'_> {
         propose(context, barrier, self.mailbox, self.taken).await?;
 
         // The connection ends even if the member has caught up now: a second copy of the barrier
-        // may still be applied, and would pass for the outcome of the real attach.
+        // may still be applied, and would be mistaken for the outcome of the real attach.
         let has_caught_up = !is_client_ahead(context, request);
         if has_caught_up {
             return Err(ConnectError::ClientAhead);
         }
 
-        // The client's zxid is beyond the barrier, so it comes from another history.
+        // The client's zxid is beyond the barrier, so it comes from a diverged log.
         if request.session == SessionId::NONE {
             Err(ConnectError::ForeignZxidWithoutSession(request.last_zxid))
         } else {
@@ -144,7 +144,8 @@ impl Handshake<'_> {
     async fn open(self) -> Result<Option<ConnectResponse>, ConnectError> {
         let Self { context, connection, timeout_ms, address, mailbox, taken, .. } = self;
 
-        // The first clients of a new ensemble may still know their ids from the one before it.
+        // The first clients of a new ensemble may still know their session ids from the previous
+        // ensemble.
         if context.consensus.read(Machine::last_zxid) == Zxid::ZERO {
             context.wait_for_feature(FeatureLevel::has_time_in_session_ids).await;
         }

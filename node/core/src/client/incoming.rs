@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use proto::{Id, Text};
 use tokio::time::Instant;
 
-/// What the listener knows of a client.
+/// What is known about a client when its socket is accepted.
 pub(super) struct IncomingConnection {
     /// The client's address.
     pub(super) peer: SocketAddr,

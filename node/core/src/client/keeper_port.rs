@@ -1,4 +1,4 @@
-//! Decides which of Keeper's extensions a new connection gets.
+//! Decides which of ClickHouse Keeper's protocol extensions a new connection gets.
 use machine::FeatureLevel;
 use proto::limits::KEEPER_REQUEST_BYTES_MAX;
 use proto::request::Dialect;

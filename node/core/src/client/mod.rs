@@ -19,12 +19,12 @@
 //!    dialect of the protocol: ZooKeeper's, or that of the [`keeper_port`].
 //! 2. [`accept`] reads the connect request. [`handshake`] proposes to open or attach the session,
 //!    and waits until this member has applied that. If the log is slow, [`revalidation`] lets the
-//!    response go ahead, and [`attach_wait`] answers what needs no log. The connection now
+//!    response go ahead, and [`attach_wait`] answers requests that need no log. The connection now
 //!    has a [`client_state`], with the identities and the watches of its client.
 //! 3. [`connection`] runs the loop. Each pass decodes the received frames into the pipeline, starts
 //!    the requests that the pipeline and the [`request_permits`] allow, and turns the mailbox into
 //!    frames. Then it waits for the socket, the mailbox or a deadline. It
-//!    starts nothing unless the [`session_lease`] shows that the session lives.
+//!    starts nothing unless the [`session_lease`] shows that the session is alive.
 //! 4. The client logs in, and [`authenticate`] adds the identities that it proves.
 //! 5. The client sends `setData` and `getData` together. The connection proposes the write with its
 //!    body unparsed, and the read stays in the pipeline.
@@ -37,11 +37,11 @@
 //!
 //! # After a reconnect
 //!
-//! A client that returns, to this or another member, may have missed events. [`catch_up`] sends
+//! A client that reconnects, to this or another member, may have missed events. [`catch_up`] sends
 //! them before the reply to its first request that is not a login. They begin after the last zxid
 //! that the client names, or after the events that it has evidently received if that is later. The
 //! protocol has no acknowledgement, so [`delivery_ack`] infers which events those are. The operator
-//! may also let a stopping member take the client's [`close`] as one.
+//! may also let a stopping member take the client's [`close`] as an acknowledgement.
 //!
 //! # Backpressure
 //!

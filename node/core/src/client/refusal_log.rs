@@ -1,4 +1,6 @@
-//! Logs why connections end. Refusals have ZooKeeper's words, because alerts search for them.
+//! Logs why connections end.
+//!
+//! Refusals use ZooKeeper's wording, because existing alerts search for it.
 use std::net::SocketAddr;
 
 use consensus::LogLimiter;

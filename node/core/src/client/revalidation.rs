@@ -1,4 +1,4 @@
-//! Finds out that a session lives before the attach of its new connection is applied.
+//! Confirms that a session is alive before the attach of its new connection is applied.
 //!
 //! A client waits only `session timeout / number of servers` for its connect response. If a commit
 //! takes longer, the client leaves each member before that one can answer, and never returns to its
@@ -17,7 +17,7 @@ use super::handshake::{knows_password, negotiate_timeout, with_client_password};
 use crate::context::ServerContext;
 use crate::session::mailbox::ConnectResponse;
 
-/// How often a waiting reconnect asks for a renewal at most, in each session timeout.
+/// The most renewals that a waiting reconnect requests in one session timeout.
 const REQUESTS_PER_TIMEOUT: u32 = 128;
 
 /// A connect response that may be sent before the connection's own attach is applied.

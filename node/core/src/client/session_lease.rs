@@ -1,13 +1,13 @@
 //! Decides for how long this member may answer a client, by the connection's own clock.
 //!
 //! A member answers pings and reads itself, and reports them to the leader afterwards. If these
-//! reports stop arriving, the client feels safe while its ephemeral znodes are about to be deleted.
-//! So the right to answer is a deadline, which each confirmed report renews. Whatever is blocked or
-//! cut off on the way to the quorum ends the service by doing nothing.
+//! reports stop arriving, the client believes that it is safe while its ephemeral znodes are about
+//! to be deleted. So the right to answer is a lease, which each confirmed report renews. If
+//! anything on the way to the quorum is blocked or cut off, the lease simply runs out.
 //!
 //! The leader ends a connected session only when its member has reported a whole timeout of
 //! silence, or has itself been silent for as long. So each confirmation is a renewal in the sense
-//! of [`lease`], which has the fractions.
+//! of [`lease`], which defines the fractions of the timeout.
 //!
 //! A client with a long timeout must not wait for half of it while other members serve. So the
 //! lease ends after about `syncLimit` at the latest, as a connection to ZooKeeper does.
@@ -18,7 +18,7 @@ use consensus::answer_time;
 use proto::lease;
 use tokio::time::Instant;
 
-/// How often a connection that waits for a confirmation looks for it, in each period.
+/// How often a connection that waits for a confirmation checks for it in each period.
 const CHECKS_PER_TIMEOUT: u32 = 64;
 
 /// What a connection may do.
@@ -81,7 +81,7 @@ impl SessionLease {
         self.unconfirmed_touches = Some(Touches { first, last: now });
     }
 
-    /// Judges the lease. All signs of life before `confirmed_at` have reached a leader.
+    /// Checks the lease. All signs of life before `confirmed_at` have reached a leader.
     pub(super) fn check(&mut self, now: Instant, confirmed_at: Instant) -> Lease {
         self.confirm_touches(confirmed_at);
         let doubt_at = confirmed_at.max(self.attached_at) + answer_time(self.period);

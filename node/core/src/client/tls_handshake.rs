@@ -14,8 +14,8 @@ use node_security::tls::{Acceptor, ClientTls};
 /// Commands send these words in plain text first, and learn from the alert that the port needs TLS.
 const DISCOVERY_WORDS: [&[u8; 4]; 2] = [b"admn", b"adid"];
 
-/// Performs the handshake when it is this client's turn. Its first message must arrive until
-/// `deadline`. Returns the stream, and the deadline for the connect request.
+/// Waits for a handshake permit, and performs the handshake. The client's first message must arrive
+/// by `deadline`. Returns the stream, and the deadline for the connect request.
 pub(super) async fn accept(
     context: &ServerContext,
     tls: &ClientTls,
@@ -31,13 +31,13 @@ pub(super) async fn accept(
     timeout_at(deadline, stream.peek(&mut first_bytes))
         .await
         .map_err(|_| ConnectionEnd::ConnectTimeout)??;
-    let turn = tls.queue.next_turn(&stream).await.ok_or(ConnectionEnd::ClientDisconnected)?;
+    let permit = tls.queue.next_turn(&stream).await.ok_or(ConnectionEnd::ClientDisconnected)?;
 
     // The time in the queue does not count.
     let deadline = Instant::now() + CONNECT_TIMEOUT;
     let handshake = async {
         let acceptor = tls.certificates.acceptor();
-        let stream = turn.perform(acceptor.accept(stream)).await?;
+        let stream = permit.perform(acceptor.accept(stream)).await?;
         if tls.checks_names {
             check_name(&acceptor, &stream).await?;
         }

@@ -36,7 +36,7 @@ pub(super) struct NewCursors {
     waker: Waker,
 }
 
-/// Does the work for each idle reader that apply has no time for.
+/// Does the per-reader work that would take too long during apply.
 #[derive(Debug, Default)]
 pub(super) struct Dispatcher {
     /// Queues with a new event, each with the readers that were idle there.
@@ -105,7 +105,7 @@ impl Dispatcher {
         self.undistributed.fetch_sub(handed_over.len(), SeqCst);
     }
 
-    /// Wakes the readers that have new cursors, for ever.
+    /// Wakes the readers that have new cursors. Runs forever.
     pub(super) async fn run(&self) {
         let batch = WAKES_PER_THREAD * tokio::runtime::Handle::current().metrics().num_workers();
         loop {

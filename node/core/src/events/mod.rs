@@ -15,16 +15,16 @@
 //! A [`reader`] has a *cursor* for each queue in which it has events to read. At the end of a queue
 //! it gives up the cursor, and becomes *idle* there. The next event hands all idle readers to the
 //! [`dispatcher`] in one step, which returns their cursors and wakes them a few at a time. So the
-//! work of apply does not grow with the watchers, and that of a connection not with its quiet
-//! watches.
+//! work of apply does not grow with the number of watchers, and the work of a connection does not
+//! grow with its number of quiet watches.
 //!
 //! # Order
 //!
 //! Replies and the events of one-shot watches pass through the connection's mailbox. Each of them
 //! has a place among the [`EventId`](machine::EventId)s, and the connection first sends the queued
 //! events before that place. A new watch, a removed watch and a login pass through the mailbox too,
-//! as a [`ReaderUpdate`]. So an event is judged by the watches, the identities and the ACL of its
-//! own moment, however late it is sent.
+//! as a [`ReaderUpdate`]. So an event is checked against the watches, identities and ACL that
+//! applied when it happened, however late it is sent.
 //!
 //! # Slow watchers
 //!

@@ -29,7 +29,7 @@ pub struct WatchedPath {
 /// The event queues of one member.
 #[derive(Debug)]
 pub(crate) struct EventQueues {
-    /// Each hold is short and of bounded length, because apply takes this lock.
+    /// Apply takes this lock, so it is only held for a short, bounded time.
     state: Mutex<State>,
     pub(super) dispatcher: Dispatcher,
     bytes_max: usize,
@@ -188,7 +188,7 @@ impl EventQueues {
         self.dispatcher.wake(usize::MAX);
     }
 
-    /// Wakes the readers that have new events, for ever.
+    /// Wakes the readers that have new events. Runs forever.
     pub(crate) async fn wake_readers(&self) {
         self.dispatcher.run().await;
     }

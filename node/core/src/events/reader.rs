@@ -1,4 +1,4 @@
-//! Merges the queues of one connection's persistent watches into one order, without repetitions.
+//! Merges the queues of one connection's persistent watches into one order, without duplicates.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -17,7 +17,7 @@ use super::dispatcher::{Cursor, NewCursors, ReaderId};
 use super::queues::{Chunk, Found};
 use super::{Event, EventQueues, Subscription, WatchedPath};
 
-/// The work of reading an event that no watch covers, as bytes of a step in the history.
+/// The cost of skipping an event that no watch covers, in bytes of a step's budget.
 const SKIPPED_EVENT_COST: usize = 8;
 
 /// A cursor at this place is read next.
@@ -198,8 +198,8 @@ impl EventReader {
         QueuedEvents::None
     }
 
-    /// Passes the next events before `end` from the history to `send`. Their frames take about
-    /// `bytes`, or fewer if the search for them is as much work.
+    /// Passes the next events before `end` from the history to `send`, up to about `bytes` of
+    /// frames. Skipped events count against the same budget.
     pub(crate) fn read_history(
         &mut self,
         machine: &Machine,

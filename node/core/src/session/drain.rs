@@ -1,6 +1,6 @@
 //! Decides which clients a draining member accepts.
 //!
-//! A member cannot know whether a client has other addresses. If it refused a session for ever, a
+//! A member cannot know whether a client has other addresses. If it refused a session forever, a
 //! client with one address would lose it. So it turns each session away for a moment, in which a
 //! client library tries all its other addresses. A client that still comes back has *returned*,
 //! and may stay.
@@ -43,7 +43,7 @@ struct TurnedAway {
     attachment: Attachment,
 }
 
-/// Where a session is that was turned away.
+/// What has become of a session that was turned away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whereabouts {
     /// It has not been attached anywhere since.
@@ -78,7 +78,7 @@ impl Drain {
         self.rate.borrow().is_some()
     }
 
-    /// Shows each beginning with its rate, and each end.
+    /// Returns a channel that reports the rate whenever a drain begins, and `None` when it ends.
     pub fn watch_rate(&self) -> watch_channel::Receiver<Option<u32>> {
         self.rate.subscribe()
     }

@@ -50,6 +50,7 @@ mod tests {
         let mut current = ReadOnlyPeriod::new(7, [1; PASSWORD_BYTES]);
         let not_opened = SessionId::read_only(7, 1);
         assert!(!current.authenticates(not_opened, &[1; PASSWORD_BYTES]));
+
         let first = current.open_session();
         let second = current.open_session();
         assert_ne!(first, second);
@@ -58,6 +59,7 @@ mod tests {
                 && current.authenticates(second, &[1; PASSWORD_BYTES])
         );
         assert!(!current.authenticates(first, &[2; PASSWORD_BYTES]) && !current.authenticates(first, &[]));
+
         let mut later = ReadOnlyPeriod::new(8, [1; PASSWORD_BYTES]);
         later.open_session();
         assert!(!later.authenticates(first, &[1; PASSWORD_BYTES]));

@@ -419,6 +419,7 @@ mod tests {
         let written = Delivery::WriteReply { seq: Seq::new(1), zxid: Zxid::new(5), result: Ok(Reply::Empty) };
         assert_eq!(take(&mailbox), (vec![Delivery::Connected(response(1)), written], None));
         assert_eq!(registry.attached().len(), 1);
+
         drop(slot);
         assert_eq!((registry.len(), registry.attached().len()), (0, 0));
     }
@@ -437,13 +438,16 @@ mod tests {
     fn moved_session_closes_its_old_connection() {
         let (registry, first, slot) = registry_with_connection();
         registry.session_attached(slot.id(), response(1));
+
         let second = Arc::new(Mailbox::default());
         let next = registry.add_connection(second.clone(), false);
         registry.session_attached(next.id(), response(2));
         assert_eq!(take(&first).1, Some(CloseReason::SessionMoved));
+
         drop(slot);
         registry.write_applied(SESSION, Attachment::new(1), Seq::new(1), Zxid::new(5), |_| Ok(Reply::Empty));
         assert_eq!(take(&second), (vec![Delivery::Connected(response(2))], None));
+
         registry.session_attached(ConnectionId { member: MemberId::new(2), boot: 1, number: 1 }, response(3));
         assert_eq!(take(&second).1, Some(CloseReason::SessionMoved));
         assert!(registry.attached().is_empty());
@@ -454,6 +458,7 @@ mod tests {
         let (registry, mailbox, slot) = registry_with_connection();
         let enter = |slot: &ConnectionSlot, named| registry.open_read_only(slot.id(), named, &[], 4_000);
         assert_eq!(enter(&slot, SessionId::NONE), ReadOnlyConnect::PeriodEnded);
+
         let read_only_client = Arc::new(Mailbox::default());
         let old_slot = registry.add_connection(read_only_client.clone(), true);
         registry.enter_read_only_mode();
@@ -487,6 +492,7 @@ mod tests {
         registry.session_closed(SESSION, Attachment::new(1), None, Zxid::new(5));
         registry.write_fenced(SESSION, Attachment::new(1));
         assert_eq!(take(&mailbox).1, None);
+
         registry.session_closed(SESSION, Attachment::new(2), Some(Seq::new(4)), Zxid::new(6));
         let written = Delivery::WriteReply { seq: Seq::new(4), zxid: Zxid::new(6), result: Ok(Reply::Empty) };
         assert_eq!(take(&mailbox), (vec![written], Some(CloseReason::ClosedByClient)));

@@ -1,8 +1,9 @@
-//! Replicates the progress of listeners that have no events.
+//! Replicates the progress of watchers that have no events.
 //!
-//! A returning client's events begin after the last zxid that it is known to have received. Without
-//! events that zxid would stand still, and leave the history while the client is connected. Having
-//! missed nothing is progress too, and all idle listeners of a member share one transaction for it.
+//! The replay for a reconnecting client begins after the last zxid that it is known to have
+//! received. Without events, that zxid would never advance, and would drop out of the history while
+//! the client is still connected. So the member records that such clients have missed nothing, in
+//! one transaction for all its idle watchers.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +32,7 @@ impl IdleWatchers {
         self.received.lock().remove(&session);
     }
 
-    /// Proposes the progress, for ever. `boot` identifies this run of the member.
+    /// Proposes the progress in an endless loop. `boot` identifies this run of the member.
     pub(crate) async fn run(&self, consensus: &Consensus, boot: u64) {
         for round in 0.. {
             while self.received.lock().is_empty() {

@@ -1,4 +1,4 @@
-//! Keeps ZooKeeper's last deletions in a file, for the listeners that return after a migration.
+//! Keeps ZooKeeper's last deletions in a file, for the watchers that reconnect after a migration.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;

@@ -6,7 +6,7 @@
 //! * The *local table* is here. It fires the watches of the connected clients at each apply. It is
 //!   in memory only, and its entries disappear with their connection.
 //! * The *replicated table* is part of the state in `machine`, equal on all members. It sends
-//!   nothing. From it, any member can compute the events that a returning client has missed.
+//!   nothing. From it, any member can compute the events that a reconnecting client has missed.
 //!
 //! [`table`] is the local table, indexed by path and by connection. [`WatchManager`] owns it behind
 //! one lock, checks its memory limit, and turns changes into events. Each connection has a
@@ -28,7 +28,7 @@
 //!    it, the event enters their [queues](crate::events). Each connection sends it if its client
 //!    may read the znode.
 //! 5. If the connection breaks before the event arrives, the replicated table still has the watch.
-//!    The member to which the client returns sends the event (`client/catch_up`).
+//!    The member to which the client reconnects sends the event (`client/catch_up`).
 //!
 //! # Other cases
 //!

@@ -1,10 +1,10 @@
 //! Decides when a connection proposes its next watch update.
 //!
-//! Each update costs an fsync on all members, which a client that fills a cache would cause with
-//! every read. But while an update waits, a kill of the member loses the watches of a client that
-//! does not list them again. So a few updates are proposed at once, and only a stream of them
-//! waits, whether it comes from one connection or from many. All connections of a member wait for
-//! the same moments, and share log entries.
+//! Each update costs an fsync on all members, and a client that fills a cache would cause one with
+//! every read. But if the member is killed while an update waits, a client that does not list its
+//! watches again loses them. So the first few updates are proposed promptly, and only a sustained
+//! stream is delayed, whether it comes from one connection or from many. Delayed updates of all
+//! connections are due at the same moments, so that they share log entries.
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 /// The pace of the watch updates of one connection, or of all together.
 #[derive(Debug)]
 pub(crate) struct UpdatePace {
-    /// When it has earned back all its prompt updates.
+    /// When the allowance of prompt updates is full again, as in a token bucket.
     rested_at: Instant,
 }
 

@@ -192,10 +192,12 @@ mod tests {
         assert_eq!(replicator.next_if_idle(), None);
         record_watch(&mut replicator, "/a");
         assert_eq!(paths(replicator.next_if_idle()), (1, vec!["/a".into()]));
+
         record_watch(&mut replicator, "/b");
         record_watch(&mut replicator, "no path");
         record_watch(&mut replicator, "/c");
         assert_eq!((replicator.next_if_idle(), replicator.pending_changes()), (None, 3));
+
         replicator.applied(1);
         assert_eq!(paths(replicator.next_if_idle()), (2, vec!["/b".into(), "/c".into()]));
         replicator.applied(2);
@@ -205,7 +207,8 @@ mod tests {
     #[test]
     fn watch_is_lacking_for_later_writes_until_its_update_is_applied() {
         let mut replicator = WatchReplicator::default();
-        let lacks = |it: &WatchReplicator| [7, 8].map(|zxid| it.lacks_watch_before(Zxid::new(zxid)));
+        let lacks =
+            |replicator: &WatchReplicator| [7, 8].map(|zxid| replicator.lacks_watch_before(Zxid::new(zxid)));
         record_watch(&mut replicator, "/a");
         assert_eq!(lacks(&replicator), [false, true]);
         replicator.next_update();
@@ -222,11 +225,13 @@ mod tests {
         record_watch(&mut replicator, "/b");
         assert_eq!(paths(replicator.next_update()), (2, vec!["/b".into()]));
         assert_eq!(replicator.next_update(), None);
+
         replicator.applied(2);
         assert_eq!(
             (replicator.next_if_idle(), replicator.pending_changes(), replicator.is_all_replicated()),
             (None, 1, false)
         );
+
         replicator.applied(2);
         replicator.applied(1);
         assert_eq!((replicator.pending_changes(), replicator.is_all_replicated()), (0, true));
@@ -254,18 +259,21 @@ mod tests {
             record_watch(&mut replicator, &long);
         }
         record_watch(&mut replicator, &long.repeat(3));
+
         assert_eq!(paths(replicator.next_update()).1.len(), 1);
         record_watch(&mut replicator, "/a");
         assert_eq!(paths(replicator.next_update()).1.len(), 1);
         assert_eq!(paths(replicator.next_update()).1.len(), 1);
         assert_eq!(paths(replicator.next_update()).1.len(), 1, "a path that exceeds the limit travels alone");
         assert_eq!(paths(replicator.next_update()), (5, vec!["/a".into()]));
+
         while !replicator.is_full() {
             record_watch(&mut replicator, &long);
         }
         assert!(
             replicator.pending_changes() <= 5 + 2 * PENDING_WATCH_CHANGES_BYTES_MAX / WATCH_UPDATE_BYTES_MAX
         );
+
         (1..=5).for_each(|number| replicator.applied(number));
         assert!(!replicator.is_full());
     }

@@ -107,6 +107,7 @@ mod tests {
             events()[..100].iter().for_each(|event| sent.record(*event, &memory));
         }
         assert_eq!(memory.bytes(), 1_024);
+
         first.reset(false, &memory);
         second.record(events()[100], &memory);
         assert_eq!((memory.bytes(), second.to_vec()), (0, Vec::new()));

@@ -1,7 +1,8 @@
 //! Keeps a client's list of watches, in case its login follows the list.
 //!
-//! The events of a list are due before its reply, and the ACLs hold some back. A library that logs
-//! in only afterwards must not lose these, so the search runs again with its new identities.
+//! The events of a list are due before its reply, and ACLs may withhold some of them. A library
+//! that logs in only after the list must not lose these, so the search runs again with its new
+//! identities.
 
 use std::sync::Arc;
 

@@ -6,22 +6,23 @@
 //! 1. **Watches that are known at the reconnect.** Their events are due before the reply to the
 //!    client's first request that is not a login, because the client takes the zxid of a reply as
 //!    seen. They are never sent earlier: the logins decide which events the client may see, and
-//!    kazoo takes any message for the answer to its login. So a silent client receives them with
+//!    kazoo mistakes any message for the answer to its login. So a silent client receives them with
 //!    its first ping.
 //! 2. **Late watches.** The member that the client left may replicate the client's last watches
 //!    only after the reconnect, so step 1 may not know them. Their events are due when the watches
 //!    arrive, but not before step 1. They begin at the zxid that the client had seen when it left.
 //!
-//! Many clients also list their watches in `setWatches` requests, as ZooKeeper expects it. The
+//! Many clients also list their watches in `setWatches` requests, as ZooKeeper expects. The
 //! events of a list are due before its reply, unless that is sent early, with the zxid 0. A list
 //! that comes before all other requests replaces the replicated watches: see [`watch_list`]. Late
-//! watches that a list covers need no step of their own. [`DeliveredEvents`] prevents that an event
-//! is sent twice.
+//! watches that a list covers need no step of their own. [`DeliveredEvents`] prevents an event from
+//! being sent twice.
 //!
 //! Each step runs under one read lock on the replica: it puts the watches that remain into the
 //! watch table, and a [`Replay`](machine::Replay) up to the present zxid into the mailbox. So the
 //! next transaction finds these watches, and its events follow. The connection reads the replay
-//! from the history later, in steps. A login after the list causes one more ([`late_login`]).
+//! from the history later, in steps. A login after the list causes one more replay
+//! ([`late_login`]).
 
 mod late_login;
 mod watch_list;
@@ -91,7 +92,7 @@ pub(super) struct CatchUpState {
     has_withheld_event: bool,
     /// The estimated memory of the watches in the client's lists.
     listed_bytes: u64,
-    /// The estimated memory of its replicated watches, when a list first met the memory limit.
+    /// The estimated memory of its replicated watches, when a list first hit the memory limit.
     granted_bytes: Option<u64>,
     /// The events sent by the catch-up, for deduplication. Kept until the client sets a new watch.
     delivered: DeliveredEvents,
@@ -100,7 +101,7 @@ pub(super) struct CatchUpState {
     delivered_to_old_watches: Option<DeliveredEvents>,
 }
 
-/// How far a client has come after its connect response.
+/// What a client has sent since its connect response.
 #[derive(Debug)]
 enum Phase {
     /// It has sent nothing but logins.
@@ -152,7 +153,7 @@ impl CatchUpState {
         !matches!(self.phase, Phase::Done)
     }
 
-    /// Returns whether the replicated watches have had their search, or need none.
+    /// Returns whether the replicated watches have been searched, or need no search.
     pub(super) const fn has_begun(&self) -> bool {
         !matches!(self.phase, Phase::LoggingIn)
     }
@@ -196,8 +197,9 @@ impl CatchUpState {
         self.delivered_to_old_watches.as_mut().unwrap_or(&mut self.delivered)
     }
 
-    /// Returns the events that the watches of this request have received. Go writes all requests of
-    /// its list at the reconnect, and its application may set watches again before they are sent.
+    /// Returns the events that the watches of this request have received. The Go client builds all
+    /// requests of its list at the reconnect, and its application may set watches again before they
+    /// are sent.
     fn delivered_to(&mut self, request: &SetWatches) -> &mut DeliveredEvents {
         let is_from_reconnect = self.has_reconnected && request.relative_zxid == self.client_zxid;
         if is_from_reconnect { self.delivered_to_old_watches() } else { &mut self.delivered }
@@ -297,7 +299,7 @@ fn begin_list(
     kinds: ListedKinds,
     watches: &SetWatches,
 ) -> WatchList {
-    // A watch whose event the client has seen is over, whatever the list says.
+    // A watch whose event the client has seen has ended, whatever the list says.
     let client_zxid = client.catch_up.client_zxid;
     let known = machine
         .watches_of(client.session, None)
@@ -339,7 +341,7 @@ fn search_listed_watches(
 }
 
 /// Returns whether the memory limit allows this list. A client whose list is refused loses its
-/// session unless another member has more memory. So it may always bring the watches that it was
+/// session unless another member has more memory. So it may always restore the watches that it was
 /// granted.
 fn may_restore(machine: &Machine, client: &mut ClientState, watches: &SetWatches) -> bool {
     let state = &mut client.catch_up;

@@ -18,7 +18,7 @@ use proto::limits::FULL_WATCH_LIST_BYTES;
 use proto::request::SetWatches;
 use proto::{OpCode, ZnodePath};
 
-/// The kinds of watches for which a client's requests speak.
+/// The kinds of watches that a client's lists cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ListedKinds {
     /// None. Some clients never send a list.
@@ -55,7 +55,8 @@ pub(super) struct WatchList {
     /// The number of such watches.
     held_back_count: usize,
     has_short_request: bool,
-    /// Whether the size of the latest request, or of the unlisted watches, announces another one.
+    /// Whether the size of the latest request, or of the unlisted watches, suggests that another
+    /// one follows.
     expects_more: bool,
 }
 
@@ -142,7 +143,8 @@ fn is_full<'a>(paths: impl Iterator<Item = &'a str>) -> bool {
     paths.map(|path| 4 + path.len()).sum::<usize>() >= FULL_WATCH_LIST_BYTES
 }
 
-/// A session has a data watch or an exist watch at a path, and its client may list the other kind.
+/// Maps exist watches to data watches. A session has one of them at a path, and its client may list
+/// the other kind.
 const fn slot(kind: WatchKind) -> WatchKind {
     if matches!(kind, WatchKind::Exist) { WatchKind::Data } else { kind }
 }

@@ -1,5 +1,4 @@
-//! Estimates what the next request takes of a pool, and asks the [budget](crate::overload::budget)
-//! for it.
+//! Estimates the cost of the next request, and asks the [budget](crate::overload::budget) for room.
 
 use std::task::Waker;
 
@@ -16,14 +15,15 @@ use crate::client::catch_up::Due;
 use crate::client::client_state::ClientState;
 use crate::client::pipeline::LocalRequest;
 
-/// What the end of a session counts in the log for each of its watches and ephemeral znodes.
+/// The cost in the log pool of each watch and ephemeral znode of a session that ends.
 const ENDING_ITEM_BYTES: usize = WRITES_IN_FLIGHT_BYTES_MAX / ENDING_ITEMS_MAX;
 
 /// Estimated memory of a catch-up for each watch.
 const CATCH_UP_WATCH_BYTES: usize = 128;
 
 impl Connection<'_> {
-    /// Returns what the next request counts in the log, or `None` if it must wait for room there.
+    /// Returns the cost of the next request in the log pool, or `None` if it must wait for room
+    /// there.
     pub(super) fn admit_to_log(&mut self) -> Option<usize> {
         let session = self.client.session;
         let Some((op, body_bytes)) = self.pipeline.first_write() else { return Some(0) };
@@ -44,7 +44,7 @@ impl Connection<'_> {
                 && !self.context.recent_writers.others_wrote(session)
         };
         let is_admitted =
-            self.log_share.has_room(bytes) || is_alone() || self.log_share.take_turn(bytes, &self.waker);
+            self.log_share.has_room(bytes) || is_alone() || self.log_share.admit(bytes, &self.waker);
         is_admitted.then_some(bytes)
     }
 
@@ -76,7 +76,7 @@ impl Connection<'_> {
     }
 }
 
-/// Returns whether the reply to this request may exist now.
+/// Returns whether the budget allows building the reply to this request now.
 pub(super) fn admit_reply(
     machine: &Machine,
     client: &ClientState,

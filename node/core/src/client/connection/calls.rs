@@ -1,4 +1,4 @@
-//! Holds the work that a request has begun, and that takes more than one pass.
+//! Tracks the asynchronous work of a connection's requests: read indexes and SASL token checks.
 
 use std::task::{Context, Poll};
 
@@ -16,7 +16,7 @@ pub(super) struct Calls<'a> {
     read_index: Option<BoxFuture<'a, ()>>,
     /// The check of a SASL token. It holds the client's exchange meanwhile.
     token_check: Option<BoxFuture<'a, (SaslExchange, SaslOutcome)>>,
-    /// The passes that have prepared the reply to the next read, which is a long list of children.
+    /// The number of passes spent so far on preparing a long list of children for the next read.
     pub(super) preparing_passes: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Lists everything that a connection does because time has passed.
+//! Defines all deadlines of a connection, and the action at each of them.
 //!
 //! Each pass compares all deadlines with its own clock. The driver's timer only causes a pass.
 
@@ -13,7 +13,7 @@ use crate::session::mailbox::CloseReason;
 
 #[derive(Clone, Copy, Debug)]
 enum Deadline {
-    /// The right to answer may have ended or returned.
+    /// The session lease may have run out or been renewed.
     Lease,
     /// A closing connection drops what it has not sent.
     Close,
@@ -145,8 +145,9 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// The reply has no zxid. The present one would promise events that are not sent yet, and that
-    /// of the last reply may be older than an event that the client has received.
+    /// Answers a ping out of order, with the zxid 0. The present one would promise events that are
+    /// not sent yet, and that of the last reply may be older than an event that the client has
+    /// received.
     fn send_early_ping_reply(&mut self) {
         self.keep_alive.answer_early();
         self.outbox.push_reply(Xid::PING, Zxid::ZERO, &Ok(Reply::Empty), None);

@@ -102,13 +102,13 @@ impl Connection<'_> {
             return Ok(step);
         }
 
-        // A cursor that is left belongs to a newer event, for which nobody else wakes the task.
+        // A remaining cursor belongs to a newer event, for which nobody else wakes the task.
         Ok(if self.reader.has_cursors() { EncodeStep::Advanced } else { EncodeStep::Blocked })
     }
 
-    /// Answers the next list of watches ahead of its missed events, which wait for a turn. Some
-    /// libraries send no request before this reply, and only a request shows that their client is
-    /// waiting. The reply has no zxid, so it promises no event.
+    /// Answers the next list of watches ahead of its missed events, which wait for a time slice.
+    /// Some libraries send no request before this reply, and only a request shows that their client
+    /// is waiting. The reply has no zxid, so it promises no event.
     pub(super) fn answer_list_early(&mut self) {
         let replies = self.taken.iter().filter(|delivery| delivery.is_reply());
         let mut lists = replies.map_while(|reply| match reply {
@@ -131,7 +131,9 @@ impl Connection<'_> {
                     self.taken.push_front(Delivery::Events(events));
                 }
             }
-            Delivery::ReaderUpdates(_, updates) => updates.into_iter().for_each(|it| self.reader.update(it)),
+            Delivery::ReaderUpdates(_, updates) => {
+                updates.into_iter().for_each(|update| self.reader.update(update));
+            }
             Delivery::Reply { xid: Xid::PING, result: Ok(Reply::Empty), .. } => self.encode_ping_reply(),
             Delivery::Reply { xid, zxid, result, pin } => self.encode_reply(xid, zxid, &result, pin),
             Delivery::ListReply { .. } if self.answered_lists > 0 => self.answered_lists -= 1,

@@ -1,6 +1,6 @@
-//! Does the I/O of a [`Connection`], and waits when a pass can do nothing more.
+//! Performs the I/O of a [`Connection`], and waits when a pass can make no more progress.
 //!
-//! Whatever wakes the task causes a whole pass. So it does not matter what has woken it.
+//! Every wake-up runs a whole pass, so the driver need not know what has woken the task.
 
 use std::future::poll_fn;
 use std::io;
@@ -29,7 +29,7 @@ pub(in crate::client) async fn serve(
     connection: &mut Connection<'_>,
     stream: &mut impl ClientStream,
 ) -> ConnectionEnd {
-    // Each look at a token takes its lock, which all connections would share.
+    // Polling a token takes its lock, so use a child token instead of sharing that lock.
     let shutdown = connection.context.shutdown.child_token();
 
     // After a slow attach, the response waits until this is confirmed.
@@ -62,7 +62,7 @@ pub(in crate::client) async fn serve(
     end
 }
 
-/// The connection has got its turn, and must let the other tasks run first.
+/// The connection was granted a time slice, and must let the other tasks run first.
 struct SliceGranted;
 
 struct Driver<'a, 'context, S> {
@@ -94,15 +94,15 @@ impl<S: ClientStream> Driver<'_, '_, S> {
             let is_drained = self.try_read(cx, now)?;
             let has_more_work = self.connection.advance(now)?;
             let has_answer = self.connection.poll_calls(cx);
-            let has_write_news = self.try_write(cx)?;
+            let has_write_progress = self.try_write(cx)?;
 
             let may_read_more = self.connection.liveness.is_reading() && !is_drained;
-            let goes_on = match self.connection.time_slice.state() {
-                Slice::Running => may_read_more || has_more_work || has_answer || has_write_news,
+            let should_continue = match self.connection.time_slice.state() {
+                Slice::Running => may_read_more || has_more_work || has_answer || has_write_progress,
                 Slice::Queued => may_read_more,
                 Slice::Granted => return Poll::Ready(Ok(SliceGranted)),
             };
-            if !goes_on {
+            if !should_continue {
                 self.last_pass_at = None;
                 ready!(self.poll_timer(cx));
             }
@@ -154,7 +154,7 @@ impl<S: ClientStream> Driver<'_, '_, S> {
             return Ok(false);
         }
 
-        // The pass may have waited for the replica's lock, so its own time can be old.
+        // The pass may have waited for the replica's lock, so its own timestamp may be stale.
         let now = Instant::now();
         if !connection.may_send(now) {
             return Ok(false);
@@ -186,7 +186,8 @@ impl<S: ClientStream> Driver<'_, '_, S> {
     }
 }
 
-/// Takes from the stream what the session still needs after the last pass.
+/// Reads the client's last requests after the last pass, and proposes what must outlast the
+/// connection.
 async fn finish(connection: &mut Connection<'_>, stream: &mut impl ClientStream, end: &ConnectionEnd) {
     connection.record_end(end, stream.has_unread_bytes());
 

@@ -1,10 +1,10 @@
 //! Buffers what a client sends, and counts its requests in the budget until they are answered.
 //!
-//! A large frame arrives in spare memory of the pool for requests, which grows with the bytes that
-//! are there. If that memory runs out, or the client is slow, the frame takes a turn in the pool
-//! for uploads, and gets room for all its bytes. So a client that has begun a frame can always
-//! finish it, and a fast client does not wait for slow ones. A complete frame then takes its turn
-//! in the pool for requests.
+//! A large frame is first received into spare memory of the request pool, and its buffer grows as
+//! the bytes arrive. If that memory runs out, or the client is slow, the frame queues for the
+//! upload pool, where it gets room for all its bytes. So a client that has begun a frame can always
+//! finish it, and a fast client does not wait for slow ones. Once complete, the frame queues for
+//! the request pool.
 use std::collections::VecDeque;
 use std::task::Waker;
 
@@ -40,14 +40,15 @@ const REQUEST_BYTES: usize = 256;
 /// A list of operations or paths takes this many times its bytes when it is decoded or answered.
 const LIST_FACTOR: usize = 8;
 
-/// What the inbox has next.
+/// The result of asking the inbox for the next frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::client) enum Next {
     /// A whole frame, without its length.
     Frame(Bytes),
     /// The socket must be read.
     Incomplete,
-    /// The next frame waits for memory: for an answer to this client, or else for its turn.
+    /// The next frame waits for memory: until a request of this client is answered, or else in the
+    /// pool's queue.
     HeldBack,
 }
 
@@ -98,7 +99,7 @@ impl Inbox {
         }
     }
 
-    /// Takes the next request. If no other is unanswered, it waits for its turn.
+    /// Takes the next request. If no other is unanswered, it may wait in the pool's queue.
     pub(super) fn next_request(
         &mut self,
         bytes_max: usize,
@@ -108,7 +109,7 @@ impl Inbox {
         self.next_frame(bytes_max, self.costs.is_empty().then_some(waker), now)
     }
 
-    /// Takes the connect request, or another request before the attach. It gets no turn.
+    /// Takes the connect request, or another request before the attach. It never queues.
     pub(in crate::client) fn handshake_request(&mut self, bytes_max: usize) -> Result<Next, InvalidLength> {
         self.next_frame(bytes_max, None, Instant::now())
     }
@@ -118,7 +119,7 @@ impl Inbox {
         opcode(self.buffer.get(..HEADER_BYTES)?)
     }
 
-    /// The place of the first ping among the requests that wait for the session.
+    /// The offset of the first ping among the requests that wait for the session.
     pub(in crate::client) fn find_ping(&self) -> Option<usize> {
         let mut start = 0;
         loop {
@@ -131,7 +132,7 @@ impl Inbox {
         }
     }
 
-    /// Removes the ping at this place, because it is answered.
+    /// Removes the ping at this offset, because it is answered.
     pub(in crate::client) fn remove_ping(&mut self, start: usize) {
         self.buffer.copy_within(start + HEADER_BYTES.., start);
         self.buffer.truncate(self.buffer.len() - HEADER_BYTES);
@@ -285,7 +286,7 @@ impl Inbox {
         self.account.may_grow(bytes.saturating_sub(self.allocated))
     }
 
-    /// `BytesMut::reserve` may keep or double an old allocation, and does not tell its size.
+    /// `BytesMut::reserve` may keep or double an old allocation, and does not report its size.
     fn reallocate(&mut self, bytes: usize) {
         let mut buffer = BytesMut::with_capacity(bytes);
         buffer.extend_from_slice(&self.buffer);

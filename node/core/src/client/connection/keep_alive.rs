@@ -1,4 +1,4 @@
-//! Answers a ping ahead of its turn, so that a waiting client does not time out.
+//! Answers a ping out of order, so that a waiting client does not time out.
 //!
 //! A ping is normally answered in order, so a client leaves a member at which its write is stuck.
 //! But some waits would be no shorter at another member: for a time slice or memory, for a long
@@ -6,7 +6,7 @@
 //! early connect response. A ping that waits behind one of these is answered early, and its
 //! ordinary reply is dropped.
 //!
-//! The member never sends a reply without a ping, because libraries take it for the reply to
+//! The member never sends a reply without a ping, because libraries mistake it for the reply to
 //! another request, or fail the connection.
 
 use std::time::Duration;

@@ -1,13 +1,13 @@
 //! Sends the events that happen while the client is connected, each once and in order.
 //!
-//! Those of one-shot watches come from the mailbox. Those of persistent watches come from the
+//! Events of one-shot watches come from the mailbox. Those of persistent watches come from the
 //! [event queues](crate::events), or from the history if the client has fallen behind them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use machine::{AclCheckCache, EventId, Identities, RecordedEvent, permits};
-use proto::limits::CONNECTION_TURN;
+use proto::limits::CONNECTION_TIME_SLICE;
 use proto::{Acl, ArcSlice, Id, Permissions, Zxid};
 
 use super::deliveries::EncodeStep;
@@ -64,7 +64,7 @@ impl Connection<'_> {
         self.count_events(counts);
     }
 
-    /// Takes one step in the history.
+    /// Encodes one step's worth of events from the history.
     fn encode_from_history(&mut self, end: EventId) -> Result<EncodeStep, ConnectionEnd> {
         if !self.may_read_replica() {
             return Ok(EncodeStep::Blocked);
@@ -83,7 +83,7 @@ impl Connection<'_> {
 
         let counts = sender.counts;
         self.count_events(counts);
-        self.time_slice.spend(CONNECTION_TURN);
+        self.time_slice.spend(CONNECTION_TIME_SLICE);
         result.map(|()| EncodeStep::Interrupted).map_err(ConnectionEnd::ClosedByServer)
     }
 
@@ -115,7 +115,7 @@ struct EventSender<'a> {
     client: &'a mut ClientState,
     outbox: &'a mut Outbox,
     traffic: &'a mut ConnectionTraffic,
-    /// Those that the client had when the events happened.
+    /// The identities that the client had when the events happened.
     identities: Arc<[Id]>,
     acl_checks: AclCheckCache<()>,
     last_reply: Zxid,

@@ -1,7 +1,8 @@
-//! Decides whether a client is alive, from what passes its socket.
+//! Decides whether a client is alive, from the traffic on its socket.
 //!
-//! A client is silent only if the member listens. The pings of a client that the member holds back
-//! wait behind its other requests, so such a client counts as alive unless it stops reading.
+//! A client counts as silent only while the member is waiting for it. When the member holds a
+//! client back, its pings wait behind its other requests, so it counts as alive unless it stops
+//! reading.
 //!
 //! | the member reads | its write is blocked | sign of life |
 //! |---|---|---|
@@ -11,9 +12,9 @@
 //! | no | no | none is needed |
 //!
 //! Only this verdict ends the session of a connected client. However late the connection gets to
-//! its socket, the member reports no whole timeout of silence before that.
+//! its socket, the member never reports a whole timeout of silence before that verdict.
 //!
-//! The crate `zookeeper` sends no ping while it waits for a reply. So a write that has waited for
+//! The `zookeeper` crate sends no ping while it waits for a reply. So a write that has waited for
 //! half of the timeout is one more sign of life. ZooKeeper allows such a client about as long,
 //! because it rounds each expiry up to a tick.
 
@@ -34,7 +35,7 @@ const BURST_TIME_MAX: Duration = Duration::from_millis(250);
 /// Bytes that pass after a shorter wait may only fill or empty the buffers of a stopped client.
 const SLOW_WAIT_MIN: Duration = Duration::from_millis(100);
 
-/// What one socket has shown of its client.
+/// The signs of life of one client.
 #[derive(Debug)]
 pub(super) struct Liveness {
     timeout: Duration,
@@ -128,7 +129,7 @@ impl Liveness {
         (!self.has_counted_slow_write).then(|| self.touched_at + self.timeout / 2)
     }
 
-    /// Records that it has. The client may be dead, so that happens only once.
+    /// Records that a slow write has counted. The client may be dead, so that happens only once.
     pub(super) const fn count_slow_write(&mut self) {
         self.has_counted_slow_write = true;
     }
@@ -153,7 +154,7 @@ impl Liveness {
         Some(self.transfer?.stalls_at().max(self.stall_checked_at + CLIENT_PROGRESS_TIMEOUT / 4))
     }
 
-    /// Records that check. Returns whether the stall has lasted for two thirds of the timeout,
+    /// Records a stall check. Returns whether the stall has lasted for two thirds of the timeout,
     /// after which a running library gives up its connection by itself.
     pub(super) fn check_stall(&mut self, now: Instant) -> bool {
         self.stall_checked_at = now;

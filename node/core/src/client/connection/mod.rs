@@ -10,18 +10,18 @@
 //! ```
 //!
 //! * [`phase`] says how far the connection is from its end.
-//! * [`deadlines`] has everything that happens because time has passed.
+//! * [`deadlines`] has all timeouts and timers.
 //! * [`requests`] decodes and starts requests, as far as their [`admission`] allows.
 //! * [`deliveries`] encodes the mailbox, and [`replay`] the missed events in it. [`live_events`]
 //!   merges the events of persistent watches into that order.
 //! * [`tls_records`] gives each packet of the outbox its own records, if the client uses TLS.
-//! * [`liveness`] decides whether the client lives, and [`keep_alive`] shows the client that its
-//!   member does. Everything but an early reply has the order of the mailbox.
+//! * [`liveness`] decides whether the client is alive, and [`keep_alive`] shows the client that its
+//!   member is too. Everything except an early reply is sent in the order of the mailbox.
 //!
 //! Only starting and encoding need a [time slice](crate::overload::budget). So a connection with a
-//! backlog hears its client and ends on time, however many others have a backlog too. Nor does a
-//! long apply stop it: the steps that need the replica are left out until the apply has ended, and
-//! a ping is not among them.
+//! backlog still reads from its client and meets its deadlines, however many others have a backlog
+//! too. A long apply does not stop it either: the steps that need the replica are skipped until the
+//! apply has ended, and a ping does not need the replica.
 
 mod admission;
 mod calls;
@@ -107,7 +107,7 @@ pub(super) struct Connection<'a> {
     client: ClientState,
     phase: Phase,
 
-    // The way of a request.
+    // The path of a request.
     inbox: Inbox,
     pipeline: Pipeline<stats::RequestInfo>,
     /// How many of the first lists of watches have had their reply ahead of their events.
@@ -129,16 +129,16 @@ pub(super) struct Connection<'a> {
     /// Where the event queues ended just before the mailbox was last taken.
     end_of_events: Option<EventId>,
 
-    // What it shares with other connections.
+    // Resources shared with other connections.
     time_slice: TimeSlice,
     log_share: LogShare,
     permits: RequestPermits,
-    /// Whether this pass has left out a step because of a long apply.
+    /// Whether this pass has skipped a step because of a long apply.
     waits_for_replica: bool,
     /// Causes another pass.
     waker: Waker,
 
-    // What the client and the ensemble know of each other.
+    // Liveness, leases and replicated progress.
     liveness: Liveness,
     lease: SessionLease,
     keep_alive: KeepAlive,
@@ -177,7 +177,7 @@ impl<'a> Connection<'a> {
             pipeline.push(xid, Ok(request), bytes, stats::RequestInfo { arrived: now.into_std(), op });
         }
 
-        // The connect request and the early logins need their memory no longer.
+        // The connect request and the early logins no longer need their memory.
         inbox.release_answered(pipeline.len(), 0);
 
         Self {
@@ -274,7 +274,8 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// A library takes any packet for a sign that its session lives, unless it has closed it.
+    /// Sending needs the lease, because a client library takes any packet as a sign that its
+    /// session is alive. The exception is a client that has closed its session.
     fn may_send(&self, now: Instant) -> bool {
         self.lease.covers(now) || self.phase.close_reason() == Some(CloseReason::ClosedByClient)
     }
@@ -308,14 +309,15 @@ impl<'a> Connection<'a> {
             self.context.consensus.touch(self.client.session);
         }
 
-        // The time of the pass would be too early. The lease relies on each report that begins
-        // after this time having the session.
+        // The timestamp of the pass would be too early. The lease relies on the session being in
+        // every report that begins after this time.
         let touched_at = Instant::now();
         self.liveness.touched(touched_at);
         self.lease.touched(touched_at);
     }
 
-    /// Gives back what the connection no longer needs. Returns whether a request has freed memory.
+    /// Releases the resources that are no longer needed. Returns whether a request has freed
+    /// memory.
     fn release_shares(&mut self, now: Instant) -> bool {
         let has_unencoded = !self.taken.is_empty() || self.reader.has_cursors();
         let has_backlog =
@@ -332,13 +334,14 @@ impl<'a> Connection<'a> {
         self.inbox.account.end_pass();
         self.inbox.upload.end_pass();
 
-        // The reply to a multi takes no turn, so its request counts until it is sent.
+        // The reply to a multi never queues for memory, so its request counts until it is sent.
         self.has_large_write_reply &= self.outbox.has_large_message();
         let unanswered = self.pipeline.len() + usize::from(self.has_large_write_reply);
         self.inbox.release_answered(unanswered, self.client.watch_replicator.memory_bytes())
     }
 
-    /// Ends the connection of a slow client if writes have left too many values to unsent replies.
+    /// Ends the connection of a slow client if unsent replies pin too many values that writes have
+    /// replaced.
     fn check_replaced_values(&self, now: Instant) -> Result<(), ConnectionEnd> {
         let is_slow = self.liveness.is_write_blocked() && self.liveness.is_slow(now);
         if is_slow && self.outbox.account.overdraws_pool() && self.outbox.has_replaced_value() {
@@ -356,7 +359,7 @@ impl<'a> Connection<'a> {
         let is_reading = wants_data && self.inbox.make_room();
         self.liveness.set_reading(is_reading, self.inbox.is_within_frame(), now);
 
-        let waits_for_turn = waits_for_slice
+        let waits_for_resource = waits_for_slice
             || self.waits_for_replica
             || self.inbox.account.is_waiting()
             || self.inbox.upload.is_waiting()
@@ -364,7 +367,7 @@ impl<'a> Connection<'a> {
             || self.log_share.is_waiting();
         let is_replaying =
             self.reader.has_cursors() || matches!(self.taken.front(), Some(Delivery::MissedEvents(_)));
-        let is_delayed = waits_for_turn || is_replaying || self.pipeline.is_reconfig_started();
+        let is_delayed = waits_for_resource || is_replaying || self.pipeline.is_reconfig_started();
         self.keep_alive.set_delayed(is_delayed, now);
     }
 

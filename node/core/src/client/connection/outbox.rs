@@ -4,7 +4,7 @@
 //! stays in chunks that refer to the tree. Normally nothing is added behind it until it is sent.
 //!
 //! But a client with one thread, such as kazoo, reads only after its own write has ended. If the
-//! member waited for it to read, both would wait for ever. So while such a client may be blocked,
+//! member waited for it to read, both would wait forever. So while such a client may be blocked,
 //! the outbox is *elastic*: it takes further replies as long as the pool has spare memory. Their
 //! values are only references, so that is far more than the client could have sent.
 use std::collections::VecDeque;
@@ -35,7 +35,7 @@ const PINNED_BYTES_MIN: usize = 1 << 10;
 #[derive(Debug)]
 pub(in crate::client) struct Outbox {
     pub(super) account: Account,
-    /// They precede the buffer, oldest first.
+    /// Large messages, which precede the buffer, oldest first.
     large: VecDeque<LargeMessage>,
     /// Their sums.
     large_bytes: MessageBytes,
@@ -171,7 +171,7 @@ impl Outbox {
         !self.has_remaining() && !self.needs_flush
     }
 
-    /// Drops all messages, and gives up the connection's turn.
+    /// Drops all messages, and leaves the pool's queue.
     pub(super) fn clear(&mut self) {
         *self = Self::new(self.account.pool(), BytesMut::new());
     }

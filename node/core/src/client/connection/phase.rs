@@ -1,4 +1,4 @@
-//! Takes a connection from its service to its end.
+//! Moves a connection through its phases, from serving to closed.
 //!
 //! A member that stops or is drained closes the mailbox at a known zxid, sends what is left, and
 //! closes its side of the stream. A client that closes its own side in answer has read everything.
@@ -28,7 +28,7 @@ pub(super) enum Phase {
     /// The mailbox is closed. The connection sends what is left in it.
     Closing {
         reason: CloseReason,
-        /// When it drops the rest.
+        /// When the connection drops whatever is still unsent.
         until: Instant,
         /// The zxid up to which the mailbox has received all events, if that is known.
         final_zxid: Option<Zxid>,

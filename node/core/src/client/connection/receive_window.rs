@@ -3,10 +3,10 @@
 //! The kernel enlarges that buffer as far as a distant client needs it, and counts it towards the
 //! memory limit of a container. A thousand clients that the member holds back would fill gigabytes.
 //!
-//! A buffer that has grown must never shrink, because its room is promised to the client. The
-//! kernel would drop what no longer fits, and the client would repeat that at doubling intervals.
-//! When its turn comes, it would then pause about as long as it has waited, and count as stalled.
-//! So the member decides once for each socket, before the buffer grows.
+//! A buffer that has grown must never shrink, because its space has been advertised to the client.
+//! The kernel would drop what no longer fits, and the client would retransmit with exponential
+//! backoff. Once the member reads again, the client would pause about as long as it has waited, and
+//! count as stalled. So the member decides once for each socket, before the buffer grows.
 
 use std::io;
 
@@ -27,7 +27,7 @@ pub(super) enum ReceiveWindow<'a> {
 }
 
 impl<'a> ReceiveWindow<'a> {
-    /// Decides for a client that begins to send much. A further call changes nothing.
+    /// Decides for a client that begins to send a lot of data. A further call changes nothing.
     pub(super) fn decide(&mut self, socket: &TcpStream, wide_windows: &'a Semaphore) -> io::Result<()> {
         if !matches!(self, Self::Undecided) {
             return Ok(());
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn window_stays_wide_beside_a_crowd_and_its_end_makes_room() {
+    async fn wide_window_keeps_its_permit_until_it_is_dropped() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let socket = socket_of(&listener, 64 << 10).await;
         let wide_windows = Semaphore::new(1);

@@ -2,7 +2,7 @@
 
 use machine::{Machine, MissedEvent};
 use proto::Zxid;
-use proto::limits::CONNECTION_TURN;
+use proto::limits::CONNECTION_TIME_SLICE;
 
 use super::Connection;
 use crate::client::close::ConnectionEnd;
@@ -10,7 +10,7 @@ use crate::session::mailbox::{CloseReason, MissedEvents};
 use node_telemetry::metrics::CatchUpCause;
 use node_telemetry::recorder::connections::{NoticeKind, path_hash};
 
-/// The first step of a replay needs no turn, and is a whole step divided by this.
+/// The first step of a replay does not wait for a time slice, and is a whole step divided by this.
 const FIRST_STEP_DIVISOR: usize = 8;
 
 impl Connection<'_> {
@@ -24,10 +24,10 @@ impl Connection<'_> {
             .read(|machine| self.step(machine, missed, bytes))
             .map_err(ConnectionEnd::ClosedByServer)?;
 
-        // Watchers return by the thousand, so even their first slices would add up to a pause.
+        // Watchers reconnect by the thousand, so even their first slices would add up to a pause.
         let is_finished = missed.replay.is_finished();
         if !is_finished {
-            self.time_slice.spend(CONNECTION_TURN);
+            self.time_slice.spend(CONNECTION_TIME_SLICE);
         }
         Ok(is_finished)
     }
@@ -92,7 +92,8 @@ impl Connection<'_> {
         self.context.metrics.watches.incomplete_catch_ups.inc();
         self.context.recorder.notice(session, NoticeKind::IncompleteCatchUp { since, until });
 
-        // An ensemble has no history of ZooKeeper, whose zxids are of an earlier epoch.
+        // No warning for zxids of an earlier epoch: the history never covers ZooKeeper's
+        // transactions.
         if since.get() >> 32 == machine.last_zxid().get() >> 32 {
             tracing::warn!(
                 %session, %since,

@@ -25,7 +25,7 @@ use crate::session::mailbox::{Delivery, WaitingReads};
 use node_telemetry::recorder::series::WriteStage;
 use node_telemetry::stats;
 
-/// Writes for each one whose wait at the connection is measured.
+/// The wait at the connection is measured for one in this many writes.
 const WRITES_PER_SAMPLE: u64 = 16;
 
 /// Why no further request was decoded.
@@ -83,7 +83,7 @@ impl Connection<'_> {
             self.permits.large_request_received();
             match request {
                 Ok(Request::Ping) => self.keep_alive.ping_received(),
-                // After a failover, all watchers send these, so they tell nobody apart.
+                // After a failover, all watchers send these, so they do not raise the priority.
                 Ok(Request::SetWatches(_)) => {}
                 _ => self.awaited_replies += 1,
             }
@@ -191,7 +191,8 @@ impl Connection<'_> {
         true
     }
 
-    /// Leaves the reads before the next write to apply. Returns whether that write may start now.
+    /// Hands the reads before the next write over to apply. Returns whether that write may start
+    /// now.
     fn interleave_reads(&mut self) -> bool {
         let Self { context, client, pipeline, mailbox, outbox, .. } = self;
         let Some(count) = pipeline.reads_before_write() else { return false };
@@ -247,7 +248,7 @@ impl Connection<'_> {
     }
 
     /// Answers requests until their replies fill the outbox. Returns false if the next one must
-    /// wait for the socket or for its turn.
+    /// wait for the socket or for memory.
     fn answer_local_requests(&mut self, now: Instant) -> bool {
         let space = self.reply_space();
         let Self { context, client, pipeline, mailbox, outbox, replies, traffic, calls, waker, .. } = self;
@@ -260,7 +261,7 @@ impl Connection<'_> {
             pinned_values: &context.budget.pinned_values,
             pinned_bytes_min: outbox.pinned_bytes_min(),
         };
-        let mut may_go_on = true;
+        let mut may_continue = true;
         let mut reply_bytes = 0;
         let mut measured = 0;
         let first_read = traffic.mark_reads();
@@ -279,8 +280,8 @@ impl Connection<'_> {
                     break;
                 }
 
-                may_go_on = admit_reply(machine, client, pipeline.first_local(), outbox, waker);
-                if !may_go_on {
+                may_continue = admit_reply(machine, client, pipeline.first_local(), outbox, waker);
+                if !may_continue {
                     break;
                 }
                 calls.preparing_passes = 0;
@@ -310,7 +311,7 @@ impl Connection<'_> {
         });
 
         traffic.reads_took(first_read, now.elapsed());
-        may_go_on
+        may_continue
     }
 
     /// Proposes the last writes of a client that closed its session and disconnected. Some clients

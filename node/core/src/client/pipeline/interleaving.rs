@@ -1,7 +1,7 @@
 //! Lets writes pass the reads before them, which are then answered during apply.
 //!
-//! The threads of an application share one session, so its reads stand between its writes. If each
-//! write waited for the read before it, and that read for its write, every write would take an
+//! The threads of an application share one session, so its reads are mixed in with its writes. If
+//! each write waited for the read before it, and that read for its write, every write would take an
 //! fsync of its own. But the protocol orders only the effects. An *interleaved* read is answered
 //! right after the write before it, under the same lock, so it cannot see the writes after it.
 //! Here a *read* is any request that changes no znode and no identity, such as a ping or a `sync`.
@@ -33,7 +33,8 @@ impl<N: Copy> Pipeline<N> {
         Some(read)
     }
 
-    /// Returns the number of reads that alone keep the next write waiting, if they may be passed.
+    /// Returns the number of reads that are all that keeps the next write waiting, if they may be
+    /// passed.
     pub(crate) fn reads_before_write(&self) -> Option<usize> {
         if self.in_flight.is_empty() || self.blocking_write.is_some() {
             return None;
@@ -48,9 +49,10 @@ impl<N: Copy> Pipeline<N> {
         (count > 0 && is_next_waiting).then_some(count)
     }
 
-    /// Takes the [`Self::reads_before_write`] out of the queue, if their replies are small enough
-    /// by the `estimate`, and `hand_over` accepts them with these bytes for the write that they
-    /// follow. Returns whether it did.
+    /// Takes the [`Self::reads_before_write`] out of the queue, if `estimate` shows that their
+    /// replies are small enough and `hand_over` accepts them. `hand_over` receives the write that
+    /// they follow, the reads, and the estimated bytes of their replies. Returns whether the reads
+    /// were taken.
     pub(crate) fn interleave(
         &mut self,
         count: usize,

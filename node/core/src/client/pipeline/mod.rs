@@ -287,10 +287,10 @@ impl<N: Copy> Pipeline<N> {
             }
             RequestKind::Removal(_, _, Progress::Needed) => {
                 // An interleaved read may still set the watch. Before a write, apply removes it.
-                let waits = self.blocking_write.is_some()
+                let must_wait = self.blocking_write.is_some()
                     || !self.interleaved.is_empty()
                     || self.reads_before_write().is_some();
-                if waits { None } else { Some(self.start_removals()) }
+                if must_wait { None } else { Some(self.start_removals()) }
             }
             RequestKind::Sync(_, Progress::Needed | Progress::InFlight)
             | RequestKind::Removal(_, _, Progress::InFlight) => None,
@@ -334,7 +334,7 @@ impl<N: Copy> Pipeline<N> {
 
     /// Takes the next local request, if it can be answered now. It counts as answered afterwards.
     pub(crate) fn take_local_request(&mut self) -> Option<(RequestInfo<N>, LocalRequest)> {
-        let answerable = match &self.queued.front()?.kind {
+        let is_answerable = match &self.queued.front()?.kind {
             RequestKind::Local(_)
             | RequestKind::Sync(_, Progress::Done)
             | RequestKind::Removal(_, _, Progress::Done) => self.is_idle(),
@@ -343,9 +343,10 @@ impl<N: Copy> Pipeline<N> {
             | RequestKind::Removal(..)
             | RequestKind::Token(_) => false,
         };
-        if !answerable {
+        if !is_answerable {
             return None;
         }
+
         let QueuedRequest { info, bytes, kind } = self.queued.pop_front()?;
         self.release_bytes(bytes);
         Some((info, kind.into_local()?))

@@ -46,6 +46,7 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
             "!" => Some(Err(Code::MarshallingError)),
             _ => None,
         };
+
         let mut steps = Vec::new();
         match (request, word.strip_prefix('+')) {
             (Some(request), _) => {
@@ -69,6 +70,7 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
                 }
             },
         }
+
         while let Some(step) = pipeline.next_step().or_else(|| interleave(&mut pipeline, &mut steps)) {
             match step {
                 Step::CheckToken(_) => pipeline.token_checked(None),
@@ -88,6 +90,7 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
                 }
             }
         }
+
         assert_eq!(pipeline.take_local_request(), None, "every allowed reply has its step");
         assert_eq!(pipeline.bytes, pipeline.len(), "each request of these scripts has one byte");
         lines.push(format!("{word}: {}", steps.join(", ")).trim_end().to_owned());
@@ -454,6 +457,7 @@ fn unauthenticated_client_may_only_send_credentials() {
     for (xid, request) in (1..).zip(requests) {
         pipeline.push(Xid::new(xid), Ok(request), 1, ());
     }
+
     let mut answered = Vec::new();
     while pipeline.len() > 0 {
         pipeline.reject_unauthenticated(Code::SessionClosedRequireSaslAuth);
@@ -470,6 +474,7 @@ fn unauthenticated_client_may_only_send_credentials() {
         let (_, request) = pipeline.take_local_request().unwrap();
         answered.push(matches!(request, LocalRequest::Rejected(Code::SessionClosedRequireSaslAuth)));
     }
+
     assert_eq!(answered, [false, false, true, true, true, true]);
     assert_eq!(pipeline.bytes, 0);
 }
@@ -490,11 +495,13 @@ fn overdue_requests_are_rejected_in_order() {
         pipeline.push(Xid::new(xid), Ok(request), 1, xid);
     }
     assert!(matches!(pipeline.next_step(), Some(Step::Propose { .. })));
+
     // The last read arrived later.
     assert_eq!(
         (pipeline.reject_overdue(|arrived| *arrived != 6), pipeline.reject_overdue(|arrived| *arrived != 6)),
         (3, 0)
     );
+
     assert_eq!(pipeline.next_step(), None, "they wait for the write before them");
     assert!(pipeline.complete_write(Seq::new(1)).is_some());
     let mut answered = Vec::new();
@@ -512,11 +519,13 @@ fn large_requests_count_until_they_are_answered() {
         pipeline.push(Xid::new(1), Ok(Request::Ping), bytes, ());
     }
     pipeline.push(Xid::new(1), Ok(Request::Write(OpCode::SetData, Bytes::new())), 100, ());
+
     let mut large_bytes = vec![pipeline.large_bytes()];
     while pipeline.take_local_request().is_some() {
         large_bytes.push(pipeline.large_bytes());
     }
     assert_eq!(large_bytes, [123, 123, 112, 100]);
+
     assert!(matches!(pipeline.next_step(), Some(Step::Propose { .. })));
     assert_eq!(pipeline.large_bytes(), 100);
     assert!(pipeline.complete_write(Seq::new(1)).is_some());
@@ -539,6 +548,7 @@ fn final_writes_of_a_client_that_closed_its_session_are_proposed() {
         });
         steps.collect::<Vec<_>>()
     };
+
     assert_eq!(
         last(&[OpCode::SetData, OpCode::CloseSession]),
         [(2, OpCode::SetData), (3, OpCode::CloseSession)]

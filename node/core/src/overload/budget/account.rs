@@ -1,4 +1,4 @@
-//! Counts what one buffer of a connection holds of a pool, and decides whether it gets more.
+//! Charges one buffer of a connection to a pool, and decides whether the buffer may grow.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,13 +16,13 @@ const STEP_BYTES: usize = 2 << 10;
 pub(crate) struct Account {
     charge: Charge,
     held: usize,
-    turn: Waiter,
+    waiter: Waiter,
 }
 
 impl Account {
     /// Opens an empty account.
     pub(crate) fn new(pool: &Arc<Pool>) -> Self {
-        Self { charge: Charge::new(pool, 0), held: 0, turn: Waiter::new(pool) }
+        Self { charge: Charge::new(pool, 0), held: 0, waiter: Waiter::new(pool) }
     }
 
     /// Its pool.
@@ -55,14 +55,14 @@ impl Account {
         self.charge.set(own.saturating_sub(pool.allowance) / STEP_BYTES * STEP_BYTES);
     }
 
-    /// Returns whether a message of about this size may exist now. If not, `waker` is woken when it
-    /// is worth asking again.
+    /// Returns whether a message of about this size may be allocated now. If not, `waker` is woken
+    /// when it is worth asking again.
     pub(crate) fn admit(&mut self, bytes: usize, waker: &Waker) -> bool {
-        self.pool().is_within_share(bytes) || self.turn.take(Priority::Reply, waker)
+        self.pool().is_within_share(bytes) || self.waiter.take(Priority::Reply, waker)
     }
 
-    /// Whether the buffer may take further bytes that it can do without. Any account may fill half
-    /// of the pool in this way, and an account within its share three quarters.
+    /// Whether the buffer may take more bytes that it does not strictly need. Any account may fill
+    /// half of the pool in this way, and an account within its share three quarters.
     pub(crate) fn may_grow(&self, bytes: usize) -> bool {
         let pool = self.pool();
         let held = self.held + bytes;
@@ -74,14 +74,14 @@ impl Account {
         used <= pool.limit / 2 || (used <= pool.limit / 4 * 3 && pool.is_within_share(held))
     }
 
-    /// Whether a message waits for its turn.
+    /// Whether a message is waiting in the pool's queue.
     pub(crate) const fn is_waiting(&self) -> bool {
-        self.turn.is_waiting()
+        self.waiter.is_waiting()
     }
 
     /// Leaves the queue unless a message has asked in this pass of the connection's loop.
     pub(crate) fn end_pass(&mut self) {
-        self.turn.end_pass();
+        self.waiter.end_pass();
     }
 
     /// Records that these bytes of the buffer have passed a slow link.
@@ -104,7 +104,7 @@ impl Account {
         self.exhausts_pool() && pool.queue.has_waiters() && pool.progress.lock().is_stalled(now)
     }
 
-    /// Whether a buffer that has grown without a turn must be dropped. It may hold as much as is
+    /// Whether a buffer that has grown without queueing must be dropped. It may hold as much as is
     /// left of twice the limit, so the largest buffers go first.
     pub(crate) fn overdraws_pool(&self) -> bool {
         self.exhausts_pool() && self.held + self.pool().used() > 2 * self.pool().limit

@@ -21,7 +21,7 @@ const CAPACITY_KEPT: usize = 16;
 #[derive(Debug)]
 pub(crate) struct LogShare {
     account: Account,
-    /// What each write but the first counts at least.
+    /// The minimum cost of each write after the first.
     write_bytes_min: usize,
     writes: usize,
     /// The writes whose bytes still count, oldest first.
@@ -49,7 +49,7 @@ impl LogShare {
         }
     }
 
-    /// Whether a write of this size may enter the log without a turn.
+    /// Whether a write of this size may enter the log without queueing.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
         let wanted = self.cost(self.writes + 1, self.recent_bytes + bytes);
         let is_first_within_share = self.writes == 0 && self.account.pool().is_within_share(bytes);
@@ -58,12 +58,12 @@ impl LogShare {
 
     /// Returns whether a write without room may enter the log now. If not, the caller asks again
     /// after the next reply, at [`Self::deadline`], or when `waker` is woken.
-    pub(crate) fn take_turn(&mut self, bytes: usize, waker: &Waker) -> bool {
-        // A turn for each small write would cost more than the write.
+    pub(crate) fn admit(&mut self, bytes: usize, waker: &Waker) -> bool {
+        // Queueing for each small write would cost more than the write.
         bytes > self.account.pool().allowance && self.account.admit(self.account.held() + bytes, waker)
     }
 
-    /// Whether a write of any connection waits for its turn.
+    /// Whether a write of any connection is waiting in the pool's queue.
     pub(crate) fn has_waiters(&self) -> bool {
         self.account.pool().queue.has_waiters()
     }
@@ -98,7 +98,7 @@ impl LogShare {
         (self.recent_bytes > self.account.pool().allowance).then_some(oldest.counts_until)
     }
 
-    /// Whether a write waits for its turn.
+    /// Whether a write is waiting in the pool's queue.
     pub(crate) const fn is_waiting(&self) -> bool {
         self.account.is_waiting()
     }

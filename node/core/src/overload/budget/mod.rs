@@ -2,11 +2,11 @@
 //!
 //! There are two mechanisms. The limits of [`throttle`](crate::overload::throttle) are ZooKeeper's:
 //! an operator sets them, and they *reject* a connection or a request. The budget needs no setting,
-//! and only *delays*. A request meets them in this order:
+//! and only *delays*. A request passes them in this order:
 //!
 //! | step | limit | at the limit |
 //! |---|---|---|
-//! | connect | `throttle`: connections for each second | the connection is closed |
+//! | connect | `throttle`: connections per second | the connection is closed |
 //! | receive | `throttle`: bytes of large requests | the connection is closed |
 //! | receive slowly | pool `uploads` | the rest of the frame stays in the kernel |
 //! | decode | pool `requests`, and the length of the pipeline | the socket is not read |
@@ -15,16 +15,16 @@
 //! | propose | pool `log` | the write waits |
 //! | answer | pool `replies`, and the size of the outbox | the read waits |
 //!
-//! A limit for each connection would not be enough, because there may be thousands. A fixed part
+//! A limit per connection would not be enough, because there may be thousands. A fixed share
 //! for each would be too small for a value of one megabyte. So each resource is a [`Pool`], and
 //! there is one way to wait for a pool: a [`Waiter`] in its queue.
 //!
 //! # Memory
 //!
-//! **A message within its connection's equal share never waits.** A larger message takes its turn
-//! while the pool is exhausted. Memory that only adds speed, such as a deep pipeline, never
-//! exhausts a pool, so the connections that wait cannot block each other. A connection asks through
-//! its [`Account`]. The writes on their way through the log follow the same rule ([`LogShare`]).
+//! **A message within its connection's equal share never waits.** A larger message queues while the
+//! pool is exhausted. Memory that only adds speed, such as a deep pipeline, never exhausts a pool,
+//! so the waiting connections cannot block each other. A connection asks through its [`Account`].
+//! The writes on their way through the log follow the same rule ([`LogShare`]).
 //!
 //! **Only slow clients wait for slow clients.** A request counts as it arrives, and moves to the
 //! pool for uploads if that takes long. A value in a reply counts only after a write has replaced
@@ -32,16 +32,16 @@
 //!
 //! Apply cannot wait. So the replies that it adds, and the values that it replaces, may overdraw
 //! their pool. The connections that hold the most are closed then, and their clients keep their
-//! sessions. [Events](crate::events) have a limit of their own, and take no turns.
+//! sessions. [Events](crate::events) have a limit of their own, and never queue for a pool.
 //!
 //! # Time
 //!
-//! **A connection works for one [`TimeSlice`], and then takes its turn behind the other busy
-//! connections.** A client that asks for little never uses up its slice. Connections whose clients
-//! wait for a reply get every other turn, however many only have events to send.
+//! **A connection works for one [`TimeSlice`], and then queues behind the other busy connections.**
+//! A client that asks for little never uses up its slice. Connections whose clients wait for a
+//! reply get every other slice, however many others only have events to send.
 //!
-//! A turn delays only work. A connection that waits still reads its socket and checks its
-//! deadlines.
+//! Waiting for a slice delays only the work on requests and events. The connection still reads its
+//! socket and checks its deadlines.
 
 mod account;
 mod log_share;

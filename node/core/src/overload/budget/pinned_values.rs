@@ -19,7 +19,7 @@ use super::Pool;
 pub(crate) struct PinnedValues {
     pool: Arc<Pool>,
     by_path: Mutex<HashMap<Text, Weak<PinnedValue>, RandomState>>,
-    /// The size of `by_path`. Apply looks at this, and mostly takes no lock.
+    /// The size of `by_path`. Apply checks this first, and so rarely takes the lock.
     len: AtomicUsize,
 }
 

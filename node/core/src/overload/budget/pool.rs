@@ -1,4 +1,4 @@
-//! Counts what all connections hold of one resource.
+//! Counts how much of one resource all connections hold, and queues those that must wait for it.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -10,19 +10,19 @@ use tokio::time::Instant;
 
 use super::Progress;
 use super::shared_chunks::SharedChunks;
-use super::waiter::TurnQueue;
+use super::waiter::WaitQueue;
 
 /// A counter with a limit. The size of a reply is known only when it exists, so connections ask
 /// first and count afterwards. Each thread can thus exceed the limit by one message.
 #[derive(Debug)]
 pub struct Pool {
     pub(super) limit: usize,
-    /// What each account has outside the limit.
+    /// The amount that each account may hold without being charged.
     pub(super) allowance: usize,
     used: AtomicUsize,
     /// The accounts that hold more than the allowance.
     pub(super) holders: AtomicUsize,
-    pub(super) queue: TurnQueue,
+    pub(super) queue: WaitQueue,
     /// The transfer of the average holder.
     pub(super) progress: Mutex<Progress>,
     pub(super) shared: SharedChunks,
@@ -41,7 +41,7 @@ impl Pool {
             allowance,
             used: AtomicUsize::new(0),
             holders: AtomicUsize::new(0),
-            queue: TurnQueue::default(),
+            queue: WaitQueue::default(),
             progress: Mutex::new(Progress::new(Instant::now())),
             shared: SharedChunks::default(),
         }
@@ -61,7 +61,7 @@ impl Pool {
         self.used() >= self.limit
     }
 
-    /// Whether a reply may pin a value without a turn. That needs no memory until the value is
+    /// Whether a reply may pin a value without queueing. That needs no memory until the value is
     /// replaced. But such values must not keep the pool exhausted for a message that waits.
     pub(crate) fn admits_pinned_value(&self) -> bool {
         !self.queue.has_waiters() && self.used() < 2 * self.limit
@@ -73,7 +73,7 @@ impl Pool {
     }
 
     /// An equal part of half of the limit, for each holder and one more. Idle connections do not
-    /// make it smaller. The other half ensures that the larger messages get their turns.
+    /// make it smaller. The other half ensures that larger messages are eventually admitted.
     pub(crate) fn share(&self) -> usize {
         self.limit / 2 / (self.holders.load(Relaxed) + 1)
     }

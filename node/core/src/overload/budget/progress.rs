@@ -1,4 +1,4 @@
-//! Tells a transfer that has stalled from one that is only slow.
+//! Distinguishes a transfer that has stalled from one that is only slow.
 
 use proto::limits::{CLIENT_PROGRESS_BYTES_MIN, CLIENT_PROGRESS_TIMEOUT};
 use tokio::time::Instant;

@@ -1,7 +1,7 @@
 //! Counts a list or a value once, however many unsent replies refer to it.
 //!
-//! It counts although the tree may hold it too, because nothing tells when that ends. The reply to
-//! a `getData` can do better: see [`pinned_values`](super::pinned_values).
+//! The chunk is charged even if the tree holds it too, because nothing signals when the tree drops
+//! it. The reply to a `getData` can do better: see [`pinned_values`](super::pinned_values).
 
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@ use std::task::{Wake, Waker};
 use bytes::Bytes;
 use proto::Seq;
 use proto::limits::{
-    CLIENT_PROGRESS_BYTES_MIN, CLIENT_PROGRESS_TIMEOUT, CONNECTION_TURN, LARGE_WRITE_HOLD_MAX,
+    CLIENT_PROGRESS_BYTES_MIN, CLIENT_PROGRESS_TIMEOUT, CONNECTION_TIME_SLICE, LARGE_WRITE_HOLD_MAX,
 };
 use tokio::time::Instant;
 
@@ -39,7 +39,7 @@ fn fill(pool: &Arc<Pool>, bytes: usize) -> Vec<Account> {
         .collect()
 }
 
-fn waiter(pool: &Arc<Pool>) -> (Account, Arc<WakeFlag>) {
+fn waiting_account(pool: &Arc<Pool>) -> (Account, Arc<WakeFlag>) {
     let mut account = Account::new(pool);
     let flag = Arc::new(WakeFlag::default());
     assert!(!account.admit(MIB, &flag.clone().into()));
@@ -52,7 +52,7 @@ fn message_within_its_share_waits_for_no_larger_one() {
     let pool = pool();
     let _idle: Vec<_> = (0..5_000).map(|_| Account::new(&pool)).collect();
     let _large = fill(&pool, MIB);
-    let _waiting: Vec<_> = (0..1_000).map(|_| waiter(&pool)).collect();
+    let _waiting: Vec<_> = (0..1_000).map(|_| waiting_account(&pool)).collect();
 
     assert!(Account::new(&pool).admit(400_000, Waker::noop()));
     assert!(!Account::new(&pool).admit(500_000, Waker::noop()));
@@ -62,7 +62,7 @@ fn message_within_its_share_waits_for_no_larger_one() {
 fn messages_within_their_shares_do_not_starve_a_larger_one() {
     let pool = pool();
     let large = fill(&pool, MIB);
-    let (mut waiting, _) = waiter(&pool);
+    let (mut waiting, _) = waiting_account(&pool);
     drop(large);
 
     let _small = fill(&pool, 20_000);
@@ -101,7 +101,8 @@ fn optional_memory_leaves_room_for_large_messages() {
 fn waiter_that_is_busy_or_gone_holds_up_nobody() {
     let pool = pool();
     let mut large = fill(&pool, MIB);
-    let [(mut busy, _), gone, (mut third, is_woken), (mut last, _)] = [(); 4].map(|()| waiter(&pool));
+    let [(mut busy, _), gone, (mut third, is_woken), (mut last, _)] =
+        [(); 4].map(|()| waiting_account(&pool));
     large.pop();
     assert!(!third.admit(MIB, Waker::noop()));
 
@@ -119,12 +120,12 @@ fn holder_blocks_a_pool_only_if_somebody_waits_and_few_holders_move() {
     let now = Instant::now() + CLIENT_PROGRESS_TIMEOUT;
     assert!(!large[0].blocks_pool(now));
 
-    let _waiting = waiter(&pool);
+    let _waiting = waiting_account(&pool);
     let small = holder(&pool, 100_000);
     large[1].transferred_slowly(2 * CLIENT_PROGRESS_BYTES_MIN, now);
     assert!(large[0].blocks_pool(now) && !small.blocks_pool(now));
 
-    large[2..].iter().for_each(|it| it.transferred_slowly(2 * CLIENT_PROGRESS_BYTES_MIN, now));
+    large[2..].iter().for_each(|account| account.transferred_slowly(2 * CLIENT_PROGRESS_BYTES_MIN, now));
     assert!(!large[0].blocks_pool(now));
 }
 
@@ -181,13 +182,13 @@ fn longest_queues_are_dropped_first() {
 }
 
 #[test]
-fn busy_connections_take_turns_and_a_modest_one_needs_none() {
+fn busy_connections_alternate_and_a_modest_one_never_waits() {
     let threads = Arc::new(Pool::new(1, 0));
     let [mut first, mut second, mut modest] = [(); 3].map(|()| TimeSlice::new(&threads));
     let pass = |slice: &mut TimeSlice, has_backlog| {
         let state = slice.begin_pass(Priority::Reply, Waker::noop());
         slice.end_pass(has_backlog);
-        slice.spend(CONNECTION_TURN);
+        slice.spend(CONNECTION_TIME_SLICE);
         state
     };
 
@@ -203,24 +204,24 @@ fn busy_connections_take_turns_and_a_modest_one_needs_none() {
 }
 
 #[test]
-fn connections_with_a_waiting_client_get_every_other_turn() {
+fn connections_with_a_waiting_client_get_every_other_slice() {
     use Priority::{Events, Reply};
     let threads = Arc::new(Pool::new(1, 0));
     let busy = Charge::new(&threads, 1);
     let priorities = [vec![Events; 100], vec![Reply; 3]].concat();
-    let mut turns: Vec<_> =
+    let mut waiters: Vec<_> =
         priorities.into_iter().map(|priority| (priority, Waiter::new(&threads))).collect();
-    assert!(turns.iter_mut().all(|(priority, turn)| !turn.take(*priority, Waker::noop())));
+    assert!(waiters.iter_mut().all(|(priority, waiter)| !waiter.take(*priority, Waker::noop())));
 
     // A request arrives while its connection waits.
-    let (priority, turn) = &mut turns[99];
+    let (priority, waiter) = &mut waiters[99];
     *priority = Reply;
-    assert!(!turn.take(Reply, Waker::noop()));
+    assert!(!waiter.take(Reply, Waker::noop()));
 
     drop(busy);
     let order = std::iter::from_fn(|| {
-        let next = turns.iter_mut().position(|(priority, turn)| turn.take(*priority, Waker::noop()))?;
-        Some(turns.remove(next).0)
+        let next = waiters.iter_mut().position(|(priority, waiter)| waiter.take(*priority, Waker::noop()))?;
+        Some(waiters.remove(next).0)
     });
     let expected = [Events, Reply, Events, Reply, Events, Reply, Events, Reply, Events, Events];
     assert_eq!(order.take(10).collect::<Vec<_>>(), expected);
@@ -229,7 +230,7 @@ fn connections_with_a_waiting_client_get_every_other_turn() {
 /// Proposes writes of this size until one must wait. Returns their number.
 fn propose_all(share: &mut LogShare, bytes: usize, now: Instant) -> usize {
     let mut count = 0;
-    while share.has_room(bytes) || share.take_turn(bytes, Waker::noop()) {
+    while share.has_room(bytes) || share.admit(bytes, Waker::noop()) {
         count += 1;
         share.proposed(Seq::new(count as u64), bytes, now);
     }

@@ -1,23 +1,23 @@
-//! Lets connections with much work take turns, so that the others wait for only one of them.
+//! Schedules busy connections in time slices, so that the others wait for only one of them.
 //!
 //! The runtime polls its tasks in order. If a thousand of them are always ready, a client with one
-//! small request waits for a thousand passes, however short each is. So they wait in the queue of a
-//! pool, where the runtime does not see them.
+//! small request waits for a thousand passes, however short each is. So busy connections wait in
+//! the queue of a pool, where the runtime does not see them.
 
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
-use proto::limits::CONNECTION_TURN;
+use proto::limits::CONNECTION_TIME_SLICE;
 
 use super::{Charge, Pool, Priority, Waiter};
 
 /// Whether a connection may work in this pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Slice {
-    /// It may.
+    /// It may work.
     Running,
-    /// It has used up its slice, and waits for its turn.
+    /// It has used up its slice, and waits for the next one.
     Queued,
     /// It works in the next pass. Before that, the runtime must run its other tasks.
     Granted,
@@ -26,14 +26,14 @@ pub(crate) enum Slice {
 /// The CPU time of one connection.
 #[derive(Debug)]
 pub(crate) struct TimeSlice {
-    /// The work since the connection last had no backlog, or got a turn.
+    /// The work since the connection last had no backlog, or was granted a slice.
     used: Duration,
     /// Whether the last pass has left work.
     has_backlog: bool,
     state: Slice,
     /// Holds a thread from the grant until the end of the next pass.
     thread: Charge,
-    turn: Waiter,
+    waiter: Waiter,
 }
 
 impl TimeSlice {
@@ -44,7 +44,7 @@ impl TimeSlice {
             has_backlog: false,
             state: Slice::Running,
             thread: Charge::new(threads, 0),
-            turn: Waiter::new(threads),
+            waiter: Waiter::new(threads),
         }
     }
 
@@ -54,9 +54,9 @@ impl TimeSlice {
             self.used = Duration::ZERO;
         }
 
-        self.state = if self.used < CONNECTION_TURN {
+        self.state = if self.used < CONNECTION_TIME_SLICE {
             Slice::Running
-        } else if self.turn.take(priority, waker) {
+        } else if self.waiter.take(priority, waker) {
             self.thread.set(1);
             Slice::Granted
         } else {
@@ -70,13 +70,13 @@ impl TimeSlice {
         self.state
     }
 
-    /// Lets the next connection follow, if this one has had its turn.
+    /// Lets the next connection follow, if this one has used the slice that it was granted.
     pub(crate) fn end_pass(&mut self, has_backlog: bool) {
         self.has_backlog = has_backlog;
         if self.state == Slice::Running {
             self.thread.set(0);
         }
-        self.turn.end_pass();
+        self.waiter.end_pass();
     }
 
     /// Counts time for which the connection has worked.

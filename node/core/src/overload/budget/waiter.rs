@@ -1,6 +1,6 @@
 //! Queues the connections that wait for an exhausted pool, in the order of their arrival.
 //!
-//! Each [`Priority`] has its own order, and the two take turns. So neither can starve the other.
+//! Each [`Priority`] has its own order, and the two alternate, so neither can starve the other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::Pool;
 
-/// What a connection needs its turn for.
+/// Why a connection is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Priority {
     /// Its client waits for a reply.
@@ -21,7 +21,7 @@ pub(crate) enum Priority {
     Events,
 }
 
-/// A place in the queue. Each round has one turn for each priority.
+/// A place in the queue. Each round has one ticket for each priority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Ticket {
     round: u64,
@@ -100,9 +100,9 @@ impl Drop for Waiter {
 
 /// The waiters of one pool.
 #[derive(Debug, Default)]
-pub(super) struct TurnQueue {
+pub(super) struct WaitQueue {
     state: Mutex<QueueState>,
-    /// Each read looks at this, and takes no lock for it.
+    /// Every read checks this, so it needs no lock.
     has_waiters: AtomicBool,
 }
 
@@ -115,7 +115,7 @@ struct QueueState {
     present_round: u64,
 }
 
-impl TurnQueue {
+impl WaitQueue {
     pub(super) fn has_waiters(&self) -> bool {
         self.has_waiters.load(Relaxed)
     }
@@ -130,7 +130,7 @@ impl TurnQueue {
     fn enter(&self, ticket: &mut Option<Ticket>, priority: Priority, waker: &Waker) -> bool {
         let QueueState { waiters, last_rounds, present_round } = &mut *self.state.lock();
         let ticket = *ticket.get_or_insert_with(|| {
-            // A priority without waiters saves up no turns.
+            // A priority without waiters does not accumulate credit.
             let last_round = &mut last_rounds[priority as usize];
             *last_round = (*last_round).max(*present_round) + 1;
             Ticket { round: *last_round, priority }

@@ -142,6 +142,7 @@ mod tests {
             (103, 'o', Reject),
         ];
         assert_eq!(check(CONFIG, 0.0, &rows).token_deficit(), 4);
+
         // The refill never exceeds the size of the bucket.
         let rows = [(10_000, 'o', Accept), (10_000, 'o', Accept)];
         assert_eq!(check(CONFIG, 0.0, &rows).token_deficit(), 2);
@@ -162,6 +163,7 @@ mod tests {
         let empty = [(0, 'o', Accept), (0, 'o', Accept), (0, 'o', Accept), (0, 'o', Accept)];
         let throttle = check(config, 0.9, &[&empty[..], &[(11, 'o', Reject), (12, 'o', Reject)]].concat());
         assert!((throttle.drop_probability() - 0.5).abs() < f64::EPSILON, "{}", throttle.drop_probability());
+
         // The drop probability stays, although the bucket has tokens again.
         let unlucky = [&empty[..], &[(11, 'o', Reject), (22, 'o', Reject), (1_012, 'o', Reject)]].concat();
         let throttle = check(config, 0.7, &unlucky);

@@ -1,11 +1,11 @@
-//! Keeps writes out of the log that would be rejected for lack of disk space.
+//! Keeps writes out of the log if they would be rejected for lack of disk space.
 //!
-//! The state machine rejects such a write, but only after the log has stored it. The log is cut
-//! only when the state is flushed, and a flush needs space. So clients that retry would fill the
-//! last free bytes with rejected writes, and the member could never free them again.
+//! The state machine rejects such a write, but only after the log has stored it. The log is
+//! compacted only when the state is flushed, and a flush needs space. So clients that retry would
+//! fill the last free bytes with rejected writes, and the member could never free them again.
 //!
 //! Therefore a member that has just applied such a rejection rejects further writes itself. The
-//! leader's entries say when that ends, so the member causes a small entry from time to time.
+//! leader's entries say when that ends, so the member proposes a small entry from time to time.
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use machine::{Applied, Command, EntryFlags, Machine, Outcome, ZNODE_BYTES};
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 /// What this member has last learnt from the log about the disks of the voters.
 #[derive(Debug, Default)]
 pub(crate) struct FullDisks {
-    /// A rejection above this size of the state is caused by memory, and leaves the disks alone.
+    /// A rejection above this size of the state is due to memory, not to the disks.
     state_bytes_max: Option<u64>,
     /// Whether a write was rejected, and no entry since has allowed new data.
     is_rejecting: AtomicBool,

@@ -1,8 +1,8 @@
-//! Answers a write that is beyond a limit of Corral's own, so that every client survives it.
+//! Chooses an error that every client survives for a write beyond one of Corral's own limits.
 //!
 //! The state machine rejects such a write with `ThrottledOp` (-127), and that outcome is permanent.
-//! But ZooKeeper sends this code only if its operator asks for throttling, and older clients crash
-//! at it. So the reply has the code of the client's port.
+//! But ZooKeeper sends this code only if its operator enables throttling, and older clients crash
+//! on it. So the reply uses the code of the client's port instead.
 
 use proto::request::{Dialect, Write};
 use proto::{Code, Reply};
@@ -11,7 +11,7 @@ use proto::{Code, Reply};
 pub(crate) const fn of_port(dialect: Dialect, configured: Code) -> Code {
     match dialect {
         Dialect::ZooKeeper => configured,
-        // ClickHouse retries after it, whereas Curator would give up its leadership.
+        // ClickHouse retries after this code, whereas Curator would give up its leadership.
         Dialect::Keeper { .. } => Code::OperationTimeout,
     }
 }

@@ -56,15 +56,19 @@ mod tests {
         let [one, other] = [1, 2].map(SessionId::from_wire);
         let writers = RecentWriters::default();
         assert!(!writers.others_wrote(one), "no session has written");
+
         writers.record(one, Zxid::new(1));
-        assert_eq!([one, other].map(|it| writers.others_wrote(it)), [false, true]);
+        assert_eq!([one, other].map(|session| writers.others_wrote(session)), [false, true]);
+
         writers.record(other, Zxid::new(2));
-        assert_eq!([one, other].map(|it| writers.others_wrote(it)), [true, true]);
+        assert_eq!([one, other].map(|session| writers.others_wrote(session)), [true, true]);
+
         for zxid in 3..2 + RECENT_TRANSACTIONS {
             writers.record(one, Zxid::new(zxid));
             assert!(writers.others_wrote(one), "{zxid}");
         }
+
         writers.record(one, Zxid::new(2 + RECENT_TRANSACTIONS));
-        assert_eq!([one, other].map(|it| writers.others_wrote(it)), [false, true]);
+        assert_eq!([one, other].map(|session| writers.others_wrote(session)), [false, true]);
     }
 }

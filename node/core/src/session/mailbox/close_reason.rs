@@ -1,4 +1,4 @@
-//! Names the reasons for which the server closes a mailbox, and with it the connection.
+//! Defines the reasons for which the server closes a mailbox, and with it the connection.
 
 /// Why the server closes a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -66,7 +66,7 @@ pub enum CloseReason {
 
 impl CloseReason {
     /// Whether the connection ends without sending its backlog. A library takes each old event for
-    /// a sign that its session lives here. If the session does live, the catch-up sends the events.
+    /// a sign that its session is alive here. If it is alive, the catch-up sends the events.
     pub(crate) const fn drops_backlog(self) -> bool {
         matches!(self, Self::SessionExpired | Self::SessionMoved | Self::NoLeader | Self::SlowReader)
     }

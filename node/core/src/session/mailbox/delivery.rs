@@ -95,7 +95,7 @@ impl Delivery {
         )
     }
 
-    /// The place before which the events of persistent watches precede this delivery.
+    /// Its place in the order of events. Earlier events of persistent watches must be sent first.
     pub(crate) fn place(&self) -> Option<EventId> {
         match self {
             Self::Events(events) => events.front().map(|event| event.id),
@@ -116,15 +116,16 @@ impl Delivery {
     }
 }
 
-/// News for the replication of a connection's watches. Replies can wait for it, so it does not
-/// queue behind them.
+/// A notice about the replication of a connection's watches. Replies may be waiting for it, so it
+/// does not queue behind them.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum WatchNotice {
     /// An interleaved read has set a new watch, in the state at this zxid.
     Set(Text, WatchKind, Zxid),
     /// An interleaved request has removed a watch, in the state at this zxid.
     Removed(Text, WatchKind, Zxid),
-    /// It has removed a persistent watch that was delivering events on this connection.
+    /// An interleaved request has removed a persistent watch that was delivering events on this
+    /// connection.
     PersistentEnded,
     /// The watch update with this number was applied.
     UpdateApplied(u64),

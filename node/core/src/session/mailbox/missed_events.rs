@@ -1,4 +1,4 @@
-//! Holds the place of missed events in a mailbox, until the connection reads them from the history.
+//! Stands in for missed events in a mailbox, until the connection reads them from the history.
 
 use machine::Replay;
 

@@ -121,7 +121,7 @@ impl Mailbox {
         reads
     }
 
-    /// Leaves reads to the apply of the write before them. Returns `false` if that write is
+    /// Hands reads over to the apply of the preceding write. Returns `false` if that write is
     /// already applied.
     pub(crate) fn leave_to_apply(&self, reads: WaitingReads) -> bool {
         let mut state = self.state.lock();
@@ -197,7 +197,7 @@ impl Mailbox {
         has_property(&self.state.lock().replies)
     }
 
-    /// Returns whether deliveries are still enqueued.
+    /// Returns whether the mailbox still accepts deliveries.
     pub fn is_open(&self) -> bool {
         self.state.lock().closed.is_none()
     }
@@ -208,7 +208,8 @@ impl Mailbox {
         self.state.lock().take(into)
     }
 
-    /// As [`Self::take`], and returns all notices too. None of them is missing for the deliveries.
+    /// As [`Self::take`], and returns all notices too. No notice that precedes the deliveries is
+    /// left behind.
     pub(crate) fn take_with_notices(
         &self,
         into: &mut VecDeque<Delivery>,
@@ -227,7 +228,7 @@ impl Mailbox {
         has_news.await;
     }
 
-    /// Names the task that the next news wakes. The task must look at the mailbox afterwards.
+    /// Registers the task to wake next. The task must check the mailbox afterwards.
     pub(crate) fn register(&self, task: &Waker) {
         self.wakeup.task.register(task);
     }
@@ -260,7 +261,7 @@ impl State {
         }
     }
 
-    /// Adds a delivery that could not wait for its turn.
+    /// Adds a delivery that could not wait for memory.
     fn push_or_overflow(&mut self, delivery: Delivery) {
         let held_before = self.replies.held();
         self.push(delivery);

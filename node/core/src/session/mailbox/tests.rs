@@ -16,9 +16,11 @@ fn deliveries_are_taken_in_order() {
     let mut taken = VecDeque::new();
     assert_eq!(mailbox.take(&mut taken), None);
     assert_eq!(taken, [answer(1), answer(2), answer(3)]);
+
     mailbox.push(answer(4));
     assert_eq!(mailbox.take(&mut taken), None);
     assert_eq!(taken.len(), 3, "deliveries taken before are not sent yet");
+
     taken.clear();
     mailbox.take(&mut taken);
     assert_eq!(taken, [answer(4)]);

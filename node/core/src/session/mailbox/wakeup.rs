@@ -5,8 +5,8 @@ use std::task::Wake;
 
 use futures_util::task::AtomicWaker;
 
-/// Passes a wake-up on to the task that has registered last. A connection can so give its waker to
-/// a queue without knowing its task.
+/// Passes a wake-up on to the task that has registered last. This lets a connection give its waker
+/// to a queue without knowing its task.
 #[derive(Debug, Default)]
 pub(super) struct Wakeup {
     pub(super) task: AtomicWaker,

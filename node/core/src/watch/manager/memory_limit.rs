@@ -1,7 +1,7 @@
 //! Decides which watches a member rejects for lack of memory.
 //!
 //! A rejection does lasting harm: kazoo's `DataWatch` and Curator's `LeaderLatch` never try again.
-//! So the limit stops only the growth of the clients that have the most. It spares a watch that
+//! So the limit stops only the growth of the clients that have the most. It exempts a watch that
 //! replaces one which has fired, and the watches of a client that has moved here.
 use machine::WatchKind;
 use proto::limits::{

@@ -32,7 +32,7 @@ pub struct WatchManager {
     pub(crate) queues: Arc<EventQueues>,
     last_zxid: AtomicU64,
     sent_memory: SentEventsMemory,
-    /// The memory limit for them, in bytes.
+    /// The memory limit for all watches, in bytes.
     bytes_max: Option<u64>,
     metrics: Arc<Metrics>,
     imported: Arc<ImportedDeletions>,

@@ -58,6 +58,7 @@ impl Fixture {
             [verb, path, owner] => self.change(verb, path, Some(owner)),
             _ => panic!("unknown command {line:?}"),
         }
+
         self.watches.state.lock().table.assert_invariants();
         for (name, (mailbox, _, reader)) in &mut self.connections {
             for event in receive(mailbox, reader) {
@@ -355,10 +356,12 @@ fn watchers_share_one_encoded_event() {
             (mailbox, watcher)
         })
         .collect();
+
     let acl: ArcSlice<Acl> = ArcSlice::from([Acl::open()]);
     let path = ZnodePath::parse("/x").unwrap();
     let change = Change { path, kind: ChangeKind::DataChanged, acl: acl.clone(), parent_acl: acl };
     watches.trigger(Zxid::new(1), &[change]);
+
     let frames: Vec<_> = mailboxes
         .iter()
         .map(|(mailbox, _)| {
@@ -370,6 +373,7 @@ fn watchers_share_one_encoded_event() {
             }
         })
         .collect();
+
     assert!(frames.iter().all(|frame| *frame == frames[0]), "the frame was encoded once");
     assert_eq!(watches.len(), 0);
 }
@@ -383,6 +387,7 @@ fn watches_are_removed_in_several_steps() {
         watcher.register(&mut vec![(format!("/{n}").as_str().into(), WatchKind::Data)]);
     }
     assert_eq!(watches.len(), count);
+
     drop(watcher);
     assert_eq!(watches.len(), 0);
     assert_eq!(watches.state.lock().free_ids, [0], "its id can be reused");
@@ -401,6 +406,7 @@ fn watches_stay_within_the_memory_limit() {
             |n: &usize| watcher.register(&mut vec![(path(watcher, *n).as_str().into(), WatchKind::Data)]);
         (1..100).find(|n| !set(n))
     };
+
     let first = add_watcher();
     let second = add_watcher();
     let third = add_watcher();
@@ -409,15 +415,19 @@ fn watches_stay_within_the_memory_limit() {
     assert!(!watches.rejects_watches());
     assert!(!admits(&first, 100) && admits(&second, 100), "only the first connection has reached its limit");
     assert!(watches.rejects_watches());
+
     assert_eq!(fill(&second), Some(28), "the other half");
     assert_eq!(fill(&third), Some(19), "beyond the common limit, a connection has an equal share");
     assert!(third.may_restore(), "a reconnected client has a higher limit");
+
     assert!(admits(&first, 1), "a watch that exists takes no memory");
     first.find(&path(&first, 1), WatcherType::Data, true);
     assert!(admits(&first, 100), "a connection may replace its watches");
     assert!(!admits(&second, 100), "but it may not grow");
+
     let others = [(); 61].map(|()| add_watcher());
     assert_eq!(fill(&others[0]), Some(8), "however small the share, a connection has 8 KiB");
+
     drop((first, second));
     assert!(admits(&third, 100), "a closed connection frees its memory");
     watches.state.lock().table.assert_invariants();
@@ -429,6 +439,7 @@ fn records_of_sent_events_count_in_the_memory_limit() {
     let watches =
         Arc::new(WatchManager::new(Some(256 << 10), 0, Arc::default(), ImportedDeletions::default()));
     let events = [EventId { zxid: Zxid::new(1), ordinal: 0, kind: EventKind::Created }; 512];
+
     let watchers = [(); 3].map(|()| {
         let mut watcher =
             watches.add_watcher(SessionId::NONE, Arc::default(), "10.0.0.1".into(), Arc::from([]));
@@ -437,11 +448,13 @@ fn records_of_sent_events_count_in_the_memory_limit() {
         watcher
     });
     assert_eq!(watchers.each_ref().map(|watcher| watcher.sent_events().len()), [512, 512, 0]);
+
     let is_below_limit = |watcher: &Watcher| {
         let path = format!("/{}{}", watcher.id, "x".repeat(25 << 10));
         watcher.register(&mut vec![(path.as_str().into(), WatchKind::Data)])
     };
     assert_eq!([&watchers[0], &watchers[1]].map(is_below_limit), [true, false]);
+
     drop(watchers);
     assert_eq!(watches.sent_memory.bytes(), 0);
 }
