@@ -39,7 +39,8 @@ sed -E -i 's/pub struct (\w+)/pub struct real_\1/' real.rs
     names const ours.rs | sed 's/.*/const _: () = assert!(ours::& == real::&);/'
     names struct ours.rs | sed 's/.*/const _: () = assert!(size_of::<ours::&>() == size_of::<real::real_&>());/'
     # The header has one struct with fields.
-    echo 'let _ = |it: real::real_rocksdb_slice_t| ours::rocksdb_slice_t { data: it.data, size: it.size };'
+    echo 'let _ = |slice: real::real_rocksdb_slice_t|'
+    echo 'ours::rocksdb_slice_t { data: slice.data, size: slice.size };'
     echo 'const _: () = assert!(std::mem::offset_of!(ours::rocksdb_slice_t, size) =='
     echo 'std::mem::offset_of!(real::real_rocksdb_slice_t, size)); }'
 } >compare.rs

@@ -22,7 +22,7 @@ pub struct Note {
     pub kind: NoteKind,
 }
 
-/// How a key was treated that did not simply take effect.
+/// Why a key has a note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum NoteKind {
     /// The key is known, and has no effect.
@@ -42,13 +42,13 @@ impl Note {
     }
 }
 
-/// The keys that were set and are supported, without prefix.
+/// The supported keys that are set, without the prefix `zookeeper.`.
 #[derive(Debug, Default)]
 pub(super) struct Settings {
     values: BTreeMap<String, Property>,
-    /// Reading a value may add one.
+    /// In a `RefCell`, because reading a value may add a note.
     notes: RefCell<Vec<Note>>,
-    /// The booleans that were read, and that ZooKeeper would read otherwise.
+    /// The booleans read so far that ZooKeeper would interpret differently.
     pub(super) lenient: RefCell<Vec<LenientSetting>>,
 }
 
@@ -57,7 +57,7 @@ impl Settings {
     /// applies, as in Java.
     ///
     /// # Errors
-    /// A key that must not be set.
+    /// A rejected key is set.
     pub(super) fn from_properties(
         properties: impl IntoIterator<Item = Property>,
     ) -> Result<Self, ConfigError> {
@@ -77,8 +77,8 @@ impl Settings {
                 Some(KeySupport::TrueRejected(reason)) => {
                     let value = property.value.to_ascii_lowercase();
                     let is_unclear =
-                        keys::protects_peers(&key) && !value.is_empty() && switch(&value).is_none();
-                    if is_unclear || switch(&value) == Some(true) {
+                        keys::protects_peers(&key) && !value.is_empty() && leading_bool(&value).is_none();
+                    if is_unclear || leading_bool(&value) == Some(true) {
                         return Err(ConfigError::at(
                             &property.location,
                             format!("`{}=true` is not supported: {reason}", property.key),
@@ -145,8 +145,8 @@ impl Settings {
             .map(|host| host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host))
     }
 
-    /// The value of a key as a number within bounds. A system property gets the nearest valid
-    /// number instead, or `None`, with a warning.
+    /// The value of a key as a number within `range`. For a key that is not strict, an invalid
+    /// value gives a warning: a number is clamped to the range, and anything else yields `None`.
     ///
     /// # Errors
     /// The value of a [strict](keys::is_strict) key is not a number, or out of bounds.
@@ -158,16 +158,19 @@ impl Settings {
         if let Some(number) = parse_number(text).filter(|number| range.contains(number)) {
             return Ok(Some(number));
         }
+
         let (min, max) = range.into_inner();
         if keys::is_strict(key) {
             return Err(self.invalid(key, &format!("must be a number from {min} to {max}")));
         }
+
         let before_comment = text.split('#').next().unwrap_or(text).trim_end();
         let nearest = parse_number(before_comment).map(|number: T| match number {
             _ if number > max => max,
             _ if number >= min => number,
             _ => min,
         });
+
         let used = nearest.map_or_else(|| "the default".to_owned(), |number| number.to_string());
         self.warn(key, &format!("`{text}` is not a number from {min} to {max}: {used} is used"));
         Ok(nearest)
@@ -188,14 +191,15 @@ impl Settings {
         }
     }
 
-    /// The value of a boolean. ZooKeeper's keys use `true` and `false`, or `yes` and `no`. Any
-    /// other value of a system property counts as in ZooKeeper, with a warning. But a comment after
-    /// `true` turns no protection off.
+    /// The value of a boolean key: `true` or `yes`, `false` or `no`. For a system property, any
+    /// other value gives a warning and is interpreted as in ZooKeeper. As an exception, a comment
+    /// after `true` does not disable a security feature.
     ///
     /// # Errors
     /// A [strict](keys::is_strict) key, or one that protects the peer port, has another value.
     pub(super) fn flag(&self, key: &str) -> Result<Option<bool>, ConfigError> {
         let is_on = self.read_flag(key)?;
+
         if let Some((is_on, text)) = is_on.zip(self.text(key))
             && !key.starts_with("corral.")
             && key != "skipACL"
@@ -207,6 +211,7 @@ impl Settings {
             let reason = format!("{}{reason}", self.location(key));
             self.lenient.borrow_mut().push(LenientSetting { key: key.to_owned(), value, reason });
         }
+
         Ok(is_on)
     }
 
@@ -219,13 +224,15 @@ impl Settings {
             None => Ok(None),
             Some("true" | "yes") => Ok(Some(true)),
             Some("false" | "no") => Ok(Some(false)),
-            Some(text) if keys::is_strict(key) || keys::protects_peers(key) && switch(text).is_none() => {
+            Some(text)
+                if keys::is_strict(key) || (keys::protects_peers(key) && leading_bool(text).is_none()) =>
+            {
                 Err(self.invalid(key, "must be `true` or `false`"))
             }
             Some(text) => {
                 // ZooKeeper compares `admin.enableServer` with `false`, and all other keys with
                 // `true`.
-                let is_meant = keys::is_protection(key) && switch(text) == Some(true);
+                let is_meant = keys::is_protection(key) && leading_bool(text) == Some(true);
                 let is_on = key == "admin.enableServer" || is_meant;
                 self.warn(key, &format!("`{text}` is neither `true` nor `false`: it counts as `{is_on}`"));
                 Ok(Some(is_on))
@@ -248,8 +255,8 @@ impl Settings {
     }
 }
 
-/// The switch with which a text in lower case begins.
-fn switch(text: &str) -> Option<bool> {
+/// Parses the boolean at the start of a lowercase text, ignoring whatever follows it.
+fn leading_bool(text: &str) -> Option<bool> {
     let words = [("true", true), ("yes", true), ("false", false), ("no", false)];
     words.into_iter().find_map(|(word, is_on)| text.starts_with(word).then_some(is_on))
 }

@@ -5,10 +5,10 @@ use std::str::Chars;
 
 use proto::limits::SHELL_EXPANSION_BYTES_MAX;
 
-/// Stands for text that only a shell can compute, such as the output of a command.
+/// Placeholder for text that only a shell can compute, such as the output of a command.
 pub(super) const UNKNOWN: char = '\u{fffd}';
 
-/// Earlier assignments of one statement in which a variable is looked up.
+/// How many preceding words of a statement are searched for an assignment to a variable.
 const LIST_WORDS_MAX: usize = 16;
 
 /// Variables by name.
@@ -17,20 +17,20 @@ pub(super) type Variables = BTreeMap<String, String>;
 /// One command of a script.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Statement {
-    /// The line in which it begins, counted from 1.
+    /// The line on which it begins, counted from 1.
     pub(super) line: usize,
     /// Its words, with variables expanded and without quotes.
     pub(super) words: Vec<String>,
     /// Its text before variables are expanded.
     pub(super) text: String,
-    /// Whether it is an assignment that is executed in any case.
+    /// Whether it is an assignment that is executed unconditionally.
     pub(super) is_applied: bool,
 }
 
 /// Applies the unconditional assignments of a script to `variables`, and returns all statements.
 ///
 /// # Errors
-/// The line and the reason, if a quote does not end or the variables grow too large.
+/// The line and the reason, if a quote is unterminated or the variables grow too large.
 pub(super) fn apply(
     script: &str,
     variables: &mut Variables,
@@ -38,12 +38,15 @@ pub(super) fn apply(
     let script = script.replace("\r\n", "\n");
     let mut lexer =
         Lexer { chars: script.chars().peekable(), line: 1, text: String::new(), expanded_bytes: 0 };
+
     let mut statements = Vec::new();
     let mut depth = 0_usize;
     while lexer.chars.peek().is_some() {
         let line = lexer.line;
         let words = lexer.statement(variables).map_err(|reason| (line, reason))?;
         let text = std::mem::take(&mut lexer.text);
+
+        // Track the nesting of blocks: an assignment inside one is conditional.
         let command = words.iter().map(String::as_str).find(|word| !["then", "else", "do"].contains(word));
         match command {
             None => continue,
@@ -51,9 +54,11 @@ pub(super) fn apply(
             Some("fi" | "esac" | "done" | "}") => depth = depth.saturating_sub(1),
             Some(_) => depth += usize::from(words.iter().any(|word| word == "{" || word.ends_with("(){"))),
         }
+
         if command == Some("unset") && depth == 0 {
             words[1..].iter().for_each(|name| drop(variables.remove(name)));
         }
+
         let is_export = matches!(command, Some("export" | "declare" | "readonly" | "typeset"));
         let is_applied = depth == 0 && (is_export || words.iter().all(|word| assignment(word).is_some()));
         for (name, appends, value) in words.iter().filter_map(|word| assignment(word)) {
@@ -61,12 +66,14 @@ pub(super) fn apply(
             match (is_applied, appends) {
                 (true, true) => variable.push_str(value),
                 (true, false) => value.clone_into(variable),
-                // Flags are checked where they stand. Any other value may become part of one later.
+                // `JavaFlags` checks conditional flags in their own statement. Any other value may
+                // become part of a flag later, so the variable is marked as unknown.
                 (false, _) if value.trim_start().starts_with('-') => {}
                 (false, _) if variable.starts_with(UNKNOWN) => {}
                 (false, _) => *variable = format!("{UNKNOWN} {variable}"),
             }
         }
+
         statements.push(Statement { line, words, text, is_applied });
     }
     Ok(statements)
@@ -126,19 +133,20 @@ impl Lexer<'_> {
                 _ => word.push(c),
             }
         }
+
         words.push(word);
         words.retain(|word| !word.is_empty());
         if is_quoted { Err("unterminated quote") } else { Ok(words) }
     }
 
-    /// Whether the `$` that was just read is more than a character.
+    /// Whether the `$` that was just read starts an expansion, rather than being a literal.
     fn begins_expansion(&mut self, is_quoted: bool) -> bool {
         let special = if is_quoted { "({@*#?$!-" } else { "({@*#?$!-'\"" };
         self.chars.peek().is_some_and(|c| is_name_character(*c) || special.contains(*c))
     }
 
-    /// Expands what follows a `$`: `NAME`, `{NAME}` or `{NAME:-default}`. `words` precede it in its
-    /// statement.
+    /// Expands what follows a `$`: `NAME`, `{NAME}` or `{NAME:-default}`. `words` are the preceding
+    /// words of the statement.
     fn expand(&mut self, variables: &Variables, words: &[String]) -> Result<String, &'static str> {
         let expression: String = match self.chars.next_if(|c| "({".contains(*c)) {
             Some('(') => return self.until('(', ')').map(|_| UNKNOWN.into()),
@@ -146,11 +154,13 @@ impl Lexer<'_> {
             None => std::iter::from_fn(|| self.chars.next_if(|c| is_name_character(*c))).collect(),
         };
         let (name, default) = expression.split_once(":-").unwrap_or((&expression, ""));
-        // In `A=1 B=$A`, the first assignment is done by now, but not after `export`.
+
+        // In `A=1 B=$A`, `$A` sees the first assignment. In `export A=1 B=$A`, it does not.
         let is_list = words.first().is_some_and(|first| assignment(first).is_some());
         let earlier = words.iter().rev().take(LIST_WORDS_MAX).filter_map(|word| assignment(word));
         let earlier =
             earlier.filter(|(target, ..)| is_list && *target == name).map(|(.., value)| value).next();
+
         let value =
             match earlier.or(variables.get(name).map(String::as_str)).filter(|value| !value.is_empty()) {
                 Some(value) => value.to_owned(),
@@ -160,6 +170,7 @@ impl Lexer<'_> {
                 }
                 None => UNKNOWN.into(),
             };
+
         self.expanded_bytes += value.len();
         if self.expanded_bytes > SHELL_EXPANSION_BYTES_MAX {
             Err("the variables are too large")

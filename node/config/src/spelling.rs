@@ -1,11 +1,11 @@
-//! Knows where and how ZooKeeper reads each key.
+//! Describes where, and in which spelling, ZooKeeper reads each key.
 //!
-//! Corral accepts more spellings. A line that ZooKeeper has ignored for years would then take
-//! effect at a migration, and could give users other names or lock them out.
+//! Corral accepts more spellings than ZooKeeper. A line that ZooKeeper has ignored for years could
+//! therefore take effect in a migration, and change users' names or lock them out.
 
 use super::{Secret, keys};
 
-/// The keys that ZooKeeper reads only from its file, or their beginnings.
+/// Prefixes of the keys that ZooKeeper reads only from `zoo.cfg`.
 const FILE_KEYS: [&str; 26] = [
     "autopurge.",
     "clientPort",
@@ -35,17 +35,18 @@ const FILE_KEYS: [&str; 26] = [
     "weight.",
 ];
 
-/// The beginnings of the system properties that have no prefix, and so can only be flags.
+/// Prefixes of the system properties that do not start with `zookeeper.`. ZooKeeper reads them only
+/// from flags.
 const BARE_FLAGS: [&str; 4] = ["java.", "jute.", "readonlymode.", "znode.container."];
 
-/// A setting that counts for Corral, and that ZooKeeper would ignore as it is written.
+/// A setting that Corral honors, but that ZooKeeper would ignore as written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LenientSetting {
     /// The key, without prefix.
     pub key: String,
     /// The value that Corral uses.
     pub value: Secret,
-    /// Where it stands, and what ZooKeeper needs instead.
+    /// Where it is set, and what ZooKeeper needs instead.
     pub reason: String,
 }
 
@@ -56,7 +57,7 @@ pub(super) fn is_bare_flag(key: &str) -> bool {
 }
 
 /// Why ZooKeeper ignores a line of its file with this key.
-pub(super) fn fault_of_line(written: &str) -> Option<&'static str> {
+pub(super) fn why_line_is_ignored(written: &str) -> Option<&'static str> {
     match keys::unprefixed(written) {
         key if is_bare_flag(key) => Some("it reads this key only from a flag"),
         key => (key != written).then_some("the prefix `zookeeper.` belongs in flags, not in the file"),
@@ -64,7 +65,7 @@ pub(super) fn fault_of_line(written: &str) -> Option<&'static str> {
 }
 
 /// Why ZooKeeper ignores a flag with this key.
-pub(super) fn fault_of_flag(written: &str) -> Option<&'static str> {
+pub(super) fn why_flag_is_ignored(written: &str) -> Option<&'static str> {
     match keys::unprefixed(written) {
         key if key.starts_with("corral.") => None,
         key if FILE_KEYS.iter().any(|start| key.starts_with(start)) => {
@@ -75,7 +76,7 @@ pub(super) fn fault_of_flag(written: &str) -> Option<&'static str> {
     }
 }
 
-/// Whether ZooKeeper takes this value of a boolean for true.
+/// Whether ZooKeeper interprets this value of a boolean key as true.
 pub fn is_true_for_zookeeper(key: &str, value: &str) -> bool {
     match key {
         "skipACL" => value == "yes",

@@ -1,5 +1,6 @@
-//! Reads the limits on requests and new connections of all clients together (`docs/protocol.md`,
-//! "Limits and throttling").
+//! Reads the limits on requests and new connections that apply across all clients.
+//!
+//! See `docs/protocol.md`, "Limits and throttling".
 use std::time::Duration;
 
 use super::error::ConfigError;
@@ -8,14 +9,14 @@ use super::settings::Settings;
 /// Default limit of the writes in flight.
 const DEFAULT_OUTSTANDING: usize = 1_000;
 
-/// Limits on requests and new connections of all clients together.
+/// Limits on requests and new connections across all clients.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ThrottleConfig {
     /// About how many writes all connections have in flight while several sessions write.
     pub outstanding: usize,
     /// Limit on the rate of new connections; `None` for no limit.
     pub connections: Option<ConnectionThrottleConfig>,
-    /// Limit on requests in flight; `None` for the limits of the connections only.
+    /// Limit on requests in flight; `None` if only the per-connection limits apply.
     pub requests: Option<RequestThrottleConfig>,
     /// Limit on the bytes of large requests; `None` for no limit.
     pub large: Option<LargeRequestLimit>,
@@ -32,7 +33,7 @@ pub struct ConnectionThrottleConfig {
     /// Tokens added after each `fill_time`.
     pub fill_count: u32,
     /// Shortest time between two changes of the drop probability. `None` disables random drops:
-    /// connections are rejected only without tokens.
+    /// connections are rejected only when the bucket has too few tokens.
     pub freeze_time: Option<Duration>,
     /// Added to the drop probability when the bucket is empty.
     pub drop_increase: f64,
@@ -51,7 +52,7 @@ pub struct ConnectionThrottleConfig {
 pub struct RequestThrottleConfig {
     /// Largest number of requests in flight.
     pub max: usize,
-    /// Interval at which waiting requests check for a free place.
+    /// Interval at which waiting requests check for a free slot.
     pub stall: Duration,
     /// Requests that waited longer are rejected; `None` for no limit.
     pub wait_max: Option<Duration>,
@@ -86,8 +87,8 @@ pub(super) fn throttle(settings: &Settings, voters: usize) -> Result<ThrottleCon
     let outstanding =
         settings.number("globalOutstandingLimit", 1..=usize::MAX)?.unwrap_or(DEFAULT_OUTSTANDING);
     Ok(ThrottleConfig {
-        // In ZooKeeper the leader holds the requests of all followers, so that each follower gets a
-        // part of the limit. Observers get the whole limit.
+        // ZooKeeper's leader holds the requests of all followers, so each follower gets only a
+        // share of the limit. Observers get the whole limit.
         outstanding: if voters > 2 { (outstanding / (voters - 1)).max(1) } else { outstanding },
         connections: connection_throttle(settings)?,
         requests: request_throttle(settings)?,
@@ -116,6 +117,7 @@ fn connection_throttle(settings: &Settings) -> Result<Option<ConnectionThrottleC
     let drop_increase = fraction(["connection_throttle_drop_increase", "connectionDropIncrease"], 0.02)?;
     let drop_decrease = fraction(["connection_throttle_drop_decrease", "connectionDropDecrease"], 0.002)?;
     let decrease_ratio = fraction(["connection_throttle_decrease_ratio", "connectionDecreaseRatio"], 0.0)?;
+
     let weighted = settings.flag("connection_throttle_weight_enabled")?.unwrap_or(false);
     let weight = |key: &str, default: u32| -> Result<u32, ConfigError> {
         let weight = settings.number(key, 1..=i32::MAX.cast_unsigned())?.unwrap_or(default);
@@ -123,6 +125,7 @@ fn connection_throttle(settings: &Settings) -> Result<Option<ConnectionThrottleC
     };
     let open_weight = weight("connection_throttle_global_session_weight", 3)?;
     let renew_weight = weight("connection_throttle_renew_session_weight", 2)?;
+
     Ok((tokens > 0).then_some(ConnectionThrottleConfig {
         tokens: count(tokens),
         fill_time: millis(fill_time).unwrap_or_default(),
@@ -144,6 +147,7 @@ fn request_throttle(settings: &Settings) -> Result<Option<RequestThrottleConfig>
     let flag = |names: [&str; 2], default: bool| -> Result<bool, ConfigError> {
         Ok(settings.flag(configured_name(settings, names))?.unwrap_or(default))
     };
+
     let max = settings
         .number(
             configured_name(settings, ["request_throttle_max_requests", "requestThrottleLimit"]),
@@ -154,6 +158,7 @@ fn request_throttle(settings: &Settings) -> Result<Option<RequestThrottleConfig>
     let wait_max = millis(["throttled_op_wait_time", "throttledOpWaitTime"], 0)?;
     let drop_stale = flag(["request_throttle_drop_stale", "requestThrottleDropStale"], true)?;
     let stale_latency = flag(["request_stale_latency_check", "requestStaleLatencyCheck"], false)?;
+
     Ok((max > 0).then_some(RequestThrottleConfig {
         max,
         stall: Duration::from_millis(stall.max(1)),
@@ -170,7 +175,7 @@ fn large_request_limit(settings: &Settings) -> Result<Option<LargeRequestLimit>,
     Ok(threshold.map(|threshold| LargeRequestLimit { threshold, bytes }))
 }
 
-/// The one of two names under which a setting was made; the first if neither is set.
+/// Returns whichever of a setting's two names is set. The first wins if both or neither are.
 fn configured_name<'a>(settings: &Settings, [property, guide]: [&'a str; 2]) -> &'a str {
     if settings.text(property).is_none() && settings.text(guide).is_some() { guide } else { property }
 }

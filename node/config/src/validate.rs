@@ -21,8 +21,8 @@ use super::{
     PeerSecurity, RolloutStage, SessionConfig, Whitelist, auth, memory, security, version,
 };
 
-/// Shortest time between two backups. ZooKeeper's documentation says five minutes, but its code
-/// uses the value as microseconds. This is the resulting time.
+/// Default for the shortest time between two backups. ZooKeeper's documentation says five minutes,
+/// but its code treats the value as microseconds, which results in this interval.
 const BACKUP_INTERVAL_MS: u64 = 300;
 
 /// Validates all keys, and reads the files that they name from `host`.
@@ -34,6 +34,7 @@ pub(super) fn validate(
     let data_dir = directory(settings, "dataDir", host)?
         .ok_or_else(|| ConfigError::general("`dataDir` is missing: set the directory for the state"))?;
     let log_dir = directory(settings, "dataLogDir", host)?.unwrap_or_else(|| data_dir.clone());
+
     // The longest session timeout is 20 ticks by default, and clients receive it in 32 bits.
     let tick_ms = settings.number("tickTime", 1..=i32::MAX as u64 / 20)?.unwrap_or(3000);
     let tick = Duration::from_millis(tick_ms);
@@ -49,7 +50,8 @@ pub(super) fn validate(
     if servers.is_empty() && !standalone_enabled {
         return Err(settings.invalid("standaloneEnabled", "needs `server.N` lines, and there are none"));
     }
-    let standalone = servers.is_empty() || servers.len() == 1 && standalone_enabled;
+
+    let standalone = servers.is_empty() || (servers.len() == 1 && standalone_enabled);
     let member = member(&servers, standalone, &data_dir, host)?;
     // As in ZooKeeper, a standalone server uses its only server line, whatever `myid` contains.
     let own = servers.get(&member).or_else(|| servers.values().next().filter(|_| standalone));
@@ -59,6 +61,7 @@ pub(super) fn validate(
     if let Some(own) = own.filter(|_| !standalone) {
         check_peer_type(settings, own)?;
     }
+
     let voters: BTreeMap<MemberId, String> = if standalone {
         BTreeMap::from([(member, String::new())])
     } else {
@@ -79,26 +82,33 @@ pub(super) fn validate(
             "`clientPort` is missing, and this member's server line has no client port",
         ));
     }
+
     let auth = auth::validate(settings, flags, host, has_secure_port)?;
     let auth_flags = auth.entry_flags();
+
     let slow_sync_ms = settings.number("fsync.warningthresholdms", 0..=u64::from(u32::MAX))?;
     let read_only_mode = settings.flag("readonlymode.enabled")?.unwrap_or(false);
     let whitelist = Whitelist::parse(settings.text("4lw.commands.whitelist").unwrap_or("srvr"));
     let admin = admin(settings)?;
-    // A single server ignores the key, as in ZooKeeper.
+
+    // A standalone server ignores the key, as in ZooKeeper.
     let sync_limit = if standalone { None } else { settings.number("syncLimit", 1..=i32::MAX)? }.unwrap_or(5);
     let session = session(settings, tick_ms)?;
     let session_timeout_min = session.timeout_min;
+
     let keeper_port = settings.number("corral.keeperPort", 1..=u16::MAX)?;
     let others = [
         client_listen.as_ref(),
-        tls.as_ref().and_then(|it| it.listen.as_ref()),
-        admin.as_ref().map(|it| &it.listen),
+        tls.as_ref().and_then(|tls| tls.listen.as_ref()),
+        admin.as_ref().map(|admin| &admin.listen),
     ];
     let peer_port = own.map(|line| line.address().peer_port);
-    if others.into_iter().flatten().map(|it| it.port).chain(peer_port).any(|port| Some(port) == keeper_port) {
+    let other_ports = others.into_iter().flatten().map(|address| address.port);
+    let is_taken = other_ports.chain(peer_port).any(|port| Some(port) == keeper_port);
+    if is_taken {
         return Err(settings.invalid("corral.keeperPort", "must differ from the member's other ports"));
     }
+
     Ok(Config {
         text: String::new(),
         file: None,
@@ -137,7 +147,7 @@ pub(super) fn validate(
         limit_error: limit_error(settings)?,
         recorder_bytes: settings
             .number("corral.recorderMiB", 0..=4_096_u64)?
-            .map_or(limits::RECORDER_BYTES, |it| it << 20) as usize,
+            .map_or(limits::RECORDER_BYTES, |mebibytes| mebibytes << 20) as usize,
         metrics_total_suffix: settings.flag("corral.metricsTotalSuffix")?.unwrap_or(false),
         auth,
         consensus: consensus::Config {
@@ -177,7 +187,7 @@ pub(super) fn validate(
     })
 }
 
-/// Up to which level a leader may raise the feature level by itself.
+/// Reads the highest feature level that a leader may choose on its own.
 fn feature_levels(settings: &Settings) -> Result<FeatureLevelConfig, ConfigError> {
     let defaults = FeatureLevelConfig::default();
     let allowed = settings.number("corral.featureLevelMax", 0..=u32::MAX)?.unwrap_or(defaults.allowed);
@@ -220,8 +230,8 @@ fn directory(
     }
 }
 
-/// The address for other members. This host cannot always listen on its own host name. In a
-/// container network the name may belong to a proxy.
+/// Returns the address at which to listen for other members. It is a wildcard if the member's host
+/// name is not a local address, as in a container network where the name belongs to a proxy.
 fn peer_address(
     settings: &Settings,
     own: Option<&ServerLine>,
@@ -230,12 +240,13 @@ fn peer_address(
     let all_interfaces = settings.flag("quorumListenOnAllIPs")?.unwrap_or(false);
     Ok(own.map(|line| {
         let address = line.address();
-        let listen_host =
-            match (all_interfaces || !host.is_local_address(&address.host), address.host.contains(':')) {
-                (false, _) => with_brackets(&address.host),
-                (true, false) => "0.0.0.0".to_owned(),
-                (true, true) => "[::]".to_owned(),
-            };
+        let needs_wildcard = all_interfaces || !host.is_local_address(&address.host);
+        let is_ipv6 = address.host.contains(':');
+        let listen_host = match (needs_wildcard, is_ipv6) {
+            (false, _) => with_brackets(&address.host),
+            (true, false) => "0.0.0.0".to_owned(),
+            (true, true) => "[::]".to_owned(),
+        };
         format!("{listen_host}:{}", address.peer_port)
     }))
 }
@@ -248,6 +259,7 @@ fn session(settings: &Settings, tick_ms: u64) -> Result<SessionConfig, ConfigErr
     };
     let timeout_min = or_default("minSessionTimeout", 2)?;
     let timeout_max = or_default("maxSessionTimeout", 20)?;
+
     if timeout_min > timeout_max {
         let min = timeout_min.as_millis();
         let max = timeout_max.as_millis();
@@ -259,6 +271,7 @@ fn session(settings: &Settings, tick_ms: u64) -> Result<SessionConfig, ConfigErr
         let message = format!("minSessionTimeout ({min} ms) is longer than maxSessionTimeout ({max} ms)");
         return Err(ConfigError::at(settings.location(key), message));
     }
+
     Ok(SessionConfig { tick: Duration::from_millis(tick_ms), timeout_min, timeout_max })
 }
 
@@ -272,9 +285,9 @@ fn zookeeper_passwords(settings: &Settings) -> Result<RolloutStage, ConfigError>
     }
 }
 
-/// The default is `SystemError` (-1), which every client takes for the failure of one request.
-/// Older ones crash at `ThrottledOp` (-127), and Curator gives up its leadership at
-/// `OperationTimeout` (-7).
+/// Reads `corral.limitError`. The default is `SystemError` (-1), which every client treats as the
+/// failure of one request. Older clients crash on `ThrottledOp` (-127), and Curator gives up its
+/// leadership on `OperationTimeout` (-7).
 fn limit_error(settings: &Settings) -> Result<Code, ConfigError> {
     let key = "corral.limitError";
     match settings.text(key).map(str::to_ascii_lowercase).as_deref() {
@@ -291,30 +304,36 @@ fn admin(settings: &Settings) -> Result<Option<AdminConfig>, ConfigError> {
     let host = configured_host.unwrap_or("0.0.0.0").to_owned();
     let port = settings.number("admin.serverPort", 0..=u16::MAX)?.unwrap_or(8080);
     let published_port = settings.number("corral.adminPublishedPort", 0..=u16::MAX)?;
+
     let commands_url = settings.text("admin.commandURL").unwrap_or("/commands").to_owned();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~/".contains(c);
     let has_valid_segments =
-        commands_url.strip_prefix('/').map(|rest| rest.split('/').all(|segment| !segment.is_empty()));
-    if has_valid_segments != Some(true) || !commands_url.chars().all(is_plain) || commands_url == "/metrics" {
+        commands_url.strip_prefix('/').is_some_and(|rest| rest.split('/').all(|segment| !segment.is_empty()));
+    if !has_valid_segments || !commands_url.chars().all(is_plain) || commands_url == "/metrics" {
         return Err(settings.invalid("admin.commandURL", "must be a path such as `/commands`"));
     }
+
     let is_enabled = settings.flag("admin.enableServer")?.unwrap_or(true);
     let backups_enabled = settings.flag("admin.snapshot.enabled")?.unwrap_or(true);
     let interval = settings.number("admin.rateLimiterIntervalInMS", 0..=u64::from(u32::MAX))?;
     let backup_interval = Duration::from_millis(interval.unwrap_or(BACKUP_INTERVAL_MS));
+
     let names = settings.text("corral.adminHosts").unwrap_or_default().split([',', ' ']);
     let hosts: Vec<String> = names.filter(|name| !name.is_empty()).map(str::to_owned).collect();
-    if !hosts.iter().flat_map(|name| name.chars()).all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
+    let is_host_character = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
+    if !hosts.iter().flat_map(|name| name.chars()).all(is_host_character) {
         return Err(settings.invalid("corral.adminHosts", "must be host names without ports or wildcards"));
     }
+
     let console = match settings.text("corral.console") {
-        // The console shows what a backup contains.
+        // The console exposes the same data as a backup, so its default follows that of backups.
         None if backups_enabled => ConsoleAccess::Read,
         None | Some("off") => ConsoleAccess::Off,
         Some("read") => ConsoleAccess::Read,
         Some("write") => ConsoleAccess::Write,
         Some(_) => return Err(settings.invalid("corral.console", "must be `off`, `read` or `write`")),
     };
+
     let listen = ListenAddress { host, port };
     Ok(is_enabled.then_some(AdminConfig {
         listen,
@@ -332,6 +351,7 @@ fn admin(settings: &Settings) -> Result<Option<AdminConfig>, ConfigError> {
 fn metrics(settings: &Settings) -> Result<Option<ListenAddress>, ConfigError> {
     let host = settings.host("metricsProvider.httpHost").unwrap_or("0.0.0.0").to_owned();
     let port = settings.number("metricsProvider.httpPort", 0..=u16::MAX)?.unwrap_or(7000);
+
     let Some(class) = settings.text("metricsProvider.className") else { return Ok(None) };
     match class.rsplit('.').next() {
         Some("PrometheusMetricsProvider") if settings.text("metricsProvider.httpsPort").is_some() => {
@@ -359,6 +379,7 @@ fn clients(settings: &Settings) -> Result<ClientLimits, ConfigError> {
         let given = settings.number(key, i64::MIN..=i64::MAX)?;
         Ok(given.map(|limit| usize::try_from(limit).unwrap_or(0)))
     };
+
     Ok(ClientLimits {
         per_address: bound("maxClientCnxns")?.unwrap_or(60),
         total: bound("maxCnxns")?.unwrap_or(0),
@@ -403,7 +424,7 @@ fn election_timeouts(settings: &Settings) -> Result<ElectionTimeouts, ConfigErro
     let election_min = millis("corral.electionTimeoutMinMs", defaults.election_min)?;
     let election_max = millis("corral.electionTimeoutMaxMs", defaults.election_max)?;
 
-    // Shorter timeouts shorten the default in proportion.
+    // If the election timeouts are shortened, the default heartbeat interval shrinks in proportion.
     let fitting = (election_min * 3 / 4).min(election_max * 9 / 20).max(Duration::from_millis(1));
     let heartbeat = millis("corral.heartbeatMs", defaults.heartbeat.min(fitting))?;
 
@@ -416,6 +437,7 @@ fn election_timeouts(settings: &Settings) -> Result<ElectionTimeouts, ConfigErro
              corral.electionTimeoutMaxMs ({max})"
         )));
     }
+
     Ok(ElectionTimeouts { heartbeat, election_min, election_max })
 }
 

@@ -1,6 +1,6 @@
 //! Defines the version that clients and operators see.
 //!
-//! The binary sets the version at its start, so that a new commit does not change this library.
+//! The binary sets the version at startup, so that a new commit does not rebuild this library.
 
 use std::sync::OnceLock;
 
@@ -25,7 +25,7 @@ pub fn short() -> String {
     format!("{ZOOKEEPER}-corral-{}", corral())
 }
 
-/// The same with the time of the commit.
+/// Like [`short`], followed by the time of the commit.
 pub fn long() -> String {
     format!("{}, built on {}", short(), number_and_date().1)
 }

@@ -25,10 +25,10 @@ impl Whitelist {
         self
     }
 
-    /// Whether this word is answered. Scripts and probes need those that always are.
+    /// Whether this word is answered. Some words always are, because scripts and probes need them.
     pub fn allows(&self, word: &str) -> bool {
-        matches!(word, "srvr" | "isyn" | "iown" | "iall" | "idif" | "admn" | "adid")
-            || self.words.iter().any(|allowed| allowed == word || allowed == "*")
+        let is_always_allowed = matches!(word, "srvr" | "isyn" | "iown" | "iall" | "idif" | "admn" | "adid");
+        is_always_allowed || self.words.iter().any(|allowed| allowed == word || allowed == "*")
     }
 }
 

@@ -1,4 +1,4 @@
-//! Reads from the `zoo.cfg` of a ZooKeeper server what a migration needs.
+//! Reads the settings that a migration needs from a ZooKeeper server's `zoo.cfg`.
 //!
 //! Other keys are not validated: the file may use features that Corral rejects.
 use proto::MemberId;
@@ -10,7 +10,7 @@ use super::java_flags::JavaFlags;
 use super::properties::{self, Property};
 use super::security::tls;
 use super::settings::{Note, Settings};
-use super::spelling::{LenientSetting, fault_of_flag, fault_of_line, is_bare_flag};
+use super::spelling::{LenientSetting, is_bare_flag, why_flag_is_ignored, why_line_is_ignored};
 use super::{
     ClientAuth, Config, ConfigError, HostEnvironment, Secret, ServerLine, TlsConfig, jaas, keys, read_error,
 };
@@ -22,15 +22,16 @@ pub struct ZooKeeperConfig {
     pub data_dir: PathBuf,
     /// The directory with logs.
     pub log_dir: PathBuf,
-    /// The server lines by id; empty for a single server.
+    /// The server lines by id; empty for a standalone server.
     pub servers: BTreeMap<MemberId, ServerLine>,
-    /// In any spelling, because an operator may add to a copy of the file what Corral needs.
+    /// All settings, including spellings that ZooKeeper ignores, because an operator may add what
+    /// Corral needs to a copy of the file.
     properties: BTreeMap<String, Property>,
     lines: Vec<Property>,
     flags: JavaFlags,
 }
 
-/// How clients log in at a ZooKeeper server. It offers only one mechanism.
+/// How clients log in to a ZooKeeper server. A server offers only one mechanism.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientLogin {
     /// DIGEST-MD5, with these users. A `${…}` in a password is not replaced.
@@ -62,12 +63,14 @@ impl ZooKeeperConfig {
         };
         let mut lines = properties::parse(text, file)?;
         if let Some(dynamic) = lines.iter().rfind(|line| line.key == "dynamicConfigFile") {
-            // A copy of the configuration has its dynamic file beside it.
+            // If the configuration was copied from another host, the dynamic file lies next to the
+            // copy.
             let named = Path::new(&dynamic.value);
             lines.extend(read(named).or_else(|error| {
                 read(&file.with_file_name(named.file_name().unwrap_or_default())).or(Err(error))
             })?);
         }
+
         let all = flags
             .properties
             .iter()
@@ -76,6 +79,7 @@ impl ZooKeeperConfig {
             .filter(|property| !property.value.is_empty());
         let properties: BTreeMap<_, _> =
             all.map(|property| (keys::unprefixed(&property.key).to_owned(), property)).collect();
+
         let mut servers = BTreeMap::new();
         for (key, Property { value, location, .. }) in &properties {
             if let Some(Ok(id)) = key.strip_prefix("server.").map(str::parse) {
@@ -85,6 +89,7 @@ impl ZooKeeperConfig {
                 );
             }
         }
+
         let dir = |key| properties.get(key).map(|property: &Property| PathBuf::from(&property.value));
         let data_dir = dir("dataDir")
             .ok_or_else(|| ConfigError::general(format!("{} has no `dataDir`", file.display())))?;
@@ -98,7 +103,7 @@ impl ZooKeeperConfig {
         })
     }
 
-    /// Replaces the flags from the scripts by those of the server's running process.
+    /// Replaces the flags from the scripts with those of the server's running process.
     pub fn set_process(&mut self, variables: BTreeMap<String, String>, arguments: &[&str]) {
         self.flags = JavaFlags::of_process(variables, arguments);
     }
@@ -110,8 +115,8 @@ impl ZooKeeperConfig {
 
     /// The settings that ZooKeeper reads, without prefix.
     pub fn effective(&self) -> BTreeMap<&str, &str> {
-        let flags = self.flags.properties.iter().filter(|flag| fault_of_flag(&flag.key).is_none());
-        let lines = self.lines.iter().filter(|line| fault_of_line(&line.key).is_none());
+        let flags = self.flags.properties.iter().filter(|flag| why_flag_is_ignored(&flag.key).is_none());
+        let lines = self.lines.iter().filter(|line| why_line_is_ignored(&line.key).is_none());
         let all =
             flags.chain(lines).map(|property| (keys::unprefixed(&property.key), property.value.as_str()));
         let mut settings: BTreeMap<_, _> = all.collect();
@@ -123,10 +128,11 @@ impl ZooKeeperConfig {
     pub fn ignored_lines_in(&self, new: &Config) -> Vec<LenientSetting> {
         let own = properties::parse(&new.text, Path::new("")).unwrap_or_default();
         let is_shared =
-            |line: &&Property| own.iter().any(|it| (&it.key, &it.value) == (&line.key, &line.value));
+            |line: &&Property| own.iter().any(|other| (&other.key, &other.value) == (&line.key, &line.value));
+
         let ignored = self.lines.iter().filter(|line| is_bare_flag(&line.key) && keys::has_effect(&line.key));
         let setting = |Property { key, value, location }: &Property| {
-            let reason = format!("{location}{}", fault_of_line(key)?);
+            let reason = format!("{location}{}", why_line_is_ignored(key)?);
             Some(LenientSetting { key: key.clone(), value: Secret(value.clone()), reason })
         };
         ignored.filter(is_shared).filter_map(setting).collect()
@@ -152,7 +158,7 @@ impl ZooKeeperConfig {
         self.text("clientPort").or(self.text("secureClientPort"))?.parse().ok()
     }
 
-    /// The ports in its file, of all servers.
+    /// All ports that the file mentions, for any server.
     pub fn ports(&self) -> Vec<u16> {
         let values = self.entries().filter(|(key, _)| key.starts_with("server.") || key.ends_with("Port"));
         values
@@ -161,13 +167,13 @@ impl ZooKeeperConfig {
             .collect()
     }
 
-    /// The silence after which a member gives up its leader: `syncLimit` ticks.
+    /// How long a follower waits for a silent leader: `syncLimit` ticks.
     pub fn silence_max(&self) -> Duration {
         let number = |key| self.text(key)?.parse::<u32>().ok();
         Duration::from_millis(number("tickTime").unwrap_or(3_000).into()) * number("syncLimit").unwrap_or(5)
     }
 
-    /// The stores for connections to the leader; `None` without `sslQuorum`.
+    /// The key and trust stores for connections to the leader; `None` without `sslQuorum`.
     ///
     /// # Errors
     /// A store is not configured.
@@ -179,17 +185,20 @@ impl ZooKeeperConfig {
             .transpose()
     }
 
-    /// The login that a section of the JAAS file in this flag offers; `None` without that section.
+    /// Returns the login mechanism of a JAAS section, or `None` if there is no such section. `flag`
+    /// is the value of `java.security.auth.login.config`.
     pub fn client_login(flag: &str, section: &str, host: &dyn HostEnvironment) -> Option<ClientLogin> {
         let file = jaas::path(flag);
         let Some(sections) = host.read(&file).ok().and_then(|text| jaas::parse(&text, &file).ok()) else {
             return Some(ClientLogin::Unreadable);
         };
+
         let modules = sections.get(section)?;
         let options = modules.iter().flat_map(|module| &module.options);
         let users = options.filter_map(|(name, value)| {
             Some((name.strip_prefix("user_")?.to_owned(), Secret(value.clone())))
         });
+
         let kerberos = modules.iter().find(|module| module.is_kerberos());
         let principal = kerberos.and_then(|module| module.option("principal"));
         Some(principal.map_or(ClientLogin::Passwords(users.collect()), |principal| {
@@ -205,12 +214,14 @@ impl ZooKeeperConfig {
         if !self.is_on("quorum.auth.serverRequireSasl") {
             return Ok(None);
         }
+
         let key = "java.security.auth.login.config";
         let file = self.text(key).map(jaas::path).ok_or_else(|| {
             ConfigError::general(format!(
                 "ZooKeeper requires SASL: name its JAAS file with JVMFLAGS=-D{key}=FILE"
             ))
         })?;
+
         let section = self.text("quorum.auth.learner.saslLoginContext").unwrap_or("QuorumLearner");
         let sections = jaas::parse(&host.read(&file).map_err(|error| read_error(&file, &error))?, &file)?;
         let modules = sections.get(section).map_or(&[][..], Vec::as_slice);
@@ -221,6 +232,7 @@ impl ZooKeeperConfig {
                  them and use `corral import`",
             ));
         }
+
         let option = |name| jaas::expand(modules.iter().find_map(|module| module.option(name))?, &self.flags);
         option("username").zip(option("password").map(Secret)).map(Some).ok_or_else(|| {
             ConfigError::general(format!(

@@ -1,4 +1,4 @@
-//! Decompresses a snapshot, by its first bytes.
+//! Decompresses a snapshot, detecting gzip or Snappy from its first bytes.
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 use flate2::bufread::GzDecoder;
@@ -10,7 +10,7 @@ const SNAPPY_HEADER_BYTES: usize = 16;
 /// Largest block, before and after decompression. ZooKeeper writes 32 KiB.
 const SNAPPY_BLOCK_BYTES_MAX: usize = 1 << 20;
 
-/// The plain bytes of a file.
+/// Returns a reader of the file's uncompressed bytes.
 pub(crate) fn decompress<'a>(file: impl Read + 'a) -> io::Result<impl Read + 'a> {
     let mut file = BufReader::new(file);
     let plain: Box<dyn Read> = match file.fill_buf()? {
@@ -21,7 +21,8 @@ pub(crate) fn decompress<'a>(file: impl Read + 'a) -> io::Result<impl Read + 'a>
     Ok(BufReader::with_capacity(64 << 10, plain))
 }
 
-/// The framing of snappy-java, which is not the official one: headers, and blocks with a length.
+/// Reads snappy-java's framing, which differs from the official Snappy framing format. It consists
+/// of headers and length-prefixed blocks.
 struct JavaSnappy<R> {
     file: R,
     block: Cursor<Vec<u8>>,
@@ -33,11 +34,13 @@ impl<R: BufRead> JavaSnappy<R> {
             ..=SNAPPY_BLOCK_BYTES_MAX => Ok(bytes),
             _ => Err(io::Error::other("a compressed block is too long")),
         };
+
         let mut first = [0; 4];
         self.file.read_exact(&mut first)?;
         if first == SNAPPY_MAGIC {
             return self.file.read_exact(&mut [0; SNAPPY_HEADER_BYTES - SNAPPY_MAGIC.len()]);
         }
+
         let mut compressed = vec![0; bounded(u32::from_be_bytes(first) as usize)?];
         self.file.read_exact(&mut compressed)?;
         bounded(snap::raw::decompress_len(&compressed)?)?;

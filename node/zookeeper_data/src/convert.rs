@@ -1,7 +1,7 @@
 //! Converts ZooKeeper's state to the records of a new Corral ensemble.
 //!
-//! Each member converts by itself, so the result depends only on what all servers of ZooKeeper
-//! agree on.
+//! Each member converts the state independently, and all must get the same result. So the result
+//! may depend only on what all ZooKeeper servers agree on.
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -16,10 +16,10 @@ use crate::mirror::{Mirror, Znode};
 use crate::password::session_password;
 use crate::txn::{CONTAINER_OWNER, TTL_BITS, TTL_OWNER};
 
-/// Epochs that are skipped. An unnoticed election may have shown clients a newer one.
+/// Number of epochs to skip, because an unnoticed election may have shown clients a newer epoch.
 const EPOCH_GAP: u64 = 16;
 
-/// Sessions with a shorter timeout may not outlast a switch.
+/// Sessions with a shorter timeout may expire during the switch to Corral.
 const SHORT_TIMEOUT_MS: i32 = 10_000;
 
 const KNOWN_SCHEMES: [&str; 5] = ["world", "ip", "digest", "sasl", "x509"];
@@ -43,6 +43,7 @@ impl Mirror {
     /// Names a znode that cannot be converted.
     pub fn review(&self, requirements: Requirements) -> Result<Vec<String>> {
         ensure!(self.znodes.contains_key("/"), "the state has no root");
+
         let mut schemes = BTreeSet::new();
         let mut large = Vec::new();
         let mut orphans = Vec::new();
@@ -52,11 +53,13 @@ impl Mirror {
                 acl.iter().map(|entry| &*entry.id.scheme).filter(|scheme| !KNOWN_SCHEMES.contains(scheme)),
             );
             large.extend((data_bytes(znode) > requirements.frame_bytes).then_some(path.as_str()));
+
             let newest = znode.czxid.max(znode.mzxid).max(znode.pzxid);
             ensure!(
                 newest.get() >> 32 <= self.last_zxid().get() >> 32,
                 "{path} is of a later epoch than the log"
             );
+
             let is_inner =
                 || matches!(path.as_str(), "/" | "/zookeeper") || self.descendants(path).next().is_some();
             match self.kind_of(znode.owner) {
@@ -72,6 +75,7 @@ impl Mirror {
                 Some(_) => {}
             }
         }
+
         let short = self.sessions.iter().filter(|(_, timeout)| **timeout < SHORT_TIMEOUT_MS);
         let warnings = [
             warning(
@@ -105,8 +109,8 @@ impl Mirror {
         keys.iter().map(|key| (key.clone(), record(key))).collect()
     }
 
-    /// Returns the last changes, which make the state complete, and its global values. `epoch` is
-    /// the highest known one of ZooKeeper.
+    /// Returns the final changes, which complete the state, and its global values. `epoch` is
+    /// ZooKeeper's highest known epoch.
     ///
     /// # Errors
     /// No epoch is left.
@@ -116,21 +120,23 @@ impl Mirror {
         let cluster = self.cluster_id(epoch, feature_level);
         // There is no history, so returning clients receive the events that the tree implies.
         let globals = GlobalsRecord { last_zxid, now: 0, pruned_to: last_zxid, cluster, feature_level };
+
         let is_missing =
             |record: &Record| matches!(record, Record::Znode(own) if self.znode_record(&own.path).is_none());
         let added: Vec<_> =
             Machine::new().records().filter(is_missing).chain([Record::Globals(globals)]).collect();
+
         let mut changes = self.take_changes(usize::MAX);
         changes.extend(added.into_iter().map(|record| (record.key(), Some(record))));
         Ok((changes, globals))
     }
 
-    /// The id of the ensemble that begins with this state. Members with different states get
+    /// The id of the ensemble that starts from this state. Members with different states get
     /// different ids, and reject each other. The upper 32 bits are ZooKeeper's last epoch: see
     /// [`epoch_of`].
     ///
-    /// ZooKeeper's last zxid is not part of the state, because a copy that is made after an
-    /// election has that of the new epoch.
+    /// ZooKeeper's last zxid is not hashed, because a copy of the same state that is made after an
+    /// election has a zxid of the new epoch.
     pub fn cluster_id(&self, epoch: u64, feature_level: FeatureLevel) -> Option<ClusterId> {
         // ZooKeeper's digest covers neither the sessions nor the descendants of `/zookeeper`.
         let sessions = self.sessions.iter().flat_map(|(id, timeout_ms)| [id.to_wire(), (*timeout_ms).into()]);
@@ -138,6 +144,7 @@ impl Mirror {
         let internal = internal.flat_map(|(_, znode)| [znode.mzxid.to_wire(), znode.aversion.into()]);
         let facts = sessions.chain(internal).map(i64::cast_unsigned);
         let facts = facts.chain([self.digest.utf8(), feature_level.number().into()]);
+
         let mix = |hash: u64, fact: u64| (hash.rotate_left(23) ^ fact).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let epoch = epoch.max(self.last_zxid().get() >> 32);
         ClusterId::new((epoch << 32 | facts.fold(1, mix) >> 32).max(1))
@@ -151,13 +158,14 @@ impl Mirror {
         Ok(Zxid::new(self.first_epoch(epoch)? << 32))
     }
 
-    /// The least memory that a member counts for these znodes, in bytes.
+    /// A lower bound on the memory that a member accounts for these znodes, in bytes.
     pub fn state_bytes_min(&self) -> u64 {
         self.znodes.iter().map(|(path, znode)| ZNODE_BYTES + (path.len() + data_bytes(znode)) as u64).sum()
     }
 
-    /// Below feature level 3, the id of a new session is its zxid. So Corral keeps away from epochs
-    /// that the ids of imported sessions have in the same bits.
+    /// Chooses the first epoch of the new ensemble. Below feature level 3, a new session's id is
+    /// its zxid. To avoid collisions, this skips epochs that equal the same bits of an imported
+    /// session id.
     fn first_epoch(&self, known: u64) -> Result<u64> {
         const EPOCH_BITS: u64 = (1 << 24) - 1;
         let taken: BTreeSet<u64> =
@@ -168,7 +176,8 @@ impl Mirror {
         candidates.find(is_free).context("no zxids are left after those of ZooKeeper")
     }
 
-    /// Servers update the usage without a transaction.
+    /// Recomputes the usage in the quota statistics, because ZooKeeper's servers update it without
+    /// a transaction.
     fn count_quota_usage(&mut self) {
         let usage = |(stats, _): (&ZnodePath, _)| {
             let path = stats.strip_prefix(QUOTAS)?.strip_suffix("/zookeeper_stats")?;
@@ -178,6 +187,7 @@ impl Mirror {
                 kept.fold((0_usize, 0), |(count, bytes), znode| (count + 1, bytes + data_bytes(znode)));
             Some((stats.clone(), format!("count={count},bytes={bytes}")))
         };
+
         let usages: Vec<_> = self.descendants(QUOTAS).filter_map(usage).collect();
         for (stats, text) in usages {
             self.update(&stats, |znode| znode.data = Some(text.as_bytes().into()));
@@ -224,14 +234,14 @@ impl Mirror {
             0 => Some(ZnodeKind::Persistent),
             CONTAINER_OWNER => Some(ZnodeKind::Container),
             _ if self.sessions.contains_key(&session) => Some(ZnodeKind::Ephemeral(session)),
-            // ZooKeeper 3.5.3 marks a time to live like a container.
+            // ZooKeeper 3.5.3 marks a TTL znode with the same bit as a container.
             _ => matches!(owner & !TTL_BITS, TTL_OWNER | CONTAINER_OWNER)
                 .then_some(ZnodeKind::Ttl(owner & TTL_BITS)),
         }
     }
 }
 
-/// The last epoch of the ZooKeeper ensemble whose state has begun the ensemble with this id.
+/// Extracts from a cluster id the last epoch of the ZooKeeper ensemble that it was converted from.
 pub fn epoch_of(cluster: ClusterId) -> u64 {
     cluster.get() >> 32
 }
@@ -243,7 +253,7 @@ fn session_record(id: SessionId, timeout_ms: i32) -> Record {
         timeout_ms: timeout_ms.unsigned_abs(),
         attachment: Attachment::new(1),
         next_seq: Seq::new(1),
-        // Each session needs a connection of its own. No running member has these.
+        // Each session needs a connection of its own. No running member uses these connection ids.
         connection: ConnectionId { member: MemberId::new(0), boot: 0, number: id.to_wire().cast_unsigned() },
         address: Text::default(),
         seen_at_reconnect: Vec::new().into(),
@@ -273,16 +283,17 @@ mod tests {
     use crate::mirror::tests::{SESSION, next_txn, random_effect};
 
     #[test]
-    fn draft_from_changes_in_any_portions_is_the_state_on_disk() {
+    fn state_built_from_changes_in_any_batches_equals_the_state_on_disk() {
         for seed in 0..300 {
             let mut rng = Rng::with_seed(seed);
             let mut mirror = Mirror::initial();
-            let mut draft = MachineBuilder::default();
+            let mut builder = MachineBuilder::default();
             let mut disk = BTreeMap::new();
             let mut write = |changes: Changes| {
                 disk.extend(changes.iter().cloned());
-                draft.write(changes);
+                builder.write(changes);
             };
+
             for _ in 0..100 {
                 mirror.open_session(SESSION, 1);
                 let effects = Vec::from_iter(random_effect(&mirror, &mut rng));
@@ -292,15 +303,16 @@ mod tests {
                 }
             }
             write(mirror.finish(1, FeatureLevel::NEWEST).unwrap().0);
-            let mut drafted = draft.finish().unwrap();
+
+            let mut built = builder.finish().unwrap();
             let loaded = Machine::restore(disk.into_values().flatten()).unwrap();
-            drafted.assert_invariants();
+            built.assert_invariants();
             assert_eq!(
-                (drafted.digest(), drafted.state_bytes()),
+                (built.digest(), built.state_bytes()),
                 (loaded.digest(), loaded.state_bytes()),
                 "{seed}"
             );
-            assert!(drafted.take_changes().is_empty());
+            assert!(built.take_changes().is_empty());
         }
     }
 
@@ -319,6 +331,7 @@ mod tests {
         let [before_election, mut after_election] = [1 << 32 | 7, 2 << 32].map(Zxid::new).map(Mirror::at);
         assert_eq!(id(&before_election, 2), id(&after_election, 2));
         assert_eq!([1, 2].map(|epoch| epoch_of(id(&before_election, epoch))), [1, 2]);
+
         after_election.open_session(SessionId::from_wire(5), 1);
         assert_ne!(id(&before_election, 2), id(&after_election, 2));
     }

@@ -13,7 +13,7 @@ use crate::{Mirror, log, snapshot};
 /// The name of ZooKeeper's directory in `dataDir` and `dataLogDir`.
 pub const DIRECTORY: &str = "version-2";
 
-/// The first zxids of a single server and of an ensemble.
+/// The first zxids of a standalone server and of an ensemble.
 const FIRST_ZXIDS: [Zxid; 2] = [Zxid::new(1), Zxid::new((1 << 32) + 1)];
 
 /// The data of one server.
@@ -29,7 +29,7 @@ pub struct ServerData {
     pub lacks_log: bool,
     /// The newest log, if it seems to be a partial copy.
     pub truncated_log: Option<PathBuf>,
-    /// Damage that has cost no acknowledged write.
+    /// Descriptions of damage that lost no acknowledged write.
     pub notes: Vec<String>,
 }
 
@@ -47,24 +47,30 @@ pub fn load<R: Read>(
     let snapshots = list(&data_dir, "snapshot.")?;
     let logs = list(&log_dir, "log.")?;
     let open = |file: &Path| anyhow::Ok(observe(file, File::open(file)?));
+
     let mut notes = Vec::new();
     let mut truncated_log = None;
-    // ZooKeeper does not sync snapshots, so a damaged newest one is normal after a crash.
+
+    // ZooKeeper does not fsync snapshots, so a damaged newest one is normal after a crash.
     let newest = snapshots.iter().rev().find_map(|(zxid, file)| {
         let read = open(file).and_then(|source| snapshot::read(source, *zxid));
         read.map_err(|error| notes.push(format!("{} is unusable: {error:#}", file.display()))).ok()
     });
+
     // ZooKeeper 3.4 writes its first snapshot only after many transactions.
     let is_young = snapshots.is_empty() && logs.first().is_some_and(|(zxid, _)| FIRST_ZXIDS.contains(zxid));
     let start = newest.or_else(|| is_young.then(|| (Mirror::initial(), Zxid::ZERO)));
+
     let loaded = start.with_context(|| format!("{} has no usable snapshot", data_dir.display())).and_then(
-        |(mut mirror, traces)| {
-            // A new epoch may follow any transaction, so only these reveal a gap before it. A
-            // snapshot at the start of an epoch has the zxid of no transaction.
-            let known = snapshots.iter().map(|(zxid, _)| *zxid).chain([traces]);
+        |(mut mirror, newest_in_snapshot)| {
+            // A new epoch may follow any transaction, so a gap just before it shows only if the
+            // logs lack a zxid that a snapshot has reached. A snapshot at the start of an epoch is
+            // exempt, because its zxid belongs to no transaction.
+            let known = snapshots.iter().map(|(zxid, _)| *zxid).chain([newest_in_snapshot]);
             let mut unseen =
                 known.filter(|zxid| *zxid > mirror.last_zxid() && zxid.get() as u32 != 0).collect();
             truncated_log = replay(&mut mirror, &logs, open, &mut unseen, &mut notes)?;
+
             let directory = log_dir.display();
             let last = mirror.last_zxid();
             match unseen.last() {
@@ -77,6 +83,7 @@ pub fn load<R: Read>(
         },
     );
     let mirror = loaded.map_err(|error| notes.iter().cloned().fold(error, anyhow::Error::context))?;
+
     let current_epoch = read_epoch(&data_dir.join("currentEpoch"))?.max(mirror.last_zxid().get() >> 32);
     let accepted_epoch = read_epoch(&data_dir.join("acceptedEpoch"))?.max(current_epoch);
     let lacks_log = logs.is_empty();
@@ -84,7 +91,7 @@ pub fn load<R: Read>(
 }
 
 /// Applies the logs, and removes their zxids from `unseen`. Returns the newest log if it is
-/// truncated. What an older log lacks shows as a gap or in the digest.
+/// truncated. Records missing from an older log show up as a gap in the zxids or as a wrong digest.
 fn replay<R: Read>(
     mirror: &mut Mirror,
     logs: &[(Zxid, PathBuf)],
@@ -92,7 +99,7 @@ fn replay<R: Read>(
     unseen: &mut BTreeSet<Zxid>,
     notes: &mut Vec<String>,
 ) -> Result<Option<PathBuf>> {
-    // The name of a log has its first zxid.
+    // A log is named after its first zxid.
     let first = logs.iter().rposition(|(zxid, _)| *zxid <= mirror.last_zxid()).unwrap_or(0);
     for (_, file) in &logs[first..] {
         let replayed = open(file).and_then(|mut source| {
@@ -103,6 +110,7 @@ fn replay<R: Read>(
                 mirror.apply(&txn)
             })
         });
+
         let is_newest = logs.last().is_some_and(|(_, newest)| newest == file);
         match replayed.with_context(|| file.display().to_string())? {
             LogEnd::Complete => {}
@@ -128,13 +136,14 @@ pub(crate) fn list(directory: &Path, prefix: &str) -> Result<Vec<(Zxid, PathBuf)
             .trim_end_matches(".snappy");
         Some((Zxid::from_wire(i64::from_str_radix(digits, 16).ok()?), file))
     };
+
     let entries = entries.with_context(|| format!("cannot list {}", directory.display()))?;
     let mut files: Vec<_> = entries.iter().filter_map(|entry| numbered(entry.path())).collect();
     files.sort();
     Ok(files)
 }
 
-/// A single server has no such file, and epoch 0.
+/// Reads an epoch file. A standalone server has none, which means epoch 0.
 pub(crate) fn read_epoch(file: &Path) -> Result<u64> {
     let epoch = match fs::read_to_string(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => Some(0),

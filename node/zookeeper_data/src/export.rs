@@ -1,4 +1,4 @@
-//! Writes Corral's state as a snapshot that ZooKeeper loads.
+//! Writes Corral's state as a snapshot that ZooKeeper can load.
 use std::collections::{BTreeSet, HashMap};
 use std::io::{self, Write};
 
@@ -15,17 +15,18 @@ use crate::txn::{CONTAINER_OWNER, TTL_OWNER};
 /// One of the [`warnings`]. Stored exports are searched for this text, so it must not change.
 pub const TTL_WARNING: &str = "ZooKeeper deletes the TTL znodes unless it has `extendedTypesEnabled=true`";
 
-/// Writes sessions and znodes. ZooKeeper creates `/zookeeper/config` by itself, so that one is
-/// written only as a parent.
+/// Writes sessions and znodes. ZooKeeper creates `/zookeeper/config` itself, so that znode is
+/// written only if it has had children.
 ///
 /// # Errors
-/// Errors of `file`.
+/// Writing to `file` fails.
 pub fn write_snapshot(machine: &Machine, mut file: impl Write) -> io::Result<()> {
     let mut znodes: Vec<_> = znodes(machine)
         .filter(|znode| znode.path.as_str() != CONFIG || znode.children_created != 0)
         .collect();
     // A parent must come before its children.
     znodes.sort_unstable_by(|one, other| one.path.cmp(&other.path));
+
     let mut acl_keys: HashMap<&[Acl], i64> = HashMap::new();
     for znode in &znodes {
         let next = acl_keys.len() as i64 + 1;
@@ -41,6 +42,7 @@ pub fn write_snapshot(machine: &Machine, mut file: impl Write) -> io::Result<()>
         file.write_all(&out)?;
         out.clear();
     }
+
     out.text(END_MARK);
     checksum.write_slice(&out);
     out.long(checksum.checksum().into());
@@ -69,6 +71,7 @@ fn put_tables(out: &mut BytesMut, machine: &Machine, acl_keys: &HashMap<&[Acl], 
         out.long(session.id.to_wire());
         out.int(session.timeout_ms.cast_signed());
     }
+
     out.count(acl_keys.len());
     for (acl, key) in acl_keys {
         out.long(*key);

@@ -1,4 +1,4 @@
-//! Decodes ZooKeeper's encoding, jute, from a stream without frames.
+//! Decodes ZooKeeper's encoding, jute, from an unframed stream.
 use std::fmt;
 use std::io::{self, Read};
 
@@ -6,7 +6,7 @@ use adler2::Adler32;
 use anyhow::{Context as _, Result, ensure};
 use proto::{Acl, ArcSlice, Id, Permissions, ZnodePath, Zxid};
 
-/// Memory that is reserved for a buffer before its bytes have arrived. Its length may be damaged.
+/// Limit on the memory reserved for a buffer before it is read, because its length may be corrupt.
 const RESERVE_BYTES_MAX: usize = 4_096;
 
 /// A stream, with the number and the checksum of the bytes read from it.
@@ -40,7 +40,7 @@ impl<R: Read> Input<R> {
         self.long().map(Zxid::from_wire)
     }
 
-    /// `None` for null.
+    /// Reads a length-prefixed buffer; `None` for null.
     pub(crate) fn buffer(&mut self) -> Result<Option<Vec<u8>>> {
         let Some(length) = self.length()? else { return Ok(None) };
         let mut bytes = Vec::with_capacity(length.min(RESERVE_BYTES_MAX));
@@ -68,7 +68,7 @@ impl<R: Read> Input<R> {
         parse_path(&self.text()?)
     }
 
-    /// Null counts as empty.
+    /// Reads a list. Null is treated as empty.
     pub(crate) fn vector<T>(&mut self, mut element: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
         (0..self.length()?.unwrap_or(0)).map(|_| element(self)).collect()
     }
@@ -108,14 +108,14 @@ impl<'a> Input<&'a [u8]> {
     }
 }
 
-/// Snapshots call the root the empty string.
+/// Parses a path. Snapshots represent the root as the empty string.
 pub(crate) fn parse_path(text: &str) -> Result<ZnodePath> {
     ZnodePath::parse(if text.is_empty() { "/" } else { text })
         .map_err(|_| InvalidPath(format!("{text:.200}")).into())
 }
 
-/// The beginning of a path that Corral does not accept. ZooKeeper 3.4 allows six more characters
-/// than its later versions.
+/// A path that Corral does not accept, truncated for display. ZooKeeper 3.4 allows six characters
+/// that later versions forbid.
 #[derive(Debug)]
 pub struct InvalidPath(String);
 

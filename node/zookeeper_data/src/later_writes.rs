@@ -1,8 +1,8 @@
-//! Finds the writes of clients that follow a given zxid in the files of a server.
+//! Searches a ZooKeeper server's files for client writes after a given zxid.
 //!
-//! New files alone prove nothing. A server writes a snapshot at each start, and then ends the
-//! sessions whose clients have left. That deletes their ephemeral znodes, and later the empty
-//! containers. None of this is data that anybody would miss.
+//! New files alone do not prove that there were writes. A server takes a snapshot at each start,
+//! and then expires the sessions whose clients have left. That deletes their ephemeral znodes, and
+//! later the empty containers. None of this is data that anybody would miss.
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::BufReader;
@@ -14,10 +14,10 @@ use proto::{ZnodePath, Zxid};
 use crate::directory::{DIRECTORY, list, read_epoch};
 use crate::{log, snapshot};
 
-/// A write of a client.
+/// A write by a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LaterWrite {
-    /// The file that shows it.
+    /// The file in which it was found.
     pub file: PathBuf,
     /// The changed znode, or the parent of a deleted one.
     pub path: ZnodePath,
@@ -39,7 +39,7 @@ impl ServerFiles {
     /// # Errors
     /// A directory cannot be read.
     pub fn list(data_dir: &Path, log_dir: &Path) -> Result<Self> {
-        // ZooKeeper may have had another `dataLogDir` than this member.
+        // ZooKeeper may have had a different `dataLogDir` from this member.
         let directories = BTreeSet::from([data_dir.join(DIRECTORY), log_dir.join(DIRECTORY)]);
         let list_all = |prefix| {
             let mut files = Vec::new();
@@ -57,7 +57,7 @@ impl ServerFiles {
         })
     }
 
-    /// A zxid that no transaction in these files exceeds, and each later one does.
+    /// Returns a zxid that separates the transactions in these files from all later ones.
     ///
     /// # Errors
     /// A file cannot be read.
@@ -66,7 +66,8 @@ impl ServerFiles {
         let epoch = read_epoch(&self.data_directory.join("acceptedEpoch"))?;
         let named =
             self.logs.iter().chain(&self.snapshots).map(|(zxid, _)| *zxid).max().unwrap_or(Zxid::ZERO);
-        if epoch > 0 && named <= end_of_epoch(epoch) && self.logs.len() + self.snapshots.len() > 0 {
+        let has_files = !self.logs.is_empty() || !self.snapshots.is_empty();
+        if epoch > 0 && named <= end_of_epoch(epoch) && has_files {
             return Ok(end_of_epoch(epoch));
         }
 
@@ -97,19 +98,21 @@ impl ServerFiles {
                     found = txn.written_path().map(|path| (path.clone(), txn.zxid));
                 }
             });
+
             if let Some((path, zxid)) = found {
                 return Ok(Some(LaterWrite { file: file.clone(), path, zxid }));
             }
             unreadable = unreadable.and(read);
         }
 
-        // The logs lack what a leader has sent as a snapshot, and what `zkCleanup.sh` has deleted.
-        // A damaged newest snapshot is normal after a crash.
+        // The logs lack writes that a leader sent as a snapshot, and those in logs that
+        // `zkCleanup.sh` deleted, so search the newest readable snapshot too. A damaged one is
+        // normal after a crash.
         let newest = self.snapshots_after(zxid).iter().rev().find_map(|(named, file)| {
             Some((snapshot::read(BufReader::new(File::open(file).ok()?), *named).ok()?.0, file))
         });
         let found = newest.and_then(|(tree, file)| {
-            // Each server writes below `/zookeeper` by itself.
+            // Each server writes below `/zookeeper` locally.
             let mut znodes = tree.znodes.iter().filter(|(path, _)| !path.starts_with("/zookeeper/"));
             znodes.find_map(|(path, znode)| {
                 let is_unexplained = |change: &Zxid| *change > zxid && !logged.contains(change);
@@ -117,10 +120,12 @@ impl ServerFiles {
                 Some(LaterWrite { file: file.clone(), path: path.clone(), zxid: change })
             })
         });
+
         if found.is_some() { Ok(found) } else { unreadable.map(|()| None) }
     }
 
-    /// The name of a log has its first zxid, so the last one that begins earlier counts too.
+    /// A log is named after its first zxid, so the last log that starts at or before `zxid` is
+    /// included.
     fn logs_after(&self, zxid: Zxid) -> &[(Zxid, PathBuf)] {
         &self.logs[self.logs.iter().rposition(|(first, _)| *first <= zxid).unwrap_or(0)..]
     }

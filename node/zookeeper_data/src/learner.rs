@@ -1,6 +1,9 @@
 //! Speaks the observer's side of ZooKeeper's peer protocol, without serving clients.
 //!
-//! A packet has a type, a zxid, a buffer and a list of identities, and no length before it.
+//! During a migration, a Corral member joins the ZooKeeper ensemble as an observer, and so receives
+//! a snapshot and then each committed transaction.
+//!
+//! A packet has a type, a zxid, a buffer and a list of identities. It has no length prefix.
 use std::collections::VecDeque;
 use std::io::Read;
 
@@ -34,10 +37,10 @@ const PROTOCOL_VERSION: i32 = 0x1_0000;
 /// The text that ZooKeeper sends after the state.
 const STATE_SIGNATURE: &str = "BenWasHere";
 
-/// A message of the leader.
+/// A message from the leader.
 #[derive(Debug)]
 pub enum LeaderMessage {
-    /// Its epoch. This comes first.
+    /// The leader's epoch. This comes first.
     Epoch(u64),
     /// A fuzzy snapshot, which replaces the observer's state once it is up to date.
     Snapshot(Box<Mirror>),
@@ -56,13 +59,13 @@ pub enum LeaderMessage {
 
 /// A packet that the leader answers at once, after all transactions that it has committed.
 ///
-/// It asks whether session 0 is valid, which never exists. A sync would wait for open proposals,
-/// and so would get no answer once the followers have stopped.
+/// The packet asks to revalidate session 0, which never exists. A `sync` would wait for outstanding
+/// proposals, and so would get no answer once the followers have stopped.
 pub fn barrier() -> Bytes {
     packet(REVALIDATE, Zxid::ZERO, Some(&[0; 12]))
 }
 
-/// One connection to a leader. It answers pings, and the steps of the handshake, by itself.
+/// One connection to a leader. It handles pings and the handshake internally.
 pub struct Learner<R, S> {
     input: Input<R>,
     send: S,
@@ -75,7 +78,8 @@ impl<R: Read, S: FnMut(Bytes)> Learner<R, S> {
     /// Begins the handshake as the server `id`. With zxid 0 it receives a snapshot.
     pub fn start(source: R, mut send: S, id: u64, last_zxid: Zxid) -> Self {
         let info = [&id.to_be_bytes()[..], &PROTOCOL_VERSION.to_be_bytes(), &[0; 8]].concat();
-        // Always epoch 0: a new leader chooses its own above all that it receives.
+        // Always report epoch 0, because a new leader picks an epoch above all that are reported to
+        // it.
         send(packet(OBSERVER_INFO, Zxid::ZERO, Some(&info)));
         Self {
             input: Input::new(source),
@@ -96,8 +100,10 @@ impl<R: Read, S: FnMut(Bytes)> Learner<R, S> {
             let zxid = self.input.zxid()?;
             let data = self.input.buffer()?.unwrap_or_default();
             self.input.vector(Input::id)?;
+
             match kind {
-                // It lists no sessions to keep alive. Null would end the connection.
+                // Reply with an empty list of sessions to keep alive. Null would make the leader
+                // disconnect.
                 PING => (self.send)(packet(PING, zxid, Some(&[]))),
                 PROPOSAL => self.proposals.push_back(Txn::decode(&data)?),
                 // An ensemble without any transaction sends no snapshot.
@@ -114,10 +120,12 @@ impl<R: Read, S: FnMut(Bytes)> Learner<R, S> {
         if matches!(kind, NEW_LEADER | UP_TO_DATE) {
             (self.send)(packet(ACK, self.epoch_start, None));
         }
+
         Ok(match kind {
             LEADER_INFO => {
                 self.epoch_start = zxid;
-                // With the current epoch -1, the leader does not compare its history with this one.
+                // With the current epoch -1, the leader does not compare its log with this
+                // observer's.
                 (self.send)(packet(ACK_EPOCH, self.last_zxid, Some(&(-1_i32).to_be_bytes())));
                 LeaderMessage::Epoch(zxid.get() >> 32)
             }

@@ -1,6 +1,6 @@
 //! Reads a transaction log: a header, records, and zeros up to the allocated size.
 //!
-//! A record has a checksum of 8 bytes, a length of 4, the transaction, and the letter `B`.
+//! A record has an 8-byte checksum, a 4-byte length, the transaction, and the letter `B`.
 use adler2::adler32_slice;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Buf as _;
@@ -13,15 +13,15 @@ const CHECKSUM_BYTES: usize = 8;
 const RECORD_END: u8 = b'B';
 const TXN_BYTES_MIN: usize = 32;
 
-/// How a log ends. A position is that of its last, incomplete record.
+/// How a log ends. A position is the offset of the last, incomplete record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogEnd {
     /// After a whole record, or after the header.
     Complete,
-    /// Zeros take the place of the record's end, as after a crash. The server has not acknowledged
-    /// this record.
+    /// The end of the record is still zeros, as after a crash. The server has not acknowledged this
+    /// record.
     Unfinished(usize),
-    /// The file ends within the header or the record, although the server allocates space ahead.
+    /// The file ends within the header or the record, although the server preallocates space.
     /// Only a large record can outgrow that space, so this is probably a partial copy.
     Truncated(usize),
 }
@@ -35,6 +35,7 @@ pub fn read(file: &[u8], mut each: impl FnMut(Txn) -> Result<()>) -> Result<LogE
     if HEADER.starts_with(written) {
         return Ok(end_after(HEADER.len(), file));
     }
+
     let mut rest = written.strip_prefix(&HEADER).context("byte 0: the header is not that of a log")?;
     while !rest.is_empty() {
         let position = written.len() - rest.len();
@@ -45,6 +46,7 @@ pub fn read(file: &[u8], mut each: impl FnMut(Txn) -> Result<()>) -> Result<LogE
         };
         record.decode().and_then(&mut each).with_context(|| format!("byte {position}"))?;
     }
+
     Ok(end_after(written.len(), file))
 }
 
@@ -52,7 +54,8 @@ pub fn read(file: &[u8], mut each: impl FnMut(Txn) -> Result<()>) -> Result<LogE
 fn end_after(position: usize, file: &[u8]) -> LogEnd {
     match file.len().checked_sub(position) {
         None => LogEnd::Truncated(0),
-        // A checksum begins with zeros, so a few of them are not allocated space.
+        // A checksum begins with zero bytes, so a few trailing zeros are a truncated record rather
+        // than preallocated space.
         Some(1..CHECKSUM_BYTES) => LogEnd::Truncated(position),
         Some(_) => LogEnd::Complete,
     }
@@ -83,8 +86,8 @@ impl<'a> LogRecord<'a> {
     }
 }
 
-/// Tells an unfinished record from one whose length has grown by damage. The latter is complete, or
-/// other records follow it.
+/// Distinguishes an unfinished record from one whose length field is corrupt and too large. In the
+/// latter case, the record is complete, or other records follow it.
 fn is_cut_off(tail: &[u8]) -> bool {
     let is_complete = match tail.split_first_chunk() {
         Some((checksum, [_, _, _, _, txn @ .., _])) => {
@@ -92,6 +95,7 @@ fn is_cut_off(tail: &[u8]) -> bool {
         }
         _ => false,
     };
+
     let mut later = (1..tail.len()).filter_map(|start| LogRecord::split_off(&mut &tail[start..]));
     !is_complete && !later.any(|record| record.is_plausible())
 }

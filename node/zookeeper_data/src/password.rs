@@ -9,7 +9,7 @@ const SECRET: u64 = 0xb341_5c00;
 const MULTIPLIER: u64 = 0x5_deec_e66d;
 const INCREMENT: u64 = 11;
 
-/// The password of a session. It is not a secret for a reader of the id.
+/// The password of a session. Anyone who knows the session id can compute it.
 pub fn session_password(session: SessionId) -> [u8; PASSWORD_BYTES] {
     let mut state = session.to_wire().cast_unsigned() ^ SECRET ^ MULTIPLIER;
     std::array::from_fn(|index| {

@@ -1,6 +1,7 @@
-//! Reads a snapshot: a header, sessions, ACLs, znodes, and up to two later sections.
+//! Reads a ZooKeeper snapshot: a header, sessions, ACLs, znodes, and up to two trailing sections.
 //!
-//! A seal follows the znodes and each later section: the checksum of all bytes before it.
+//! The trailing sections hold the digest of the tree and the last zxid. The znodes and each
+//! trailing section are followed by a *seal*: the checksum of all bytes before it.
 use std::collections::HashMap;
 use std::io::Read;
 
@@ -23,11 +24,11 @@ const OPEN_ACL_KEY: i64 = -1;
 /// Size of the section with the last zxid, including its seal.
 const ZXID_SECTION_BYTES: usize = 21;
 
-/// More than both later sections take.
+/// An upper bound on the size of both trailing sections.
 const SECTIONS_BYTES_MAX: u64 = 256;
 
-/// Reads a file, plain or compressed, whose name has this zxid. Also returns the last zxid that
-/// has left traces in it, which the log must reach.
+/// Reads a snapshot, plain or compressed, whose file name has this zxid. Also returns the newest
+/// zxid that occurs in the snapshot, which the log must reach.
 ///
 /// # Errors
 /// Names the byte of the uncompressed file at which damage is found.
@@ -41,6 +42,7 @@ fn read_parts(input: &mut Input<impl Read>, zxid: Zxid) -> Result<(Mirror, Zxid)
     let mirror = read_state(input, zxid)?;
     check_seal(input)?;
     let digested = read_sections(input.buffer_rest(&mut Vec::new(), SECTIONS_BYTES_MAX)?)?;
+
     let znodes = mirror.znodes.iter().filter(|(path, _)| !path.starts_with("/zookeeper/"));
     let newest = znodes.flat_map(|(_, znode)| [znode.mzxid, znode.pzxid]).fold(digested, Zxid::max);
     Ok((mirror, newest))
@@ -52,9 +54,11 @@ pub(crate) fn read_state(input: &mut Input<impl Read>, zxid: Zxid) -> Result<Mir
     for (session, timeout_ms) in input.vector(|input| Ok((input.long()?, input.int()?)))? {
         mirror.open_session(SessionId::from_wire(session), timeout_ms);
     }
+
     let mut acls: HashMap<_, _> =
         input.vector(|input| Ok((input.long()?, input.acl()?)))?.into_iter().collect();
     acls.insert(OPEN_ACL_KEY, [Acl::open()].into());
+
     while let Some(path) = Some(input.text()?).filter(|path| path != END_MARK) {
         let path = parse_path(&path)?;
         let has_parent = path.parent().is_none_or(|parent| mirror.znodes.contains_key(parent));
@@ -77,7 +81,8 @@ pub(crate) fn read_state(input: &mut Input<impl Read>, zxid: Zxid) -> Result<Mir
     Ok(mirror)
 }
 
-/// Returns the zxid of the digest, or 0. The sections have no tags, so the length decides.
+/// Returns the zxid of the digest, or 0. The sections have no tags, so they are recognized by their
+/// length.
 fn read_sections(mut input: Input<&[u8]>) -> Result<Zxid> {
     let mut digested = Zxid::ZERO;
     if input.rest().len() > ZXID_SECTION_BYTES {
@@ -86,10 +91,12 @@ fn read_sections(mut input: Input<&[u8]>) -> Result<Zxid> {
         if input.int()? == 1 { input.text().map(drop) } else { input.long().map(drop) }?;
         check_seal(&mut input)?;
     }
+
     if !input.rest().is_empty() {
         input.zxid()?;
         check_seal(&mut input)?;
     }
+
     ensure!(input.rest().is_empty(), "there is data after the end");
     Ok(digested)
 }

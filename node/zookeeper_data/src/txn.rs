@@ -1,4 +1,6 @@
-//! Decodes a transaction. Log files and the leader's packets have the same bytes for it.
+//! Decodes a ZooKeeper transaction.
+//!
+//! Log files and the leader's packets use the same encoding.
 use anyhow::{Result, bail};
 use proto::{Acl, ArcSlice, SessionId, ZnodePath, Zxid};
 
@@ -25,10 +27,10 @@ pub(crate) const CONTAINER_OWNER: i64 = i64::MIN;
 pub(crate) const TTL_OWNER: i64 = 0xff << 56;
 pub(crate) const TTL_BITS: i64 = (1 << 40) - 1;
 
-/// The version before a digest of the tree.
+/// The version number that precedes a digest of the tree.
 const DIGEST_VERSION: [u8; 4] = [0, 0, 0, 2];
 
-/// A transaction of ZooKeeper.
+/// A ZooKeeper transaction.
 #[derive(Clone, Debug)]
 pub struct Txn {
     pub(crate) session: SessionId,
@@ -36,13 +38,13 @@ pub struct Txn {
     pub(crate) time: i64,
     /// Empty if the request has failed.
     pub(crate) effects: Vec<Effect>,
-    /// Whether the server has deleted a container or a TTL znode by itself.
+    /// Whether the server deleted a container or a TTL znode on its own.
     pub(crate) is_cleanup: bool,
     /// The digest of the tree afterwards, from ZooKeeper 3.6 on.
     pub(crate) digest: Option<u64>,
 }
 
-/// One change. Its values are absolute, so it can be repeated.
+/// One change. Its values are absolute, so applying it is idempotent.
 #[derive(Clone, Debug)]
 pub(crate) enum Effect {
     Create {
@@ -68,7 +70,7 @@ pub(crate) enum Effect {
     OpenSession {
         timeout_ms: i32,
     },
-    /// From ZooKeeper 3.6 on it lists the ephemeral znodes.
+    /// Lists the session's ephemeral znodes, in ZooKeeper 3.6 and later.
     CloseSession(Vec<ZnodePath>),
 }
 
@@ -80,6 +82,7 @@ impl Txn {
         let zxid = input.zxid()?;
         let time = input.long()?;
         let kind = input.int()?;
+
         let effects = match kind {
             MULTI => multi(input, session)?,
             kind => Vec::from_iter(effect(kind, input, session)?),
@@ -147,6 +150,7 @@ fn create(kind: i32, input: &mut Input<&[u8]>, session: SessionId) -> Result<Eff
     let acl = input.acl()?;
     let is_ephemeral = matches!(kind, CREATE | CREATE2) && input.array()? != [0];
     let siblings_created = input.int()?;
+
     let owner = match kind {
         CREATE_CONTAINER => CONTAINER_OWNER,
         CREATE_TTL => TTL_OWNER | input.long()?,

@@ -1,6 +1,6 @@
-//! Loads the files of a real server, with every single damage and with files missing.
+//! Tests loading a real server's files with bits flipped, with truncation, and with files missing.
 //!
-//! ZooKeeper 3.9.5 wrote them in four runs. Each began with a snapshot and a new log.
+//! ZooKeeper 3.9.5 wrote the files in four runs. Each run began with a snapshot and a new log.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 use std::fs;
@@ -27,10 +27,11 @@ fn load(snapshots: &[&str], logs: &[&str], damaged: &str) -> Result<ServerData, 
         bytes[100] ^= u8::from(*name == damaged);
         fs::write(dir.path().join(DIRECTORY).join(name), bytes).unwrap();
     }
+
     directory::load(dir.path(), dir.path(), |_, file| file).map_err(|error| format!("{error:#}"))
 }
 
-fn with_each_bit_turned(file: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+fn with_each_bit_flipped(file: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     // Every seventh bit still reaches each byte.
     let step = if std::env::var_os("CORRAL_FULL_SIZE").is_some() { 1 } else { 7 };
     (0..8 * file.len()).step_by(step).map(|bit| {
@@ -84,10 +85,11 @@ fn partial_copy_of_the_newest_log_is_told_from_a_crash() {
         fs::write(directory.join("log.16"), [&log[..end], &vec![0; zeros]].concat()).unwrap();
         directory::load(dir.path(), dir.path(), |_, file| file).unwrap().truncated_log.is_some()
     };
+
     // The header has 16 bytes, and the second record begins at byte 77.
     let record_end = 77 + 13 + u32::from_be_bytes(log[85..89].try_into().unwrap()) as usize;
     for end in 0..=record_end {
-        // ZooKeeper itself cuts a log between two records, when a new leader lacks the rest.
+        // ZooKeeper itself truncates a log between two records, when a new leader lacks the rest.
         let is_partial = ![16, 77, record_end].contains(&end);
         assert_eq!([is_truncated(end, 0), is_truncated(end, 4_096)], [is_partial, false], "{end}");
     }
@@ -99,7 +101,7 @@ fn log_that_is_missing_before_a_new_epoch_is_noticed() {
     let mut log = fs::read(sample("log.16")).unwrap();
     let end = 28 + u32::from_be_bytes(log[24..28].try_into().unwrap()) as usize;
     log.truncate(end + 1);
-    // The zxid follows the session and the client's counter.
+    // The zxid follows the session and the client's xid.
     log[40..48].copy_from_slice(&0x1_0000_0001_u64.to_be_bytes());
     let checksum = u64::from(adler2::adler32_slice(&log[28..end]));
     log[16..24].copy_from_slice(&checksum.to_be_bytes());
@@ -113,6 +115,7 @@ fn log_that_is_missing_before_a_new_epoch_is_noticed() {
         fs::copy(sample(name), directory.join(name)).unwrap();
         directory::load(dir.path(), dir.path(), |_, file| file).map_err(|error| format!("{error:#}"))
     };
+
     let error = add_and_load("snapshot.11").unwrap_err();
     assert!(error.contains("lack 0x13, which a snapshot has reached"), "{error}");
     assert_eq!(add_and_load("log.12").unwrap().mirror.last_zxid(), Zxid::new(0x1_0000_0001));
@@ -123,9 +126,10 @@ fn damaged_snapshot_never_gives_another_state() {
     let records = |file: &[u8]| {
         snapshot::read(file, Zxid::ZERO).ok().map(|(mut mirror, _)| mirror.take_changes(usize::MAX))
     };
+
     for file in SNAPSHOTS.map(|name| fs::read(sample(name)).unwrap()) {
         let expected = records(&file).unwrap();
-        for damaged in with_each_bit_turned(&file).chain((0..file.len()).map(|end| file[..end].to_vec())) {
+        for damaged in with_each_bit_flipped(&file).chain((0..file.len()).map(|end| file[..end].to_vec())) {
             assert!(records(&damaged).is_none_or(|found| found == expected));
         }
     }
@@ -141,10 +145,12 @@ fn log_may_be_cut_but_not_changed() {
         })
         .map(|_| count)
     };
+
     let file = fs::read(sample("log.1")).unwrap();
     let counts: Vec<_> = (0..file.len()).map(|end| count(&file[..end]).unwrap()).collect();
     assert!(counts.is_sorted() && counts.last() == Some(&17));
-    for damaged in with_each_bit_turned(&file) {
+
+    for damaged in with_each_bit_flipped(&file) {
         assert!(count(&damaged).ok().is_none_or(|count| count == 17));
     }
 }

@@ -5,43 +5,43 @@ use super::tls::{self, ClientAuth, TlsConfig};
 use crate::settings::Settings;
 use crate::{ConfigError, HostEnvironment, Secret};
 
-/// Shortest secret. A recorded handshake allows guesses at any speed.
+/// Minimum length of a secret. A recorded handshake allows an offline brute-force attack.
 const SECRET_BYTES_MIN: usize = 16;
 
 /// The protection of connections between members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerSecurity {
-    /// How far TLS is in use.
+    /// The rollout stage of TLS.
     pub tls_stage: RolloutStage,
     /// Certificates and algorithms, unless TLS is off.
     pub tls: Option<TlsConfig>,
-    /// Whether the certificate of a called member must name its host.
+    /// Whether the certificate of a member that this one connects to must name its host.
     pub checks_callees: bool,
-    /// The same for a calling member.
+    /// Whether the certificate of a member that connects to this one must name its host.
     pub checks_callers: bool,
-    /// How far secrets are in use on connections without TLS.
+    /// The rollout stage of the shared secret, which applies on connections without TLS.
     pub secret_stage: RolloutStage,
-    /// The accepted secrets. This member proves the first one.
+    /// The accepted secrets. This member authenticates with the first one.
     pub secrets: Vec<Secret>,
 }
 
-/// How far a protection is in use. Members at adjacent stages work together, so each step is one
-/// rolling restart.
+/// How far a security feature has been rolled out. Members at adjacent stages interoperate, so each
+/// step takes one rolling restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RolloutStage {
-    /// It is not configured.
+    /// The feature is not configured.
     #[default]
     Off,
-    /// Callers may use it.
+    /// Incoming connections may use the feature.
     Accept,
-    /// This member also uses it for its own calls.
+    /// This member also uses it for its outgoing connections.
     Send,
-    /// Callers must use it.
+    /// Incoming connections must use it.
     Require,
 }
 
 impl PeerSecurity {
-    /// Whether a caller is accepted without any proof.
+    /// Whether unauthenticated peers are accepted.
     pub fn is_open(&self) -> bool {
         self.tls_stage.max(self.secret_stage) < RolloutStage::Require
     }
@@ -51,6 +51,7 @@ impl PeerSecurity {
 pub(crate) fn validate(settings: &Settings, host: &dyn HostEnvironment) -> Result<PeerSecurity, ConfigError> {
     let (secret_stage, secrets) = secrets(settings, host)?;
     let without_tls = PeerSecurity { secret_stage, secrets, ..PeerSecurity::default() };
+
     let tls_stage = match (settings.flag("sslQuorum")?, settings.flag("portUnification")?) {
         (Some(true), Some(true)) => RolloutStage::Send,
         (Some(true), _) => RolloutStage::Require,
@@ -61,6 +62,7 @@ pub(crate) fn validate(settings: &Settings, host: &dyn HostEnvironment) -> Resul
         }
         _ => return Ok(without_tls),
     };
+
     let checks_callees = checks_names(settings, "ssl.quorum.hostnameVerification")?;
     let checks_callers = checks_callees && checks_names(settings, "ssl.quorum.clientHostnameVerification")?;
     let tls = Some(tls::validate(settings, host, "ssl.quorum", ClientAuth::Need)?);
@@ -92,12 +94,14 @@ fn secrets(
         (Some(file), Some("require") | None) => (file, RolloutStage::Require),
         (Some(_), Some(_)) => return Err(settings.invalid(mode_key, "must be `accept`, `send` or `require`")),
     };
+
     let text = host
         .read(Path::new(file))
         .map_err(|error| settings.invalid(file_key, &format!("cannot be read ({error})")))?;
     // A comment must not become a second secret, which others could guess.
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let secrets: Vec<Secret> = lines.map(|line| Secret(line.to_owned())).collect();
+
     let is_weak = |Secret(line): &Secret| line.len() < SECRET_BYTES_MIN || line.starts_with("-----");
     if secrets.is_empty() || secrets.iter().any(is_weak) {
         let requirement = format!(
@@ -105,5 +109,6 @@ fn secrets(
         );
         return Err(settings.invalid(file_key, &requirement));
     }
+
     Ok((stage, secrets))
 }

@@ -1,4 +1,4 @@
-//! Reads the keys that TLS has for clients below `ssl`, and for members below `ssl.quorum`.
+//! Reads the TLS keys, which have the prefix `ssl` for clients and `ssl.quorum` for members.
 use std::path::{Path, PathBuf};
 
 use crate::settings::Settings;
@@ -26,7 +26,8 @@ pub struct TlsConfig {
 /// A key store or trust store file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyStoreConfig {
-    /// Path of the file. Its first bytes decide the format, whatever its name and type say.
+    /// Path of the file. Its first bytes determine the format, regardless of its name and
+    /// configured type.
     pub file: PathBuf,
     /// Its password.
     pub password: Secret,
@@ -64,6 +65,7 @@ pub(crate) fn validate(
             "TLS needs `{prefix}.trustStore.location` to verify client certificates{hint}"
         )));
     }
+
     let (tls12, tls13) = protocols(settings, prefix)?;
     let cipher_suites = split_list(settings.text(&format!("{prefix}.ciphersuites")));
     let revocation_lists = revocation_lists(settings, &format!("{prefix}.crl"))?;
@@ -82,15 +84,17 @@ fn store(
 ) -> Result<Option<KeyStoreConfig>, ConfigError> {
     let key = |part: &str| format!("{prefix}.{part}");
     let Some(file) = settings.text(&key("location")).map(PathBuf::from) else { return Ok(None) };
+
     let password_file = settings.text(&key("passwordPath")).map(Path::new);
     if let Some(Err(error)) = password_file.map(|file| host.read(file)) {
         return Err(settings.invalid(&key("passwordPath"), &format!("cannot be read ({error})")));
     }
+
     let password = Secret(settings.text(&key("password")).unwrap_or_default().to_owned());
     Ok(Some(KeyStoreConfig { file, password, password_file: password_file.map(Path::to_owned) }))
 }
 
-/// Lists that are configured count unless `switch` is false.
+/// Returns the configured revocation lists, unless the key `switch` is set to false.
 fn revocation_lists(settings: &Settings, switch: &str) -> Result<Vec<PathBuf>, ConfigError> {
     let files = split_list(settings.text("corral.crlFiles"));
     match settings.flag(switch)? {
@@ -115,6 +119,7 @@ fn protocols(settings: &Settings, prefix: &str) -> Result<(bool, bool), ConfigEr
             Some(_) => Err(settings.invalid(&protocol, "must be `TLS`, `TLSv1.2` or `TLSv1.3`")),
         };
     }
+
     let has = |name: &str| names.iter().any(|given| given == name);
     let tls12 = has("TLSv1.2");
     let tls13 = has("TLSv1.3");

@@ -124,6 +124,7 @@ fn reads_tls_settings() {
     let stores =
         "ssl.keyStore.location=/key.pem\nssl.keyStore.password=hidden\nssl.trustStore.location=/trust.p12\n";
     check(stores, r#"auth: """#);
+
     let text = read(&format!("{STANDALONE}secureClientPort=2281\n{stores}"), &[]);
     for part in [
         r#"listen: Some(ListenAddress { host: "0.0.0.0", port: 2281 }), unified: false"#,
@@ -168,11 +169,13 @@ fn invalid_tls_version_is_reported_with_its_own_key() {
 fn server_line_may_contain_the_tls_port() {
     let keys = "dataDir=/data\nssl.keyStore.location=/key.pem\nssl.clientAuth=none\n";
     let line = "server.1=zoo1:2888:3888;2181;zoo1:2281\nserver.2=zoo2:2888:3888;2181\n";
+
     let text = read(&format!("{keys}{line}"), &[("/data/myid", "1")]);
     assert!(
         text.contains(r#"listen: Some(ListenAddress { host: "zoo1", port: 2281 }), unified: false"#),
         "{text}"
     );
+
     let text = read(&format!("{keys}{line}secureClientPort=2282\n"), &[("/data/myid", "1")]);
     assert_eq!(text, "zoo.cfg:6: `secureClientPort` is 2282, but this member's server line has 2281");
 }

@@ -1,4 +1,4 @@
-//! Tests files as ZooKeeper's operators have them.
+//! Tests that the files of existing ZooKeeper installations keep working.
 use super::*;
 
 /// Checks that member 1 with this `zoo.cfg`, and these files and variables, has `expected`
@@ -45,6 +45,7 @@ fn empty_switch_gives_a_warning_and_its_default() {
 #[test]
 fn peer_type_that_contradicts_the_server_line_gives_a_warning() {
     check_with(&format!("{THREE}peerType=Observer"), &[], "by its server line this member votes");
+
     let with_observer = format!("{THREE}server.4=zoo4:2888:3888:observer\npeerType=");
     for (peer_type, is_warned) in [("participant", true), ("observer", false)] {
         let text = read(&format!("{with_observer}{peer_type}"), &[("/data/myid", "4")]);
@@ -77,6 +78,7 @@ fn line_that_could_lose_data_or_open_access_is_refused() {
     ] {
         check_with(&format!("{STANDALONE}{line}"), &[], expected);
     }
+
     for variable in
         [("JVMFLAGS", "-Dzookeeper.datadir.autocreate=false"), ("ZOO_DATADIR_AUTOCREATE_DISABLE", "1")]
     {
@@ -103,6 +105,7 @@ fn flags_that_resemble_server_lines_are_ignored() {
 fn flags_are_read_from_the_other_scripts_of_zookeeper() {
     let script = "JAVA_OPTS=-Djute.maxbuffer=77";
     check_with(STANDALONE, &[("ZOOCFGDIR", "/conf"), ("/conf/java.env", script)], "frame_bytes: 77");
+
     for (file, is_read) in [("/etc/zookeeper/conf/zoo.cfg", true), ("/etc/corral/zoo.cfg", false)] {
         let host = [(file, STANDALONE), ("/etc/default/zookeeper", script)];
         let text = describe(load(Path::new(file), &FakeHost(&host)));
@@ -120,6 +123,7 @@ fn flags_are_read_from_the_scripts_beside_the_file() {
     ] {
         check_with(STANDALONE, &[script], "frame_bytes: 77");
     }
+
     for script in [
         "if x; then\nJVMFLAGS=-Djute.maxbuffer=77\nfi",
         "\nJVMFLAGS=-Djute.maxbuffer=$(cat size)",
@@ -128,6 +132,7 @@ fn flags_are_read_from_the_scripts_beside_the_file() {
     ] {
         check_with(STANDALONE, &[("./java.env", script)], "java.env:2: `-Djute.maxbuffer` depends on");
     }
+
     check_with(STANDALONE, &[("./java.env", ". /etc/flags")], "java.env:1: other scripts are not read");
 }
 
@@ -148,6 +153,7 @@ fn only_the_first_line_of_myid_counts() {
     for myid in ["2\n2\n", "2\r\n# by provisioning\r\n", " 2 "] {
         check_with(THREE, &[("/data/myid", myid)], "member: 2");
     }
+
     check_with(
         &THREE.replace("server.3", "server.0"),
         &[("/data/myid", "0")],
@@ -177,9 +183,11 @@ fn jaas_file_may_be_a_url_and_contain_system_properties() {
             load(Path::new("zoo.cfg"), &FakeHost(&[("zoo.cfg", STANDALONE), ("JVMFLAGS", &flags), jaas]));
         loaded.map(|loaded| loaded.config.auth.sasl.unwrap().users["bob"].0.clone())
     };
+
     for file in ["/jaas.conf", "=/jaas.conf", "file:/jaas.conf", "file:///jaas.conf"] {
         assert_eq!(password(&format!("{file} -Done=b")).as_deref(), Ok("ab$c"), "{file}");
     }
+
     let error = password("/jaas.conf").unwrap_err().to_string();
     assert!(error.starts_with("/jaas.conf: `user_bob` contains"), "{error}");
 }
@@ -213,6 +221,7 @@ fn spelling_that_zookeeper_ignores_gives_a_warning() {
         let flags = format!("-Djava.security.auth.login.config=/jaas.conf {flag}");
         let loaded =
             load(Path::new("zoo.cfg"), &FakeHost(&[("zoo.cfg", &file), ("JVMFLAGS", &flags), jaas])).unwrap();
+
         let is_warned = loaded.notes.iter().any(|note| note.text.contains("although ZooKeeper"));
         assert_eq!((is_warned, loaded.config.lenient.len()), (is_lenient, is_lenient.into()), "{line}{flag}");
     }
@@ -227,6 +236,7 @@ fn flags_of_any_variable_count_or_are_named() {
             "frame_bytes: 77",
         );
     }
+
     check_with(STANDALONE, &[("EXTRA_ARGS", "-name a -Djute.maxbuffer=77")], "note on EXTRA_ARGS");
 }
 
@@ -237,8 +247,9 @@ fn jaas_file_has_the_properties_of_java_but_not_the_output_of_commands() {
         let jaas = format!("Server {{ a.B required user_bob=\"{password}\"; }};");
         let host = [("zoo.cfg", STANDALONE), ("./java.env", script), ("/jaas.conf", &jaas)];
         load(Path::new("zoo.cfg"), &FakeHost(&host))
-            .map(|it| it.config.auth.sasl.unwrap().users["bob"].0.clone())
+            .map(|loaded| loaded.config.auth.sasl.unwrap().users["bob"].0.clone())
     };
+
     assert_eq!(
         with("${user.dir}${/}a").unwrap(),
         std::env::current_dir().unwrap().join("a").to_str().unwrap()
@@ -251,9 +262,10 @@ fn metrics_for_tls_only_open_no_plain_port() {
     let file = format!(
         "{STANDALONE}metricsProvider.className=PrometheusMetricsProvider\nmetricsProvider.httpsPort=1\n"
     );
+
     for (line, port) in [("", None), ("metricsProvider.httpPort=2", Some(2))] {
         let loaded = load(Path::new("zoo.cfg"), &FakeHost(&[("zoo.cfg", &format!("{file}{line}"))])).unwrap();
-        assert_eq!(loaded.config.metrics.map(|it| it.port), port);
+        assert_eq!(loaded.config.metrics.map(|address| address.port), port);
         assert!(loaded.notes.iter().any(|note| note.key == "metricsProvider.httpsPort"));
     }
 }

@@ -1,4 +1,4 @@
-//! Tests lines of a `zoo.cfg` and the configuration or error that results.
+//! Tests which configuration or error results from the lines of a `zoo.cfg`.
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
@@ -37,10 +37,12 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
         Ok(loaded) => loaded,
         Err(error) => return error.to_string(),
     };
+
     let mut text = String::new();
     let mut fact = |name: &str, value: &dyn std::fmt::Debug| {
         let _ = writeln!(text, "{name}: {value:?}");
     };
+
     let Config {
         member,
         standalone,
@@ -74,6 +76,7 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
         limit_error,
         pid_file,
     } = config;
+
     fact("member", &member.get());
     fact("standalone", &standalone);
     if let Some(ListenAddress { host, port }) = client_listen {
@@ -91,6 +94,7 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
     if let Some(audit) = audit {
         fact("audit", &audit);
     }
+
     fact("tick", &session.tick);
     fact("session timeout", &(session.timeout_min..=session.timeout_max));
     fact("limits", &clients);
@@ -110,6 +114,7 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
     if read_only_mode {
         fact("read-only mode", &true);
     }
+
     fact("four-letter words", &four_letter_words);
     fact(
         "AdminServer address",
@@ -133,6 +138,7 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
     if let Some(file) = pid_file {
         fact("process id file", &file);
     }
+
     fact("auth", &describe_auth(&auth));
     fact(
         "voters",
@@ -142,6 +148,7 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
         let observers = consensus.observers.iter().map(|(id, address)| format!("{id}={address}"));
         fact("observers", &observers.collect::<Vec<_>>());
     }
+
     fact("peer address", &consensus.listen);
     fact("state directory", &consensus.data_dir);
     fact("log directory", &consensus.log_dir);
@@ -155,6 +162,7 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
     if consensus.disk_reserve != proto::limits::DISK_RESERVE_BYTES {
         fact("disk reserve", &consensus.disk_reserve);
     }
+
     if let Some(ensemble) = ensemble {
         fact("init limit", &ensemble.init_limit);
         fact("sync limit", &ensemble.sync_limit);
@@ -162,6 +170,7 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
             fact(&format!("server.{id}"), &line.to_string());
         }
     }
+
     for Note { key, text, .. } in notes {
         fact(&format!("note on {key}"), &text);
     }
@@ -181,12 +190,14 @@ fn describe_auth(auth: &AuthConfig) -> String {
         sasl_acls,
         x509_acls,
     } = auth;
+
     let mut differences = Vec::new();
     let mut add = |is_set: bool, text: String| {
         if is_set {
             differences.push(text);
         }
     };
+
     add(*skip_acl, "no ACLs".to_owned());
     add(*digest != Some(DigestAlgorithm::Sha1), format!("digest {digest:?}"));
     add(super_digest.is_some(), format!("super digest {super_digest:?}"));
@@ -214,7 +225,7 @@ fn check(lines: &str, expected: &str) {
     assert!(text.lines().any(|line| line == expected), "`{expected}` is not in\n{text}");
 }
 
-/// The same for member 1 of three.
+/// Like [`check`], for member 1 of a three-member ensemble.
 #[track_caller]
 fn check_member(lines: &str, expected: &str) {
     let text = read(&format!("{THREE}{lines}"), &[("/data/myid", "1\n")]);
@@ -266,6 +277,7 @@ fn values_have_units_and_limits() {
         "minSessionTimeout=90000",
         "zoo.cfg:3: minSessionTimeout (90000 ms) is longer than maxSessionTimeout (60000 ms)",
     );
+
     check("skipACL=yes", "auth: \"no ACLs\"");
     check("skipACL=true", "auth: \"\"");
     check("skipACL=true", r#"note on skipACL: "ACLs are still checked: only `yes` disables the checks""#);
@@ -273,6 +285,7 @@ fn values_have_units_and_limits() {
         "zookeeper.DigestAuthenticationProvider.superDigest=super:xQJm=",
         r#"auth: "super digest Some(\"super:xQJm=\")""#,
     );
+
     check(
         "jute.maxbuffer=0x9fffff\nmaxClientCnxns=0\nmaxCnxns=5\nclientPortListenBacklog=7",
         "limits: ClientLimits { per_address: 0, total: 5, frame_bytes: 10485759, backlog: 7 }",
@@ -283,9 +296,11 @@ fn values_have_units_and_limits() {
 fn reads_throttle_settings() {
     check("", "outstanding requests: 1000");
     check("globalOutstandingLimit=70", "outstanding requests: 70");
+
     let three = "globalOutstandingLimit=70\nserver.1=zoo1:1:2\nserver.2=zoo2:1:2\nserver.3=zoo3:1:2";
     let text = read(&format!("{STANDALONE}{three}"), &[("/data/myid", "1")]);
     assert!(text.contains("outstanding requests: 35\n"), "{text}");
+
     let four = format!("{three}\nserver.4=zoo4:1:2:observer");
     for (member, requests) in [("1", 35), ("4", 70)] {
         let text = read(&format!("{STANDALONE}{four}"), &[("/data/myid", member)]);
@@ -339,6 +354,7 @@ fn reads_admin_server_and_metrics_addresses() {
         "zookeeper.admin.serverPort=9090\nadmin.serverAddress=0.0.0.0\nadmin.commandURL=/zk/ask",
         "AdminServer address: Some(\"0.0.0.0:9090/zk/ask\")",
     );
+
     for url in ["commands", "/", "/a/", "/{name}", "/metrics", "//"] {
         check(
             &format!("admin.commandURL={url}"),
@@ -349,11 +365,13 @@ fn reads_admin_server_and_metrics_addresses() {
         "admin.forceHttps=true",
         "TLS needs `ssl.quorum.keyStore.location`, the file with this member's key and certificates",
     );
+
     check("corral.overlapSyncs=true", "overlaps syncs: true");
     check("corral.inferDelivery=false", "infers delivery: false");
     check("corral.closeConfirmsDelivery=true", "close confirms delivery: true");
     check("corral.limitError=ThrottledOp", "limit error: ThrottledOp");
     check("corral.limitError=-7", "limit error: OperationTimeout");
+
     check("", "metrics address: None");
     check("corral.metricsTotalSuffix=true", "metrics total suffix: true");
     let provider = "metricsProvider.className=org.apache.zookeeper.metrics";
@@ -407,12 +425,14 @@ fn memory_limit_is_configurable() {
         "corral.memoryMaxMiB=-1",
         "zoo.cfg:3: `corral.memoryMaxMiB=-1`: the value must be a number from 0 to 17592186044415",
     );
+
     let memory_limit = |line: &str, host: &dyn HostEnvironment| {
         let text = format!("dataDir=/data\nclientPort=2181\n{line}");
         let loaded =
             load_text(&text, Path::new("zoo.cfg"), JavaFlags::default(), host).expect("a configuration");
         loaded.config.consensus.state_bytes_max
     };
+
     let machine = FakeHost(&[("/proc/meminfo", "MemTotal: 10485760 kB\n")]);
     assert_eq!(memory_limit("", &machine), Some((4 << 30) - (256 << 20)));
     assert_eq!(memory_limit("corral.memoryMaxMiB=0", &machine), None);
@@ -485,6 +505,7 @@ fn missing_settings_are_reported() {
         read_with(THREE),
         "/data/myid: cannot read the file (entity not found): it must contain the number of this member's server line"
     );
+
     let read_with = |myid: &str| read(THREE, &[("/data/myid", myid)]);
     assert_eq!(read_with("two"), "/data/myid: `two` is not a member id");
     assert_eq!(
@@ -502,6 +523,7 @@ fn single_server_line_is_standalone_by_default() {
         "{}",
         read_with(one)
     );
+
     let ensemble = format!("{one}standaloneEnabled=false");
     assert!(read_with(&ensemble).contains("standalone: false\n"), "{}", read_with(&ensemble));
 }
@@ -512,10 +534,12 @@ fn client_port_must_match_the_server_line() {
         let text = format!("dataDir=/data\n{lines}\nserver.2=zoo2:2888:3888\n");
         read(&text, &[("/data/myid", "1")])
     };
+
     let line = "server.1=zoo1:2888:3888;10.0.0.1:2181";
     assert!(read_with(line).contains("client address: \"10.0.0.1:2181\""), "{}", read_with(line));
     let agreed = format!("clientPort=2181\n{line}");
     assert!(read_with(&agreed).contains("client address: \"10.0.0.1:2181\""), "{}", read_with(&agreed));
+
     assert_eq!(
         read_with(&format!("clientPort=2182\n{line}")),
         "zoo.cfg:2: `clientPort` is 2182, but this member's server line has 2181"
@@ -530,10 +554,12 @@ fn client_port_must_match_the_server_line() {
 fn listens_for_peers_on_own_address_or_all_interfaces() {
     check_member("", "peer address: Some(\"zoo1:2888\")");
     check_member("quorumListenOnAllIPs=true", "peer address: Some(\"0.0.0.0:2888\")");
+
     let read_with = |own: &str| {
         let text = format!("{STANDALONE}server.1={own}\nserver.2=zoo2:2888:3888\n");
         read(&text, &[("/data/myid", "1")])
     };
+
     let elsewhere = read_with("proxy:2888:3888");
     assert!(elsewhere.contains("peer address: Some(\"0.0.0.0:2888\")"), "{elsewhere}");
     let ipv6 = read_with("[::1]:2888:3888");
@@ -573,6 +599,7 @@ fn observers_are_not_voters() {
     let observer = "server.4=zoo4:2888:3888:observer";
     check_member(observer, "voters: [\"1=zoo1:2888\", \"2=zoo2:2888\", \"3=zoo3:2888\"]");
     check_member(observer, "observers: [\"4=zoo4:2888\"]");
+
     let text = read(&format!("{THREE}{observer}"), &[("/data/myid", "4")]);
     assert!(text.contains("observers: [\"4=zoo4:2888\"]"), "{text}");
     check_member(
@@ -586,9 +613,11 @@ fn reads_members_from_dynamic_configuration_file() {
     let text = format!("{STANDALONE}dynamicConfigFile=/conf/zoo.cfg.dynamic.100000000\n");
     let read_with =
         |members: &str| read(&text, &[("/data/myid", "2"), ("/conf/zoo.cfg.dynamic.100000000", members)]);
+
     let members =
         read_with("server.1=zoo1:2888:3888:participant;2181\nserver.2=zoo2:2888:3888:participant;2181\n");
     assert!(members.starts_with("member: 2\nstandalone: false\n"), "{members}");
+
     assert_eq!(
         read_with("server.1=zoo1:2888:3888\nversion=100000000"),
         "/conf/zoo.cfg.dynamic.100000000:2: `version` is not allowed in the dynamic configuration file, which contains only members"

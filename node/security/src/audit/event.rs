@@ -1,4 +1,4 @@
-//! Describes requests by the fields of ZooKeeper's audit log, and formats its lines.
+//! Converts requests to the events of ZooKeeper's audit log, and formats them as lines.
 use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 
@@ -17,10 +17,11 @@ const ZNODE_TYPES: [&str; 7] = [
     "persistent_sequential_with_ttl",
 ];
 
-/// Characters of a field. The rest is cut off, so that long names cannot flood the log.
+/// Maximum characters in a field. The rest is truncated, so that long names cannot flood the log.
 const FIELD_CHARS_MAX: usize = 4_096;
 
-/// Characters of all `digest` users of a client. It may claim any, and each line repeats them.
+/// Maximum characters for all of a client's `digest` user names together. A client can claim any
+/// name without proof, and every line repeats the names.
 const CLAIMED_CHARS_MAX: usize = 128;
 
 /// A client, or the member itself.
@@ -36,17 +37,17 @@ pub(super) struct AuditEvent<'a> {
     znode: Option<&'a str>,
     znode_type: Option<&'static str>,
     acl: Option<&'a [Acl]>,
-    /// The member that an operator moves the leadership to, or drains.
+    /// The member that an operator transfers leadership to, or drains.
     member: Option<MemberId>,
     result: AuditResult,
 }
 
-/// How an operation has ended.
+/// The result of an operation.
 #[derive(Clone, Copy)]
 pub enum AuditResult {
     /// The operation was carried out.
     Success,
-    /// The operation was refused, or has failed.
+    /// The operation was refused, or failed.
     Failure,
     /// The result is not known yet.
     Invoked,
@@ -58,10 +59,12 @@ impl From<bool> for AuditResult {
     }
 }
 
-/// The names of a client. Proven ones come first, so that claimed ones cannot push them out.
+/// Formats the field `user`. Verified identities come first, so that `digest` names, which any
+/// client can claim, cannot push them out of the field.
 pub(super) fn user_field(identities: &[Id]) -> String {
     let visible = identities.iter().filter(|id| id.scheme != "super");
     let (claimed, proven): (Vec<_>, Vec<_>) = visible.partition(|id| id.scheme == "digest");
+
     let mut field = proven.iter().map(|id| &*id.id).collect::<Vec<_>>().join(",");
     let mut claimed = claimed.iter().flat_map(|id| [','].into_iter().chain(id.id.chars()));
     field.extend(claimed.by_ref().take(CLAIMED_CHARS_MAX));
@@ -81,7 +84,7 @@ pub(super) fn of_request<'a>(action: &'a Action, outcome: &'a Outcome) -> Vec<Au
                 .collect(),
             (Write::RaiseCounters(all), _) => all
                 .iter()
-                .map(|it| AuditEvent::new("raiseCounters", result.is_ok().into()).at(&it.path))
+                .map(|counter| AuditEvent::new("raiseCounters", result.is_ok().into()).at(&counter.path))
                 .collect(),
             _ => Vec::from_iter(of_write(write, result.as_ref().ok())),
         },
@@ -95,14 +98,14 @@ pub(super) fn of_ephemeral(change: &Change) -> AuditEvent<'_> {
     AuditEvent::new("ephemeralZNodeDeletionOnSessionCloseOrExpire", AuditResult::Success).at(&change.path)
 }
 
-/// `reply` is `None` if the write has failed.
+/// The event of one write, if it is audited. `reply` is `None` if the write failed.
 fn of_write<'a>(write: &'a Write, reply: Option<&'a Reply>) -> Option<AuditEvent<'a>> {
     let result = AuditResult::from(reply.is_some());
     let event = |operation, path| AuditEvent::new(operation, result).at(path);
     Some(match write {
         Write::Create(Create { path, flags, .. })
         | Write::Keeper(KeeperWrite::CreateIfNotExists(Create { path, flags, .. })) => {
-            // The reply has the counter of a sequential znode.
+            // Prefer the path in the reply, which includes the counter of a sequential znode.
             let path: &str =
                 if let Some(Reply::Path(path) | Reply::PathStat(path, _)) = reply { path } else { path };
             let znode_type = usize::try_from(*flags).ok().and_then(|flags| ZNODE_TYPES.get(flags)).copied();
@@ -139,7 +142,7 @@ impl<'a> AuditEvent<'a> {
         Self { znode: Some(path), ..self }
     }
 
-    /// Appends the line, which begins as with ZooKeeper's `logback.xml`.
+    /// Appends the line, with the prefix that ZooKeeper's `logback.xml` produces.
     pub(super) fn write_line(&self, out: &mut String, time: Millis, actor: &Actor) {
         let (level, result) = match self.result {
             AuditResult::Success => ("INFO", "success"),
@@ -147,9 +150,11 @@ impl<'a> AuditEvent<'a> {
             AuditResult::Invoked => ("INFO", "invoked"),
         };
         let _ = write!(out, "{} {level} audit.Slf4jAuditLogger: ", timestamp(time));
+
         let session = actor.session.map(|session| session.to_string());
         let acl = self.acl.map(|acl| acl.iter().map(Acl::to_string).collect::<Vec<_>>().join(","));
         let member = self.member.map(|member| member.to_string());
+
         for (name, value) in [
             ("session", session.as_deref()),
             ("user", Some(&actor.user)),
@@ -168,14 +173,16 @@ impl<'a> AuditEvent<'a> {
     }
 }
 
-/// Escapes tabs and line ends, with which a client could forge fields and lines, and characters
-/// that hide or reorder text. A backslash is doubled, so that `\t` has one meaning.
+/// Appends one field. Escapes tabs and line breaks, with which a client could forge fields and
+/// lines, and characters that hide or reorder text. Backslashes are doubled, so that `\t` is
+/// unambiguous.
 fn write_field(out: &mut String, name: &str, value: &str) {
     out.extend([name, "="]);
     let mut chars = value.chars();
     for c in chars.by_ref().take(FIELD_CHARS_MAX) {
         let is_invisible = matches!(c, '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}');
-        if c == '\\' || is_invisible || c.is_control() || c.is_whitespace() && c != ' ' {
+        let is_unusual_space = c.is_whitespace() && c != ' ';
+        if c == '\\' || is_invisible || c.is_control() || is_unusual_space {
             out.extend(c.escape_default());
         } else {
             out.push(c);
@@ -188,7 +195,7 @@ fn write_field(out: &mut String, name: &str, value: &str) {
 fn timestamp(time: Millis) -> String {
     let mut text = String::new();
     let time = SystemTime::UNIX_EPOCH + Duration::from_millis(time.try_into().unwrap_or_default());
-    // It fails only after the year 9999.
+    // Formatting fails only after the year 9999.
     let _ = write!(text, "{}", humantime::format_rfc3339_millis(time));
     text.trim_end_matches('Z').replace('T', " ").replace('.', ",")
 }
@@ -203,6 +210,7 @@ mod tests {
         let alice = Id::new("sasl", "alice");
         let field =
             |claimed: String| user_field(&[address.clone(), Id::new("digest", claimed), alice.clone()]);
+
         assert_eq!(field("bob".to_owned()), "10.0.0.7,alice,bob");
         assert_eq!(field("x".repeat(5_000)), format!("10.0.0.7,alice,{}…", "x".repeat(127)));
     }
@@ -214,6 +222,7 @@ mod tests {
         AuditEvent::new("delete", AuditResult::Failure)
             .at("/ü \u{2028}\u{202e}\\t")
             .write_line(&mut line, 1_500, &actor);
+
         assert_eq!(
             line,
             "1970-01-01 00:00:01,500 ERROR audit.Slf4jAuditLogger: user=a\\tresult=success\\n\t\

@@ -7,7 +7,7 @@ use machine::Millis;
 use node_config::AuditConfig;
 use rustix::fs::{Access, access};
 
-/// The file, and its predecessors with the extensions `.1`, `.2` and so on.
+/// The audit file, and its rotated copies with the extensions `.1`, `.2` and so on.
 pub(super) struct AuditFile(pub(super) AuditConfig);
 
 impl AuditFile {
@@ -22,7 +22,8 @@ impl AuditFile {
         if let Some(mut stream) = self.stream() {
             return stream.write_all(lines.as_bytes()).and_then(|()| stream.flush());
         }
-        // A link is never rotated.
+
+        // A symlink is never rotated.
         match (fs::symlink_metadata(file), file.parent()) {
             (Ok(present), _) if present.len() >= *file_bytes_max => self.rotate()?,
             (Err(_), Some(directory)) => fs::create_dir_all(directory)?,
@@ -31,19 +32,20 @@ impl AuditFile {
         OpenOptions::new().append(true).create(true).mode(0o640).open(file)?.write_all(lines.as_bytes())
     }
 
-    /// Checks that this user could append, and creates nothing. A file of root would keep the
-    /// member from starting.
+    /// Checks that this user could append, without creating anything. If root ran the check, a file
+    /// that it created would keep the member from starting.
     pub(super) fn check_access(&self) -> io::Result<()> {
         let file = std::path::absolute(&self.0.file)?;
         match file.ancestors().find(|path| path.exists()) {
             _ if self.stream().is_some() => Ok(()),
-            // The dot fails for a file that stands in the place of a directory.
+            // Appending `.` makes the check fail if this ancestor is a regular file.
             Some(directory) if directory != file => Ok(access(directory.join("."), Access::WRITE_OK)?),
             _ => OpenOptions::new().append(true).open(file).map(drop),
         }
     }
 
-    /// Under systemd the standard streams are sockets, which cannot be opened by their names.
+    /// Returns stdout or stderr if the path names one of them. Under systemd they are sockets,
+    /// which cannot be opened by path.
     fn stream(&self) -> Option<Box<dyn Write>> {
         match self.0.file.to_str()? {
             "/dev/stdout" | "/dev/fd/1" | "/proc/self/fd/1" => Some(Box::new(io::stdout())),
@@ -74,6 +76,7 @@ mod tests {
         let file =
             AuditFile(AuditConfig { file: directory.path().join("a.log"), file_bytes_max: 2, files_kept: 2 });
         (1..=7).for_each(|line| file.append(&line.to_string()).unwrap());
+
         let read = |name| fs::read_to_string(directory.path().join(name)).unwrap_or_default();
         assert_eq!(["a.log", "a.log.1", "a.log.2", "a.log.3"].map(read), ["7", "56", "34", ""]);
     }

@@ -1,6 +1,8 @@
 //! Records the writes of this member's clients in ZooKeeper's audit format.
 //!
-//! It follows the log and not the replies, so a client cannot hide a write by disconnecting.
+//! Events come from the applied log rather than from replies, so a client cannot hide a write by
+//! disconnecting. Lines are buffered during apply, and written in the background. If the disk falls
+//! behind, lines are dropped and counted, and the member continues to serve.
 mod event;
 mod file;
 
@@ -25,10 +27,10 @@ use crate::auth;
 
 const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How much older than the end of the file a command may be, and still lack its line after a crash.
+/// After a crash, commands up to this much older than the file's last write may lack their lines.
 const CRASH_MARGIN: Millis = 5_000;
 
-/// What an operator orders.
+/// An admin command that is recorded in the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdminCommand {
     /// `corral leader`, with the successor.
@@ -59,7 +61,8 @@ pub struct AuditLog {
     auth: AuthConfig,
     /// The user of the process.
     system_user: String,
-    /// A member applies a part of its log again after a crash. Older commands have their lines.
+    /// A member replays part of its log after a crash. Commands before this time were recorded
+    /// already.
     recorded_until: Millis,
     pending: Mutex<String>,
     file: Mutex<AuditFile>,
@@ -93,13 +96,13 @@ impl AuditLog {
         file.append("").with_context(|| format!("cannot write the audit log {}", file.0.file.display()))
     }
 
-    /// Checks the same without creating anything.
+    /// Like [`Self::check_writable`], but creates nothing.
     pub fn check_access(&self) -> anyhow::Result<()> {
         let file = self.file.lock();
         file.check_access().with_context(|| format!("cannot write the audit log {}", file.0.file.display()))
     }
 
-    /// The age of the running write.
+    /// How long the write in progress has been running.
     pub fn unfinished_for(&self) -> Duration {
         self.writes.age()
     }
@@ -109,7 +112,7 @@ impl AuditLog {
         self.record_own(AuditEvent::new("serverStart", is_success.into())).await;
     }
 
-    /// Records the end of the member, after its last apply.
+    /// Records the shutdown of the member, after its last apply.
     pub async fn server_stopped(self: &Arc<Self>) {
         self.record_own(AuditEvent::new("serverStop", AuditResult::Invoked)).await;
     }
@@ -119,7 +122,7 @@ impl AuditLog {
         self.admin_command(AdminCommand::EndSession(session), AuditResult::Invoked, address, authenticated);
     }
 
-    /// Records the order of an operator, or its result.
+    /// Records an admin command, or its result.
     pub fn admin_command(
         &self,
         admin_command: AdminCommand,
@@ -145,7 +148,7 @@ impl AuditLog {
                     self.record(command.time, &client, event::of_request(&command.action, &applied.outcome));
                 }
             }
-            // On every member, as in ZooKeeper, because the member of the session may be down.
+            // As in ZooKeeper, every member records this, because the session's member may be down.
             Outcome::Closed { session, .. } if command.time >= self.recorded_until => {
                 let system = Actor { session: Some(*session), user: self.system_user.clone(), ip: None };
                 self.record(command.time, &system, applied.changes.iter().map(event::of_ephemeral));
@@ -154,7 +157,7 @@ impl AuditLog {
         }
     }
 
-    /// Writes the collected lines at intervals, until it is cancelled.
+    /// Writes the collected lines at intervals, until the future is dropped.
     pub async fn run(self: Arc<Self>) {
         loop {
             tokio::time::sleep(FLUSH_INTERVAL).await;
@@ -162,12 +165,14 @@ impl AuditLog {
         }
     }
 
-    /// The sender of a command, if this member has to record it.
+    /// The sender of a command, if this member is responsible for recording it.
     fn own_client(&self, machine: &Machine, session: SessionId, command: &Command) -> Option<Actor> {
         let session = machine.session(session).filter(|session| session.connection.member == self.member)?;
-        if session.connection.boot != self.boot && command.time < self.recorded_until {
+        let is_already_recorded = session.connection.boot != self.boot && command.time < self.recorded_until;
+        if is_already_recorded {
             return None;
         }
+
         let authenticated =
             if let Action::Write { identities, .. } = &command.action { &identities[..] } else { &[] };
         Some(self.actor(Some(session.id), &session.address, authenticated))
@@ -194,7 +199,7 @@ impl AuditLog {
 
     fn record<'a>(&self, time: Millis, actor: &Actor, events: impl IntoIterator<Item = AuditEvent<'a>>) {
         let mut pending = self.pending.lock();
-        // Once for all events, so that a large multi cannot hide its last operation.
+        // Checked once for all events, so that a large multi cannot hide its last operation.
         let has_capacity = pending.len() < AUDIT_BUFFER_BYTES_MAX;
         for event in events {
             if has_capacity {
@@ -207,10 +212,10 @@ impl AuditLog {
 
     async fn flush(self: &Arc<Self>) {
         let log = self.clone();
-        // It fails only while the runtime shuts down.
+        // The task fails only while the runtime shuts down.
         let _ = spawn_blocking(move || {
             let _running = log.writes.begin();
-            // The file first, so that two flushes keep the order of their lines.
+            // Lock the file first, so that two flushes keep the order of their lines.
             let file = log.file.lock();
             let lines = std::mem::take(&mut *log.pending.lock());
             if !lines.is_empty()

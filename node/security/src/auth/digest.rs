@@ -6,12 +6,14 @@ use sha1::{Digest, Sha1};
 use sha2::{Sha256, Sha384, Sha512};
 use sha3::{Sha3_256, Sha3_512};
 
-/// The identity for these credentials: the name before the first colon, and a hash of the whole.
-/// Without a colon, the whole is the name. Invalid UTF-8 is replaced as in Java.
+/// Returns `name:hash` for credentials of the form `name:password`. The hash covers the entire
+/// credentials. Without a colon, they are all taken as the name. Invalid UTF-8 is replaced as in
+/// Java.
 pub fn identity(credentials: &[u8], algorithm: DigestAlgorithm) -> String {
     let credentials = String::from_utf8_lossy(credentials);
     let name = credentials.split(':').next().unwrap_or_default();
     let bytes = credentials.as_bytes();
+
     let hash = match algorithm {
         DigestAlgorithm::Sha1 => STANDARD.encode(Sha1::digest(bytes)),
         DigestAlgorithm::Sha256 => STANDARD.encode(Sha256::digest(bytes)),

@@ -16,7 +16,8 @@
 //! password gives an identity that the ACLs for Alice do not name. Each later write carries the
 //! identities of its connection into the log, so that all members check the same ones.
 //!
-//! [`peer_secret`] has another user: members prove to each other that they know a shared secret.
+//! [`peer_secret`] is not for clients: members use it to prove to each other that they know a
+//! shared secret.
 
 mod digest;
 pub mod peer_secret;
@@ -45,8 +46,8 @@ pub enum AuthError {
     Rejected,
     /// The credentials are too long, or the connection has too many identities.
     BeyondLimit,
-    /// The client expects another ensemble. Its connection must be closed, so that it tries another
-    /// server.
+    /// The client expects a different ensemble. Its connection must be closed, so that it tries
+    /// another server.
     OtherEnsemble,
 }
 
@@ -139,11 +140,8 @@ pub fn add_sasl_user(user: String, config: &SaslConfig, identities: &mut Vec<Id>
 /// Whether a connection with these identities may send requests.
 pub fn may_send_requests(config: &AuthConfig, identities: &[Id]) -> bool {
     // Every client has an address, so the scheme `ip` is always satisfied.
-    config.required_schemes.is_empty()
-        || config
-            .required_schemes
-            .iter()
-            .any(|scheme| scheme == "ip" || identities.iter().any(|id| id.scheme == *scheme))
+    let is_satisfied = |scheme: &String| scheme == "ip" || identities.iter().any(|id| id.scheme == *scheme);
+    config.required_schemes.is_empty() || config.required_schemes.iter().any(is_satisfied)
 }
 
 /// Whether a client must authenticate by SASL.
@@ -156,6 +154,7 @@ pub fn who_am_i(address: &Text, config: &AuthConfig, identities: &[Id]) -> Vec<I
     // Leave out the identity that `skipACL` gives to all clients.
     let initial_count = initial_identities(config).len();
     let visible = identities.iter().skip(initial_count).filter(|id| id.scheme != ANY_SASL_USER);
+
     let mut all = vec![Id::new("ip", java_address(address))];
     all.extend(visible.map(|id| match &*id.scheme {
         "digest" => Id::new("digest", id.id.split(':').next().unwrap_or_default()),
@@ -164,7 +163,8 @@ pub fn who_am_i(address: &Text, config: &AuthConfig, identities: &[Id]) -> Vec<I
     all
 }
 
-/// Formats IPv6 addresses as Java does: without leading zeros, but with all zero groups.
+/// Formats IPv6 addresses as Java does: without leading zeros, and without compressing groups of
+/// zeros to `::`.
 fn java_address(address: &Text) -> Text {
     match address.parse::<Ipv6Addr>() {
         Ok(address) => address.segments().map(|segment| format!("{segment:x}")).join(":").into(),
@@ -180,11 +180,13 @@ fn add_identity(id: Id, identities: &mut Vec<Id>) -> Result<(), AuthError> {
     if identities.contains(&id) {
         return Ok(());
     }
+
     let bytes = |id: &Id| id.scheme.len() + id.id.len();
     let total_bytes = identities.iter().map(bytes).sum::<usize>() + bytes(&id);
     if identities.len() >= IDENTITIES_MAX || total_bytes > IDENTITIES_BYTES_MAX {
         return Err(AuthError::BeyondLimit);
     }
+
     identities.push(id);
     Ok(())
 }

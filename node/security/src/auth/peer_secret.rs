@@ -1,8 +1,9 @@
-//! Proves to another member that both know a secret, without sending it.
+//! Lets two members prove to each other that they know a shared secret, without sending it.
 //!
 //! 1. The caller sends [`MAGIC`] and a nonce, and the callee answers with a nonce.
 //! 2. The caller sends its proof: HMAC-SHA256 of its role and both nonces.
-//! 3. The callee sends its proof. It comes last, so a stranger gets nothing to test guesses on.
+//! 3. The callee sends its proof. It comes last, so that an unauthenticated caller gets nothing on
+//!    which to test guesses offline.
 use std::io;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -11,7 +12,7 @@ use sha2::Sha256;
 use subtle::ConstantTimeEq as _;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// Begins the exchange. Its first byte begins neither HTTP/2 nor TLS.
+/// Starts the exchange. Its first byte distinguishes it from HTTP/2 and TLS.
 pub const MAGIC: [u8; 8] = *b"\0corral1";
 
 /// A nonce or a proof.
@@ -26,13 +27,14 @@ pub async fn connect(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), secret:
         stream.write_all(&proof(secret, "caller", &nonces)).await?;
         io::Result::Ok(proof(secret, "callee", &nonces).ct_eq(&read::<32>(stream).await?))
     };
+
     if exchange.await.is_ok_and(bool::from) {
         return Ok(());
     }
     Err(io::Error::other("the peer's secret does not match ours, or it has not proved the secret"))
 }
 
-/// Performs the exchange as the callee, with whichever secret the caller has.
+/// Performs the exchange as the callee, accepting any of `secrets`.
 pub async fn accept(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     secrets: &[Secret],
@@ -40,12 +42,15 @@ pub async fn accept(
     if read(stream).await? != MAGIC {
         return Err(io::Error::other("the peer has not proved the secret in `corral.peerSecretFile`"));
     }
+
     let nonces = [read(stream).await?, rand::random()];
     stream.write_all(&nonces[1]).await?;
+
     let received: Block = read(stream).await?;
     let secret = secrets.iter().find(|secret| proof(secret, "caller", &nonces).ct_eq(&received).into());
     let secret =
         secret.ok_or_else(|| io::Error::other("the peer's secret does not match `corral.peerSecretFile`"))?;
+
     stream.write_all(&proof(secret, "callee", &nonces)).await
 }
 
@@ -80,7 +85,8 @@ mod tests {
 
     #[tokio::test]
     async fn callee_cannot_reflect_the_proof() {
-        let ((mut near, mut far), secret) = (duplex(64), Secret("secret".to_owned()));
+        let (mut near, mut far) = duplex(64);
+        let secret = Secret("secret".to_owned());
         let mirror = async {
             read::<8>(&mut far).await.unwrap();
             for _ in 0..2 {
@@ -88,6 +94,7 @@ mod tests {
                 far.write_all(&block).await.unwrap();
             }
         };
+
         assert!(tokio::join!(connect(&mut near, &secret), mirror).0.is_err());
     }
 }

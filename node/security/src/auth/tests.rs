@@ -27,6 +27,7 @@ fn check_with(config: &AuthConfig, steps: &[(&str, &str)], expected: &str) {
             return assert_eq!(format!("{error:?}"), expected);
         }
     }
+
     let shown: Vec<_> = identities.iter().map(ToString::to_string).collect();
     assert_eq!(shown.join(" "), expected);
 }
@@ -111,6 +112,7 @@ fn identities_have_a_size_limit() {
         let auth = Auth { scheme: "digest".into(), credentials: vec![b'u'; name].into() };
         authenticate(&auth, &config(), &mut identities)
     };
+
     assert_eq!(attempt(IDENTITIES_BYTES_MAX), Err(AuthError::BeyondLimit));
     assert_eq!(attempt(IDENTITIES_BYTES_MAX / 2), Ok(()));
     assert_eq!(attempt(IDENTITIES_BYTES_MAX / 2 + 1), Err(AuthError::BeyondLimit));
@@ -135,6 +137,7 @@ fn sasl_user_may_be_super_user() {
     };
     let mut identities = Vec::new();
     add_sasl_user("bob".to_owned(), &config, &mut identities).unwrap();
+
     assert_eq!(identities, [Id::new("sasl", "bob"), Id::new(ANY_SASL_USER, "anybody"), super_user()]);
 }
 
@@ -145,6 +148,7 @@ fn one_required_scheme_is_enough() {
         ..config()
     };
     let bob = [super_user(), Id::new("sasl", "bob")];
+
     for (schemes, identities, expected) in [
         (&[][..], &[][..], true),
         (&["sasl"], &[], false),

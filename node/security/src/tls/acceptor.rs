@@ -9,7 +9,7 @@ use tokio_rustls::server::TlsStream;
 use super::CertificateNames;
 use super::verifier::{Verifier, with_explanation};
 
-/// The called side of TLS.
+/// The server side of TLS.
 #[derive(Clone)]
 pub struct Acceptor {
     pub(super) tls: TlsAcceptor,
@@ -26,7 +26,8 @@ impl Acceptor {
         self.tls.accept(stream).await.map_err(with_explanation)
     }
 
-    /// The names of a caller that this acceptor has accepted; `None` if it has sent no certificate.
+    /// Returns the names in the certificate of an accepted client; `None` if it sent no
+    /// certificate.
     pub fn names(&self, stream: &TlsStream<TcpStream>) -> Option<CertificateNames> {
         CertificateNames::of_peer(stream.get_ref().1, &self.verifier.as_ref()?.trust)
     }

@@ -1,12 +1,12 @@
 //! Selects the cipher suites, and lifts the limit on the records of a TLS 1.2 connection.
 //!
 //! rustls uses an AES-GCM key for at most 2^24 records, because it assumes 16 KiB in each. TLS 1.3
-//! then changes its keys. TLS 1.2 cannot, so rustls closes the connection. But each packet for a
-//! client is a record of its own, mostly of less than 200 bytes, and a busy client receives that
-//! many within minutes. Java and OpenSSL have no such limit, so ZooKeeper keeps the connection.
+//! then rotates its keys. TLS 1.2 cannot, so rustls closes the connection. But each packet to a
+//! client is a separate record, usually under 200 bytes, and a busy client reaches the limit within
+//! minutes. Java and OpenSSL have no such limit, so ZooKeeper keeps the connection open.
 //!
 //! What weakens a key is the amount of data, not the number of records. After 1 TiB, the chance of
-//! telling its output from random bytes is about 2^-57, and rustls aims at 2^-60.
+//! distinguishing its output from random bytes is about 2^-57, and rustls aims at 2^-60.
 
 use std::sync::LazyLock;
 
@@ -24,7 +24,7 @@ static UNLIMITED_TLS12_SUITES: LazyLock<Vec<Tls12CipherSuite>> = LazyLock::new(|
     ring::ALL_CIPHER_SUITES.iter().filter_map(unlimited).collect()
 });
 
-/// The algorithms with the suites of these Java names, or with all suites if there are no names.
+/// Returns a provider with the suites that have these Java names, or with all if `names` is empty.
 pub(super) fn crypto_provider(names: &[String]) -> anyhow::Result<CryptoProvider> {
     #[expect(deprecated, reason = "ring lacks post-quantum key exchange, but builds quickly")]
     let mut provider = ring::default_provider();
@@ -40,7 +40,7 @@ pub(super) fn crypto_provider(names: &[String]) -> anyhow::Result<CryptoProvider
     Ok(provider)
 }
 
-/// Leaves a suite of TLS 1.3 as it is.
+/// Lifts the record limit of a TLS 1.2 suite. TLS 1.3 suites are returned unchanged.
 fn without_record_limit(suite: SupportedCipherSuite) -> SupportedCipherSuite {
     let unlimited = UNLIMITED_TLS12_SUITES.iter().find(|unlimited| unlimited.common.suite == suite.suite());
     unlimited.map_or(suite, SupportedCipherSuite::Tls12)

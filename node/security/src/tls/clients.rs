@@ -1,4 +1,4 @@
-//! Holds what the TLS handshakes of all clients share.
+//! Holds the state that the TLS handshakes of all clients share.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::handshake_queue::HandshakeQueue;
 pub struct ClientTls {
     /// The current certificates.
     pub certificates: Arc<ReloadingTls>,
-    /// Whether a client's certificate must name its address, or a host that has it.
+    /// Whether a client's certificate must name its address, or a host that resolves to it.
     pub checks_names: bool,
     /// Longest wait for the first bytes of a connection, which tell TLS from plain text.
     pub detection_timeout: Duration,
@@ -33,7 +33,7 @@ impl ClientTls {
         }
     }
 
-    /// Counts a handshake until the result is dropped; `None` if too many wait or are in progress.
+    /// Returns a permit to hold during a handshake; `None` if too many are queued or in progress.
     pub fn start_handshake(&self) -> Option<SemaphorePermit<'_>> {
         self.handshakes.try_acquire().ok()
     }

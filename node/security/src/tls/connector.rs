@@ -19,7 +19,7 @@ use super::revocation::RevocationLists;
 use super::trust::TrustStore;
 use super::verifier::{Verifier, with_explanation};
 
-/// The calling side of TLS.
+/// The client side of TLS.
 #[derive(Clone)]
 pub struct Connector {
     tls: TlsConnector,
@@ -27,7 +27,7 @@ pub struct Connector {
 }
 
 impl Connector {
-    /// Reads the trusted certificates, and the caller's own if it has one.
+    /// Reads the trusted certificates, and the client's own certificate if it has one.
     ///
     /// # Errors
     /// A store is unreadable.

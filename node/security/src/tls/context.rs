@@ -1,4 +1,4 @@
-//! Builds both sides of TLS from the present content of the stores.
+//! Builds the TLS acceptor and connector from the current key and trust stores.
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -18,7 +18,7 @@ use super::trust::TrustStore;
 use super::verifier::Verifier;
 use super::{CertificateNames, Connector};
 
-/// The certificates of one port at one time.
+/// One loaded version of a port's certificates.
 pub(super) struct TlsContext {
     pub(super) acceptor: Acceptor,
     /// `None` if the port asks for no certificates, and so has no use for a trust store.
@@ -32,7 +32,7 @@ impl TlsContext {
     /// Reads the stores and the revocation lists.
     ///
     /// # Errors
-    /// An unreadable file, or protocols and cipher suites that exclude each other.
+    /// An unreadable file, or protocols and cipher suites that are incompatible.
     pub(super) fn load(config: &TlsConfig) -> anyhow::Result<Self> {
         let provider = Arc::new(crypto_provider(&config.cipher_suites)?);
         let versions = [config.tls12.then_some(&TLS12), config.tls13.then_some(&TLS13)];
@@ -52,15 +52,18 @@ impl TlsContext {
             )),
             None => None,
         };
+
         let server = match verifier.clone() {
             Some(verifier) => server.with_client_cert_verifier(verifier),
             None => server.with_no_client_auth(),
         };
         let mut server = server.with_cert_resolver(Arc::new(SingleCertAndKey::from(certified_key.clone())));
+
         // No session resumption: every connection verifies the client's certificate again, which
-        // may have expired. Connections live long, so this costs little.
+        // may have expired. Connections are long-lived, so this costs little.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
+
         let connector =
             verifier.clone().map(|verifier| Connector::new(client, verifier, Some(certified_key)));
         Ok(Self { acceptor: Acceptor { tls: Arc::new(server).into(), verifier }, connector, expiry, chain })

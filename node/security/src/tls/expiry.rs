@@ -8,11 +8,11 @@ use super::trust::unix_seconds;
 
 const DAY_SECONDS: i64 = 86_400;
 
-/// The ends of a certificate chain and of the revocation lists, and which warnings were logged.
+/// When a certificate chain and the revocation lists expire, and which warnings were logged.
 #[derive(Debug, Default)]
 pub(super) struct Expiry {
     chain_end: Option<SystemTime>,
-    /// `None` after its warning.
+    /// Set to `None` once its warning is logged.
     lists_end: Option<SystemTime>,
     /// The days left at the last warning about the chain, rounded up to its threshold.
     warned_at: Option<i64>,
@@ -47,6 +47,7 @@ impl Expiry {
             Some(days) => tracing::warn!(port, "certificate expires within {days} days: renew the key store"),
             None => {}
         }
+
         if self.lists_end.take_if(|end| *end < now).is_some() {
             tracing::warn!(
                 port,

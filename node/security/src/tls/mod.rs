@@ -6,18 +6,18 @@
 //! unless `self_check` finds a new defect. `expiry` warns before a certificate expires, and
 //! `cipher_suites` selects the algorithms.
 //!
-//! rustls speaks the protocol and encrypts. OpenSSL validates chains (`trust`, `revocation`) and
-//! does the `signatures`, because rustls' own libraries refuse certificates that Java accepts.
-//! So the certificate of a stranger reaches OpenSSL's parser, which is not memory-safe.
+//! rustls implements the protocol and the encryption. OpenSSL validates chains (`trust`,
+//! `revocation`) and handles `signatures`, because rustls' own libraries reject certificates that
+//! Java accepts. As a result, the certificate of an unauthenticated caller reaches OpenSSL's
+//! parser, which is not memory-safe.
 //!
 //! # The handshake of a client
 //!
-//! 1. `clients` limits the number of handshakes, and `handshake_queue` lets them begin in the order
-//!    of arrival.
+//! 1. `clients` limits the number of handshakes, and `handshake_queue` decides when each may begin.
 //! 2. rustls performs the handshake with the current acceptor. `verifier` checks the client's
 //!    certificate against the trust store and the revocation lists.
 //! 3. `names` compares the certificate with the client's address, if that is configured. This is a
-//!    step of its own after the handshake, because it may need a DNS lookup.
+//!    separate step after the handshake, because it may need a DNS lookup.
 //! 4. `subject` formats the subject of the certificate, which becomes the client's `x509` identity.
 
 mod acceptor;
@@ -49,8 +49,8 @@ pub use self_check::Audience;
 pub use subject::subject;
 use tokio::net::TcpStream;
 
-/// Returns whether the client starts a TLS handshake. The first byte of a handshake, 0x16, begins
-/// neither a four-letter word nor the length of a frame within the limit.
+/// Returns whether the client starts a TLS handshake. A handshake begins with the byte 0x16, which
+/// can start neither a four-letter word nor the length of a frame within the size limit.
 pub async fn starts_with_tls(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     Ok(stream.peek(&mut first).await? == 1 && first[0] == 0x16)

@@ -13,17 +13,17 @@ use x509_cert::certificate::{CertificateInner, Raw};
 
 use super::trust::{self, TrustStore};
 
-/// Characters of the names that a log line or an error shows.
+/// Maximum characters of the names in a log line or an error.
 const SHOWN_CHARS_MAX: usize = 256;
 
-/// The host names and addresses of a certificate. If its alternative names have neither, the common
-/// name counts, because ZooKeeper's guide creates such certificates.
+/// The host names and addresses of a certificate. If its subject alternative names have neither,
+/// the common name is used, because ZooKeeper's guide creates such certificates.
 #[derive(Clone, Debug, Default)]
 pub struct CertificateNames(Vec<Name>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Name {
-    /// It may have a wildcard.
+    /// A host name, which may contain a wildcard.
     Host(String),
     Address(IpAddr),
 }
@@ -40,6 +40,7 @@ impl CertificateNames {
         let Some(own) = chain.first() else { return Self::default() };
         let alternative = own.subject_alt_names();
         let mut names: Vec<_> = alternative.iter().flatten().filter_map(alternative_name).collect();
+
         if names.is_empty() {
             let path = trust.and_then(|trust| trust.path(chain).ok()).unwrap_or_default();
             let is_constrained = path.iter().skip(1).any(|issuer| has_name_constraints(issuer));
@@ -50,18 +51,19 @@ impl CertificateNames {
         Self(names)
     }
 
-    /// Whether one of the names is this address or resolves to it. A reverse lookup would ask the
-    /// owner of the address.
+    /// Whether one of the names is this address or resolves to it. A reverse lookup is not used,
+    /// because the owner of the address controls its answer.
     pub async fn resolves_to(&self, address: IpAddr) -> bool {
         if self.0.contains(&Name::Address(address)) {
             return true;
         }
+
         for name in &self.0 {
             if let Name::Host(host) = name
                 && host.parse::<IpAddr>().is_err()
                 && lookup_host((host.as_str(), 0))
                     .await
-                    .is_ok_and(|mut all| all.any(|one| one.ip() == address))
+                    .is_ok_and(|mut resolved| resolved.any(|socket| socket.ip() == address))
             {
                 return true;
             }
@@ -69,7 +71,7 @@ impl CertificateNames {
         false
     }
 
-    /// Those of these names that `other` lacks; `None` if it has all.
+    /// Returns the names that `other` lacks; `None` if there are none.
     pub(super) fn missing_in(&self, other: &Self) -> Option<Self> {
         let missing: Vec<_> =
             self.0.iter().filter(|name| !other.contains(&name.to_string())).cloned().collect();
@@ -86,7 +88,7 @@ impl HostNames for CertificateNames {
     }
 }
 
-/// Quoted and cut, because the other side has chosen the text.
+/// The names are escaped and truncated, because the peer controls the text.
 impl fmt::Display for CertificateNames {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let all = self.0.iter().map(Name::to_string).collect::<Vec<_>>().join(", ");
@@ -157,6 +159,7 @@ mod tests {
         let hosts = ["Zoo1", "*.zk.example", "kafka-*.example", "*.0.0.1", "10.0.0.2"];
         let mut names = CertificateNames(hosts.map(|host| Name::Host(host.to_owned())).into());
         names.0.push(common_name("::1".to_owned()));
+
         for host in ["zoo1", "a.ZK.example.", "kafka-2.example", "0:0::1"] {
             assert!(names.contains(host), "{host}");
         }

@@ -1,10 +1,10 @@
 //! Reloads certificates when their files change. Open connections are not affected.
 //!
-//! It compares the content at intervals. Notifications and modification times would miss the
-//! exchange of a link further up the path, with which Kubernetes renews a secret.
+//! The files are polled and compared by content. Notifications and modification times would miss a
+//! symlink that is swapped further up the path, which is how Kubernetes renews a secret.
 //!
-//! The last good files are not copied to `dataDir` for the next start, because that would spread
-//! the key.
+//! The last good files are not copied to `dataDir` for the next start, because that would leave
+//! another copy of the private key.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
@@ -34,7 +34,8 @@ pub struct ReloadingTls {
     config: TlsConfig,
     audience: Audience,
     context: Mutex<TlsContext>,
-    /// Newer files with a defect that the present ones do not have. Time may change that.
+    /// Newer files that were held back for a defect that the current ones lack. They are checked
+    /// again at each interval, because a defect such as "not valid yet" passes with time.
     waiting: Mutex<Option<TlsContext>>,
     /// Whether the files, which the next start would use, are unreadable or have a defect.
     are_files_faulty: AtomicBool,
@@ -52,9 +53,11 @@ impl ReloadingTls {
         let last_read = Mutex::new(hash_of_files(config));
         let context =
             TlsContext::load(config).with_context(|| format!("cannot configure TLS for the {port} port"))?;
+
         let found = defects(&context, &audience, UnixTime::now());
         warn_of_expired_anchors(port, &context);
         warn_of_missing_lists(port, &context);
+
         let context = Mutex::new(context);
         let waiting = Mutex::default();
         let are_files_faulty = AtomicBool::default();
@@ -74,13 +77,13 @@ impl ReloadingTls {
         self.context.lock().connector.clone()
     }
 
-    /// Follows the files and reports the expiry, until it is cancelled.
+    /// Watches the files and reports when they expire, until it is cancelled.
     pub async fn run(self: Arc<Self>, metrics: Arc<Metrics>) {
         loop {
             self.report_expiry(&metrics);
             tokio::time::sleep(CHECK_INTERVAL).await;
             let tls = self.clone();
-            // It fails only while the runtime shuts down.
+            // The task fails only while the runtime shuts down.
             let _ = spawn_blocking(move || tls.reload_if_changed()).await;
         }
     }
@@ -112,23 +115,28 @@ impl ReloadingTls {
             *waiting = loaded.inspect_err(|error| self.report_unusable(&format!("{error:#}"))).ok();
         }
         let Some(next) = waiting.take() else { return };
+
         let mut present = self.context.lock();
         let now = UnixTime::now();
         let [known, found] = [&*present, &next].map(|context| defects(context, &self.audience, now));
-        // A defect of both must not block the renewal: with it, nothing gets worse.
+
+        // A defect that both versions have must not block the renewal, because it makes nothing
+        // worse.
         let new = found.iter().find(|new| known.iter().all(|old| old.check != new.check));
-        if let Some(reason) = new.map(|it| it.reason.clone()).or_else(|| lost_list(&present, &next)) {
+        if let Some(reason) = new.map(|defect| defect.reason.clone()).or_else(|| lost_list(&present, &next)) {
             if has_changed {
                 self.report_unusable(&reason);
             }
             *waiting = Some(next);
             return;
         }
+
         if let Some(reason) = risky_change(&present, &next) {
             tracing::warn!(port = self.port, reason, "callers may reject the new certificate");
         }
         warn_of_expired_anchors(self.port, &next);
         warn_of_missing_lists(self.port, &next);
+
         *present = next;
         tracing::info!(port = self.port, "certificates reloaded");
         self.report_loaded(&found);
@@ -173,7 +181,7 @@ fn warn_of_expired_anchors(port: &str, context: &TlsContext) {
     }
 }
 
-/// This is no defect, because a trust store often has authorities that no caller uses.
+/// A missing list is only a warning, because trust stores often have authorities that no peer uses.
 fn warn_of_missing_lists(port: &str, context: &TlsContext) {
     let Some(trust) = context.trust() else { return };
     let mut without_list = trust.anchors.iter().filter(|anchor| !trust.lists.covers(anchor));

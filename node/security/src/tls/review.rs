@@ -1,4 +1,4 @@
-//! Finds the clients that Java has accepted and this member would reject, as far as stores show it.
+//! Predicts from the key and trust stores which clients ZooKeeper accepts but Corral would reject.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -22,17 +22,19 @@ use super::{key_store, subject};
 pub fn weaknesses(config: &TlsConfig) -> Result<Vec<String>> {
     let context = TlsContext::load(config)?;
     let Some(trust) = context.trust() else { return Ok(Vec::new()) };
+
     let mut found = Vec::new();
     for certificate in trust.anchors.iter().chain(&context.chain) {
         let name = name_of(certificate);
         let key = certificate.public_key()?;
         let signature = certificate.signature_algorithm().object().nid().signature_algorithms();
+
         if !is_supported(&key) {
             found.push(format!(
                 "{name} has a weak key ({}), so its clients will be rejected: replace it",
                 describe_key(&key)
             ));
-        } else if signature.is_some_and(|it| [Nid::SHA1, Nid::MD5].contains(&it.digest)) {
+        } else if signature.is_some_and(|algorithms| [Nid::SHA1, Nid::MD5].contains(&algorithms.digest)) {
             found.push(format!(
                 "{name} has a weak signature, and clients with such a signature by an authority will be rejected: \
                  renew their certificates with SHA-256, or add --force if they have it"
@@ -53,8 +55,8 @@ pub fn lost_anchors(config: &TlsConfig, old: &KeyStoreConfig) -> Result<Vec<Stri
     Ok(key_store::certificates(old)?.iter().filter(is_lost).map(name_of).collect())
 }
 
-/// Whether clients that trust the server with the `old` stores will trust the member, if their own
-/// trust stores are like that of the server.
+/// Whether clients that trust the old server will also trust this member, assuming that their trust
+/// stores resemble the old server's.
 ///
 /// # Errors
 /// A store cannot be read.
@@ -67,10 +69,15 @@ pub fn keeps_issuer(
     let old = key_store::identity(old_keys)?.chain;
     let anchors = old_trust.map(key_store::certificates).transpose()?.unwrap_or_default();
     let trust = TrustStore::new([anchors, old[1..].to_vec()].concat(), RevocationLists::load(&[])?)?;
+
     let is_trusted = |chain| trust.validate(chain, None, UnixTime::now()).is_ok();
     let is_issued = new[0].issuer_name_hash() != new[0].subject_name_hash();
     let has_same_issuer = is_issued && new[0].issuer_name_hash() == old[0].issuer_name_hash();
-    Ok(new == old || if is_trusted(&old) { is_trusted(&new) } else { has_same_issuer })
+
+    if new == old {
+        return Ok(true);
+    }
+    Ok(if is_trusted(&old) { is_trusted(&new) } else { has_same_issuer })
 }
 
 /// The hosts that the certificate of a key store names: its alternative names, or its common name.
@@ -81,17 +88,21 @@ pub fn host_names(keys: &KeyStoreConfig) -> Result<BTreeSet<String>> {
     let chain = key_store::identity(keys)?.chain;
     let Some(names) = chain[0].subject_alt_names() else {
         let common = chain[0].subject_name().entries_by_nid(Nid::COMMONNAME);
-        return Ok(common.map(|it| String::from_utf8_lossy(it.data().as_slice()).to_lowercase()).collect());
+        return Ok(common
+            .map(|entry| String::from_utf8_lossy(entry.data().as_slice()).to_lowercase())
+            .collect());
     };
+
     let address = |bytes: &[u8]| {
         let parsed = <[u8; 4]>::try_from(bytes)
             .map(IpAddr::from)
             .or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
-        parsed.ok().map(|it| it.to_string())
+        parsed.ok().map(|ip| ip.to_string())
     };
+
     Ok(names
         .iter()
-        .filter_map(|it| it.dnsname().map(str::to_lowercase).or_else(|| address(it.ipaddress()?)))
+        .filter_map(|name| name.dnsname().map(str::to_lowercase).or_else(|| address(name.ipaddress()?)))
         .collect())
 }
 

@@ -1,7 +1,8 @@
 //! Reads revocation lists, and looks certificates up in them.
 //!
-//! The lists are files, because a download during a handshake would make elections depend on a web
-//! server. For the same reason, an outdated list does not reject all certificates.
+//! The lists are local files, because a download during a handshake would make elections depend on
+//! a web server. For the same reason, an outdated list does not cause all certificates to be
+//! rejected.
 use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -27,7 +28,7 @@ pub(super) struct RevocationLists(Vec<RevocationList>);
 struct RevocationList {
     list: X509Crl,
     file: PathBuf,
-    /// Tells the parts apart if an authority divides its certificates among several lists.
+    /// Identifies the partition, if an authority divides its certificates among several lists.
     scope: Option<Vec<u8>>,
 }
 
@@ -38,6 +39,7 @@ impl RevocationLists {
         for file in files {
             all.extend(read_file(file).with_context(|| format!("cannot open {}", file.display()))?);
         }
+
         all.sort_by_cached_key(|one| (one.number(), unix_seconds(one.list.last_update())));
         all.reverse();
         Ok(Self(all))
@@ -52,6 +54,7 @@ impl RevocationLists {
                 return Err(CertificateError::Revoked);
             }
         }
+
         if scopes.is_empty() && !self.0.is_empty() {
             return Err(CertificateError::UnknownRevocationStatus);
         }
@@ -63,7 +66,7 @@ impl RevocationLists {
         self.0.is_empty() || self.0.iter().any(|one| one.names(authority) && one.is_signed_by(authority))
     }
 
-    /// Why these lists do not fit these authorities.
+    /// Returns the reason if these lists do not match these authorities.
     pub(super) fn mismatch(&self, authorities: &[&X509]) -> Option<String> {
         let mut is_any_signed = false;
         for one in &self.0 {
@@ -76,11 +79,12 @@ impl RevocationLists {
                 is_any_signed = true;
             }
         }
+
         (!is_any_signed && !self.0.is_empty())
             .then(|| "no list in `corral.crlFiles` is from an authority in the trust store".to_owned())
     }
 
-    /// When the first of the newest lists is outdated, in seconds since 1970.
+    /// The earliest time at which one of the newest lists becomes outdated, in Unix seconds.
     pub(super) fn next_update(&self) -> Option<i64> {
         let mut seen = HashSet::new();
         let newest =
@@ -109,18 +113,22 @@ fn read_file(file: &Path) -> anyhow::Result<Vec<RevocationList>> {
         .collect::<Result<_, _>>()
         .ok()
         .context("it is not valid PEM")?;
+
     if encoded.is_empty() {
         // An empty file then fails as DER, and does not turn the check off.
         encoded.push(bytes.into());
     }
+
     let decode = |der: &CertificateRevocationListDer<'_>| {
         let list = X509Crl::from_der(der).ok().context("it contains no revocation list")?;
-        // A list of version 1 is not decoded here, and has no extensions.
-        let extensions =
-            CertificateList::<Raw>::from_der(der).ok().and_then(|it| it.tbs_cert_list.crl_extensions);
+        // Version 1 lists fail to decode here, which is harmless because they have no extensions.
+        let extensions = CertificateList::<Raw>::from_der(der)
+            .ok()
+            .and_then(|decoded| decoded.tbs_cert_list.crl_extensions);
         let extension = |id| extensions.iter().flatten().find(|extension| extension.extn_id == id);
         ensure!(extension(ID_CE_DELTA_CRL_INDICATOR).is_none(), "it is a delta CRL: use the complete list");
-        let scope = extension(ID_CE_ISSUING_DISTRIBUTION_POINT).map(|it| it.extn_value.as_bytes().to_vec());
+        let scope =
+            extension(ID_CE_ISSUING_DISTRIBUTION_POINT).map(|point| point.extn_value.as_bytes().to_vec());
         Ok(RevocationList { list, file: file.to_owned(), scope })
     };
     encoded.iter().map(decode).collect()

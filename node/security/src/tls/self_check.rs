@@ -1,4 +1,4 @@
-//! Checks the member's own certificates as the other side of a connection would.
+//! Checks the member's own certificates as a peer would.
 //!
 //! Open connections hide a bad certificate until the next restart, and by then all members may have
 //! loaded one.
@@ -30,7 +30,7 @@ pub(super) struct Defect {
     pub(super) reason: String,
 }
 
-/// The checks, by which the defects of two sets of files are compared.
+/// The kind of a defect, used to compare the defects of the old and the new files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Check {
     Dates,
@@ -40,21 +40,24 @@ pub(super) enum Check {
     Lists,
 }
 
-/// The defects of the files at this time.
+/// Returns the defects that the loaded files have at the time `now`.
 pub(super) fn defects(context: &TlsContext, audience: &Audience, now: UnixTime) -> Vec<Defect> {
     let own = &context.chain[0];
     let trust = context.trust();
     let rejected = |result: Result<(), CertificateError>| {
         result.err().map(|error| format!("this member's certificate would be rejected: {}", explain(&error)))
     };
+
     // A certificate in the trust store needs no purpose.
     let is_anchor = trust.is_some_and(|trust| trust.anchors.contains(own));
     let purpose =
         |purpose| (Check::Purpose(purpose), rejected(check_purpose(own, purpose)).filter(|_| !is_anchor));
+
     let mut results = vec![
         (Check::Dates, rejected(check_dates(own, now)).filter(|_| !context.is_self_trusted())),
         purpose(Purpose::Server),
     ];
+
     if let Some(trust) = trust {
         let authorities: Vec<_> = trust.anchors.iter().chain(&context.chain[1..]).collect();
         results.push((Check::Lists, trust.lists.mismatch(&authorities)));
@@ -68,6 +71,7 @@ pub(super) fn defects(context: &TlsContext, audience: &Audience, now: UnixTime) 
             (Check::Name, unnamed.map(|host| format!("this member's certificate names {names}, not {host}"))),
         ]);
     }
+
     results.into_iter().filter_map(|(check, reason)| Some(Defect { check, reason: reason? })).collect()
 }
 
@@ -77,18 +81,21 @@ pub(super) fn lost_list(old: &TlsContext, new: &TlsContext) -> Option<String> {
     let before = old.trust()?;
     let after = new.trust()?;
     let mut authorities = after.anchors.iter().chain(&new.chain[1..]);
-    let lost = authorities.find(|it| before.lists.covers(it) && !after.lists.covers(it))?;
+
+    let lost =
+        authorities.find(|authority| before.lists.covers(authority) && !after.lists.covers(authority))?;
     Some(format!("the trusted authority {} no longer has a list in `corral.crlFiles`", name_of(lost)))
 }
 
-/// A change that breaks some callers unless they have been prepared for it.
+/// Describes a change of certificate that would break peers that have not been prepared for it.
 pub(super) fn risky_change(old: &TlsContext, new: &TlsContext) -> Option<String> {
     if let Some(names) = old.names().missing_in(&new.names()) {
         return Some(format!("it no longer names {names}"));
     }
+
     let is_trusted =
         |context: &TlsContext| context.trust().is_some_and(|trust| trust.path(&context.chain).is_ok());
     let has_other_issuer = old.chain[0].issuer_name_hash() != new.chain[0].issuer_name_hash();
-    (old.chain != new.chain && !is_trusted(new) && (is_trusted(old) || has_other_issuer))
-        .then(|| "its issuer has changed, or the key store lacks an intermediate".to_owned())
+    let may_lose_trust = old.chain != new.chain && !is_trusted(new) && (is_trusted(old) || has_other_issuer);
+    may_lose_trust.then(|| "its issuer has changed, or the key store lacks an intermediate".to_owned())
 }

@@ -1,4 +1,4 @@
-//! Makes and verifies the signatures of a handshake, for more kinds of keys than `ring` has.
+//! Creates and verifies handshake signatures with OpenSSL, which has more key types than `ring`.
 use std::sync::Arc;
 
 use anyhow::ensure;
@@ -22,7 +22,7 @@ const SUPPORTED_KEYS: &str = "RSA from 2048 bits, EC with P-256, P-384 or P-521,
 enum Algorithm {
     Ecdsa(Nid),
     Eddsa(Id),
-    /// With an ordinary RSA key, or one that is only for PSS.
+    /// With an ordinary RSA key, or one restricted to PSS.
     RsaPss(Id),
     /// Only for TLS 1.2.
     RsaPkcs1,
@@ -50,7 +50,7 @@ const SCHEMES: [Scheme; 14] = [
     Scheme(0x0601, Algorithm::RsaPkcs1, Some(Nid::SHA512)),
 ];
 
-/// The version of TLS of a handshake.
+/// The TLS version of a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
     Tls12,
@@ -76,12 +76,12 @@ impl Scheme {
     }
 }
 
-/// The schemes that the other side may use.
+/// The schemes that the peer may use.
 pub(super) fn supported_schemes() -> Vec<SignatureScheme> {
     SCHEMES.map(Scheme::id).into()
 }
 
-/// Whether the other side may have this key.
+/// Whether a peer's key is of a supported type and size.
 pub(super) fn is_supported<T: HasPublic + HasParams>(key: &PKeyRef<T>) -> bool {
     SCHEMES.iter().any(|scheme| scheme.fits(key))
 }
@@ -94,7 +94,7 @@ pub(super) fn verify(
     signed: &DigitallySignedStruct,
 ) -> Result<(), CertificateError> {
     let key = X509::from_der(certificate)
-        .and_then(|it| it.public_key())
+        .and_then(|parsed| parsed.public_key())
         .map_err(|_| CertificateError::BadEncoding)?;
     if !is_supported(&key) {
         return Err(other_error(format!(
@@ -102,6 +102,7 @@ pub(super) fn verify(
             describe_key(&key)
         )));
     }
+
     let is_allowed = |scheme: &Scheme| match (version, scheme.1) {
         // TLS 1.2 allows each hash function with each curve.
         (Version::Tls12, Algorithm::Ecdsa(_)) => key.id() == Id::EC,
@@ -109,6 +110,7 @@ pub(super) fn verify(
         _ => scheme.fits(&key),
     };
     let scheme = SCHEMES.into_iter().find(|scheme| scheme.id() == signed.scheme).filter(is_allowed);
+
     let is_valid = |scheme: Scheme| {
         let mut verifier = match scheme.digest() {
             Some(digest) => Verifier::new(digest, &key)?,
@@ -120,6 +122,7 @@ pub(super) fn verify(
         }
         verifier.verify_oneshot(signed.signature(), message)
     };
+
     match scheme.map(is_valid) {
         Some(Ok(true)) => Ok(()),
         _ => Err(CertificateError::BadSignature),
@@ -140,11 +143,13 @@ struct SchemeSigner {
 }
 
 impl PrivateKey {
+    /// Wraps a key for signing with every scheme that it supports.
+    ///
     /// # Errors
     /// Names the kind of the key if it is weak or not supported.
     pub(super) fn load(key: &PKey<Private>) -> anyhow::Result<Arc<dyn SigningKey>> {
         let schemes = SCHEMES.into_iter().filter(|scheme| scheme.fits(key));
-        // A key for PSS may be limited to one hash function.
+        // A PSS key may be limited to one hash function.
         let signers = schemes.map(|scheme| SchemeSigner { key: key.clone(), scheme });
         let signers: Vec<_> = signers.filter(|signer| signer.start().is_ok()).collect();
         ensure!(!signers.is_empty(), "its key is {}; supported are {SUPPORTED_KEYS}", describe_key(key));

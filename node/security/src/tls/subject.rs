@@ -1,5 +1,6 @@
-//! Formats the subject of a certificate as Java's `X500Principal.getName()` does, because ACLs
-//! contain that form.
+//! Formats the subject of a certificate as Java's `X500Principal.getName()` does.
+//!
+//! Existing `x509` ACLs contain subjects in that form, so the output must match exactly.
 use der::{Decode, Encode, Tag, Tagged};
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::certificate::{CertificateInner, Raw};
@@ -47,6 +48,7 @@ fn format_attribute(attribute: &AttributeTypeAndValue) -> Option<String> {
         | Tag::BmpString => Some(String::from_utf8_lossy(attribute.value.value())),
         _ => None,
     };
+
     Some(match (keyword, text) {
         (Some(keyword), Some(text)) => format!("{keyword}={}", escape(&text)),
         (keyword, _) => {
@@ -63,11 +65,13 @@ fn escape(text: &str) -> String {
     let is_blank = |c: &char| matches!(c, ' ' | '\r');
     let leading = chars.iter().take_while(|c| is_blank(c)).count();
     let trailing = chars.iter().rev().take_while(|c| is_blank(c)).count();
+
     let mut escaped = String::new();
     for (at, c) in chars.iter().enumerate() {
+        let is_outer_blank = at < leading || at + trailing >= chars.len();
         match c {
             '\0' => escaped.push_str("\\00"),
-            c if ",=+<>#;\"\\".contains(*c) || at < leading || at + trailing >= chars.len() => {
+            c if ",=+<>#;\"\\".contains(*c) || is_outer_blank => {
                 escaped.extend(['\\', *c]);
             }
             c => escaped.push(*c),

@@ -1,12 +1,13 @@
 //! Validates a certificate chain against a trust store and revocation lists, but not its names.
 //!
-//! OpenSSL builds and verifies the path. Dates and purposes are checked here, because its rules for
-//! them are stricter than Java's, and ZooKeeper's users have certificates that rely on Java's:
+//! OpenSSL builds and verifies the path. Dates and purposes are checked here, because OpenSSL is
+//! stricter about them than Java, and ZooKeeper's users have certificates that rely on Java's
+//! rules:
 //!
-//! * Every certificate in the trust store is a trust anchor, also an intermediate one.
-//! * The dates of an anchor do not count.
-//! * Only the first certificate has a purpose, and `anyExtendedKeyUsage` allows every one.
-//! * A certificate that is in the trust store itself needs no issuer, purpose or valid dates.
+//! * Every certificate in the trust store is a trust anchor, even an intermediate one.
+//! * The validity period of an anchor is ignored.
+//! * Only the leaf certificate's purpose is checked, and `anyExtendedKeyUsage` allows any purpose.
+//! * A certificate that is itself in the trust store needs no issuer, purpose or valid dates.
 use std::sync::Arc;
 
 use openssl::asn1::{Asn1Time, Asn1TimeRef};
@@ -24,7 +25,7 @@ use super::signatures::describe_key;
 /// OpenSSL's level for 112 bits of security: RSA from 2,048 bits, and no SHA-1.
 const SECURITY_LEVEL: i32 = 2;
 
-/// Certificates of the other side that are read. Java accepts no more.
+/// Maximum number of certificates read from a peer's chain. Java accepts no more.
 const CHAIN_LENGTH_MAX: usize = 10;
 
 /// The side of a connection for which a certificate is used.
@@ -46,13 +47,14 @@ impl TrustStore {
         let mut parameters = X509VerifyParam::new()?;
         parameters.set_flags(X509VerifyFlags::PARTIAL_CHAIN | X509VerifyFlags::NO_CHECK_TIME)?;
         parameters.set_auth_level(SECURITY_LEVEL);
+
         let mut store = X509StoreBuilder::new()?;
         store.set_param(&parameters)?;
         anchors.iter().try_for_each(|anchor| store.add_cert(anchor.clone()))?;
         Ok(Self { anchors, lists, store: store.build() })
     }
 
-    /// Validates a chain, whose first certificate belongs to the other side. Without a `purpose`,
+    /// Validates a chain, whose first certificate belongs to the peer. Without a `purpose`,
     /// any is accepted.
     pub(super) fn validate(
         &self,
@@ -68,13 +70,14 @@ impl TrustStore {
             path[..path.len() - 1].iter().try_for_each(|certificate| check_dates(certificate, now))?;
             purpose.map_or(Ok(()), |purpose| check_purpose(own, purpose))
         });
+
         match validated {
             Err(error) if error != CertificateError::Revoked && self.anchors.contains(own) => Ok(()),
             validated => validated,
         }
     }
 
-    /// The verified path from the first certificate of `chain` to an anchor, with both.
+    /// Returns the verified path from the first certificate of `chain` to an anchor, inclusive.
     pub(super) fn path(&self, chain: &[X509]) -> Result<Vec<X509>, CertificateError> {
         let (own, issuers) = chain.split_first().ok_or(CertificateError::BadEncoding)?;
         let verify = || {
@@ -91,7 +94,7 @@ impl TrustStore {
     }
 }
 
-/// Decodes the chain that the other side has sent.
+/// Decodes the chain that the peer has sent.
 pub(super) fn decode<'a>(
     chain: impl IntoIterator<Item = &'a CertificateDer<'a>>,
 ) -> Result<Vec<X509>, CertificateError> {
@@ -128,7 +131,7 @@ pub(super) fn unix_seconds(time: &Asn1TimeRef) -> Option<i64> {
     Some(i64::from(since.days) * 86_400 + i64::from(since.secs))
 }
 
-/// Translates OpenSSL's verdict. rustls chooses the alert for the other side by the result.
+/// Translates OpenSSL's verdict. The result determines which alert rustls sends to the peer.
 fn rejection(context: &X509StoreContextRef) -> CertificateError {
     let certificate = context.current_cert();
     // The numbers are those of `X509_V_ERR_*`.
@@ -187,6 +190,7 @@ mod tests {
         certificate.set_not_before(&Asn1Time::from_unix(start).unwrap()).unwrap();
         certificate.set_not_after(&Asn1Time::from_unix(end).unwrap()).unwrap();
         let certificate = certificate.build();
+
         let check =
             |at: i64| check_dates(&certificate, UnixTime::since_unix_epoch(Duration::from_secs(at as u64)));
         assert_eq!(

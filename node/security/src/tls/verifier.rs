@@ -1,4 +1,4 @@
-//! Lets rustls verify the other side with [`super::trust`] and [`super::signatures`].
+//! Lets rustls verify the peer with [`super::trust`] and [`super::signatures`].
 use std::sync::Arc;
 use std::{fmt, io, iter};
 
@@ -109,7 +109,7 @@ impl ServerCertVerifier for Verifier {
     signature_methods!();
 }
 
-/// Gives the error of a handshake a text for operators, if a certificate was rejected.
+/// Adds an explanation for operators to a handshake error, if a certificate was rejected.
 pub(super) fn with_explanation(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(Error::InvalidCertificate(cause)) => {

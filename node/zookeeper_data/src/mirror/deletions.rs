@@ -1,4 +1,4 @@
-//! Remembers ZooKeeper's last deletions, which leave no trace in its tree.
+//! Remembers ZooKeeper's most recent deletions, which leave no trace in its tree.
 
 use std::collections::VecDeque;
 
@@ -37,7 +37,7 @@ impl RecentDeletions {
 }
 
 impl Mirror {
-    /// The last deletions, for the ensemble that begins with the zxid `until`.
+    /// The most recent deletions, for the ensemble that begins with the zxid `until`.
     pub fn deletions(&self, until: Zxid) -> ImportedDeletions {
         let RecentDeletions { since, deletions, .. } = &self.deletions;
         ImportedDeletions { since: *since, until, paths: deletions.iter().cloned().collect() }

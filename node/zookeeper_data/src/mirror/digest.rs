@@ -1,7 +1,7 @@
 //! Sums the digests of znodes as ZooKeeper does, for each encoding that it may use.
 //!
-//! ZooKeeper hashes a path in Java's default charset. Up to Java 17 that depends on the locale, and
-//! is ASCII without one. The files do not say which one a server has used.
+//! ZooKeeper hashes a path in Java's default charset. Up to Java 17, that charset depends on the
+//! locale, and is ASCII if none is set. The files do not record which charset a server used.
 use std::array;
 
 use super::Znode;
@@ -41,9 +41,9 @@ impl TreeDigest {
     }
 }
 
-/// What one znode adds to each sum.
+/// One znode's contribution to the digest, in each encoding.
 fn shares(path: &str, znode: &Znode) -> [u64; ENCODINGS.len()] {
-    // Each server writes below `/zookeeper` by itself, so those znodes do not count.
+    // Each server writes below `/zookeeper` locally, so the digest excludes those znodes.
     if path.starts_with("/zookeeper/") {
         return [0; ENCODINGS.len()];
     }

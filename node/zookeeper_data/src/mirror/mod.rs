@@ -1,8 +1,9 @@
 //! Keeps a copy of ZooKeeper's tree and sessions, and applies its transactions.
 //!
-//! ZooKeeper goes on writing during a snapshot, which thus contains parts of later transactions.
-//! Replay still gives the exact state: each effect assigns absolute values and ignores a missing
-//! znode. A create or delete removes a whole subtree, whose creation then follows again.
+//! ZooKeeper's snapshots are fuzzy: the server keeps writing while it takes one, so a snapshot
+//! contains parts of later transactions. Replaying the log over it still gives the exact state,
+//! because each effect assigns absolute values and ignores a missing znode. A create or delete
+//! first removes the whole subtree, which later transactions in the replay then create again.
 mod deletions;
 mod digest;
 #[cfg(test)]
@@ -45,7 +46,7 @@ pub struct Mirror {
 /// The result of comparing the digest of the tree with that in ZooKeeper's transactions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Verification {
-    /// No transaction had one.
+    /// No transaction had a digest.
     #[default]
     Unknown,
     /// Both were equal at the last comparison, at this zxid.
@@ -79,7 +80,7 @@ impl Mirror {
         self.verification
     }
 
-    /// Whether both have different trees after the same transaction.
+    /// Whether the two mirrors have different trees after the same transaction.
     pub fn contradicts(&self, other: &Self) -> bool {
         self.last_zxid == other.last_zxid && self.digest.utf8() != other.digest.utf8()
     }
@@ -95,7 +96,7 @@ impl Mirror {
     }
 
     /// Applies the next transaction, and skips older ones. The last one may be repeated, because
-    /// old snapshots can contain half of it.
+    /// old snapshots can contain only part of it.
     ///
     /// # Errors
     /// Transactions before this one are missing.
@@ -105,15 +106,18 @@ impl Mirror {
         if zxid < last {
             return Ok(());
         }
+
         let begins_epoch = zxid.get() as u32 == 1;
         ensure!(
             zxid <= last.next() || begins_epoch,
             "the transactions between {last} and {zxid} are missing"
         );
+
         for effect in &txn.effects {
             self.perform(txn, effect.clone());
         }
         self.last_zxid = zxid;
+
         self.verification = match (txn.digest, self.verification) {
             (Some(digest), _) if self.digest.matches(digest) => Verification::EqualAt(zxid),
             (None, known) | (_, known @ Verification::DiffersSince(_)) => known,
@@ -129,8 +133,8 @@ impl Mirror {
                     return;
                 };
                 self.update(parent, |parent| {
-                    // From 3.6 on, which has digests, the counter stops at its end, and pzxid with
-                    // it. Before, it goes on with negative numbers.
+                    // In ZooKeeper 3.6 and later, which have digests, the counter saturates, and
+                    // pzxid then stops too. In older versions, it wraps around to negative numbers.
                     let is_newer = match digest {
                         Some(_) => siblings_created > parent.children_created,
                         None => siblings_created.wrapping_sub(parent.children_created) > 0,
@@ -142,17 +146,24 @@ impl Mirror {
                         parent.pzxid = parent.pzxid.max(zxid);
                     }
                 });
+
                 self.remove_subtree(&path);
                 let znode = Znode::new(data, self.intern(acl), owner, zxid, time);
                 self.insert(path, znode);
             }
             Effect::Delete(path) => self.delete(&path, zxid),
             Effect::SetData { path, data, version } => self.update(&path, |znode| {
-                (znode.data, znode.version, znode.mzxid, znode.mtime) = (data, version, zxid, time);
+                znode.data = data;
+                znode.version = version;
+                znode.mzxid = zxid;
+                znode.mtime = time;
             }),
             Effect::SetAcl { path, acl, version } => {
                 let acl = Some(self.intern(acl));
-                self.update(&path, |znode| (znode.acl, znode.aversion) = (acl, version));
+                self.update(&path, |znode| {
+                    znode.acl = acl;
+                    znode.aversion = version;
+                });
             }
             // Corral publishes its own members.
             Effect::Reconfig(_) => {}
@@ -163,6 +174,7 @@ impl Mirror {
                     owned.take_while(|(owner, _)| *owner == session.to_wire()).map(|(_, path)| path.clone()),
                 );
                 paths.iter().for_each(|path| self.delete(path, zxid));
+
                 self.sessions.remove(&session);
                 self.changed.insert(RecordKey::Session(session));
             }

@@ -11,7 +11,7 @@ pub(crate) fn next_txn(mirror: &Mirror, effects: Vec<Effect>) -> Txn {
     Txn { session: SESSION, zxid, time: zxid.to_wire(), effects, is_cleanup: false, digest: None }
 }
 
-/// All paths of the tests, each after its parent.
+/// All paths that the tests use, each after its parent.
 fn paths() -> Vec<ZnodePath> {
     ["/", "/a", "/a/a", "/a/a/a", "/a/b", "/a-", "/a0", "/a0/a"]
         .into_iter()
@@ -25,6 +25,7 @@ pub(crate) fn random_effect(server: &Mirror, rng: &mut Rng) -> Option<Effect> {
     let acl = [Acl { permissions: Permissions::from_bits(rng.i32(..)), ..Acl::open() }].into();
     let data = Some([rng.u8(..)].into());
     let parent = server.znodes.get(path.parent()?)?;
+
     Some(match (server.znodes.get(&path), rng.u8(..6)) {
         (None, choice) if parent.owner == 0 => {
             let owner = if choice == 0 { SESSION.to_wire() } else { 0 };
@@ -46,7 +47,9 @@ fn replay_over_a_fuzzy_snapshot_gives_the_exact_state() {
         server.remove_subtree(&ZnodePath::parse("/zookeeper").unwrap());
         let mut copy = Mirror::default();
         let mut known_acls = HashSet::new();
-        // The snapshot begins in the middle of the first multi, and copies one znode in each.
+
+        // The snapshot begins in the middle of the first multi, and copies one znode during each
+        // multi.
         for path in paths() {
             let mut multi = next_txn(&server, Vec::new());
             for step in 0..20 {
@@ -55,12 +58,13 @@ fn replay_over_a_fuzzy_snapshot_gives_the_exact_state() {
                     server.znodes.get(&path).filter(|_| step == 10 && has_parent).cloned()
                 {
                     if log.is_empty() {
-                        (copy.last_zxid, known_acls) =
-                            (multi.zxid, server.acls.iter().chain(&znode.acl).cloned().collect());
+                        copy.last_zxid = multi.zxid;
+                        known_acls = server.acls.iter().chain(&znode.acl).cloned().collect();
                     }
                     znode.acl.take_if(|acl| !known_acls.contains(acl));
                     copy.insert(path.clone(), znode);
                 }
+
                 if let Some(effect) = random_effect(&server, &mut rng) {
                     server.perform(&multi, effect.clone());
                     multi.effects.push(effect);
@@ -69,6 +73,7 @@ fn replay_over_a_fuzzy_snapshot_gives_the_exact_state() {
             server.last_zxid = multi.zxid;
             log.push(Txn { digest: Some(server.digest.utf8()), ..multi });
         }
+
         log.iter().for_each(|txn| copy.apply(txn).unwrap());
         assert_eq!((&copy.znodes, &copy.owned), (&server.znodes, &server.owned), "seed {seed}");
         assert_eq!(copy.verification, Verification::EqualAt(server.last_zxid), "seed {seed}");
@@ -125,6 +130,7 @@ fn sequence_counter_ends_as_in_the_version_of_zookeeper() {
             let create = Effect::Create { path, data: None, acl, owner: 0, siblings_created };
             mirror.apply(&Txn { digest, ..next_txn(&mirror, vec![create]) }).unwrap();
         }
+
         let root = &mirror.znodes["/"];
         assert_eq!((root.children_created, root.pzxid.get()), expected, "{digest:?}");
     }

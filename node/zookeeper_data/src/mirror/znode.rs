@@ -1,11 +1,12 @@
-//! Defines a znode as ZooKeeper stores it, and its share of the digest.
+//! Defines a znode as ZooKeeper stores it, and its contribution to the digest.
 use proto::{Acl, ArcSlice, Zxid};
 
 /// A stored znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Znode {
     pub(crate) data: Option<ArcSlice<u8>>,
-    /// `None` if the ACL is newer than the table of a snapshot. A transaction then brings it.
+    /// `None` if the ACL is newer than the snapshot's ACL table. The replay of the log then sets
+    /// it.
     pub(crate) acl: Option<ArcSlice<Acl>>,
     pub(crate) czxid: Zxid,
     pub(crate) mzxid: Zxid,
@@ -13,10 +14,10 @@ pub(crate) struct Znode {
     pub(crate) ctime: i64,
     pub(crate) mtime: i64,
     pub(crate) version: i32,
-    /// The stored `cversion`. Clients see another one, which counts deletions too.
+    /// The stored `cversion`. The `cversion` that clients see also counts deletions.
     pub(crate) children_created: i32,
     pub(crate) aversion: i32,
-    /// 0, a session, or the mark of a container or a time to live.
+    /// The stored `ephemeralOwner`: 0, a session id, or the marker of a container or TTL znode.
     pub(crate) owner: i64,
 }
 
@@ -29,15 +30,14 @@ impl Znode {
         zxid: Zxid,
         time: i64,
     ) -> Self {
-        let ([czxid, mzxid, pzxid], [ctime, mtime]) = ([zxid; 3], [time; 2]);
         Self {
             data,
             acl: Some(acl),
-            czxid,
-            mzxid,
-            pzxid,
-            ctime,
-            mtime,
+            czxid: zxid,
+            mzxid: zxid,
+            pzxid: zxid,
+            ctime: time,
+            mtime: time,
             version: 0,
             children_created: 0,
             aversion: 0,
@@ -45,7 +45,7 @@ impl Znode {
         }
     }
 
-    /// Covers the encoded path, data and stat, but not the ACL.
+    /// The digest of this znode. It covers the encoded path, data and stat, but not the ACL.
     pub(super) fn digest(&self, path: &[u8]) -> u64 {
         let mut crc = crc32fast::Hasher::new();
         crc.update(path);

@@ -1,7 +1,7 @@
 //! Implements DIGEST-MD5: the challenge, the response, and the check of a response.
 //!
-//! RFC 2831, sections 2.1.1 to 2.1.3. Which responses are accepted was compared with ZooKeeper
-//! 3.9.5 on Java 17.
+//! See RFC 2831, sections 2.1.1 to 2.1.3. The set of accepted responses was checked against
+//! ZooKeeper 3.9.5 on Java 17.
 use std::collections::BTreeMap;
 
 use md5::{Digest, Md5};
@@ -13,7 +13,7 @@ use super::directives;
 /// The only realm, which is also the server name.
 const REALM: &str = "zk-sasl-md5";
 
-/// Service and server name in a response, compared without case.
+/// Service and server name in a response, compared case-insensitively.
 const DIGEST_URI: &str = "zookeeper/zk-sasl-md5";
 
 /// The nonce count: each nonce is used once.
@@ -50,12 +50,14 @@ pub(super) fn verify(
 ) -> Option<(String, String)> {
     let response = Response::parse(token, nonce)?;
     let user = String::from_utf8(response.username.clone()).ok()?;
-    // An unknown user takes the same time as a wrong password, so that the time does not reveal
+
+    // An unknown user takes the same time as a wrong password, so that timing does not reveal
     // user names.
     let no_password = Secret::default();
     let known = users.get(&user);
     let key = response.shared_secret(&user, REALM, &known.unwrap_or(&no_password).0, nonce);
     let expected = response.response_value(&key, "AUTHENTICATE:", nonce);
+
     let equal: bool = expected.as_bytes().ct_eq(&response.response).into();
     if !equal || known.is_none() {
         return None;
@@ -70,11 +72,13 @@ pub fn respond(challenge: &[u8], service: &str, user: &str, password: &Secret) -
     let text = |name| str::from_utf8(given.get(name)?).ok();
     let realm = text("realm")?;
     let nonce = text("nonce")?;
+
     let cnonce = hex(&rand::random::<[u8; 16]>());
     let uri = format!("{service}/{realm}");
     let own =
         Response { cnonce: cnonce.clone().into(), digest_uri: uri.clone().into(), ..Response::default() };
     let key = own.shared_secret(user, realm, &password.0, nonce);
+
     let quoted =
         [("username", user), ("realm", realm), ("nonce", nonce), ("cnonce", &cnonce), ("digest-uri", &uri)]
             .map(|(name, value)| format!("{name}=\"{}\"", value.replace('\\', r"\\").replace('"', "\\\"")));
@@ -102,12 +106,16 @@ impl Response {
                 return None;
             }
         }
+
         let is =
             |name: &str, expected: &str| given.get(name).is_none_or(|value| value == expected.as_bytes());
-        let fits = is("charset", "utf-8") && is("qop", "auth") && is("nc", NONCE_COUNT);
-        if !fits || given.get("realm")? != REALM.as_bytes() || given.get("nonce")? != nonce.as_bytes() {
+        let has_supported_options = is("charset", "utf-8") && is("qop", "auth") && is("nc", NONCE_COUNT);
+        let matches_challenge =
+            given.get("realm")? == REALM.as_bytes() && given.get("nonce")? == nonce.as_bytes();
+        if !has_supported_options || !matches_challenge {
             return None;
         }
+
         let digest_uri = given.remove("digest-uri")?;
         Some(Self {
             username: given.remove("username")?,
@@ -176,6 +184,7 @@ mod tests {
             let changed = changes.iter().find(|(changed, _)| *changed == name);
             changed.map_or(value, |(_, value)| value).to_owned()
         };
+
         let response = Response {
             username: Vec::new(),
             cnonce: b"c".to_vec(),
@@ -192,6 +201,7 @@ mod tests {
             "AUTHENTICATE:",
             &nonce,
         );
+
         let mut token = String::new();
         for (name, usual) in [
             ("charset", "utf-8"),

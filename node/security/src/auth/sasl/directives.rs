@@ -1,5 +1,6 @@
-//! Parses the directives of a DIGEST-MD5 token: `name=value` and `name="value"`, separated by
-//! commas.
+//! Parses the directives of a DIGEST-MD5 token.
+//!
+//! A token is a comma-separated list of `name=value` or `name="value"`.
 
 /// The directives of a token in order; `None` if the syntax is invalid. Empty elements between
 /// commas are ignored, as RFC 2831 requires.
@@ -17,8 +18,10 @@ pub(super) fn parse(token: &[u8]) -> Option<Vec<(String, Vec<u8>)>> {
                 if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
                     return None;
                 }
+
                 let (value, after) = value(rest[end + 1..].trim_ascii_start())?;
                 directives.push((name.to_ascii_lowercase(), value));
+
                 rest = after.trim_ascii_start();
                 if !rest.is_empty() && rest[0] != b',' {
                     return None;
@@ -35,6 +38,7 @@ fn value(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
             text.iter().position(|byte| *byte == b',' || byte.is_ascii_whitespace()).unwrap_or(text.len());
         return Some((text[..end].to_vec(), &text[end..]));
     };
+
     let mut value = Vec::new();
     let mut bytes = quoted.iter().enumerate();
     while let Some((at, byte)) = bytes.next() {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | its ticket | the proof of its own identity if the client has asked for it, or else the offer |
 //! | an empty token, after a proof | the signed offer: no security layer |
-//! | its signed choice, with an authorization id | no token, which tells Java that it may go on |
+//! | its signed choice, with an authorization id | no token, which tells Java that it may proceed |
 use kerberos::protocol::{Accepted, Refusal};
 use node_config::SaslConfig;
 use proto::limits::KERBEROS_TOKEN_BYTES_MAX;
@@ -12,11 +12,12 @@ use proto::limits::KERBEROS_TOKEN_BYTES_MAX;
 use super::{SaslAnswer, SaslExchange, name_in_acls};
 use crate::auth::TicketChecker;
 
-/// The tag with which each first token begins.
+/// The tag with which a client's first token begins.
 pub(super) const FIRST_BYTE: u8 = 0x60;
 
 /// The bit for "no security layer".
 const NO_LAYER: u8 = 1;
+
 /// The layers and the buffer size of 65,536 that ZooKeeper offers.
 const OFFER: [u8; 4] = [NO_LAYER, 1, 0, 0];
 
@@ -38,20 +39,24 @@ pub(super) async fn step(
     if token.len() > KERBEROS_TOKEN_BYTES_MAX {
         return Err(Refusal::from("the token is too large: the limit is 64 KiB"));
     }
-    let go_on =
+
+    let continue_with =
         |login, token| Ok((SaslExchange::Gssapi(login), SaslAnswer { token: Some(token), user: None }));
     let Some(mut login) = login else {
         let Accepted { client, default_realm, proof, offer, context } = checker.accept(token, &OFFER).await?;
-        let configured_realm = config.kerberos.as_ref().and_then(|it| it.default_realm.as_deref());
+        let configured_realm =
+            config.kerberos.as_ref().and_then(|kerberos| kerberos.default_realm.as_deref());
         let user = name_in_acls(&client, configured_realm.or(default_realm.as_deref()), config);
         let (token, offer) = if proof.is_empty() { (offer, None) } else { (proof, Some(offer)) };
-        return go_on(Box::new(Login { user, context, offer }), token);
+        return continue_with(Box::new(Login { user, context, offer }), token);
     };
+
     if let Some(offer) = login.offer.take() {
-        return go_on(login, offer);
+        return continue_with(login, offer);
     }
-    // The size means nothing without a layer, and kazoo sends one anyway. The authorization id is
-    // ignored, because only the ticket proves an identity.
+
+    // The buffer size is meaningless without a security layer, but kazoo sends one anyway. The
+    // authorization id is ignored, because only the ticket proves an identity.
     match *checker.unwrap(login.context, token).await? {
         [NO_LAYER, _, _, _, ..] => {
             Ok((SaslExchange::Complete, SaslAnswer { token: None, user: Some(login.user) }))

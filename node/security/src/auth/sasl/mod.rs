@@ -23,7 +23,7 @@ pub enum SaslExchange {
     Initial,
     /// The challenge of DIGEST-MD5 with this nonce was sent.
     Challenged(String),
-    /// The client has shown a valid ticket.
+    /// The client has presented a valid ticket.
     Gssapi(Box<gssapi::Login>),
     /// The exchange has succeeded or failed.
     Complete,
@@ -85,20 +85,22 @@ impl SaslExchange {
             }
             (Self::Gssapi(_) | Self::Complete, _) => return Err(Refusal::from("the exchange has ended")),
         };
+
         *self = next;
         Ok(answer)
     }
 }
 
-/// The name in ACLs of a user of the JAAS file. A member without Kerberos reads no `krb5.conf`, so
-/// the realm in such a name counts as the default realm unless a key names another one.
+/// Returns the name that a JAAS user has in ACLs. A member without Kerberos reads no `krb5.conf`,
+/// so the realm in the user's name is taken as the default realm, unless one is configured.
 pub fn name_of_password_user(user: &str, config: &SaslConfig) -> String {
     let own_realm = user.split_once('@').map(|(_, realm)| realm);
     name_in_acls(user, config.default_realm.as_deref().or(own_realm), config)
 }
 
-/// The name of a user in ACLs. The rules replace the `service` of `service/host@REALM`, and host
-/// and realm are removed if configured. If no rule applies, the whole name stays.
+/// Returns the name that a user has in ACLs. The `auth_to_local` rules replace the `service` of
+/// `service/host@REALM`, and host and realm are removed if configured. If no rule applies, the name
+/// is unchanged.
 fn name_in_acls(user: &str, default_realm: Option<&str>, config: &SaslConfig) -> String {
     let shortened = Principal::parse(user).and_then(|principal| {
         let mut name = config.auth_to_local.short_name(principal, default_realm)?;

@@ -1,4 +1,6 @@
-//! Starts `corral-kerberos`, and exchanges messages with it. All calls block.
+//! Starts the child process `corral-kerberos`, and exchanges messages with it.
+//!
+//! All calls block.
 use std::io::{self, BufReader, ErrorKind};
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
@@ -15,13 +17,13 @@ use serde::de::DeserializeOwned;
 
 const PROGRAM: &str = "corral-kerberos";
 
-/// A running child. It is killed on drop, and ends by itself if the server is killed.
+/// A running child. It is killed on drop, and exits on its own if the server is killed.
 pub(super) struct Child {
     process: Option<process::Child>,
     socket: BufReader<UnixStream>,
 }
 
-/// Why a child has given no answer.
+/// Why a child did not answer.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(super) enum NoAnswer {
     #[error("{PROGRAM} has not answered within {0:?}")]
@@ -31,7 +33,8 @@ pub(super) enum NoAnswer {
 }
 
 impl Child {
-    /// Starts a child, and waits until it has found the member's key. It inherits `replay_cache`.
+    /// Starts a child, and waits until it has found the member's key. The child inherits
+    /// `replay_cache`.
     ///
     /// # Errors
     /// Names what is missing: the program, the library, the keytab or the key.
@@ -46,23 +49,27 @@ impl Child {
             // Absolute, so that messages show where a relative path leads.
             command.env("KRB5_KTNAME", format!("FILE:{}", absolute(keytab)?.display()));
         }
+
         let named = config.krb5_conf.clone().or_else(|| std::env::var_os("KRB5_CONFIG").map(PathBuf::from));
         let krb5_conf = named.unwrap_or_else(|| "/etc/krb5.conf".into());
         let copy = super::krb5_conf::corrected_copy(&krb5_conf);
         let krb5_conf = krb5_conf.display().to_string();
-        let passed =
-            copy.as_ref().map_or_else(|| krb5_conf.clone(), |it| format!("/proc/self/fd/{}", it.as_raw_fd()));
+        let passed = copy
+            .as_ref()
+            .map_or_else(|| krb5_conf.clone(), |file| format!("/proc/self/fd/{}", file.as_raw_fd()));
         command.env("KRB5_CONFIG", &passed);
+
         if let Some(file) = replay_cache {
             command.env("KRB5RCACHENAME", format!("file2:/proc/self/fd/{}", file.as_raw_fd()));
         }
+
         let mut child = Self::spawn(command)?;
         let greeting: Greeting = child.exchange(KERBEROS_START_TIMEOUT, None::<&Request>)?;
         Ok((child, greeting.map_err(|reason| anyhow!(reason.replace(&passed, &krb5_conf)))?))
     }
 
-    /// Takes the command, because it holds the other end of the socket, which would hide the end of
-    /// the child.
+    /// Consumes the command, because it holds the child's end of the socket. While that stays open
+    /// here, the child's exit cannot be detected.
     fn spawn(mut command: Command) -> anyhow::Result<Self> {
         let (socket, other_end) = UnixStream::pair()?;
         let process = command.stdin(OwnedFd::from(other_end)).spawn().with_context(|| {
@@ -74,12 +81,12 @@ impl Child {
         Ok(Self { process: Some(process), socket: BufReader::new(socket) })
     }
 
-    /// Whether the process has not ended.
+    /// Whether the process is still running.
     pub(super) fn is_running(&mut self) -> bool {
         self.process.as_mut().is_some_and(|process| matches!(process.try_wait(), Ok(None)))
     }
 
-    /// Returns the answer to a request. After an error the child is of no further use.
+    /// Returns the answer to a request. After an error the child must be replaced.
     pub(super) fn ask<T: DeserializeOwned>(&mut self, request: &Request) -> Result<T, NoAnswer> {
         self.exchange(KERBEROS_TIMEOUT, Some(request))
     }
@@ -96,6 +103,7 @@ impl Child {
             request.map_or(Ok(()), |request| protocol::send(socket, request))?;
             protocol::receive(&mut self.socket)
         };
+
         exchange().map_err(|error| match error.kind() {
             ErrorKind::WouldBlock => NoAnswer::Hung(limit),
             _ => NoAnswer::Ended,
@@ -120,7 +128,7 @@ impl TicketLogin {
     /// Returns the first token, or the one that follows an answer of the server.
     ///
     /// # Errors
-    /// The words of the library, for example about a missing ticket.
+    /// The Kerberos library's error message, for example about a missing ticket.
     pub fn next_token(&mut self, answer: Option<&Vec<u8>>) -> anyhow::Result<Vec<u8>> {
         self.0.exchange::<ClientToken>(KERBEROS_START_TIMEOUT, answer)?.map_err(|reason| anyhow!(reason))
     }
@@ -129,14 +137,15 @@ impl TicketLogin {
 impl Drop for Child {
     fn drop(&mut self) {
         let Some(mut process) = self.process.take() else { return };
-        // This fails only if the process has ended.
+        // This fails only if the process has already exited.
         let _ = process.kill();
-        // A process that waits for a disk does not end, so another thread collects it.
+        // A process that is blocked on a disk does not exit at once, so another thread reaps it.
         let _ = std::thread::Builder::new().name("kerberos-reaper".to_owned()).spawn(move || process.wait());
     }
 }
 
-/// The program beside the server, or else its bare name, which is looked up in `PATH`.
+/// Returns the program next to the server's executable, or else its bare name, which is looked up
+/// in `PATH`.
 fn find_program() -> PathBuf {
     let beside = std::env::current_exe().map(|server| server.with_file_name(PROGRAM));
     beside.ok().filter(|program| program.exists()).unwrap_or_else(|| PROGRAM.into())

@@ -1,4 +1,4 @@
-//! Lets MIT's library read a `krb5.conf` that only Java accepts as it is.
+//! Corrects a `krb5.conf` that Java accepts, but that MIT's Kerberos library misreads.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -6,25 +6,33 @@ use std::path::Path;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
-/// A corrected copy in memory, which a child inherits; `None` if the file needs none.
+/// Returns a corrected copy in memory, for the child process to inherit. Returns `None` if the file
+/// needs no correction.
 pub(super) fn corrected_copy(file: &Path) -> Option<File> {
     let text = corrected(&String::from_utf8_lossy(&std::fs::read(file).ok()?))?;
     let mut copy = File::from(memfd_create("krb5.conf", MemfdFlags::empty()).ok()?);
     copy.write_all(text.as_bytes()).ok().map(|()| copy)
 }
 
-/// The library skips an indented first section, and takes an empty value for the start of a group.
+/// Removes indentation and settings without a value. MIT's parser skips an indented first section,
+/// and takes an empty value for the start of a group. Returns `None` if neither problem occurs.
 fn corrected(text: &str) -> Option<String> {
     let mut lines = text.lines().peekable();
     let mut result = String::new();
     let mut has_changed = false;
+
     while let Some(line) = lines.next() {
         let bare = line.trim_start_matches(['\u{feff}', ' ', '\t']);
         let has_no_value = bare.split_once('=').is_some_and(|(_, value)| value.trim().is_empty());
         let is_empty = has_no_value && !lines.peek().is_some_and(|next| next.trim_start().starts_with('{'));
-        has_changed |= is_empty || bare != line && (bare.starts_with('[') || bare.starts_with("include"));
+        let is_indented = bare != line;
+        let is_header = bare.starts_with('[') || bare.starts_with("include");
+
+        // Java accepts both forms, but MIT's parser misreads them.
+        has_changed |= is_empty || (is_indented && is_header);
         result.extend([if is_empty { "" } else { bare }, "\n"]);
     }
+
     has_changed.then_some(result)
 }
 

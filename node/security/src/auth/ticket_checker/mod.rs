@@ -1,11 +1,12 @@
-//! Has Kerberos tokens checked by the child process `corral-kerberos`.
+//! Checks Kerberos tokens in the child process `corral-kerberos`.
 //!
-//! One thread passes the tokens to the [`child`], one after the other, and replaces a child that
-//! has ended or hangs. So no thread that serves clients waits for a keytab or for the library.
+//! One thread passes the tokens to the [`child`], one at a time, and replaces a child that has
+//! exited or hangs. The threads that serve clients therefore never block on a keytab or on the
+//! Kerberos library.
 //!
-//! A token that cannot be checked is tried again, until its client gives up and goes to another
-//! member. Nothing else is safe: clients give up their session after an error, and kazoo does so
-//! even if the connection merely closes during its login.
+//! A token that cannot be checked is retried until its client times out and moves to another
+//! member. No other response is safe: clients abandon their session after an authentication error,
+//! and kazoo does so even if the connection merely closes during its login.
 mod child;
 mod krb5_conf;
 
@@ -30,32 +31,34 @@ use tokio::time::{Instant, sleep, timeout};
 /// The variables by which an operator chooses another replay cache.
 const REPLAY_CACHE_VARIABLES: [&str; 3] = ["KRB5RCACHENAME", "KRB5RCACHETYPE", "KRB5RCACHEDIR"];
 
-/// The pause before a token is tried again. It doubles each time.
+/// The pause before a token is retried. It doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 
-/// How often the member sends a token of its own.
+/// How often the member sends a probe token.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Checks tokens. The thread and its child end when this is dropped.
 pub struct TicketChecker {
     jobs: mpsc::Sender<Job>,
     unchecked: Counter,
-    /// The first of the attempts that have failed since the last answer.
+    /// When the current run of failed attempts began. An answer from the child resets it.
     failing_since: Mutex<Option<Instant>>,
     log_limiter: LogLimiter<String>,
 }
 
-/// Asks the child, and passes the answer on. It gets the reason if there is no child.
+/// Sends a request to the child and passes the answer on. If no child could be started, the job
+/// receives the reason instead.
 type Job = Box<dyn FnOnce(Result<&mut Child, &str>) -> Result<(), NoAnswer> + Send>;
 
-/// The child's answer, or why it has given none to this request.
+/// The child's answer, or why it did not answer this request.
 type Attempt<T> = Result<Result<T, Failure>, NoAnswer>;
 
 impl TicketChecker {
-    /// Checks at the start that clients can log in, if Kerberos is configured. This blocks.
+    /// Checks at startup that clients can log in, if Kerberos is configured. This blocks.
     ///
     /// # Errors
-    /// As [`Self::find_service`]. With passwords that is only a warning, because these still work.
+    /// As [`Self::find_service`]. If there are password users, the error is only logged as a
+    /// warning, because they can still log in.
     pub fn check(config: &AuthConfig) -> anyhow::Result<()> {
         let Some(sasl) = &config.sasl else { return Ok(()) };
         match Self::find_service(sasl) {
@@ -71,7 +74,8 @@ impl TicketChecker {
         Ok(())
     }
 
-    /// Starts a child only to see what it finds; `None` without Kerberos. This blocks.
+    /// Starts a temporary child to look up the member's principal and default realm. Returns `None`
+    /// if Kerberos is not configured. This blocks.
     ///
     /// # Errors
     /// Names what is missing: the program, the library, the member's key or the default realm.
@@ -79,6 +83,7 @@ impl TicketChecker {
         let Some(kerberos) = &sasl.kerberos else { return Ok(None) };
         let (_, Service { principal, default_realm }) = Child::start(kerberos, None)?;
         let default_realm = kerberos.default_realm.clone().or(default_realm);
+
         let needs_realm = (sasl.strip_host || sasl.strip_realm) && sasl.auth_to_local.has_default_rule();
         ensure!(
             default_realm.is_some() || !needs_realm,
@@ -86,6 +91,7 @@ impl TicketChecker {
              set `java.security.krb5.conf` or `java.security.krb5.realm`. `[libdefaults]` must begin its line, \
              without a byte order mark"
         );
+
         Ok(Some(Service { principal, default_realm }))
     }
 
@@ -98,6 +104,7 @@ impl TicketChecker {
         {
             tracing::error!(%error, "cannot start the thread for Kerberos, so no ticket is checked");
         }
+
         Some(Self {
             jobs: sender,
             unchecked,
@@ -106,8 +113,8 @@ impl TicketChecker {
         })
     }
 
-    /// Sends an invalid token now and then, so that a lost keytab and its return are noticed
-    /// without a client. Runs until it is cancelled.
+    /// Periodically sends an invalid token, so that the loss and the return of the keytab are
+    /// noticed even if no client logs in. Runs until it is cancelled.
     pub async fn probe(&self) {
         loop {
             sleep(PROBE_INTERVAL).await;
@@ -115,7 +122,7 @@ impl TicketChecker {
         }
     }
 
-    /// For how long no token could be checked.
+    /// How long token checks have been failing.
     pub fn failing_for(&self) -> Duration {
         self.failing_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
@@ -134,15 +141,18 @@ impl TicketChecker {
         let request = Arc::new(request);
         let mut pause = FIRST_PAUSE;
         let mut may_be_cached = false;
+
         loop {
             let attempt = self.attempt(request.clone()).await;
             if matches!(attempt, Ok(Ok(_) | Err(Failure::Refused(_)))) {
                 *self.failing_since.lock() = None;
             }
+
             let cause = match attempt {
                 Ok(Ok(answer)) => return Ok(answer),
-                // A child may have put the token into the replay cache before it failed. The client
-                // gets the true answer to its next token.
+                // A child may have put the token into the replay cache before it failed, so this
+                // refusal may be wrong. Stay silent: the client gets a reliable answer to its next
+                // token.
                 Ok(Err(Failure::Refused(_))) if may_be_cached => return std::future::pending().await,
                 Ok(Err(Failure::Refused(refusal))) => return Err(refusal),
                 Ok(Err(Failure::Unchecked(cause))) => cause,
@@ -151,11 +161,13 @@ impl TicketChecker {
                     no_answer.to_string()
                 }
             };
+
             self.unchecked.inc();
             self.failing_since.lock().get_or_insert_with(Instant::now);
             if self.log_limiter.allows(&cause) {
                 tracing::warn!(cause, "cannot check Kerberos tickets: logins wait, and are tried again");
             }
+
             sleep(pause).await;
             pause = pause.saturating_mul(2);
         }
@@ -174,6 +186,7 @@ impl TicketChecker {
             let _ = sender.send(attempt);
             outcome
         });
+
         // A job that is not queued is dropped, and with it the sender.
         let _ = self.jobs.send(job).await;
         attempt.await.unwrap_or_else(|_| unchecked("the thread for Kerberos does not run"))
@@ -184,10 +197,12 @@ fn run(config: &KerberosConfig, mut jobs: mpsc::Receiver<Job>) {
     let replay_cache = create_replay_cache();
     let start = || Child::start(config, replay_cache.as_ref()).map(|(child, _)| child);
     let mut running = start().ok();
+
     while let Some(job) = jobs.blocking_recv() {
-        match running.take().and_then(|mut it| it.is_running().then_some(it)).map_or_else(start, Ok) {
+        let live_child = running.take().and_then(|mut child| child.is_running().then_some(child));
+        match live_child.map_or_else(start, Ok) {
             Ok(mut child) => running = job(Ok(&mut child)).is_ok().then_some(child),
-            // One failed start counts for all waiting tokens.
+            // One failed start fails the current attempt of every queued token.
             Err(error) => {
                 let reason = format!("{error:#}");
                 let waiting = jobs.len();
@@ -200,8 +215,8 @@ fn run(config: &KerberosConfig, mut jobs: mpsc::Receiver<Job>) {
     }
 }
 
-/// Creates a file in memory that all children inherit, unless the operator has named another cache.
-/// It outlives a child, and a full or slow disk cannot fail a login.
+/// Creates an in-memory replay cache that all children inherit, unless the operator has configured
+/// another one. The cache outlives each child, and a full or slow disk cannot fail a login.
 fn create_replay_cache() -> Option<OwnedFd> {
     if REPLAY_CACHE_VARIABLES.iter().any(|name| std::env::var_os(name).is_some()) {
         return None;

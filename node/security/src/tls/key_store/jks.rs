@@ -1,7 +1,7 @@
 //! Decodes key stores in Java's own format, JKS.
 //!
-//! A file has magic, version, a count, the entries and a hash. An entry has a tag, an alias, a
-//! date, and a certificate or an encrypted key with its chain. Numbers are big-endian.
+//! A file has a magic number, a version, a count, the entries and a hash. An entry has a tag, an
+//! alias, a date, and a certificate or an encrypted key with its chain. Numbers are big-endian.
 use anyhow::{Context as _, ensure};
 use bytes::Buf as _;
 use der::Decode as _;
@@ -22,7 +22,7 @@ const DAMAGED: &str = "the JKS file is damaged";
 /// The content of a file.
 #[derive(Debug, Default)]
 pub(super) struct JavaKeyStore<'a> {
-    /// The trusted certificates. As in Java, that of each key is among them.
+    /// The trusted certificates. As in Java, they include the certificate of each key.
     pub(super) trusted: Vec<&'a [u8]>,
     /// The first key.
     pub(super) key: Option<KeyEntry<'a>>,
@@ -70,11 +70,13 @@ impl<'a> JavaKeyStore<'a> {
 }
 
 impl KeyEntry<'_> {
-    /// The key as PKCS#8. It is stored between a salt and its hash, masked by a chain of hashes.
+    /// Returns the key as PKCS#8. JKS stores a salt, the key XORed with a chain of hashes, and a
+    /// hash of the key.
     pub(super) fn decrypt(&self, password: &str) -> anyhow::Result<Vec<u8>> {
         let info = EncryptedPrivateKeyInfo::from_der(self.encrypted).context(DAMAGED)?;
         let (salt, rest) = info.encrypted_data.as_bytes().split_first_chunk().context(DAMAGED)?;
         let (masked, expected) = rest.split_last_chunk().context(DAMAGED)?;
+
         let mask =
             std::iter::successors(Some(*salt), |block| Some(hash(password, &[block]))).skip(1).flatten();
         let key: Vec<u8> = masked.iter().zip(mask).map(|(byte, mask)| byte ^ mask).collect();
@@ -88,7 +90,7 @@ fn read_certificate<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     read_field(rest, 4)
 }
 
-/// Reads a length of `length_bytes`, and as many bytes.
+/// Reads a length-prefixed field, whose prefix takes `length_bytes` bytes.
 fn read_field<'a>(rest: &mut &'a [u8], length_bytes: usize) -> Option<&'a [u8]> {
     let length = usize::try_from(rest.try_get_uint(length_bytes).ok()?).ok()?;
     rest.split_off(..length)

@@ -42,8 +42,8 @@ pub(super) fn certificates(store: &KeyStoreConfig) -> anyhow::Result<Vec<X509>> 
             KeyStoreFormat::Pem => pem::certificates(&normalize_pem(bytes))?,
             KeyStoreFormat::Pkcs12 => {
                 let mut bags = Pkcs12Archive::from_pkcs12(bytes, password).map_err(pkcs12_error)?.certs;
-                // As in Java, the issuers of a key are not trusted. `openssl` marks nothing as
-                // trusted, so all certificates count in an archive without such marks.
+                // As in Java, the issuers of a key are not trusted. But `openssl` marks nothing as
+                // trusted, so in an archive without such marks, all certificates are trusted.
                 if bags.iter().any(|bag| bag.trusted) {
                     bags.retain(|bag| bag.trusted || bag.local_key_id.is_some());
                 }
@@ -87,9 +87,11 @@ pub(super) fn identity(store: &KeyStoreConfig) -> anyhow::Result<Identity> {
 impl Identity {
     fn new(mut chain: Vec<X509>, key: &PKey<Private>) -> anyhow::Result<Self> {
         let signing_key = PrivateKey::load(key)?;
-        // Some tools write the authority first.
+
+        // Some tools write the CA's certificate first, so move the key's own to the front.
         let own = chain.iter().position(|one| one.public_key().is_ok_and(|public| public.public_eq(key)));
         chain[..=own.context("the private key does not match its certificate")?].rotate_right(1);
+
         let encoded = chain.iter().map(|one| one.to_der().map(Into::into)).collect::<Result<_, _>>()?;
         Ok(Self { chain, certified_key: Arc::new(CertifiedKey::new(encoded, signing_key)) })
     }
@@ -100,12 +102,12 @@ pub(super) fn files(store: &KeyStoreConfig) -> impl Iterator<Item = PathBuf> {
     [store.file.clone(), separate_key_file(store)].into_iter().chain(store.password_file.clone())
 }
 
-/// A secret of Kubernetes has `tls.key` beside `tls.crt`.
+/// A Kubernetes secret keeps the key in `tls.key`, next to `tls.crt`.
 fn separate_key_file(store: &KeyStoreConfig) -> PathBuf {
     store.file.with_extension("key")
 }
 
-/// Calls `decoder` with format, content and password of a store.
+/// Calls `decoder` with the format, content and password of a store.
 fn decode<T>(
     store: &KeyStoreConfig,
     decoder: impl FnOnce(KeyStoreFormat, &[u8], &str) -> anyhow::Result<T>,
@@ -114,6 +116,7 @@ fn decode<T>(
         Some(file) => &LocalHost.read(file).with_context(|| cannot_open(file))?,
         None => &store.password.0,
     };
+
     let bytes = fs::read(&store.file).with_context(|| cannot_open(&store.file))?;
     ensure!(!bytes.trim_ascii().is_empty(), "{} is empty", store.file.display());
     let Some(format) = detect_format(&bytes) else {
@@ -123,6 +126,7 @@ fn decode<T>(
             store.file.display()
         );
     };
+
     decoder(format, &bytes, password.trim_end_matches(['\n', '\r'])).with_context(|| cannot_open(&store.file))
 }
 
@@ -145,10 +149,12 @@ fn at_least_one(certificates: Vec<X509>) -> anyhow::Result<Vec<X509>> {
     Ok(certificates)
 }
 
-/// The name says nothing: `keytool` has written PKCS#12 into `.jks` files since Java 9.
+/// Detects the format from the content. The file name is unreliable: since Java 9, `keytool` writes
+/// PKCS#12 into `.jks` files.
 fn detect_format(bytes: &[u8]) -> Option<KeyStoreFormat> {
     const SEQUENCE: u8 = 0x30;
     const VERSION_3: [u8; 3] = [2, 1, 3];
+
     if bytes.first() == Some(&SEQUENCE) && bytes.windows(3).take(7).any(|field| field == VERSION_3) {
         return Some(KeyStoreFormat::Pkcs12);
     }

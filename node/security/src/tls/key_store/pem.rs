@@ -3,8 +3,8 @@ use anyhow::{Context as _, ensure};
 use openssl::pkey::{PKey, Private};
 use openssl::x509::X509;
 
-/// Removes what editors and `cat` add to a file and OpenSSL does not accept: byte order marks,
-/// indentation, other line ends, and a missing line end between two sections.
+/// Repairs what editors and `cat` do to a file, and OpenSSL does not accept: byte order marks,
+/// indentation, non-Unix line endings, and a missing line break between two sections.
 pub(in crate::tls) fn normalize_pem(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "").replace("\r\n", "\n");
     let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
@@ -13,7 +13,7 @@ pub(in crate::tls) fn normalize_pem(bytes: &[u8]) -> String {
 
 /// All certificates in the text.
 pub(super) fn certificates(text: &str) -> anyhow::Result<Vec<X509>> {
-    // Such a section has a certificate and then trust settings, which Java ignores too.
+    // A `TRUSTED CERTIFICATE` is a certificate followed by trust settings, which Java ignores too.
     let text = text.replace(" TRUSTED CERTIFICATE-----", " CERTIFICATE-----");
     X509::stack_from_pem(text.as_bytes()).ok().context("it is not valid PEM")
 }
@@ -26,7 +26,8 @@ pub(super) fn has_key(text: &str) -> bool {
 /// The first private key in the text, which may be encrypted.
 pub(super) fn private_key(text: &str, password: &str) -> anyhow::Result<PKey<Private>> {
     ensure!(has_key(text), "it contains no private key");
-    // Without a callback, OpenSSL would ask at the terminal.
+
+    // Without a callback, OpenSSL would prompt for the password on the terminal.
     let key = PKey::private_key_from_pem_callback(text.as_bytes(), |buffer| {
         let length = password.len().min(buffer.len());
         buffer[..length].copy_from_slice(&password.as_bytes()[..length]);
