@@ -35,6 +35,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
     let seed = arguments.seed.unwrap_or_else(|| fastrand::u64(..));
     println!("seed {seed}");
+
     let server = if arguments.apache { ServerKind::Apache39 } else { ServerKind::Corral };
     let mut ensemble = Ensemble::start(&EnsembleOptions { server, ..EnsembleOptions::members(3) });
     let faults = if arguments.faults.is_empty() { Fault::value_variants() } else { &arguments.faults };
@@ -52,9 +53,11 @@ fn main() -> anyhow::Result<ExitCode> {
             break;
         }
     }
+
     let report = audit.report();
     drop(audit);
     print!("\n{report}");
+
     if report.keeps_promise() || arguments.apache {
         return Ok(ExitCode::SUCCESS);
     }

@@ -45,10 +45,10 @@ struct Arguments {
     /// Number of the first pair. Pairs with odd numbers allow reconfig and require authentication.
     #[arg(long, default_value_t = 0)]
     first_pair: usize,
-    /// Subjects of the sequences. Default: all.
+    /// Areas of the sequences. Default: all.
     #[arg(long, value_enum, value_delimiter = ',')]
     areas: Vec<Area>,
-    /// Subjects to leave out.
+    /// Areas to leave out.
     #[arg(long, value_enum, value_delimiter = ',')]
     without: Vec<Area>,
     /// Continue after a difference.
@@ -85,6 +85,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let first = arguments.seed.unwrap_or_else(|| fastrand::u64(..1 << 40));
     println!("first seed: {first}");
+
     let mut areas = if arguments.areas.is_empty() { Area::all().to_vec() } else { arguments.areas.clone() };
     areas.retain(|area| !arguments.without.contains(area));
     let run = Run {
@@ -97,12 +98,14 @@ fn main() -> ExitCode {
         total: Mutex::new(Coverage::default()),
         differences: Mutex::new(BTreeMap::new()),
     };
+
     std::thread::scope(|scope| {
         for number in 0..run.arguments.pairs {
             let run = &run;
             scope.spawn(move || run_pair(run, run.arguments.first_pair + number));
         }
     });
+
     let total = run.total.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     let differences = run.differences.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     println!("{total}");
@@ -122,6 +125,7 @@ fn run_pair(run: &Run, pair_number: usize) {
         Reference::Apache39 => ServerKind::Apache39,
         Reference::Apache => ServerKind::Apache,
     };
+
     let mut pair_options =
         [server_options(server, 1), server_options(ServerKind::Corral, run.arguments.members)];
     if pair_number % 2 == 1 {
@@ -129,6 +133,7 @@ fn run_pair(run: &Run, pair_number: usize) {
         let lines = ["reconfigEnabled=true", "enforce.auth.enabled=true", "enforce.auth.schemes=digest"];
         pair_options.iter_mut().for_each(|options| options.config_lines.extend(lines.map(str::to_owned)));
     }
+
     let mut pair = ServerPair::start_with(&pair_options);
     loop {
         let number = run.next.fetch_add(1, Ordering::Relaxed);
@@ -137,6 +142,7 @@ fn run_pair(run: &Run, pair_number: usize) {
         if number >= run.arguments.seeds || is_over || run.stop.load(Ordering::Relaxed) {
             break;
         }
+
         let seed = run.first.wrapping_add(number);
         let steps = steps(seed, run.arguments.requests, &run.areas);
         if let Err(difference) = pair.run(&steps, None) {
@@ -147,6 +153,7 @@ fn run_pair(run: &Run, pair_number: usize) {
                 *count += 1;
                 *count == 1
             };
+
             println!("seed {seed}, pair {pair_number}, step {}: {}", difference.step, difference.summary);
             if is_new && run.arguments.shrink > 0 {
                 let time_limit = Duration::from_secs(run.arguments.shrink);
@@ -158,6 +165,7 @@ fn run_pair(run: &Run, pair_number: usize) {
                 run.stop.store(true, Ordering::Relaxed);
             }
         }
+
         let mut total = run.total.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         total.merge(&std::mem::take(&mut pair.coverage));
         if number % 20 == 19 {

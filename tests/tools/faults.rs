@@ -6,7 +6,7 @@
 //! program prints a table at the end. It stops with 1 at the first violation, and saves the history
 //! so that it can be checked again.
 //!
-//! Before these rounds, random [`overload`] overload the members, with and without faults.
+//! Before these rounds, random mixed workloads [`overload`] the members, with and without faults.
 #![allow(clippy::print_stdout, reason = "a program that prints what it found")]
 
 mod overload;
@@ -33,9 +33,9 @@ struct Arguments {
     /// Duration in minutes.
     #[arg(long, default_value_t = 10)]
     minutes: u64,
-    /// Number of crowds before those minutes. Each takes about half a minute.
+    /// Number of mixed workloads before those minutes. Each takes about half a minute.
     #[arg(long, default_value_t = 6)]
-    crowds: u64,
+    workloads: u64,
     /// Kinds of faults. Default: all.
     #[arg(long, value_delimiter = ',')]
     kinds: Vec<FaultKind>,
@@ -58,7 +58,7 @@ struct Arguments {
     #[arg(long, default_value_t = 4)]
     rounds: u64,
     /// Number of the first ensemble. It decides the number of members, the length of their logs,
-    /// whether their syncs overlap, and whether members are reconfigured.
+    /// whether their fsyncs overlap, and whether members are reconfigured.
     #[arg(long, default_value_t = 0)]
     first_ensemble: u64,
     /// Print each fault.
@@ -87,11 +87,12 @@ fn main() -> ExitCode {
     if let Some(path) = &arguments.check_history {
         return check_saved_history(path);
     }
+
     let seed = arguments.seed.unwrap_or_else(|| fastrand::u64(..));
-    let failed_crowds =
-        (0..arguments.crowds).filter(|number| !overload::run(seed.wrapping_add(*number))).count();
-    if failed_crowds > 0 || arguments.minutes == 0 {
-        return u8::from(failed_crowds > 0).into();
+    let failed_workloads =
+        (0..arguments.workloads).filter(|number| !overload::run(seed.wrapping_add(*number))).count();
+    if failed_workloads > 0 || arguments.minutes == 0 {
+        return u8::from(failed_workloads > 0).into();
     }
 
     println!("seed {seed}; to repeat: {}", repeat_command(&arguments, seed, arguments.first_ensemble));
@@ -101,11 +102,13 @@ fn main() -> ExitCode {
     let mut summary = Summary::default();
     let mut ensemble_number = arguments.first_ensemble;
     let mut is_clean = true;
+
     while is_clean && started.elapsed() < time {
         let members = arguments.members.unwrap_or(if ensemble_number % 2 == 0 { 3 } else { 5 });
         let kinds = kinds_for_ensemble(&kinds, ensemble_number);
         let mut ensemble = Ensemble::start(&ensemble_options(members, &kinds, ensemble_number));
         set_distance(&ensemble, Duration::from_millis(arguments.round_trip));
+
         for number in 0..arguments.rounds {
             if started.elapsed() >= time {
                 break;
@@ -114,6 +117,7 @@ fn main() -> ExitCode {
                 seed.wrapping_add((ensemble_number - arguments.first_ensemble) * arguments.rounds + number);
             let (clean, has_log) = run_round(&arguments, &kinds, seed, &mut ensemble, &mut summary);
             is_clean = clean;
+
             println!(
                 "{:>6} s, {members} members, round {}: {}",
                 started.elapsed().as_secs(),
@@ -127,9 +131,11 @@ fn main() -> ExitCode {
                 break;
             }
         }
+
         summary.snapshots += received_snapshots(&ensemble);
         ensemble_number += 1;
     }
+
     println!("{:<11} {:>6} {:>14}", "fault", "times", "recovery");
     for (kind, (times, longest)) in &summary.faults {
         println!("{kind:<11} {times:>6} {:>11} ms", longest.as_millis());
@@ -142,6 +148,7 @@ fn main() -> ExitCode {
         summary.snapshots,
         summary.counts
     );
+
     let is_checked = summary.rounds_without_log < summary.rounds;
     if is_clean && is_checked { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -158,7 +165,7 @@ fn kinds_for_ensemble(kinds: &[FaultKind], ensemble_number: u64) -> Vec<FaultKin
 }
 
 /// Returns the options of an ensemble. The log is compacted every few seconds, or several times a
-/// second. Syncs overlap in one ensemble of three.
+/// second. Fsyncs overlap in every third ensemble.
 fn ensemble_options(members: usize, kinds: &[FaultKind], ensemble_number: u64) -> EnsembleOptions {
     let mut options = EnsembleOptions::members(members)
         .on_disk()
@@ -168,11 +175,13 @@ fn ensemble_options(members: usize, kinds: &[FaultKind], ensemble_number: u64) -
         .with_disk_faults();
     options = options.with_config_line("znode.container.checkIntervalMs=1000");
     options = options.with_config_line(&format!("corral.overlapSyncs={}", ensemble_number % 3 == 1));
+
     // Keep enough log for the observer, even on a busy machine.
     let retention = if ensemble_number % 4 < 2 { [1_000, 2_000, 1_024] } else { [300, 1_000, 64] };
     for (key, bound) in ["snapshotEvery", "logKeep", "logMaxMiB"].into_iter().zip(retention) {
         options = options.with_config_line(&format!("corral.{key}={bound}"));
     }
+
     if kinds.contains(&FaultKind::Reconfiguration) {
         RECONFIG_CONFIG_LINES.into_iter().fold(options, EnsembleOptions::with_config_line)
     } else {
@@ -207,6 +216,7 @@ fn run_round(
     let mut rng = Rng::with_seed(seed);
     let time = Duration::from_secs(arguments.round);
     let mut faults: Vec<InjectedFault> = Vec::new();
+
     let outcome = round::run(ensemble, &settings, |ensemble| {
         faults = inject_faults(ensemble, kinds, &mut rng, time, |fault| {
             if arguments.tell {
@@ -214,6 +224,7 @@ fn run_round(
             }
         });
     });
+
     for fault in &faults {
         let (times, longest) = summary.faults.entry(fault.kind).or_default();
         *times += 1;
@@ -225,6 +236,7 @@ fn run_round(
         summary.rounds_without_log += 1;
         println!("only the order and the linearizability of this round's replies are checked: {why}");
     }
+
     if !outcome.is_clean() {
         println!("{}\n{:#?}", outcome.verdict, outcome.differences);
         for fault in &faults {
@@ -270,7 +282,7 @@ fn repeat_command(arguments: &Arguments, seed: u64, ensemble_number: u64) -> Str
     let kinds = if kinds.is_empty() { String::new() } else { format!(" --kinds {}", kinds.join(",")) };
     let members = arguments.members.map_or_else(String::new, |members| format!(" --members {members}"));
     format!(
-        "make faults ARGS=\"--seed {seed} --first-ensemble {ensemble_number} --minutes {minutes} --crowds 0 \
+        "make faults ARGS=\"--seed {seed} --first-ensemble {ensemble_number} --minutes {minutes} --workloads 0 \
          --clients {clients} --rest {rest} --round {round} --rounds {rounds} \
          --round-trip {round_trip}{kinds}{members} --tell\""
     )

@@ -1,4 +1,4 @@
-//! Runs a [random crowd](checkers::crowd) against three real members of 1 GiB.
+//! Runs a [mixed workload](checkers::mixed_workload) against three real members with 1 GiB each.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,8 +22,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const FAULTS: [FaultKind; 5] =
     [FaultKind::Kill, FaultKind::KillAndWait, FaultKind::Freeze, FaultKind::Isolate, FaultKind::Restart];
 
-/// Runs one crowd, and prints what it has seen. Each second seed has faults, and each third has
-/// TLS. Returns whether all promises have held.
+/// Runs one workload, and prints what its clients have seen. Every second seed has faults, and
+/// every third has TLS. Returns whether all guarantees have held.
 pub(crate) fn run(seed: u64) -> bool {
     take_all_file_descriptors();
     let mut random = Rng::with_seed(seed);
@@ -56,7 +56,7 @@ pub(crate) fn run(seed: u64) -> bool {
 
     let began_at = Instant::now();
     let report = std::thread::scope(|scope| {
-        let crowd = scope.spawn(|| {
+        let workload = scope.spawn(|| {
             let runtime = tokio::runtime::Runtime::new().expect("a runtime starts");
             runtime.block_on(mixed_workload::run(seed, settings, Box::new(sockets), faults))
         });
@@ -64,11 +64,11 @@ pub(crate) fn run(seed: u64) -> bool {
             inject_faults(&mut ensemble, &FAULTS, &mut random, TIMEOUT / 2, |_| {});
         }
         drop(end);
-        crowd.join().expect("the crowd does not panic")
+        workload.join().expect("the workload does not panic")
     });
 
     println!(
-        "crowd {seed}{}{}: {clients} clients, {} events, {} disconnects, {} sessions ended, {} MiB, {} s, {} violations",
+        "workload {seed}{}{}: {clients} clients, {} events, {} disconnects, {} sessions ended, {} MiB, {} s, {} violations",
         if has_faults { ", faults" } else { "" },
         if certificates.is_some() { ", TLS" } else { "" },
         report.events,
@@ -81,7 +81,7 @@ pub(crate) fn run(seed: u64) -> bool {
     if !report.violations.is_empty() {
         report.violations.iter().take(10).for_each(|violation| println!("  {violation}"));
         println!("the logs are in {}", ensemble.keep_files().display());
-        println!("to repeat: make faults ARGS=\"--minutes 0 --crowds 1 --seed {seed}\"");
+        println!("to repeat: make faults ARGS=\"--minutes 0 --workloads 1 --seed {seed}\"");
     }
     report.violations.is_empty()
 }

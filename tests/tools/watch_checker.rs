@@ -59,7 +59,7 @@ struct Arguments {
     words: usize,
     /// Print the events that led to each violation.
     #[arg(long)]
-    stories: bool,
+    timelines: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -89,6 +89,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let seed = arguments.seed.unwrap_or_else(|| fastrand::u64(..));
     println!("seed {seed}");
+
     let server = match arguments.server {
         TestedServer::Corral => ServerKind::Corral,
         TestedServer::Apache => ServerKind::Apache39,
@@ -105,6 +106,7 @@ fn main() -> ExitCode {
         // watches.
         options = options.with_config_line("corral.snapshotEvery=300").with_config_line("corral.logKeep=100");
     }
+
     let mut ensemble = Ensemble::start(&options);
     let behaviors =
         if arguments.habits.is_empty() { ReconnectBehavior::ALL.to_vec() } else { arguments.habits };
@@ -114,10 +116,12 @@ fn main() -> ExitCode {
     let mut kills = 0;
     let mut other_faults = 0;
     let mut left_to_print = arguments.words;
+
     for number in 0.. {
         if started.elapsed() >= Duration::from_secs(arguments.seconds) && kills >= arguments.kills {
             break;
         }
+
         let outcome = round::run(
             &mut ensemble,
             &RoundSettings {
@@ -131,6 +135,7 @@ fn main() -> ExitCode {
                 injected_bug: None,
             },
         );
+
         kills += outcome.history.faults.iter().filter(|fault| fault.is_kill).count();
         other_faults += outcome.history.faults.iter().filter(|fault| !fault.is_kill).count();
         counts.merge(&outcome.verdict.counts);
@@ -143,14 +148,16 @@ fn main() -> ExitCode {
             total.received,
             total.missing
         );
+
         for violation in outcome.verdict.violations.iter().take(left_to_print) {
             println!("  {:?}: {}", violation.kind, violation.text);
-            if arguments.stories {
+            if arguments.timelines {
                 print!("{}", explain(&outcome.paths, &outcome.history, violation));
             }
         }
         left_to_print -= left_to_print.min(outcome.verdict.violations.len());
     }
+
     println!("{counts}");
     println!(
         "seed {seed}: {} s, {kills} kills, {other_faults} freezes and partitions",

@@ -32,17 +32,17 @@ def run(*command: str) -> str:
     return subprocess.run(command, check=True, cwd=CHECKOUT, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
-def write_tls_settings(folder: Path) -> Path:
+def write_tls_settings(directory: Path) -> Path:
     """Returns a compose file that gives all members one self-signed certificate with an RSA key."""
-    key, certificate = folder / "key.pem", folder / "certificate.pem"
+    key, certificate = directory / "key.pem", directory / "certificate.pem"
     names = ",".join(f"DNS:{member}" for member in PORTS)
     request = ["-x509", "-newkey", "rsa:2048", "-noenc", "-subj", "/CN=corral"]
     files = ["-keyout", str(key), "-out", str(certificate)]
     run("openssl", "req", *request, "-addext", f"subjectAltName={names}", *files)
-    (folder / "member.pem").write_text(key.read_text() + certificate.read_text())
+    (directory / "member.pem").write_text(key.read_text() + certificate.read_text())
 
     # The members run as another user.
-    folder.chmod(0o755)
+    directory.chmod(0o755)
 
     keys = [
         "quorumListenOnAllIPs=true",
@@ -50,8 +50,8 @@ def write_tls_settings(folder: Path) -> Path:
         "ssl.quorum.keyStore.location=/tls/member.pem",
         "ssl.quorum.trustStore.location=/tls/certificate.pem",
     ]
-    service = {"volumes": [f"{folder}:/tls:ro"], "environment": {"ZOO_CFG_EXTRA": " ".join(keys)}}
-    settings = folder / "compose.json"
+    service = {"volumes": [f"{directory}:/tls:ro"], "environment": {"ZOO_CFG_EXTRA": " ".join(keys)}}
+    settings = directory / "compose.json"
     settings.write_text(json.dumps({"services": dict.fromkeys(PORTS, service)}))
     return settings
 
@@ -113,9 +113,9 @@ def main() -> None:
         os.environ[f"CORRAL_CONSOLE_PORT_{number}"] = "0"
 
     pauses = []
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         if arguments.tls:
-            os.environ["COMPOSE_FILE"] = f"docker-compose.yml:{write_tls_settings(Path(folder))}"
+            os.environ["COMPOSE_FILE"] = f"docker-compose.yml:{write_tls_settings(Path(directory))}"
         try:
             run(*compose, "up", "--detach", "--no-build")
             run("deploy/docker/wait-healthy.sh")

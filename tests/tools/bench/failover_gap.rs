@@ -31,7 +31,7 @@ const TICK_MS: u64 = 2_000;
 const BACKGROUND_SESSIONS: usize = 6;
 
 /// Session timeout of the leader's client, in milliseconds. It is the shortest that members grant.
-/// The client gives up a silent member after two thirds of it.
+/// The client gives up on a silent member after two thirds of it.
 const LEADER_CLIENT_TIMEOUT_MS: i32 = 4_000;
 
 /// Number of znodes that one multi creates under one parent.
@@ -106,6 +106,7 @@ fn main() {
         for probe in probes.iter().chain([&leader_probe]) {
             probe.wait_for_writes(20);
         }
+
         let others = ensemble.others(leader);
         slowest_sync(&ensemble, &others);
         let failed = Instant::now();
@@ -123,6 +124,7 @@ fn main() {
         // An isolated leader may still report that it leads, so ask the others only.
         let leads = || survivors.iter().find(|member| is_leader(**member)).copied();
         let successor = wait::until("another member led", leads);
+
         let outage_sync = slowest_sync(&ensemble, &others);
         let returned = Instant::now();
         match fault {
@@ -133,6 +135,7 @@ fn main() {
         ensemble.wait_until_serving();
         background.wait_for_progress(20);
         results.elections += usize::from(!is_leader(successor));
+
         let mut gaps = Vec::new();
         let mut return_gaps = Vec::new();
         for probe in probes {
@@ -141,6 +144,7 @@ fn main() {
             gaps.push(longest_gap(&acknowledged, failed, returned));
             return_gaps.push(longest_gap(&acknowledged, returned, Instant::now()));
         }
+
         println!(
             "fault {number:>3}, member {leader}: {}; its own client {} ms; at its return {}; slowest syncs \
              {outage_sync} and {} ms",
@@ -149,6 +153,7 @@ fn main() {
             format_gaps(&return_gaps),
             slowest_sync(&ensemble, &others)
         );
+
         results.other_clients.extend(gaps);
         results.leader_clients.push(leader_gap);
         results.return_gaps.extend(return_gaps);
@@ -197,6 +202,7 @@ fn create_tree(member: SocketAddr, znodes: usize) {
     if znodes == 0 {
         return;
     }
+
     let (mut connection, _) = Connection::open(member, 30_000);
     let create = |path: String| Op::create(&path, &[b'x'; 100], PERSISTENT);
     let mut ops = vec![create("/tree".into())];
@@ -206,6 +212,7 @@ fn create_tree(member: SocketAddr, znodes: usize) {
             (first..znodes.min(first + ZNODES_PER_MULTI)).map(|znode| create(format!("{parent}/{znode}")));
         ops.push(Op::multi(&[create(parent.clone())].into_iter().chain(children).collect::<Vec<_>>()));
     }
+
     let replies = pipeline(&mut connection, &ops).expect("create the tree");
     assert!(replies.iter().all(|reply| reply.err == 0), "cannot create the tree");
     connection.disconnect();
@@ -219,7 +226,7 @@ fn longest_gap(acknowledged: &[Instant], from: Instant, until: Instant) -> Durat
     pairs.map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
 }
 
-/// Returns the slowest log sync of these members since the last call, in milliseconds.
+/// Returns the slowest log fsync of these members since the last call, in milliseconds.
 fn slowest_sync(ensemble: &Ensemble, members: &[usize]) -> i64 {
     let slowest = members.iter().map(|id| ensemble.metric(*id, "max_fsynctime")).max();
     members.iter().for_each(|id| drop(ensemble.four_letter(*id, "srst")));
@@ -256,6 +263,7 @@ impl Probe {
         let count = Arc::new(AtomicU64::new(0));
         let stopped = Arc::clone(&stop);
         let counted = Arc::clone(&count);
+
         let thread = std::thread::spawn(move || {
             let mut acknowledged = Vec::new();
             while !stopped.load(Ordering::SeqCst) {

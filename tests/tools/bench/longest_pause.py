@@ -21,6 +21,7 @@ def main() -> int:
     retry = KazooRetry(max_tries=-1, delay=0.01, backoff=1, max_jitter=0)
     client = KazooClient(sys.argv[1], timeout=30, connection_retry=retry)
     client.start()
+
     session, last, longest = client.client_id, time.monotonic(), 0.0
     with subprocess.Popen(sys.argv[2:]) as command:
         has_ended = False
@@ -33,6 +34,7 @@ def main() -> int:
             longest, last = max(longest, time.monotonic() - last), time.monotonic()
             has_ended = not was_running
             time.sleep(0.005)
+
     print(f"longest pause {longest:.2f} s")
     has_kept_session = client.client_id == session
     client.stop()

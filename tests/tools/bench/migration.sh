@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures a migration from ZooKeeper 3.9.5 on three hosts that keep their addresses: the time of
 # the copy, the latency of writes at ZooKeeper's leader meanwhile, and the longest time without a
-# write during each switch and each way back. Uses the ports 12181 to 12381 of 127.0.0.1 to 127.0.0.3.
+# write during each switch and each rollback. Uses the ports 12181 to 12381 of 127.0.0.1 to 127.0.0.3.
 #
 #     make build test-packages && ZNODES=1000000 ROUNDS=3 tests/tools/bench/migration.sh
 set -euo pipefail
@@ -26,15 +26,15 @@ python3 -m venv "$HOSTS/kazoo"
 
 # `snapCount` keeps ZooKeeper's periodic snapshots out of the measurements.
 for id in 1 2 3; do
-  folder=$HOSTS/$id
-  mkdir "$folder" && ln -s . "$folder/conf" && echo "$id" > "$folder/myid"
+  directory=$HOSTS/$id
+  mkdir "$directory" && ln -s . "$directory/conf" && echo "$id" > "$directory/myid"
   printf '%s\n' tickTime=2000 initLimit=30 syncLimit=5 snapCount=100000000 admin.enableServer=false \
-    "dataDir=$folder" "clientPortAddress=127.0.0.$id" clientPort=12181 \
+    "dataDir=$directory" "clientPortAddress=127.0.0.$id" clientPort=12181 \
     server.{1=127.0.0.1,2=127.0.0.2,3=127.0.0.3}:12281:12381 \
-    "corral.migrateFrom=$folder/zoo.cfg" corral.zookeeperPasswords=send > "$folder/zoo.cfg"
-  echo "exec java -Xmx2g -cp '$jars/*' org.apache.zookeeper.server.quorum.QuorumPeerMain $folder/zoo.cfg" \
-    > "$folder/zookeeper.start"
-  echo "exec corral serve" > "$folder/corral.start"
+    "corral.migrateFrom=$directory/zoo.cfg" corral.zookeeperPasswords=send > "$directory/zoo.cfg"
+  echo "exec java -Xmx2g -cp '$jars/*' org.apache.zookeeper.server.quorum.QuorumPeerMain $directory/zoo.cfg" \
+    > "$directory/zookeeper.start"
+  echo "exec corral serve" > "$directory/corral.start"
 done
 
 # Repeats a command until it succeeds, for at most two minutes.

@@ -1,9 +1,9 @@
 //! Measures what the load of one client costs another client of the same follower.
 //!
-//! `storms [NAME]…` prints a row for each storm, with Corral and with ZooKeeper. A storm sends its
-//! requests as fast as the member takes them, and discards the replies. The bystander reads and
-//! writes twenty times a second. The exit code is 1 if it is worse off with Corral, or if Corral
-//! closes a connection.
+//! `storms [NAME]…` prints a row for each storm, with Corral and with ZooKeeper. A storm is one
+//! client that sends requests as fast as the member accepts them, and discards the replies. A probe
+//! client reads and writes twenty times a second. The exit code is 1 if the probe client is worse
+//! off with Corral, or if Corral closes a connection.
 //!
 //! The servers take turns. Each keeps its members for as long as they serve, so that ZooKeeper's
 //! JVMs are warm.
@@ -29,13 +29,13 @@ const TURNS: usize = 3;
 /// ZooKeeper's rate levels off after this time under load.
 const JVM_WARM_UP: Duration = Duration::from_secs(80);
 
-/// A storm runs for this time before the bystander begins.
+/// How long a storm runs before the probe client starts.
 const HEAD_START: Duration = Duration::from_secs(2);
 const MEASUREMENT: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A Java client with a timeout of 10 s gives up its connection after this time.
-const PATIENCE: Duration = Duration::from_millis(6_667);
+const READ_TIMEOUT: Duration = Duration::from_millis(6_667);
 
 /// The time in which a server must work off what a storm has left in its queues.
 const BACKLOG_TIME: Duration = Duration::from_secs(30);
@@ -58,7 +58,7 @@ struct Side {
 /// What a storm did to one server in all turns.
 #[derive(Default)]
 struct Outcome {
-    /// The bystander's median read and write, for each turn in which it kept its connection.
+    /// The probe client's median read and write, for each turn in which it kept its connection.
     medians: Vec<[Duration; 2]>,
     /// The connections of the storm that the server has closed.
     closed: usize,
@@ -105,7 +105,7 @@ fn storms() -> [Storm; 12] {
         ("watched-writes", 16, [vec![Op::add_watch("/small", 1)], vec![write.clone(); 500]].concat()),
         ("multis", 16, vec![Op::multi(&vec![write; 10_000])]),
         ("large-writes", 16, vec![large_write()]),
-        ("crowd", 1_000, vec![large_write()]),
+        ("many-connections", 1_000, vec![large_write()]),
     ]
     .map(|(name, connections, requests)| Storm { name, connections, requests })
 }
@@ -126,7 +126,7 @@ impl Side {
 
         let load = storm.begin(address, HEAD_START + MEASUREMENT);
         thread::sleep(HEAD_START);
-        let medians = stand_by(&mut probe_client);
+        let medians = probe(&mut probe_client);
         outcome.medians.extend(medians);
         outcome.closed += load.join().expect("the storm does not panic");
 
@@ -145,7 +145,7 @@ fn start(server: ServerKind) -> Ensemble {
 
     let address = ensemble.address(ensemble.follower());
     let (mut client, _) = Connection::open(address, SESSION_TIMEOUT_MS);
-    let items = Vec::from_iter((0..40_000).map(|it| create(&format!("/queue/item-{it:010}"))));
+    let items = Vec::from_iter((0..40_000).map(|number| create(&format!("/queue/item-{number:010}"))));
     let znodes = ["/own", "/small", "/large", "/queue"].map(create).into_iter().chain([large_write()]);
     for request in znodes.chain(items.chunks(1_000).map(Op::multi)) {
         assert_eq!(client.call(&request).err, 0);
@@ -178,7 +178,8 @@ fn flood(streams: Vec<TcpStream>, frames: &Bytes, duration: Duration) -> usize {
     runtime.expect("a runtime starts").block_on(async {
         let mut readers = JoinSet::new();
         for stream in streams {
-            // With the default of 4 MiB, a crowd would use up the TCP memory of the members' host.
+            // With the default of 4 MiB, 1,000 connections would use up the TCP memory of the
+            // members' host.
             set_socket_send_buffer_size(&stream, 128 << 10).expect("the socket is open");
             stream.set_nonblocking(true).expect("the socket is open");
             let stream = tokio::net::TcpStream::from_std(stream).expect("the runtime takes a socket");
@@ -196,13 +197,13 @@ fn flood(streams: Vec<TcpStream>, frames: &Bytes, duration: Duration) -> usize {
 }
 
 /// Returns the median read and write, or `None` if the client has lost its connection.
-fn stand_by(client: &mut Connection) -> Option<[Duration; 2]> {
+fn probe(client: &mut Connection) -> Option<[Duration; 2]> {
     let end = Instant::now() + MEASUREMENT;
     let mut rounds = Vec::new();
 
     while Instant::now() < end {
-        let read = timed(client, &Op::get_data("/own", false), PATIENCE)?;
-        let write = timed(client, &own_write(), PATIENCE)?;
+        let read = timed(client, &Op::get_data("/own", false), READ_TIMEOUT)?;
+        let write = timed(client, &own_write(), READ_TIMEOUT)?;
         rounds.push([read, write]);
         thread::sleep(PAUSE);
     }

@@ -24,7 +24,7 @@ for member in 1 2 3; do
 done
 
 # Prints a row for each member while the client writes at the member $1, which has the role $2.
-# Each write of a single client is one entry with one sync, so the syncs count the writes.
+# Each write of a single client is one entry with one fsync, so the fsyncs count the writes.
 count() {
   local member jobs=()
   "$corral" bench write -s "127.0.0.1:218$1" -c 1 -d 1 -w 0 -t 4 --znodes 100 > "$folder/bench" 2>&1 &

@@ -1,4 +1,4 @@
-//! Measures reads and writes over TLS and in plain text, beside ZooKeeper.
+//! Measures reads and writes over TLS and in plain text, with Corral and ZooKeeper.
 //!
 //! `tls [OTHER_BINARY]` prints the rate of each load, and the members' CPU time for a request. The
 //! argument adds another build of Corral, such as the one before a change. The servers take turns
@@ -66,7 +66,8 @@ async fn main() -> Result<()> {
     ];
     let other_binary = std::env::args_os().nth(1).map(PathBuf::from);
     sides.extend(
-        other_binary.map(|it| Side::start("other build", ServerKind::Corral, Some(&it), &certificates)),
+        other_binary
+            .map(|binary| Side::start("other build", ServerKind::Corral, Some(&binary), &certificates)),
     );
 
     for load in Load::all() {
@@ -89,7 +90,8 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// Prints medians. A ratio is the median of the turns' ratios, which a drift of the machine spares.
+/// Prints medians. A ratio is the median of the turns' ratios, so a drift in the machine's speed
+/// cancels out.
 fn print_row(load: Load, side: &Side, own: &[Sample], corral: &[Sample]) {
     let median = |figure: &dyn Fn(&Sample, &Sample) -> f64| {
         let mut values: Vec<_> = own.iter().zip(corral).map(|(own, corral)| figure(own, corral)).collect();
@@ -240,7 +242,7 @@ impl Client {
         Ok(self)
     }
 
-    /// Sends a request so many times at once, and returns the last reply.
+    /// Sends a request `times` times at once, and returns the last reply.
     async fn call(&mut self, request: &Op, times: usize) -> Result<Reply> {
         let mut frames = BytesMut::new();
         for _ in 0..times {

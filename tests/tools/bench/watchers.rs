@@ -24,7 +24,7 @@ const WRITES_IN_FLIGHT: usize = 200;
 /// The time for which Corral may deliver events.
 const DELIVERY_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// ZooKeeper would need hours for all events, so its rates are those of this time.
+/// ZooKeeper would need hours for all events, so its rates are measured over this time.
 const ZOOKEEPER_TIME: Duration = Duration::from_secs(30);
 
 const SERVERS: [(&str, ServerKind); 2] =
@@ -50,13 +50,15 @@ enum Burst {
 struct Outcome {
     watchers: WatchersReport,
     events_per_second: f64,
-    /// Creates in a second, with the watchers and without them.
+    /// Creates per second, with the watchers and without them.
     write_rates: Option<(f64, f64)>,
 }
 
 fn main() -> ExitCode {
     let names = Vec::from_iter(std::env::args().skip(1));
-    let known = [&SERVERS.map(|it| it.0)[..], &PLACES.map(|it| it.0), &BURSTS.map(|it| it.0)].concat();
+    let known =
+        [&SERVERS.map(|choice| choice.0)[..], &PLACES.map(|choice| choice.0), &BURSTS.map(|choice| choice.0)]
+            .concat();
     assert!(names.iter().all(|name| known.contains(&name.as_str())), "choose from {known:?}");
 
     println!(
@@ -78,9 +80,10 @@ fn main() -> ExitCode {
     u8::from(has_failed).into()
 }
 
-/// The choices with one of these names, or all if they have none of them.
+/// The choices with one of these names, or all choices if none is named.
 fn selected<T: Copy>(choices: &[(&'static str, T)], names: &[String]) -> Vec<(&'static str, T)> {
-    let named = Vec::from_iter(choices.iter().copied().filter(|(name, _)| names.iter().any(|it| it == name)));
+    let named =
+        Vec::from_iter(choices.iter().copied().filter(|(name, _)| names.iter().any(|given| given == name)));
     if named.is_empty() { choices.to_vec() } else { named }
 }
 
@@ -137,7 +140,7 @@ fn numbered(parent: &str, count: usize) -> Vec<String> {
     (0..count).map(|number| format!("{parent}/{number:08}")).collect()
 }
 
-/// Creates these znodes, as far as the time allows. Returns how many it has created in a second.
+/// Creates these znodes, as many as the time allows. Returns the creates per second.
 fn create_all(writer: &mut Connection, paths: &[String], flags: i32, time_max: Duration) -> f64 {
     let began = Instant::now();
     let mut unsent = paths.iter();

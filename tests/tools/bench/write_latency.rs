@@ -1,8 +1,8 @@
 //! Measures a client that writes one value at a time, with near and distant members.
 //!
 //! `write-latency [OTHER_BINARY]` prints the time of a write at the leader and at a follower,
-//! beside ZooKeeper, and how often a follower's read misses a write that the leader has just
-//! answered. The argument adds another build of Corral. The servers take turns.
+//! with Corral and ZooKeeper, and how often a follower's read misses a write that the leader has
+//! just answered. The argument adds another build of Corral. The servers take turns.
 #![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
 
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ const MEASUREMENT: Duration = Duration::from_secs(1);
 const JVM_WARM_UP: Duration = Duration::from_secs(60);
 const VALUE: [u8; 100] = [7; 100];
 
-/// The round trips that relays add between the members, in milliseconds.
+/// The round-trip times that relays add between the members, in milliseconds.
 const DISTANCES: [u64; 2] = [2, 40];
 
 /// One of the compared servers.
@@ -59,7 +59,7 @@ fn start_sides(uses_relays: bool) -> Vec<Side> {
     ];
     let other_binary = std::env::args_os().nth(1).map(PathBuf::from);
     sides.extend(
-        other_binary.map(|it| Side::start("other build", ServerKind::Corral, Some(&it), uses_relays)),
+        other_binary.map(|binary| Side::start("other build", ServerKind::Corral, Some(&binary), uses_relays)),
     );
 
     let started_at = Instant::now();
@@ -133,11 +133,13 @@ fn write(client: &mut Connection) -> i64 {
     reply.zxid
 }
 
-/// Repeats a step. Returns its mean time in milliseconds, and the share of its true results.
+/// Repeats a step. Returns its mean time in milliseconds, and the fraction of steps that returned
+/// true.
 fn repeat(mut step: impl FnMut() -> bool) -> (f64, f64) {
     let started_at = Instant::now();
     let mut steps = 0.0;
     let mut true_steps = 0.0;
+
     while started_at.elapsed() < MEASUREMENT {
         true_steps += f64::from(step());
         steps += 1.0;

@@ -1,9 +1,9 @@
-//! Says what happens in each hour of the month.
+//! Schedules what happens in each hour of the simulated month.
 //!
-//! Workdays have ten busy hours, and their nights a write every half second. On weekends only the
-//! clients of kazoo go on. A backup is taken each night, and the members compare their data each
-//! hour by themselves. Member 1 never restarts, so nothing hides its growth. Member 2 restarts each
-//! Tuesday. Member 3 is killed each Thursday, and returns by a snapshot a day later.
+//! Workdays have ten busy hours, and a write every half second at night. On weekends only the kazoo
+//! clients are active. A backup is taken each night, and the members compare their data every hour
+//! on their own. Member 1 never restarts, so nothing hides its growth. Member 2 restarts each
+//! Tuesday. Member 3 is killed each Thursday, and catches up from a snapshot a day later.
 
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ const HOUR: Duration = Duration::from_hours(1);
 const LEAP: Duration = Duration::from_mins(5);
 const LEAP_PAUSE: Duration = Duration::from_millis(120);
 
-/// The time of an hour on the real clock.
+/// How long a simulated hour lasts on the real clock.
 const REAL_HOUR: Duration = Duration::from_secs(10);
 
 /// Writes in a busy hour. The history wraps once more during the month.
@@ -50,8 +50,10 @@ impl Calendar {
         ensemble.ids().for_each(|id| ensemble.start_member(id));
         let ahead = (!real_clock).then_some(Duration::ZERO);
         let mut calendar = Self { ensemble, workload: Workload::default(), trends: Trends::default(), ahead };
+
         calendar.wait_until_serving();
         calendar.ensemble.wait_until_recovered();
+
         calendar.client(0).run(&calendar.workload.create());
         scope(|threads| {
             for number in 0..16 {
@@ -59,6 +61,7 @@ impl Calendar {
                 threads.spawn(move || (0..700).for_each(|_| calendar.client(number).visit()));
             }
         });
+
         for number in 0..=HISTORY_CHANGES_MAX / BUSY_WRITES {
             calendar.client(number).run(&calendar.workload.churn(BUSY_WRITES));
         }
@@ -72,6 +75,7 @@ impl Calendar {
             let began = Instant::now();
             let ahead_at_start = self.ahead;
             let time = f64::from(day) + f64::from(hour) / 24.0;
+
             self.operate(day % 7, hour);
             match (day % 7, hour) {
                 (0..5, 8..18) => self.busy_hour(time, young.get_or_insert_with(YoungEnsemble::start)),
@@ -79,6 +83,7 @@ impl Calendar {
                 (0..5, _) => self.quiet_hour(began, QUIET_WRITES),
                 _ => {}
             }
+
             if let Some(start) = ahead_at_start {
                 while self.ahead < Some(start + HOUR) {
                     self.leap(LEAP);
@@ -87,9 +92,11 @@ impl Calendar {
             } else {
                 sleep(REAL_HOUR.saturating_sub(began.elapsed()));
             }
+
             self.trends.sample(time, &self.ensemble);
             self.wait_for_leader();
         }
+
         let memory: Vec<_> = self
             .running()
             .map(|id| (self.ensemble.memory_mib(id), self.ensemble.peak_memory_mib(id)))
@@ -103,8 +110,10 @@ impl Calendar {
             self.ensemble.start_member(3);
             self.wait_until_serving();
         }
+
         self.ensemble.addresses().into_iter().for_each(|member| self.workload.check(member));
         wait::until("the members had equal digests", || self.ensemble.compare_digests().ok());
+
         let count = |id, line| self.ensemble.log(id).matches(line).count();
         let comparisons = count(1, "computed the state digest");
         let snapshots = count(3, "replaced by a snapshot");
@@ -139,7 +148,7 @@ impl Calendar {
     fn busy_hour(&mut self, time: f64, young: &mut YoungEnsemble) {
         (0..20).for_each(|number| self.client(number).visit());
         let ops = self.workload.churn(BUSY_WRITES);
-        // At the leader, so that a write takes the same way in each week.
+        // At the leader, so that a write takes the same path every week.
         let mut client = self.client(self.ensemble.wait_for_leader() - 1);
         let spent = cpu_time(&self.ensemble, || client.run(&ops));
         if self.running().count() == self.ensemble.ids().count() {
@@ -192,7 +201,7 @@ impl Calendar {
         self.ensemble.ids().filter(|id| self.ensemble.pid(*id).is_some())
     }
 
-    /// Opens a session. Consecutive numbers begin at consecutive members.
+    /// Opens a session. Consecutive numbers connect first to consecutive members.
     fn client(&self, number: usize) -> Client {
         let mut members: Vec<_> = self.running().map(|id| self.ensemble.address(id)).collect();
         let first = number % members.len();

@@ -21,9 +21,11 @@ impl MemoryGroup {
             // In version 2, a group with processes cannot limit its children, except for the root.
             None => ("/sys/fs/cgroup".to_owned(), "memory.max", "memory.swap.max"),
         };
+
         let path = Path::new(&parent).join(format!("corral-soak-{}-{member}", std::process::id()));
         fs::create_dir(&path).with_context(|| format!("create {}, which needs root", path.display()))?;
         let group = Self(path);
+
         fs::write(group.0.join(limit), bytes.to_string()).context("set the memory limit")?;
         if group.0.join(swap).exists() {
             fs::write(group.0.join(swap), "0")?;
@@ -35,6 +37,7 @@ impl MemoryGroup {
     pub(crate) fn write_launcher(&self, directory: &Path) -> Result<PathBuf> {
         std::os::unix::fs::symlink(&self.0, directory.join("cgroup"))?;
         std::os::unix::fs::symlink(corral_binary()?.canonicalize()?, directory.join("corral"))?;
+
         let launcher = directory.join("launch");
         fs::write(
             &launcher,

@@ -1,8 +1,8 @@
-//! Takes three real members through a month, and fails if anything grows or gets lost.
+//! Runs three real members through a simulated month, and fails if anything grows or gets lost.
 //!
-//! The members have the settings of the chart, and its memory limit in a [`cgroup`]. The
+//! The members have the settings of the Helm chart, and its memory limit in a [`cgroup`]. The
 //! [`workload`] first fills their histories, rings and archives. Then the [`calendar`] runs hour by
-//! hour, while clients of kazoo hold their sessions. At the end, [`trends`] compares the last week
+//! hour, while kazoo clients hold their sessions. At the end, [`trends`] compares the last week
 //! with the second one.
 //!
 //! The members' clocks leap over the rest of each hour. A leap looks like minutes of silence, so
@@ -27,7 +27,7 @@ use harness::{Ensemble, EnsembleOptions, scratch_directory};
 use calendar::Calendar;
 use cgroup::MemoryGroup;
 
-/// The memory limit of the chart.
+/// The memory limit of the Helm chart.
 const MEMORY_BYTES: u64 = 1 << 30;
 
 /// Timeouts that outlast a leap of the clocks.
@@ -55,19 +55,22 @@ struct Arguments {
 fn main() -> Result<()> {
     let Arguments { days, real_clock, plot } = Arguments::parse();
     let python = python_with_kazoo();
-    // Before the ensemble, because a group can be removed only after its member has ended.
+
+    // Declared before the ensemble, because a group can be removed only after its member has ended.
     let groups = (1..=3).map(|id| MemoryGroup::create(id, MEMORY_BYTES)).collect::<Result<Vec<_>>>()?;
     let mut ensemble = Ensemble::prepare(&options(real_clock));
     for (id, group) in (1..).zip(&groups) {
         ensemble.set_binary(id, Some(group.write_launcher(&ensemble.directory(id))?));
     }
+
     let mut kazoo = Command::new(python);
     kazoo
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../external/clients/kazoo/soak.py"))
         .arg(ensemble.connect_string());
     let mut calendar = Calendar::start(ensemble, real_clock);
-    // The clients end with their input, even if this program fails.
+    // The clients exit when their input closes, even if this program fails.
     let mut kazoo = kazoo.stdin(Stdio::piped()).spawn()?;
+
     let plot = plot.unwrap_or_else(|| scratch_directory().join("soak.svg"));
     println!("the plots are in {}", plot.display());
     for day in 0..days {
@@ -75,6 +78,7 @@ fn main() -> Result<()> {
         calendar.trends.plot(&plot)?;
         ensure!(kazoo.try_wait()?.is_none(), "a client of kazoo has failed");
     }
+
     ensure!(kazoo.wait()?.success(), "a client of kazoo has failed");
     calendar.check_data();
     calendar.trends.check(days)

@@ -36,7 +36,7 @@ const ALL_MEMBERS: usize = 0;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Figure {
     name: &'static str,
-    /// Further growth that is no trend.
+    /// Additional growth that does not count as a trend.
     slack: u8,
 }
 
@@ -53,10 +53,12 @@ impl Trends {
         for (id, pid) in ensemble.ids().filter_map(|id| Some((id, ensemble.pid(id)?))) {
             self.add(MEMORY, id, time, ensemble.memory_mib(id) as f64);
             self.add(THREADS, id, time, ensemble.process_figure(id, "status", "Threads") as f64);
+
             let data = ensemble.directory(id).join("data");
             let log = data.join("log");
             let descriptors = entries(format!("/proc/{pid}/fd")).count();
             self.add(DESCRIPTORS, id, time, descriptors.saturating_sub(entries(&log).count()) as f64);
+
             let log_bytes = file_bytes(&log);
             assert!(log_bytes <= LOG_BYTES_MAX, "the log of member {id} has {log_bytes} bytes");
             self.add(LOG, id, time, (log_bytes >> 20) as f64);
@@ -82,6 +84,7 @@ impl Trends {
                 }
             }
         }
+
         ensure!(grown.is_empty(), "these figures have grown: {}", grown.join("; "));
         Ok(())
     }
@@ -90,9 +93,12 @@ impl Trends {
     pub(crate) fn plot(&self, file: &Path) -> Result<()> {
         let page = SVGBackend::new(file, (1_000, 1_200)).into_drawing_area();
         page.fill(&WHITE)?;
+
         for (area, (figure, members)) in page.split_evenly((self.0.len(), 1)).iter().zip(&self.0) {
-            let (days, top) =
-                members.values().flatten().fold((1.0, 1.0), |max, it| (it.0.max(max.0), it.1.max(max.1)));
+            let (days, top) = members
+                .values()
+                .flatten()
+                .fold((1.0, 1.0), |max, point| (point.0.max(max.0), point.1.max(max.1)));
             let mut chart = ChartBuilder::on(area)
                 .caption(figure.name, ("sans-serif", 18))
                 .margin(10)
@@ -100,6 +106,7 @@ impl Trends {
                 .y_label_area_size(50)
                 .build_cartesian_2d(0.0..days, 0.0..top * 1.1)?;
             chart.configure_mesh().disable_mesh().x_desc("day").draw()?;
+
             for (member, series) in members {
                 let colour = [BLACK, BLUE, RED, GREEN][*member];
                 chart

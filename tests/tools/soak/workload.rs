@@ -1,4 +1,6 @@
-//! Makes the writes of the soak. Each depends on an earlier one, so a lost write causes an error.
+//! Generates the writes of the soak test.
+//!
+//! Each write depends on an earlier one, so a lost write causes an error.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -55,6 +57,7 @@ impl Workload {
         let mut call = |op| client.0.call_until_answered(&op).expect("the session lives");
         call(Op::sync("/"));
         assert_eq!(call(Op::exists("/counter", false)).stat().version, self.counter_version);
+
         let mut found = BTreeSet::new();
         for table in (0..TABLES).map(table) {
             found.extend(
@@ -63,7 +66,7 @@ impl Workload {
         }
         assert!(
             found == (self.next_part - PARTS..self.next_part).map(part).collect(),
-            "{member} has other parts"
+            "{member} has different parts"
         );
     }
 }
@@ -110,6 +113,7 @@ impl Client {
         for op in *unanswered {
             self.0.send(op)?;
         }
+
         while !unanswered.is_empty() {
             let packet = self.0.receive_until(Instant::now() + wait::TIMEOUT)?.expect("the member answers");
             if let Packet::Reply(reply) = packet {

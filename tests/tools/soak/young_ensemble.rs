@@ -1,4 +1,4 @@
-//! Runs the ensemble with which the soak compares the cost of a write.
+//! Runs a freshly started ensemble, as the baseline for the cost of a write in the soak test.
 
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ impl YoungEnsemble {
     pub(crate) fn start() -> Self {
         let options = EnsembleOptions { tick_ms: 2_000, ..EnsembleOptions::members(3) }.on_disk();
         let ensemble = Ensemble::start(&options);
+
         let mut workload = Workload::default();
         Client::open(&ensemble.addresses()).run(&workload.create());
         Self { ensemble, workload }

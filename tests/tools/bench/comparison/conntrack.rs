@@ -14,12 +14,12 @@ const WAIT_MAX: Duration = Duration::from_secs(130);
 /// Waits until half of the table is free, or until the entries of earlier runs have expired.
 pub(crate) fn wait_for_room() {
     let deadline = Instant::now() + WAIT_MAX;
-    while is_crowded(Path::new(SETTINGS)) && Instant::now() < deadline {
+    while is_over_half_full(Path::new(SETTINGS)) && Instant::now() < deadline {
         std::thread::sleep(Duration::from_secs(1));
     }
 }
 
-fn is_crowded(settings: &Path) -> bool {
+fn is_over_half_full(settings: &Path) -> bool {
     let read = |name| std::fs::read_to_string(settings.join(name)).ok()?.trim().parse::<u64>().ok();
     // A size of 0 means no limit.
     let size = read("nf_conntrack_max").filter(|size| *size > 0);
@@ -31,13 +31,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_is_crowded_above_half_of_its_limit() {
+    fn table_lacks_room_above_half_of_its_limit() {
         let settings = tempfile::tempdir().unwrap();
-        assert!(!is_crowded(settings.path()), "the kernel tracks no connections");
+        assert!(!is_over_half_full(settings.path()), "the kernel tracks no connections");
+
         for (used, size, expected) in [(50, 100, false), (51, 100, true), (51, 0, false)] {
             std::fs::write(settings.path().join("nf_conntrack_count"), format!("{used}\n")).unwrap();
             std::fs::write(settings.path().join("nf_conntrack_max"), format!("{size}\n")).unwrap();
-            assert_eq!(is_crowded(settings.path()), expected, "{used} of {size}");
+            assert_eq!(is_over_half_full(settings.path()), expected, "{used} of {size}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Reads the kernel's counters of the members, precisely enough for short loads.
+//! Reads the members' CPU, disk and memory counters from the kernel, precisely enough for short
+//! loads.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -43,6 +44,7 @@ impl Counters {
             counters.resident_bytes += (ensemble.process_figure(id, "status", "VmRSS") << 10) as f64;
             counters.peak_resident_bytes += (ensemble.process_figure(id, "status", "VmHWM") << 10) as f64;
         }
+
         Ok(counters)
     }
 
@@ -51,6 +53,7 @@ impl Counters {
     pub(crate) fn read_when_idle(ensemble: &Ensemble) -> Result<Self> {
         let deadline = Instant::now() + IDLE_WAIT_MAX;
         let mut before = Self::read(ensemble)?;
+
         loop {
             std::thread::sleep(IDLE_INTERVAL);
             let now = Self::read(ensemble)?;
@@ -63,7 +66,7 @@ impl Counters {
     }
 
     /// Returns the CPU time of all members in seconds. It leaves out the JVM's compilers, because
-    /// they rest in a server that has run for long.
+    /// they are idle in a long-running server.
     pub(crate) fn cpu_s_since(&self, before: &Self) -> f64 {
         self.members.iter().zip(&before.members).map(|(now, before)| now.since(before)).sum()
     }
@@ -73,6 +76,7 @@ impl CpuTimes {
     fn read(pid: u32) -> Option<Self> {
         let process = process::cpu_times(pid)?.iter().sum::<Duration>().as_secs_f64();
         let mut times = Self { process, compilers: BTreeMap::new(), others: BTreeMap::new() };
+
         for thread in process::threads(pid)? {
             let is_compiler = thread.name.contains("CompilerThre");
             let threads = if is_compiler { &mut times.compilers } else { &mut times.others };
@@ -81,12 +85,13 @@ impl CpuTimes {
         Some(times)
     }
 
-    /// The sum of the threads lacks those that have ended, such as ZooKeeper's for a snapshot. The
-    /// time of the process, less its rounding error, is the better lower bound then.
+    /// The sum over the threads misses those that have exited, such as ZooKeeper's snapshot thread.
+    /// In that case, the time of the process minus its rounding error is the better lower bound.
     fn since(&self, before: &Self) -> f64 {
         let used = |now: &BTreeMap<u32, f64>, before: &BTreeMap<u32, f64>| -> f64 {
             now.iter().map(|(id, seconds)| seconds - before.get(id).unwrap_or(&0.0)).sum()
         };
+
         // User time and system time are rounded separately.
         let process = self.process - before.process - 2.0 * process::TICK.as_secs_f64();
         used(&self.others, &before.others).max(process - used(&self.compilers, &before.compilers))

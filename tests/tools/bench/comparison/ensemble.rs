@@ -1,7 +1,7 @@
 //! Configures the measured ensembles, and reads their addresses, processes and fsyncs.
 //!
 //! Each scenario has new members with empty disks, so that no result depends on an earlier
-//! scenario. Only the members of ZooKeeper stay from one turn to the next, because their JVMs need
+//! scenario. Only ZooKeeper's members are kept from one turn to the next, because their JVMs need
 //! a long warm-up.
 
 use std::net::SocketAddr;
@@ -23,9 +23,11 @@ pub(crate) fn ensemble_options(server: ServerKind, members: usize, delay: Durati
     let options = EnsembleOptions { tick_ms: 2_000, server, ..EnsembleOptions::members(members).on_disk() };
     let options =
         options.with_config_line("initLimit=10").with_config_line("syncLimit=5").with_jvm_flag(HEAP);
+
     let is_slow_corral = !server.is_apache() && !delay.is_zero();
     let options = if is_slow_corral { options.with_config_line("corral.overlapSyncs=true") } else { options };
-    // The delay applies to all syncs of a member, not only to those of its log, as on a slow disk.
+
+    // The delay applies to all fsyncs of a member, not only to those of its log, as on a slow disk.
     options.with_sync_delay(delay)
 }
 
@@ -61,7 +63,7 @@ pub(crate) fn member_processes(ensemble: &Ensemble) -> Vec<Process> {
     ensemble.ids().filter_map(process).collect()
 }
 
-/// Log syncs of members since their start.
+/// The fsyncs of the members' logs since their start.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct LogSyncs {
     pub(crate) count: i64,
@@ -70,18 +72,18 @@ pub(crate) struct LogSyncs {
 }
 
 impl LogSyncs {
-    /// Returns the difference to an earlier value.
+    /// Returns the difference from an earlier value.
     pub(crate) fn since(self, before: Self) -> Self {
         Self { count: self.count - before.count, total_ms: self.total_ms - before.total_ms }
     }
 
-    /// Returns the mean duration of a sync.
+    /// Returns the mean duration of an fsync.
     pub(crate) fn mean_ms(self) -> Option<f64> {
         (self.count > 0).then(|| self.total_ms / self.count as f64)
     }
 }
 
-/// Returns the log syncs of all running members.
+/// Returns the log fsyncs of all running members.
 pub(crate) fn log_syncs(ensemble: &Ensemble) -> Result<LogSyncs> {
     let mut syncs = LogSyncs::default();
     for id in ensemble.ids().filter(|id| ensemble.pid(*id).is_some()) {
@@ -90,6 +92,7 @@ pub(crate) fn log_syncs(ensemble: &Ensemble) -> Result<LogSyncs> {
         let number = |name: &str| -> Option<f64> {
             text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
         };
+
         syncs.count += number("zk_cnt_fsynctime").unwrap_or_default() as i64;
         syncs.total_ms += number("zk_sum_fsynctime").unwrap_or_default();
     }

@@ -52,7 +52,7 @@ const JVM_WARMUP_CPU_SECONDS: f64 = 150.0;
 /// The most cores that other work may keep busy on a quiet machine.
 pub(crate) const BUSY_CORES_MAX: f64 = 0.2;
 
-/// For how long the other work is observed.
+/// How long the other work is observed.
 const BUSY_SAMPLE_TIME: Duration = Duration::from_secs(3);
 
 /// Text in the version of a debug build.
@@ -90,6 +90,7 @@ impl Environment {
             small,
             ..Self::default()
         };
+
         let is_debug = environment.corral.contains(DEBUG_BUILD);
         ensure!(
             small || !is_debug,
@@ -107,6 +108,7 @@ impl Environment {
         if side == Side::Corral {
             return Ok(());
         }
+
         let pid = ensemble.pid(1).context("member 1 does not run")?;
         let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).context("read a command line")?;
         self.jvm = jvm_options(&line);
@@ -117,9 +119,11 @@ impl Environment {
             !self.jvm.iter().any(|flag| flag.contains("forceSync")),
             "ZooKeeper runs with forceSync, which changes its syncs"
         );
+
         let status = ensemble.four_letter(1, "srvr")?;
         let version = status.lines().find_map(|line| line.strip_prefix("Zookeeper version: "));
         self.zookeeper = version.unwrap_or_default().split(',').next().unwrap_or_default().to_owned();
+
         let java = Command::new("java").arg("-version").output().context("run java")?;
         let java = String::from_utf8_lossy(&java.stderr).into_owned();
         self.java = java.lines().nth(1).unwrap_or_default().to_owned();

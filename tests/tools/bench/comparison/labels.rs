@@ -1,4 +1,4 @@
-//! Defines the names and units of figures.
+//! Formats the measured figures: their names, units and ranges.
 
 use crate::scenarios::Figure;
 use crate::summary::Spread;

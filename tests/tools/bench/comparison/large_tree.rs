@@ -24,9 +24,11 @@ pub(crate) fn measure(ensemble: &mut Ensemble, znodes: u32, scale: Scale) -> Res
     let processes = ensemble::member_processes(ensemble);
     let mut log = UsageLog::start(&processes)?;
     let initial = log.total();
+
     let creation_started = Instant::now();
     create_znodes(ensemble, znodes)?;
     let creation_time = creation_started.elapsed();
+
     std::thread::sleep(scale.settle_time());
     log.sample()?;
     let members = log.total();
@@ -50,6 +52,7 @@ pub(crate) fn measure(ensemble: &mut Ensemble, znodes: u32, scale: Scale) -> Res
         (Figure::RestartMs, restart.as_secs_f64() * 1e3),
         (Figure::CpuPerMillion, total_cpu_s(&members) / f64::from(znodes) * 1e6),
     ]);
+
     let raw = json!({
         "znodes": znodes,
         "planting_ms": creation_time.as_millis() as u64,
@@ -60,7 +63,6 @@ pub(crate) fn measure(ensemble: &mut Ensemble, znodes: u32, scale: Scale) -> Res
 
 /// Creates this many permanent znodes of 100 bytes, with a parent for every hundred.
 pub(crate) fn create_znodes(ensemble: &Ensemble, znodes: u32) -> Result<()> {
-    let none = Duration::ZERO;
     // The load reads for a moment after it has created the znodes. That is not measured.
     let seconds = Duration::from_millis(100);
     let load = LoadOptions {
@@ -68,9 +70,10 @@ pub(crate) fn create_znodes(ensemble: &Ensemble, znodes: u32) -> Result<()> {
         connections: 1,
         depth: 1,
         znodes,
-        warmup: none,
+        warmup: Duration::ZERO,
         seconds,
         keep_znodes: true,
     };
+
     load::run(load, &ensemble::client_addresses(ensemble), &[]).context("create the znodes").map(drop)
 }

@@ -67,11 +67,12 @@ struct BenchOutput {
     preparing_ms: f64,
 }
 
-/// Runs a load to its end.
+/// Runs a load to completion.
 pub(crate) fn run(load: LoadOptions, servers: &[SocketAddr], processes: &[Process]) -> Result<LoadResults> {
     let directory = tempfile::tempdir().context("create a directory for the results")?;
     let json = directory.path().join("results.json");
     let stderr = directory.path().join("stderr");
+
     let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
     let mut command = Command::new(corral_binary()?);
     command.args(["bench", load.workload, "--servers", &servers.join(",")]);
@@ -103,11 +104,13 @@ pub(crate) fn run(load: LoadOptions, servers: &[SocketAddr], processes: &[Proces
             return Err(error);
         }
     };
+
     let error = std::fs::read_to_string(&stderr).unwrap_or_default();
     ensure!(status.success(), "`corral bench {}`: {status}: {}", load.workload, error.trim_end());
     let raw: Value = serde_json::from_slice(&std::fs::read(&json).context("read results")?)
         .context("parse the results of `corral bench`")?;
     let results = BenchOutput::deserialize(&raw).context("parse the results of `corral bench`")?;
+
     // Errors and closed connections may be fast, so such results would not be comparable.
     ensure!(
         results.refused.is_empty() && results.broken_connections == 0 && results.unanswered == 0,
@@ -116,6 +119,7 @@ pub(crate) fn run(load: LoadOptions, servers: &[SocketAddr], processes: &[Proces
         results.broken_connections,
         results.unanswered
     );
+
     let preparation = Duration::from_secs_f64(results.preparing_ms / 1e3);
     let mut members = log.between(preparation, load.seconds);
     let load_cpus = members.pop().map_or(0.0, |generator| generator.cpu_s() / load.seconds.as_secs_f64());

@@ -1,4 +1,6 @@
-//! Compares Corral with Apache ZooKeeper, etcd and the floor of the machine, under the same loads.
+//! Compares Corral with Apache ZooKeeper and etcd under the same loads.
+//!
+//! It also measures the [`floor`], which shows the lowest cost that the machine allows.
 //!
 //! `comparison --turns 3` measures every scenario with each server in turn, and repeats that. It
 //! prints medians and ratios. With `--store`, it also [stores](store) the results from which
@@ -116,7 +118,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Prints the tables of this results file, and of that of the applications beside it.
+/// Prints the tables of this results file, and of the applications' results file next to it.
 fn print_tables(file: &Path) -> Result<()> {
     println!("{}", tables::section(&read_json(file)?));
 
@@ -169,7 +171,7 @@ fn measure_selection(
     let about_applications =
         Environment { seconds: application_scale.seconds.as_secs_f64(), ..environment.clone() };
 
-    // All refusals come before the first measurement, because a run can take hours.
+    // Check all preconditions before the first measurement, because a run can take hours.
     let compared = [Side::ZooKeeper, Side::Corral].into_iter();
     let compared: Vec<Side> = compared.filter(|side| arguments.sides.contains(side)).collect();
     ensure!(

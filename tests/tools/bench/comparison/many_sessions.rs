@@ -33,30 +33,32 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Opens the sessions, kills the leader, and waits for longer than a session's timeout.
 pub(crate) fn measure(ensemble: &mut Ensemble, sessions: usize, scale: Scale) -> Result<Measured> {
     let before = ensemble::log_syncs(ensemble)?;
-    let mut crowd = Crowd::start(sessions, &ensemble.addresses())?;
-    crowd.wait_until_connected(ensemble).context("open the sessions")?;
+    let mut holders = SessionHolders::start(sessions, &ensemble.addresses())?;
+    holders.wait_until_connected(ensemble).context("open the sessions")?;
     std::thread::sleep(scale.settle_time());
     let syncs = ensemble::log_syncs(ensemble)?.since(before);
 
     ensemble.kill(ensemble.wait_for_leader());
     let killed_at = Instant::now();
-    crowd.wait_until_connected(ensemble).context("reconnect after the failover")?;
+    holders.wait_until_connected(ensemble).context("reconnect after the failover")?;
     let reconnect = killed_at.elapsed();
+
     if !scale.small {
         std::thread::sleep(Duration::from_millis(TIMEOUT_MS.into()) * 5 / 4);
-        crowd.wait_until_connected(ensemble).context("keep the sessions")?;
+        holders.wait_until_connected(ensemble).context("keep the sessions")?;
     }
+
     let members = UsageLog::start(&ensemble::member_processes(ensemble))?.total();
     let figures = BTreeMap::from([
-        (Figure::Expired, crowd.expired()? as f64),
+        (Figure::Expired, holders.expired()? as f64),
         (Figure::ReconnectMs, reconnect.as_secs_f64() * 1e3),
         (Figure::Resident, largest_memory(&members)),
     ]);
     Ok(Measured { figures, members, syncs: syncs.count, ..Measured::default() })
 }
 
-/// Runs in each process of a crowd until its input ends. Answers each line with the number of
-/// expired sessions.
+/// Runs in each of the [`SessionHolders`] until its input ends. Answers each line with the number
+/// of expired sessions.
 pub(crate) fn hold_sessions(sessions: usize, servers: &[SocketAddr]) -> Result<()> {
     let options = IdleSessionOptions {
         sessions,
@@ -64,11 +66,13 @@ pub(crate) fn hold_sessions(sessions: usize, servers: &[SocketAddr]) -> Result<(
         ephemerals_parent: None,
         watches: WATCHES_PER_SESSION,
     };
-    // Consecutive sessions continue at different members. If they begin at the same one, the
-    // sessions of a killed member spread over all others.
+
+    // Consecutive sessions reconnect to different members. So if they start at the same member,
+    // the sessions of a killed member spread over all the others.
     let first: Vec<SocketAddr> =
-        servers.iter().flat_map(|it| std::iter::repeat_n(*it, servers.len())).collect();
+        servers.iter().flat_map(|server| std::iter::repeat_n(*server, servers.len())).collect();
     let sessions = IdleSessions::start(&options, &first, servers);
+
     for line in std::io::stdin().lines() {
         line?;
         println!("{}", sessions.expired());
@@ -76,23 +80,23 @@ pub(crate) fn hold_sessions(sessions: usize, servers: &[SocketAddr]) -> Result<(
     Ok(())
 }
 
-/// The processes with the sessions. Dropping it kills them.
-struct Crowd {
+/// The processes that hold the sessions. Dropping it kills them.
+struct SessionHolders {
     sessions: usize,
     processes: Vec<Child>,
 }
 
-impl Crowd {
+impl SessionHolders {
     fn start(sessions: usize, servers: &[SocketAddr]) -> Result<Self> {
         let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
-        let mut crowd = Self { sessions, processes: Vec::new() };
+        let mut holders = Self { sessions, processes: Vec::new() };
         for first in (0..sessions).step_by(SESSIONS_PER_PROCESS) {
             let count = SESSIONS_PER_PROCESS.min(sessions - first).to_string();
             let mut command = Command::new(std::env::current_exe()?);
             command.args(["--hold-sessions", &count, "--servers", &servers.join(",")]);
-            crowd.processes.push(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
+            holders.processes.push(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
         }
-        Ok(crowd)
+        Ok(holders)
     }
 
     fn expired(&mut self) -> Result<usize> {
@@ -127,7 +131,7 @@ fn watch_count(ensemble: &Ensemble, id: usize) -> Option<i64> {
     mntr.lines().find_map(|line| line.strip_prefix("zk_watch_count")?.trim().parse().ok())
 }
 
-impl Drop for Crowd {
+impl Drop for SessionHolders {
     fn drop(&mut self) {
         for process in &mut self.processes {
             let _ended = process.kill().and_then(|()| process.wait());

@@ -23,9 +23,9 @@ const ROOT: &str = "/watched";
 const TIMEOUT_MS: i32 = 60_000;
 
 /// Number of znodes that a session reads before the next session continues.
-const READS_PER_TURN: usize = 1_000;
+const READS_PER_BATCH: usize = 1_000;
 
-/// Lets each session read each znode with a watch.
+/// Makes each session read each znode with a watch.
 pub(crate) fn measure(
     ensemble: &Ensemble,
     sessions: u32,
@@ -34,6 +34,7 @@ pub(crate) fn measure(
 ) -> Result<Measured> {
     let before = ensemble::log_syncs(ensemble)?;
     let servers = ensemble::client_addresses(ensemble);
+
     let path = |number: u32| format!("{ROOT}/{number:05}");
     let (mut first, _) = Connection::open(servers[0], TIMEOUT_MS);
     let znodes = (0..per_session).map(|number| Op::create(&path(number), &[b'x'; 100], PERSISTENT));
@@ -46,20 +47,23 @@ pub(crate) fn measure(
         watchers.push(Connection::open(servers[number % servers.len()], TIMEOUT_MS).0);
     }
     let reads: Vec<Op> = (0..per_session).map(|number| Op::get_data(&path(number), true)).collect();
+
     // The read must not reach a member that lacks some of the znodes.
     for watcher in &mut watchers {
         ensure_success(&pipeline(watcher, &[Op::sync(ROOT)]).context("wait for the znodes")?)?;
     }
+
     let mut log = UsageLog::start(&ensemble::member_processes(ensemble))?;
     let initial = log.total();
     let started = Instant::now();
-    // Take turns, so that no session is silent until it expires.
-    for batch in reads.chunks(READS_PER_TURN) {
+    // Alternate between the sessions, so that no session is silent for long enough to expire.
+    for batch in reads.chunks(READS_PER_BATCH) {
         for watcher in &mut watchers {
             ensure_success(&pipeline(watcher, batch).context("set watches")?)?;
         }
     }
     let elapsed = started.elapsed();
+
     std::thread::sleep(scale.settle_time());
     log.sample()?;
     let members = log.total();
@@ -67,6 +71,7 @@ pub(crate) fn measure(
 
     let known: i64 = ensemble.ids().map(|id| ensemble.metric(id, "watch_count")).sum();
     ensure!(known == i64::from(sessions) * i64::from(per_session), "the members report {known} watches");
+
     let watches = f64::from(sessions) * f64::from(per_session);
     let figures = BTreeMap::from([
         (Figure::Resident, largest_memory(&members)),
@@ -78,6 +83,7 @@ pub(crate) fn measure(
         "of_each": per_session,
         "resident_bytes_before": initial.iter().map(|member| member.resident_bytes).collect::<Vec<_>>(),
     });
+
     watchers.into_iter().for_each(Connection::disconnect);
     Ok(Measured { figures, members, syncs: syncs.count, sync_mean_ms: syncs.mean_ms(), raw })
 }

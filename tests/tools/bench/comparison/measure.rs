@@ -1,4 +1,6 @@
 //! Measures the turns of one scenario.
+//!
+//! A turn is one measurement with one server.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -73,7 +75,7 @@ pub(crate) struct Series<'a> {
 }
 
 impl<'a> Series<'a> {
-    /// A series without a turn so far.
+    /// Creates a series in which no turn has run yet.
     pub(crate) fn new(scenario: &'a Scenario, delay: Duration, scale: Scale, peer_tls: bool) -> Self {
         Self { scenario, delay, scale, warm_zookeeper: None, certificates: peer_tls.then(Certificates::new) }
     }
@@ -127,7 +129,7 @@ impl<'a> Series<'a> {
 
         let measured = self.run_load(&mut ensemble, self.scale.for_side(Side::Corral))?;
 
-        // A snapshot or a garbage collection must not reach into the turn of the next server.
+        // A snapshot or a garbage collection must not spill into the turn of the next server.
         Counters::read_when_idle(&ensemble)?;
         self.warm_zookeeper = Some(ensemble);
         Ok(measured)
@@ -136,7 +138,7 @@ impl<'a> Series<'a> {
     fn start(&self, side: Side, environment: &mut Environment) -> Result<Ensemble> {
         let server = if side == Side::ZooKeeper { ServerKind::Apache39 } else { ServerKind::Corral };
         let (voters, observers) = match self.workload() {
-            Workload::Crowd { .. } => (many_sessions::MEMBERS, 0),
+            Workload::ManySessions { .. } => (many_sessions::MEMBERS, 0),
             Workload::FanoutWithObservers { observers, .. } => (3, observers),
             _ => (3, 0),
         };
@@ -165,7 +167,7 @@ impl<'a> Series<'a> {
             Workload::ManyWatches { sessions, per_session } => {
                 many_watches::measure(ensemble, sessions, per_session, scale)
             }
-            Workload::Crowd { sessions } => many_sessions::measure(ensemble, sessions, scale),
+            Workload::ManySessions { sessions } => many_sessions::measure(ensemble, sessions, scale),
             Workload::MemberJoin { .. } | Workload::SlowDisk { .. } => {
                 bail!("{} starts members of its own", self.scenario.id)
             }
@@ -211,6 +213,7 @@ fn measure_workload(
     let outcome =
         load::run(load, &ensemble::client_addresses(ensemble), &ensemble::member_processes(ensemble))?;
     let syncs = ensemble::log_syncs(ensemble)?.since(before);
+
     let cpu = total_cpu_s(&outcome.members);
     let stats = outcome.operation(reported)?;
     let mut figures = BTreeMap::from([
@@ -223,6 +226,7 @@ fn measure_workload(
         let operations = outcome.operation(cpu_operation)?.answers;
         figures.insert(Figure::CpuPerMillion, cpu / operations.max(1) as f64 * 1e6);
     }
+
     Ok(Measured {
         figures,
         members: outcome.members,

@@ -38,20 +38,23 @@ pub(crate) fn measure(connections: u32, depth: u32, znodes: u32, scale: Scale) -
         .with_config_line(&format!("corral.snapshotEvery={every}"))
         .with_config_line(&format!("corral.logKeep={log_kept}"));
     let mut ensemble = Ensemble::start(&options);
+
     create_znodes(&ensemble, znodes)?;
     for id in ensemble.ids() {
         wait::until("the log was compacted", || (ensemble.metric(id, COMPACTED_METRIC) > 0).then_some(()));
     }
+
     let joining = ensemble.follower();
     let mut servers = ensemble::client_addresses(&ensemble);
     let mut processes = ensemble::member_processes(&ensemble);
     servers.retain(|server| *server != ensemble.address(joining));
     processes.retain(|member| member.id != joining);
+
     let load = scale.load("write", connections, depth);
     let without = load::run(load, &servers, &processes).context("run the load without joining members")?;
 
     ensemble.kill(joining);
-    // Do not count the syncs of the joining member from here on, because its counters restart with
+    // Do not count the fsyncs of the joining member from here on, because its counters restart with
     // it.
     let before = ensemble::log_syncs(&ensemble)?;
     let finished = AtomicBool::new(false);
@@ -66,6 +69,7 @@ pub(crate) fn measure(connections: u32, depth: u32, znodes: u32, scale: Scale) -
         joins.and_then(|joins| Ok((outcome?, joins)))
     })
     .context("run the load with joining members")?;
+
     let snapshots = ensemble.log(joining).matches(SNAPSHOT_INSTALLED).count();
     ensure!(snapshots > 0, "the joining member received no snapshot");
     let syncs = ensemble::log_syncs(&ensemble)?.since(before);
@@ -99,7 +103,7 @@ pub(crate) fn relative_figures(
     Ok(Measured { figures, members: with.members, syncs: syncs.count, sync_mean_ms: syncs.mean_ms(), raw })
 }
 
-/// Restarts the member with an empty disk until the load has ended. Returns how often it came to
+/// Restarts the member with an empty disk until the load has ended. Returns how often it began to
 /// serve. The first join may outlast the load, which it has then disturbed from beginning to end.
 fn join_repeatedly(ensemble: &mut Ensemble, joining: usize, finished: &AtomicBool) -> Result<u32> {
     let mut joins = 0;

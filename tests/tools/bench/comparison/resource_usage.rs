@@ -74,7 +74,7 @@ impl UsageLog {
     /// Takes a sample.
     pub(crate) fn sample(&mut self) -> Result<()> {
         let now = Instant::now();
-        let used = self.processes.iter().map(|it| read_usage(it.pid)).collect::<Result<_>>()?;
+        let used = self.processes.iter().map(|process| read_usage(process.pid)).collect::<Result<_>>()?;
         self.samples.push((now, used));
         Ok(())
     }
@@ -88,6 +88,7 @@ impl UsageLog {
             self.samples.iter().min_by_key(|(when, _)| distance(*when)).map(|(_, used)| used)
         };
         let (Some(first), Some(last)) = (nearest(from), nearest(from + duration)) else { return Vec::new() };
+
         let pairs = first.iter().zip(last);
         let member = |(process, (first, last)): (&Process, (&ProcessUsage, &ProcessUsage))| MemberUsage {
             id: process.id,
@@ -128,6 +129,7 @@ mod tests {
             processes: vec![Process { id: 1, leads: true, pid: 1 }],
             samples: vec![at(0, 1.0), at(10, 5.0), at(20, 8.0), at(30, 100.0)],
         };
+
         let members = log.between(Duration::from_secs(9), Duration::from_secs(12));
         assert_eq!((members[0].cpu_s(), members[0].resident_bytes), (3.0, 20));
         assert_eq!((total_cpu_s(&members), largest_memory(&members)), (3.0, 20.0));

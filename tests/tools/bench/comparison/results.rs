@@ -1,4 +1,4 @@
-//! Defines the results and their files.
+//! Defines the results of the comparison, and reads and writes them as JSON files.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -35,7 +35,7 @@ pub(crate) trait Measurement: Clone + Serialize + DeserializeOwned {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Run {
     pub(crate) row: String,
-    /// Additional time of each disk sync, in milliseconds.
+    /// Additional time of each fsync, in milliseconds.
     pub(crate) delay_ms: f64,
     /// Number of the run, beginning with 1.
     pub(crate) turn: u32,
@@ -62,9 +62,9 @@ pub(crate) struct Measured {
     pub(crate) figures: BTreeMap<Figure, f64>,
     /// Resources that the members used.
     pub(crate) members: Vec<MemberUsage>,
-    /// Number of log syncs of all members, including the preparation.
+    /// Number of log fsyncs of all members, including the preparation.
     pub(crate) syncs: i64,
-    /// Mean duration of a log sync, as the members report it.
+    /// Mean duration of a log fsync, as the members report it.
     pub(crate) sync_mean_ms: Option<f64>,
     /// Complete output of the load generator, or other details.
     pub(crate) raw: Value,

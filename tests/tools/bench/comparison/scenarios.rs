@@ -12,7 +12,7 @@ pub(crate) struct Scenario {
     pub(crate) workload: Workload,
     /// Operation that CPU time is divided by, as the tables name it.
     pub(crate) cpu_unit: &'static str,
-    /// Whether the scenario waits for disk syncs, so that sync delays matter.
+    /// Whether the scenario waits for fsyncs, so that fsync delays matter.
     pub(crate) waits_for_syncs: bool,
     /// The figures that the tables show.
     pub(crate) figures: &'static [Figure],
@@ -38,10 +38,10 @@ pub(crate) enum Workload {
     /// Memory of many watches.
     ManyWatches { sessions: u32, per_session: u32 },
     /// Expired sessions and memory after a failover.
-    Crowd { sessions: usize },
+    ManySessions { sessions: usize },
     /// Writes while members with empty disks join and receive this many znodes.
     MemberJoin { connections: u32, depth: u32, znodes: u32 },
-    /// Writes with a follower whose syncs take this much longer.
+    /// Writes with a follower whose fsyncs take this much longer.
     SlowDisk { connections: u32, depth: u32, delay_ms: u32 },
 }
 
@@ -231,17 +231,17 @@ pub(crate) const SCENARIOS: [Scenario; 19] = [
         figures: &[Figure::Resident, Figure::CpuPerMillion],
     },
     Scenario {
-        id: "crowd-5000",
+        id: "sessions-5000",
         description: "5,000 sessions with 10 watches each on five members, while the leader is killed",
-        workload: Workload::Crowd { sessions: 5_000 },
+        workload: Workload::ManySessions { sessions: 5_000 },
         cpu_unit: "sessions",
         waits_for_syncs: false,
         figures: FAILOVER,
     },
     Scenario {
-        id: "crowd-50000",
+        id: "sessions-50000",
         description: "50,000 sessions with 10 watches each on five members, while the leader is killed",
-        workload: Workload::Crowd { sessions: 50_000 },
+        workload: Workload::ManySessions { sessions: 50_000 },
         cpu_unit: "sessions",
         waits_for_syncs: false,
         figures: FAILOVER,
@@ -286,7 +286,7 @@ impl Workload {
             Self::FanoutWithObservers { .. } => Self::FanoutWithObservers { connections: 20, observers: 1 },
             Self::LargeTree { .. } => Self::LargeTree { znodes: 2_000 },
             Self::ManyWatches { .. } => Self::ManyWatches { sessions: 10, per_session: 200 },
-            Self::Crowd { .. } => Self::Crowd { sessions: 50 },
+            Self::ManySessions { .. } => Self::ManySessions { sessions: 50 },
             Self::MemberJoin { connections, depth, .. } => {
                 Self::MemberJoin { connections, depth, znodes: 20_000 }
             }

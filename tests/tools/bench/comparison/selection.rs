@@ -32,14 +32,18 @@ impl Selection {
                 dimensions: Vec::new(),
             };
         }
+
         let is_named = |group: &str, id: &str| names.iter().any(|name| name == group || name == id);
         Self {
             scenarios: names.iter().filter_map(|id| scenarios::find(id)).collect(),
             applications: applications::ROWS
                 .iter()
-                .filter(|it| is_named(applications::GROUP, it.id))
+                .filter(|row| is_named(applications::GROUP, row.id))
                 .collect(),
-            dimensions: growth::DIMENSIONS.iter().filter(|it| is_named(growth::GROUP, it.id)).collect(),
+            dimensions: growth::DIMENSIONS
+                .iter()
+                .filter(|dimension| is_named(growth::GROUP, dimension.id))
+                .collect(),
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::measure::Scale;
 use crate::member_join::relative_figures;
 use crate::results::Measured;
 
-/// Measures the load without and with a follower whose syncs take `delay_ms` longer. The clients
+/// Measures the load without and with a follower whose fsyncs take `delay_ms` longer. The clients
 /// use the other two members in both cases.
 pub(crate) fn measure(connections: u32, depth: u32, delay_ms: u32, scale: Scale) -> Result<Measured> {
     let mut ensemble = Ensemble::start(&ensemble::ensemble_options(ServerKind::Corral, 3, Duration::ZERO));
@@ -20,10 +20,13 @@ pub(crate) fn measure(connections: u32, depth: u32, delay_ms: u32, scale: Scale)
     let mut processes = ensemble::member_processes(&ensemble);
     servers.retain(|server| *server != ensemble.address(slow));
     processes.retain(|member| member.id != slow);
+
     let load = scale.load("write", connections, depth);
     let without = load::run(load, &servers, &processes).context("run the load with normal disks")?;
+
     ensemble.restart_with(slow, &format!("corral.syncDelayMs={delay_ms}"));
     ensemble.wait_until_serving();
+
     let before = ensemble::log_syncs(&ensemble)?;
     let with = load::run(load, &servers, &processes).context("run the load with a slow disk")?;
     let syncs = ensemble::log_syncs(&ensemble)?.since(before);

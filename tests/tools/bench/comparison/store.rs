@@ -22,7 +22,7 @@ pub(crate) enum ResultStore {
     Nowhere,
     /// All results replace the files in this directory.
     Trial(PathBuf),
-    /// Complete rows join the rows in this directory.
+    /// Complete rows are merged into the rows in this directory.
     Manual(PathBuf),
 }
 
@@ -118,6 +118,7 @@ fn complete_rows<T: Measurement>(results: &Results<T>) -> BTreeSet<&str> {
     for take in &results.takes {
         *rows.entry(take.row()).or_default().entry(take.side()).or_default() += 1;
     }
+
     rows.retain(|_, turns| {
         turns.contains_key(&Side::Corral) && turns.values().all(|count| *count == results.about.turns)
     });

@@ -19,6 +19,7 @@ impl Spread {
         values.sort_by(f64::total_cmp);
         let min = *values.first()?;
         let max = *values.last()?;
+
         let half = values.len() / 2;
         let is_even = values.len().is_multiple_of(2);
         let median = if is_even { f64::midpoint(values[half - 1], values[half]) } else { values[half] };
@@ -48,7 +49,7 @@ impl FigureSummary {
     }
 }
 
-/// Returns the sync delays of the results in milliseconds, in ascending order.
+/// Returns the fsync delays of the results in milliseconds, in ascending order.
 pub(crate) fn delays(results: &Results) -> Vec<f64> {
     let mut delays: Vec<f64> = results.takes.iter().map(|run| run.delay_ms).collect();
     delays.sort_by(f64::total_cmp);
@@ -56,13 +57,13 @@ pub(crate) fn delays(results: &Results) -> Vec<f64> {
     delays
 }
 
-/// Returns the results of a scenario with this sync delay.
+/// Returns the results of a scenario with this fsync delay.
 pub(crate) fn runs<'a>(results: &'a Results, scenario: &Scenario, delay_ms: f64) -> Vec<&'a Run> {
     let id = scenario.id;
     results.takes.iter().filter(|run| run.row == id && run.delay_ms.total_cmp(&delay_ms).is_eq()).collect()
 }
 
-/// Returns the figures of all scenarios with this sync delay.
+/// Returns the figures of all scenarios with this fsync delay.
 pub(crate) fn summarize(results: &Results, delay_ms: f64) -> Vec<FigureSummary> {
     SCENARIOS
         .iter()
@@ -79,6 +80,7 @@ fn summarize_scenario(scenario: &'static Scenario, runs: &[&Run]) -> Vec<FigureS
         let spreads = Side::ALL.into_iter().filter_map(|side| Some((side, spread(side, figure)?)));
         FigureSummary { scenario, figure, spreads: spreads.collect() }
     };
+
     let figures: BTreeSet<Figure> =
         runs.iter().flat_map(|run| run.measured.figures.keys().copied()).collect();
     figures.into_iter().map(summary).collect()

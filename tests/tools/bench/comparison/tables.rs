@@ -80,6 +80,7 @@ mod tests {
             run(Side::Corral, Figure::P99Us, 900.0),
         ];
         let results = Results { about: Environment::default(), takes, failures: Vec::new() };
+
         insta::assert_snapshot!(table(&summarize(&results, 0.0)), @r"
         | load | figure | ZooKeeper | Corral | Corral / ZooKeeper |
         |---|---|---:|---:|---:|

@@ -17,13 +17,14 @@ WRITES_PER_LOCK_ATTEMPT = 5
 
 
 class Session:
-    """A client that begins at the first member, and tries all of them in turn."""
+    """A client that connects to the first member, and then tries all of them in turn."""
 
     def __init__(self, members: list[Member], timeout: int = SESSION_TIMEOUT) -> None:
         self.home = members[0]
         hosts = ",".join(f"{member.host.address}:{CLIENT_PORT}" for member in members)
         retry = KazooRetry(max_tries=-1, delay=0.1, backoff=1, max_jitter=0)
         self.client = KazooClient(hosts, timeout, randomize_hosts=False, connection_retry=retry)
+
         self.has_expired = False
         self.disconnects = 0
         self.client.add_listener(self._state_changed)
@@ -58,6 +59,7 @@ class Writer(Session):
         self.locks_held_twice: set[str] = set()
         self._holders = holders
         self._stop = threading.Event()
+
         self.client.ensure_path(self.parent)
         threading.Thread(target=self._run, daemon=True).start()
 
@@ -81,7 +83,7 @@ class Writer(Session):
                     self.locks_held_twice.add(holder.name)
 
     def stop(self) -> None:
-        """Begins no further write."""
+        """Starts no more writes."""
         self._stop.set()
 
     def longest_pause(self, begin: float, end: float) -> float:

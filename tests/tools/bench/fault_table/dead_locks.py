@@ -1,4 +1,4 @@
-"""Lets a lock's holder die at each member, and finds out when its lock is free."""
+"""Kills a lock holder at each member, and measures how long its lock stays held."""
 
 import contextlib
 import itertools
@@ -26,6 +26,7 @@ def take_lock_and_die(member: Member) -> None:
     path = sized(f"/dead/{member.host.address}".encode())
     acl = struct.pack(">ii", 1, 31) + sized(b"world") + sized(b"anyone")
     create_ephemeral = struct.pack(">ii", 1, 1) + path + sized(b"") + acl + struct.pack(">i", 1)
+
     with socket.create_connection((member.host.address, CLIENT_PORT)) as connection:
         with connection.makefile("rb") as replies:
             for request in (connect, create_ephemeral):
@@ -43,9 +44,11 @@ class DeadLocks:
         self.sessions[0].client.create("/dead")
         for session in self.sessions:
             take_lock_and_die(session.home)
+
         self._died_at = time.monotonic()
         self._freed_at: dict[Member, float] = {}
         self._led_at: list[float] = []
+
         for session in self.sessions:
             session.client.sync("/dead")
             threading.Thread(target=self._poll_locks, args=[session], daemon=True).start()
@@ -59,7 +62,7 @@ class DeadLocks:
         while not self.are_free():
             with contextlib.suppress(KazooException):
                 held = session.client.get_children("/dead")
-                for member in (it.home for it in self.sessions if it.home.host.address not in held):
+                for member in (other.home for other in self.sessions if other.home.host.address not in held):
                     self._freed_at.setdefault(member, time.monotonic())
             time.sleep(POLL_INTERVAL)
 

@@ -1,4 +1,4 @@
-"""Defines the faults, and whom each one hits. Each combination is a row of the table."""
+"""Defines the faults, and which members each one hits. Each combination is a row of the table."""
 
 import signal
 import threading
@@ -9,10 +9,10 @@ from functools import partial
 
 from members import CLIENT_PORT, PEER_PORTS, Member
 
-# Begins a fault at a victim. The second argument has the other members, the leader last.
+# Starts a fault on a victim. The second argument has the other members, the leader last.
 Injection = Callable[[Member, list[Member]], None]
 
-# Whom a fault hits. `+kill` also kills the leader. That needs a fault with which the other two
+# The targets of a fault. `+kill` also kills the leader. That needs a fault with which the other two
 # members are still a majority that can work.
 ONE = ("leader", "follower")
 ANY = (*ONE, "all", "all+kill")
@@ -89,19 +89,21 @@ def repeat(begin: Callable[[], None], end: Callable[[], None], length: float, st
 
 
 def pauses(length: float, every: int, are_in_turn: bool = False) -> Injection:
-    """Stops the victim again and again, as swapping or a busy hypervisor does."""
+    """Stops the victim repeatedly, as swapping or a busy hypervisor does."""
 
     def inject(victim: Member, others: list[Member]) -> None:
-        turn = sum(other.host.address < victim.host.address for other in others)
-        first, step = (turn * every, 3 * every) if are_in_turn else (0, every)
-        stop, go_on = (partial(victim.send_signal, it) for it in (signal.SIGSTOP, signal.SIGCONT))
-        repeat(stop, go_on, length, range(first, FAULT_SECONDS - 2, step))
+        position = sum(other.host.address < victim.host.address for other in others)
+        first, step = (position * every, 3 * every) if are_in_turn else (0, every)
+
+        stop = partial(victim.send_signal, signal.SIGSTOP)
+        resume = partial(victim.send_signal, signal.SIGCONT)
+        repeat(stop, resume, length, range(first, FAULT_SECONDS - 2, step))
 
     return inject
 
 
 def gaps(length: int, every: int) -> Injection:
-    """Drops what the other members send to the victim, again and again."""
+    """Drops what the other members send to the victim, repeatedly."""
 
     def inject(victim: Member, others: list[Member]) -> None:
         rule = f"--source {','.join(other.host.address for other in others)} --jump DROP"

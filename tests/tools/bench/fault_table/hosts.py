@@ -32,6 +32,7 @@ class Host:
         self.namespace = f"/proc/{self._holder.pid}/ns/net"
         while os.readlink(self.namespace) == os.readlink("/proc/self/ns/net"):
             time.sleep(0.01)
+
         peer = ["peer", "name", "eth0", "netns", str(self._holder.pid)]
         run("ip", "link", "add", f"host{number}", "master", "lan", "up", "type", "veth", *peer)
         self.run("ip", "address", "add", f"{self.address}/24", "dev", "eth0")

@@ -1,7 +1,7 @@
 """Runs each fault against ZooKeeper 3.9.5 and Corral, and prints the table in Markdown.
 
 Exits with 1 if Corral is worse in any row, beyond what its design costs. The logs and the result of
-each trial stay in the output folder, so `--resume` can continue an interrupted table.
+each trial stay in the output directory, so `--resume` can continue an interrupted table.
 """
 
 import argparse
@@ -57,19 +57,22 @@ COLUMNS = (
 
 def run_trial(server: str, row: str, timeout: int, output: Path, resumes: bool) -> Result | None:
     """Returns `None` if the ensemble has not started or not recovered."""
-    folder = output / f"{row}.{timeout}.{server}"
-    saved = folder / "result.json"
+    directory = output / f"{row}.{timeout}.{server}"
+    saved = directory / "result.json"
     if resumes and saved.exists():
         return Result(**json.loads(saved.read_bytes()))
-    shutil.rmtree(folder, ignore_errors=True)
-    folder.mkdir(parents=True)
+
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(parents=True)
+
     namespaces = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
     script = Path(__file__).with_name("trial.py")
-    trial = [sys.executable, "-B", str(script), server, row, str(timeout), str(folder)]
-    with open(folder / "trial.log", "w") as log:
+    trial = [sys.executable, "-B", str(script), server, row, str(timeout), str(directory)]
+    with open(directory / "trial.log", "w") as log:
         limit = ["timeout", "--foreground", "--signal", "KILL", str(TRIAL_SECONDS_MAX)]
         ended = subprocess.run([*limit, *namespaces, *trial], stdout=subprocess.PIPE, stderr=log, check=False)
-    for disk in folder.glob("*/*-disk"):
+
+    for disk in directory.glob("*/*-disk"):
         shutil.rmtree(disk)
     if ended.returncode != 0:
         return None
@@ -78,9 +81,10 @@ def run_trial(server: str, row: str, timeout: int, output: Path, resumes: bool) 
 
 
 def shortcomings(row: str, timeout: int, corral: Result | None, zookeeper: Result | None) -> list[str]:
-    """Lists in what Corral fails its promises, or is worse than ZooKeeper."""
+    """Lists the ways in which Corral breaks its guarantees or is worse than ZooKeeper."""
     if corral is None:
         return ["no result"]
+
     name, target = row.rsplit(".", 1)
     pause_max = FAULTS[name].pause_max if target in ONE else None
     found = {
@@ -89,17 +93,19 @@ def shortcomings(row: str, timeout: int, corral: Result | None, zookeeper: Resul
         "second lock holder": corral.second_holders > 0,
         "others wait": pause_max is not None and corral.pause_of_others > pause_max,
     }
+
     if zookeeper is not None:
-        others_max, all_max = (
-            NOISE_FACTOR * it + NOISE_SECONDS for it in (zookeeper.pause_of_others, zookeeper.pause_of_all)
-        )
+        others_max = NOISE_FACTOR * zookeeper.pause_of_others + NOISE_SECONDS
+        all_max = NOISE_FACTOR * zookeeper.pause_of_all + NOISE_SECONDS
         all_max = max(all_max, PAUSE_BY_DESIGN_MAX) if row in BY_DESIGN else all_max
         if timeout > SESSION_TIMEOUT:
             all_max = zookeeper.pause_of_all + SYNC_LIMIT_SECONDS
+
         found["longer pause"] = corral.pause_of_others > others_max or corral.pause_of_all > all_max
         found["more disconnects"] = corral.disconnects > zookeeper.disconnects
         delay = corral.dead_lock_of_all - zookeeper.dead_lock_of_all
         found["later lock"] = delay > TWO_TICKS + corral.leaderless
+
     return [text for text, is_found in found.items() if is_found]
 
 
@@ -107,7 +113,7 @@ def cells(result: Result | None) -> list[str]:
     """The columns of one server."""
     if result is None:
         return ["?"] * len(COLUMNS)
-    return [f"{it:.1f}" if isinstance(it, float) else str(it) for it in astuple(result)]
+    return [f"{value:.1f}" if isinstance(value, float) else str(value) for value in astuple(result)]
 
 
 def main() -> int:
@@ -117,9 +123,10 @@ def main() -> int:
     parser.add_argument("--servers", nargs="+", choices=SERVERS, default=SERVERS)
     parser.add_argument("--timeouts", nargs="+", type=int, default=SESSION_TIMEOUTS, help="of sessions, in s")
     parser.add_argument("--jobs", type=int, default=2, help="trials that run at the same time")
-    parser.add_argument("--output", type=Path, required=True, help="folder for the logs")
-    parser.add_argument("--resume", action="store_true", help="keep the results that this folder has")
+    parser.add_argument("--output", type=Path, required=True, help="directory for the logs")
+    parser.add_argument("--resume", action="store_true", help="keep the results that this directory has")
     arguments = parser.parse_args()
+
     rows = [row for row in ROWS if re.search(arguments.rows, row)]
     if not rows:
         parser.error(f"no row matches; the rows are {' '.join(ROWS)}")
@@ -127,18 +134,20 @@ def main() -> int:
     print(f"Each fault lasts {FAULT_SECONDS} s. Each cell is Corral / ZooKeeper; `?` is no result.\n")
     print("| fault | hits | session, s |", " | ".join(COLUMNS), "| worse |")
     print(f"|---|---|---:|{'---:|' * len(COLUMNS)}---|")
+
     is_worse = False
     output = arguments.output.resolve()
     with ThreadPoolExecutor(arguments.jobs) as pool:
         lines = list(product(rows, arguments.timeouts))
         trials = {
-            (line, it): pool.submit(run_trial, it, *line, output, arguments.resume)
+            (line, server): pool.submit(run_trial, server, *line, output, arguments.resume)
             for line in lines
-            for it in arguments.servers
+            for server in arguments.servers
         }
+
         for line in lines:
             row, timeout = line
-            results = {it: trials[line, it].result() for it in arguments.servers}
+            results = {server: trials[line, server].result() for server in arguments.servers}
             corral, zookeeper = map(results.get, SERVERS)
             worse = shortcomings(row, timeout, corral, zookeeper) if "corral" in arguments.servers else []
             is_worse |= bool(worse)

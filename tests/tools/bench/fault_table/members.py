@@ -20,13 +20,13 @@ tickTime=2000
 initLimit=10
 syncLimit=5
 clientPort=2181
-dataDir={folder}/state-disk
-dataLogDir={folder}/log-disk
+dataDir={directory}/state-disk
+dataLogDir={directory}/log-disk
 admin.enableServer=false
 4lw.commands.whitelist=*
 preAllocSize=4096
 audit.enable=true
-corral.auditFile={folder}/audit-disk/audit.log
+corral.auditFile={directory}/audit-disk/audit.log
 server.1=10.0.0.1:2888:3888
 server.2=10.0.0.2:2888:3888
 server.3=10.0.0.3:2888:3888
@@ -40,7 +40,7 @@ appender.out.layout.type=PatternLayout
 appender.out.layout.pattern=%d %p [%t] %c{{1}}: %m%n
 appender.audit.type=File
 appender.audit.name=audit
-appender.audit.fileName={folder}/audit-disk/audit.log
+appender.audit.fileName={directory}/audit-disk/audit.log
 rootLogger=INFO, out
 logger.audit=INFO, audit
 logger.audit.name=org.apache.zookeeper.audit
@@ -49,24 +49,25 @@ logger.audit.additivity=false
 
 
 def configure(number: int, parent: Path, settings: str = "") -> Path:
-    """Creates the folder of a member. `settings` are further lines of its `zoo.cfg`."""
-    folder = parent / str(number)
+    """Creates the directory of a member. `settings` are further lines of its `zoo.cfg`."""
+    directory = parent / str(number)
     for disk in ("state-disk", "log-disk", "audit-disk"):
-        (folder / disk).mkdir(parents=True)
-    (folder / "state-disk/myid").write_text(f"{number}\n")
-    (folder / "zoo.cfg").write_text((ZOO_CFG + settings).format(folder=folder))
-    (folder / "log4j2.properties").write_text(LOG4J.format(folder=folder))
-    return folder
+        (directory / disk).mkdir(parents=True)
+    (directory / "state-disk/myid").write_text(f"{number}\n")
+    (directory / "zoo.cfg").write_text((ZOO_CFG + settings).format(directory=directory))
+    (directory / "log4j2.properties").write_text(LOG4J.format(directory=directory))
+    return directory
 
 
 class Member:
     """One server process on a host."""
 
-    def __init__(self, server: str, host: Host, folder: Path) -> None:
+    def __init__(self, server: str, host: Host, directory: Path) -> None:
         self.host = host
         self._server = server
-        self._folder = folder
+        self._directory = directory
         self._cgroup: Path | None = None
+
         self._output_is_read = threading.Event()
         self._output_is_read.set()
         reader, self._output = os.pipe()
@@ -78,12 +79,13 @@ class Member:
         if self._server == "zookeeper":
             # The optimizing compiler would take CPU time from the trials that run beside this one.
             command = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
-            command += [f"-Dlog4j2.configurationFile={self._folder}/log4j2.properties"]
+            command += [f"-Dlog4j2.configurationFile={self._directory}/log4j2.properties"]
             command += ["-Dzookeeper.jmx.log4j.disable=true", "-cp", os.environ["ZOOKEEPER_JARS"] + "/*"]
             command += ["org.apache.zookeeper.server.quorum.QuorumPeerMain"]
-        library, faults = os.environ["DISK_FAULTS_LIBRARY"], str(self._folder / "faults")
+
+        library, faults = os.environ["DISK_FAULTS_LIBRARY"], str(self._directory / "faults")
         return subprocess.Popen(
-            self.host.command(*command, str(self._folder / "zoo.cfg")),
+            self.host.command(*command, str(self._directory / "zoo.cfg")),
             env=os.environ | {"LD_PRELOAD": library, "CORRAL_DISK_FAULTS": faults},
             stdin=subprocess.DEVNULL,
             stdout=self._output,
@@ -91,7 +93,7 @@ class Member:
         )
 
     def _copy_output(self, reader: int) -> None:
-        with open(self._folder / f"{self._server}.log", "ab", buffering=0) as log:
+        with open(self._directory / f"{self._server}.log", "ab", buffering=0) as log:
             while self._output_is_read.wait():
                 log.write(os.read(reader, 4096).replace(b"\0", b""))
 
@@ -111,7 +113,7 @@ class Member:
 
     def set_disk_fault(self, line: str) -> None:
         """Sets a fault in the format of `disk_faults.c`."""
-        (self._folder / "faults").write_text(line)
+        (self._directory / "faults").write_text(line)
 
     def block_output(self) -> None:
         """Stops reading the log output, and fills its pipe as earlier lines would."""
@@ -128,7 +130,7 @@ class Member:
         (self._cgroup / "cgroup.procs").write_text(str(self.process.pid))
 
     def use_up_descriptors(self) -> None:
-        """Lets the process keep its files and sockets, but open no more."""
+        """Prevents the process from opening more files or sockets. It keeps the open ones."""
         _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.prlimit(self.process.pid, resource.RLIMIT_NOFILE, (3, hard))
 
@@ -138,9 +140,11 @@ class Member:
         self.set_disk_fault("")
         self._output_is_read.set()
         self.remove_cpu_limit()
+
         if self.process.poll() is not None:
             self.process = self._start()
             return
+
         self.send_signal(signal.SIGCONT)
         _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.prlimit(self.process.pid, resource.RLIMIT_NOFILE, (hard, hard))

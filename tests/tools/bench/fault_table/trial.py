@@ -1,8 +1,8 @@
 """Runs one row with one server, and prints its result as JSON.
 
-    trial.py SERVER ROW SESSION_TIMEOUT FOLDER
+    trial.py SERVER ROW SESSION_TIMEOUT DIRECTORY
 
-It needs namespaces of its own for the network and for process ids. They end all members with it.
+It needs namespaces of its own for the network and for process ids. When it exits, so do all members.
 """
 
 import json
@@ -30,7 +30,7 @@ log = logging.getLogger("trial")
 class Result:
     """What the clients have seen. Pauses are in seconds."""
 
-    # Among the writers whose members were not hit; if all were hit, not killed.
+    # Among the writers whose members were not hit. If all were hit, those whose members were not killed.
     pause_of_others: float
     pause_of_all: float
     # Until the locks of dead clients were free: those of the same members, and all.
@@ -45,16 +45,18 @@ class Result:
 
 
 def inject(row: str, members: list[Member], writer: Writer) -> list[Member]:
-    """Begins the fault of a row. The leader is the first member. Returns the members that are spared."""
+    """Starts the fault of a row. The leader is the first member. Returns the members that are spared."""
     name, target = row.rsplit(".", 1)
     fault = FAULTS[name]
     victims = {"leader": members[:1], "follower": members[1:2], "all": members}[target.removesuffix("+kill")]
+
     for victim in victims:
         fault.inject(victim, [other for other in reversed(members) if other is not victim])
     if fault.hits_neighbor:
         victims.append(members[-1])
     if fault.has_large_write:
         writer.client.create_async("/large", os.urandom(900_000))
+
     if target.endswith("+kill"):
         time.sleep(fault.kill_after)
         members[0].send_signal(signal.SIGKILL)
@@ -77,6 +79,7 @@ def measure(row: str, timeout: int, members: list[Member]) -> Result:
     holders = [LockHolder(order, timeout, str(number)) for number, order in enumerate(orders)]
     writers = [Writer(order, timeout, str(number), holders) for number, order in enumerate(orders)]
     dead = DeadLocks(orders)
+
     time.sleep(3)
     if wait_for_roles(members, RECOVERY_SECONDS_MAX) != members:
         raise RuntimeError("the leader has changed before the fault")
@@ -87,6 +90,7 @@ def measure(row: str, timeout: int, members: list[Member]) -> Result:
     end = begin + FAULT_SECONDS
     time.sleep(end - time.monotonic())
     log.warning("the fault ends")
+
     sessions = [*holders, *writers, *dead.sessions]
     disconnects = sum(session.disconnects for session in sessions if session.home in spared)
     for member in members:
@@ -100,9 +104,10 @@ def measure(row: str, timeout: int, members: list[Member]) -> Result:
         writer.stop()
     while not dead.are_free() and time.monotonic() < end + RECOVERY_SECONDS_MAX:
         time.sleep(0.2)
+
     return Result(
-        pause_of_others=max(it.longest_pause(begin, end) for it in writers if it.home in spared),
-        pause_of_all=max(it.longest_pause(begin, end) for it in writers),
+        pause_of_others=max(writer.longest_pause(begin, end) for writer in writers if writer.home in spared),
+        pause_of_all=max(writer.longest_pause(begin, end) for writer in writers),
         dead_lock_of_others=dead.held_for(spared),
         dead_lock_of_all=dead.held_for(members),
         leaderless=dead.leaderless(),
@@ -115,10 +120,11 @@ def measure(row: str, timeout: int, members: list[Member]) -> Result:
 
 def main() -> None:
     """Runs the trial that the command line names."""
-    server, row, timeout, folder = sys.argv[1:]
-    logging.basicConfig(filename=f"{folder}/clients.log", format="%(asctime)s %(thread)d %(message)s")
+    server, row, timeout, directory = sys.argv[1:]
+    logging.basicConfig(filename=f"{directory}/clients.log", format="%(asctime)s %(thread)d %(message)s")
+
     create_bridge()
-    members = [Member(server, Host(number), configure(number, Path(folder))) for number in (1, 2, 3)]
+    members = [Member(server, Host(number), configure(number, Path(directory))) for number in (1, 2, 3)]
     try:
         print(json.dumps(asdict(measure(row, int(timeout), members))))
     finally:

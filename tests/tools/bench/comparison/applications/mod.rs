@@ -1,12 +1,12 @@
-//! Measures loads that applications make, on Corral and ZooKeeper.
+//! Measures the loads of typical applications, on Corral and ZooKeeper.
 //!
 //! The other scenarios get new members for each run. These rows share one ensemble of each server,
 //! because their trees and the warm-up of the JVMs take longer than their measurements. The servers
 //! take turns, and each turn begins when the members are idle. Every figure is a cost, so Corral is
 //! behind where its ratio is above 1.
 //!
-//! `rows` defines the loads, `testbed` measures one of them on one ensemble, `bystander` is the
-//! client that waits beside it, and `section` writes their table.
+//! `rows` defines the loads, `testbed` measures one of them on one ensemble, `probe_client`
+//! measures how long another client waits meanwhile, and `section` writes the table.
 
 mod probe_client;
 mod rows;
@@ -95,6 +95,7 @@ pub(crate) fn measure(
         rows::warm_up(&mut testbed)?;
         testbeds.push((*side, testbed));
     }
+
     let mut results = ApplicationResults { about, takes: Vec::new(), failures: Vec::new() };
     for row in rows {
         // Turn 0 does not count. It creates the row's znodes, and the JVMs compile its code.
@@ -115,7 +116,8 @@ pub(crate) fn measure(
                 }
                 store.save(&results)?;
             }
-            // Neither server always follows the other.
+
+            // Alternate the order, so that neither server always runs second.
             testbeds.reverse();
         }
     }

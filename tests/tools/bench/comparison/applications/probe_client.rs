@@ -22,9 +22,10 @@ pub(super) struct ProbeClient {
 }
 
 impl ProbeClient {
-    /// Opens a session and begins.
+    /// Opens a session and starts sending the request.
     pub(super) fn start(server: SocketAddr, request: Op) -> Result<Self> {
         let mut client = Client::open(server)?;
+
         let (running, stopped) = mpsc::channel();
         let thread = std::thread::spawn(move || {
             let mut longest = Duration::ZERO;
@@ -43,6 +44,6 @@ impl ProbeClient {
     /// Returns the longest time that a request has taken.
     pub(super) fn stop(self) -> Result<Duration> {
         drop(self.running);
-        self.thread.join().map_err(|_| anyhow!("a bystander panicked"))?.context("a bystander failed")
+        self.thread.join().map_err(|_| anyhow!("a probe client panicked"))?.context("a probe client failed")
     }
 }

@@ -1,4 +1,4 @@
-//! Defines the loads of applications.
+//! Defines the application loads, each of which is one row of the table.
 
 use std::collections::VecDeque;
 use std::iter::{repeat, repeat_with};
@@ -22,7 +22,7 @@ use crate::client::{Client, ClientGroup};
 pub(crate) struct Row {
     /// Name on the command line and in the results.
     pub(crate) id: &'static str,
-    /// Describes one operation, by whose number the costs are divided.
+    /// Describes one operation. The costs are reported per operation.
     pub(super) description: &'static str,
     pub(super) costs: &'static [Cost],
     pub(super) load: fn(&mut Testbed) -> Result<Costs>,
@@ -106,6 +106,7 @@ pub(super) fn warm_up(testbed: &mut Testbed) -> Result<()> {
             Op::set_data(path, VALUE, -1),
         ]
     });
+
     // Each member gets a client, because some rows use all of them.
     let servers = testbed.servers();
     for server in &servers {
@@ -120,6 +121,7 @@ fn share_session(testbed: &mut Testbed) -> Result<Costs> {
     let paths = small_tree(testbed)?;
     let pair = |paths: &[String]| [Op::set_data(&paths[0], VALUE, -1), Op::get_data(&paths[1], false)];
     let requests = paths.chunks_exact(2).cycle().flat_map(pair);
+
     measure_at_follower(testbed, false, |client| {
         client.run(during(testbed.scale.seconds, requests), SHARED_DEPTH)
     })
@@ -148,6 +150,7 @@ fn list_children(testbed: &mut Testbed, has_probe_clients: bool) -> Result<Costs
 fn advance_queue(testbed: &mut Testbed) -> Result<Costs> {
     testbed.tree(TreeShape::flat("/queue", 0, b""))?;
     let add = || Op::create("/queue/item-", b"", SEQUENTIAL);
+
     let mut client = Client::open(testbed.follower())?;
     let present = client.call(Op::exists("/queue", false))?.stat().num_children as usize;
     client.run_in_multis((present..testbed.size(LONG_LIST_CHILDREN)).map(|_| add()))?;
@@ -170,13 +173,16 @@ fn advance_queue(testbed: &mut Testbed) -> Result<Costs> {
 fn leave_together(testbed: &mut Testbed) -> Result<Costs> {
     let paths = testbed.tree(TreeShape::flat("/watched", 200, VALUE))?;
     let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
+
     let mut client = Client::open(testbed.leader())?;
     let zxid = client.call(Op::exists("/watched", false))?.zxid;
     client.close()?;
+
     let mut group = ClientGroup::open(&testbed.servers(), testbed.work(5_000))?;
     // The request after a list of watches tells the member that the list is complete.
     let requests = [Op::set_watches(zxid, [&paths, &[], &[]]), Op::ping()];
     group.call_each(|_| requests.clone()).context("set the watches")?;
+
     let surroundings =
         Surroundings { probe_client_at: Some(testbed.follower()), aftermath: Duration::from_millis(500) };
     testbed.measure(surroundings, || group.close().map(|()| 1))
@@ -186,6 +192,7 @@ fn count_descendants(testbed: &mut Testbed) -> Result<Costs> {
     let leaves = testbed.size(1_000_000);
     testbed.tree(TreeShape { root: "/counted", directories: leaves / 1_000, leaves, data: b"" })?;
     let count = Op::raw(OpCode::GetAllChildrenNumber.to_wire(), |out| out.text("/counted"));
+
     let leader = testbed.leader();
     let mut client = Client::open(leader)?;
     let surroundings = Surroundings { probe_client_at: Some(leader), aftermath: Duration::from_millis(300) };
@@ -199,9 +206,11 @@ fn set_large_values(testbed: &mut Testbed, bytes: usize) -> Result<Costs> {
         testbed.tree(TreeShape::flat(&root, testbed.size(LARGE_TREE_BYTES / bytes), VALUE))?.to_vec();
     fastrand::shuffle(&mut paths);
     paths.truncate(testbed.work(LARGE_TURN_BYTES / bytes));
+
     // Random bytes cannot be compressed.
     let data: Vec<u8> = repeat_with(|| fastrand::u8(..)).take(bytes).collect();
     let requests = paths.iter().map(|path| Op::set_data(path, &data, -1));
+
     let mut client = Client::open(testbed.follower())?;
     let surroundings = Surroundings { probe_client_at: None, aftermath: Duration::from_secs(2) };
     let costs = testbed.measure(surroundings, || client.run(requests, 4))?;

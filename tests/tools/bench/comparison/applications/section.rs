@@ -1,4 +1,4 @@
-//! Writes the table of the loads of applications.
+//! Writes the results of the application loads as a Markdown table.
 
 use std::fmt::Write as _;
 
@@ -13,10 +13,11 @@ pub(crate) fn section(results: &ApplicationResults) -> String {
     format!("## Loads of applications\n\n{}\n\n{}", results.about.summary(), table(results))
 }
 
-/// Returns the costs as Markdown. Each ratio compares turns that follow each other.
+/// Returns the costs as Markdown. Each ratio compares consecutive turns.
 pub(crate) fn table(results: &ApplicationResults) -> String {
     let mut out = table_head(&["load", "cost"], &["ZooKeeper", "Corral", "Corral / ZooKeeper"]);
     let mut notes = Vec::new();
+
     for row in &ROWS {
         let [zookeeper, corral] = [Side::ZooKeeper, Side::Corral].map(|side| {
             let turns = results.takes.iter().filter(|turn| turn.row == row.id && turn.side == side);
@@ -36,6 +37,7 @@ pub(crate) fn table(results: &ApplicationResults) -> String {
             out.extend(row.costs.iter().map(|cost| line(row, *cost, &zookeeper, &corral)));
         }
     }
+
     notes.extend(results.failures.iter().map(|failure| format!("Failed, and not in the medians: {failure}")));
     if !notes.is_empty() {
         let _written = writeln!(out, "\n* {}", notes.join("\n* "));
@@ -52,11 +54,13 @@ pub(super) fn format_costs(row: &Row, costs: &Costs) -> String {
 
 fn line(row: &Row, cost: Cost, zookeeper: &[&Turn], corral: &[&Turn]) -> String {
     let value = |turn: &&Turn| turn.costs.figures.get(&cost).copied();
-    let values = |turns: &[&Turn]| cell(turns.iter().filter_map(value).collect(), |it| format_cost(cost, it));
+    let values =
+        |turns: &[&Turn]| cell(turns.iter().filter_map(value).collect(), |amount| format_cost(cost, amount));
     let ratio = |turn: &&Turn| {
         let other = zookeeper.iter().find(|other| other.number == turn.number)?;
-        Some(value(turn)? / value(other).filter(|it| *it > 0.0)?)
+        Some(value(turn)? / value(other).filter(|divisor| *divisor > 0.0)?)
     };
+
     let ratios = cell(corral.iter().filter_map(ratio).collect(), format_ratio);
     let cells = [cost_name(cost), &values(zookeeper), &values(corral), &ratios].join(" | ");
     format!("| {} | {cells} |\n", row.description)
@@ -100,6 +104,7 @@ mod tests {
             turn(2, Side::ZooKeeper, 2.0),
             turn(3, Side::Corral, 9.0),
         ];
+
         let text = section(&ApplicationResults {
             about: Environment::default(),
             takes: turns,

@@ -21,8 +21,8 @@ use crate::results::Side;
 /// The data of ordinary znodes.
 pub(super) const VALUE: &[u8] = &[b'v'; 100];
 
-/// The znode that bystanders read and write.
-const PROBE_PATH: &str = "/bystander";
+/// The znode that probe clients read and write.
+const PROBE_PATH: &str = "/probe";
 
 /// A small run divides the sizes of all loads by this.
 const SMALL_DIVISOR: usize = 100;
@@ -50,12 +50,12 @@ pub(super) struct TreeShape<'a> {
     pub(super) data: &'a [u8],
 }
 
-/// What surrounds a load.
+/// What else is measured during and after a load.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Surroundings {
-    /// The member at which a bystander reads. A second bystander writes at another member.
+    /// The member at which a probe client reads. A second probe client writes at another member.
     pub(super) probe_client_at: Option<SocketAddr>,
-    /// Least time after the load in which costs still count.
+    /// The minimum time after the load during which costs are still counted.
     pub(super) aftermath: Duration,
 }
 
@@ -105,6 +105,7 @@ impl Testbed {
         if let Some(paths) = self.trees.get(root) {
             return Ok(Rc::clone(paths));
         }
+
         // Both servers get the same names.
         let mut random = fastrand::Rng::with_seed(leaves as u64);
         let directories: Vec<String> = (0..directories).map(|number| format!("{root}/{number}")).collect();
@@ -113,10 +114,12 @@ impl Testbed {
             format!("{parent}/{:016x}", random.u64(..))
         };
         let paths: Rc<[String]> = (0..leaves).map(leaf).collect();
+
         let parents = [root].into_iter().chain(directories.iter().map(String::as_str));
         let creates = parents.map(|path| Op::create(path, b"", PERSISTENT));
         self.create(creates.chain(paths.iter().map(|path| Op::create(path, data, PERSISTENT))))
             .with_context(|| format!("create {root}"))?;
+
         self.trees.insert(root.to_owned(), Rc::clone(&paths));
         Ok(paths)
     }
@@ -131,6 +134,7 @@ impl Testbed {
         Counters::read_when_idle(&self.ensemble)?;
         let probe_clients =
             surroundings.probe_client_at.map_or(Ok(Vec::new()), |at| self.start_probe_clients(at))?;
+
         let before = Counters::read(&self.ensemble)?;
         let started = Instant::now();
         let operations = load()? as f64;
@@ -156,7 +160,8 @@ impl Testbed {
     }
 
     fn start_probe_clients(&self, member: SocketAddr) -> Result<Vec<(Cost, ProbeClient)>> {
-        let other = self.servers().into_iter().find(|it| *it != member).context("only one member runs")?;
+        let other =
+            self.servers().into_iter().find(|server| *server != member).context("only one member runs")?;
         Ok(vec![
             (Cost::LongestRead, ProbeClient::start(member, Op::get_data(PROBE_PATH, false))?),
             (Cost::LongestWrite, ProbeClient::start(other, Op::set_data(PROBE_PATH, VALUE, -1))?),

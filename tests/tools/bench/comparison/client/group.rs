@@ -27,6 +27,7 @@ impl ClientGroup {
         let limit = take_all_file_descriptors();
         let needed = (sessions + OTHER_FILES) as u64;
         ensure!(limit >= needed, "the hard limit for open files is {limit}; raise it to {needed}");
+
         let mut clients = Vec::with_capacity(sessions);
         for first in (0..sessions).step_by(CONCURRENT_SESSIONS) {
             for number in first..sessions.min(first + CONCURRENT_SESSIONS) {
@@ -37,7 +38,7 @@ impl ClientGroup {
         Ok(Self { clients })
     }
 
-    /// Lets each session send the requests for its position. Returns the last reply of each.
+    /// Sends `requests(index)` on each session. Returns the last reply of each.
     pub(crate) fn call_each<R>(&mut self, requests: impl Fn(usize) -> R) -> Result<Vec<Reply>>
     where
         R: IntoIterator<Item = Op>,

@@ -1,4 +1,4 @@
-//! Sends the requests of loads that `corral bench` does not have.
+//! Provides a client for the loads that `corral bench` cannot generate.
 //!
 //! A [`Client`] writes requests in batches and decodes little, because it shares the cores with the
 //! members. It sends no pings, so the members must allow [`SESSION_TIMEOUT_MS`].
@@ -81,6 +81,7 @@ impl Client {
             if self.in_flight == 0 {
                 return Ok((self.last_xid - first_xid) as usize);
             }
+
             self.receive()?;
             while self.connection.has_whole_frame() {
                 self.receive()?;
@@ -131,9 +132,11 @@ impl Client {
             self.events += 1;
             return Ok(None);
         };
+
         ensure!([0, self.expected_error].contains(&reply.err), "a request failed with code {}", reply.err);
         // A failed multi has no error code in its header, but a first result of the type -1.
         ensure!(!reply.body.starts_with(&[0xff, 0xff, 0xff, 0xff, 0]), "a multi failed");
+
         self.in_flight = self.in_flight.checked_sub(1).context("a reply arrived without a request")?;
         Ok(Some(reply))
     }

@@ -111,7 +111,7 @@ impl Client {
     }
 }
 
-/// Runs a load to its end. Each member has its URL for clients, and its process.
+/// Runs a load to completion. `members` has the client URL and the process of each member.
 pub(super) fn run(mix: Mix, load: LoadOptions, mut members: Vec<(String, Process)>) -> Result<Measured> {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     runtime.worker_threads(THREADS as usize).enable_all().build()?.block_on(async {
@@ -129,21 +129,25 @@ pub(super) fn run(mix: Mix, load: LoadOptions, mut members: Vec<(String, Process
             client.get(key(0), false).await?;
             clients.extend(std::iter::repeat_n(client, load.depth as usize));
         }
+
         let start = Instant::now() + load.warmup;
-        let senders: JoinSet<_> = clients.into_iter().map(|it| send_requests(it, mix, load, start)).collect();
+        let senders: JoinSet<_> =
+            clients.into_iter().map(|client| send_requests(client, mix, load, start)).collect();
         let generator = Process { id: 0, leads: false, pid: std::process::id() };
         let processes: Vec<Process> =
             members.iter().map(|(_, process)| *process).chain([generator]).collect();
+
         sleep_until(start).await;
         let mut usage = UsageLog::start(&processes)?;
         sleep_until(start + load.seconds).await;
         usage.sample()?;
+
         let latencies = senders.join_all().await.into_iter().collect::<Result<Vec<_>>>()?.concat();
         summarize(latencies, &usage, load.seconds)
     })
 }
 
-/// Waits until the member knows a leader, and tells whether that is itself.
+/// Waits until the member knows a leader, and returns whether it is the leader itself.
 async fn wait_for_role(url: &str) -> Result<bool> {
     let role = async {
         loop {
@@ -175,7 +179,8 @@ async fn create_keys(url: &str, keys: u32) -> Result<()> {
     senders.join_all().await.into_iter().collect()
 }
 
-/// Sends one request after the other. Returns the latencies of those that end in the measurement.
+/// Sends one request after the other. Returns the latencies of those that complete during the
+/// measurement.
 async fn send_requests(
     mut client: Client,
     mix: Mix,
@@ -184,8 +189,9 @@ async fn send_requests(
 ) -> Result<Vec<Duration>> {
     let end = start + load.seconds;
     let mut latencies = Vec::new();
-    // Ascending keys, as those that a connection of `corral bench` creates.
+    // Ascending keys, like those that a connection of `corral bench` creates.
     let mut created = u64::from(fastrand::u32(1..)) << 32;
+
     loop {
         let sent_at = Instant::now();
         let existing = fastrand::u32(..load.znodes).into();
@@ -195,6 +201,7 @@ async fn send_requests(
             created += 1;
             client.put(key(if mix.creates { created } else { existing })).await?;
         }
+
         let now = Instant::now();
         if now >= end {
             return Ok(latencies);
@@ -215,10 +222,12 @@ fn summarize(mut latencies: Vec<Duration>, usage: &UsageLog, seconds: Duration) 
     ensure!(!latencies.is_empty(), "etcd answered no request");
     latencies.sort_unstable();
     let percentile_us = |percent: usize| latencies[latencies.len() * percent / 100].as_secs_f64() * 1e6;
+
     let mut members = usage.total();
     let seconds = seconds.as_secs_f64();
     let answers = latencies.len() as f64;
     let load_cpu = members.pop().map_or(0.0, |generator| generator.cpu_s());
+
     let figures = BTreeMap::from([
         (Figure::Rate, answers / seconds),
         (Figure::P50Us, percentile_us(50)),

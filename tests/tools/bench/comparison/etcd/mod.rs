@@ -37,7 +37,8 @@ pub(crate) fn measure(mix: Mix, load: LoadOptions, environment: &mut Environment
         first_output_line(Command::new(&binary).arg("--version")).replace("etcd Version: ", "");
 
     let cluster = Cluster::start(&binary)?;
-    let processes = (1..).zip(&cluster.members).map(|(id, it)| Process { id, leads: false, pid: it.id() });
+    let processes =
+        (1..).zip(&cluster.members).map(|(id, child)| Process { id, leads: false, pid: child.id() });
     let members = cluster.urls.iter().cloned().zip(processes).collect();
     client::run(mix, load, members).with_context(|| {
         let log = std::fs::read_to_string(cluster.directory.path().join("0.log")).unwrap_or_default();
@@ -50,6 +51,7 @@ impl Cluster {
         let directory = tempfile::tempdir_in(harness::scratch_directory())?;
         let ports = PortRange::reserve()?;
         let mut cluster = Self { members: Vec::new(), urls: Vec::new(), directory, ports };
+
         let mut three_urls = || -> Result<Vec<String>> {
             (0..3).map(|_| Ok(format!("http://127.0.0.1:{}", cluster.ports.take()?))).collect()
         };
@@ -57,6 +59,7 @@ impl Cluster {
         let client_urls = three_urls()?;
         let initial: Vec<String> =
             peer_urls.iter().enumerate().map(|(id, url)| format!("{id}={url}")).collect();
+
         for (id, (peer, client)) in peer_urls.iter().zip(&client_urls).enumerate() {
             let mut command = Command::new(binary);
             command.args(["--name", &id.to_string(), "--initial-cluster", &initial.join(",")]);
@@ -67,6 +70,7 @@ impl Cluster {
             command.stderr(File::create(cluster.directory.path().join(format!("{id}.log")))?);
             cluster.members.push(command.spawn().context("start etcd")?);
         }
+
         cluster.urls = client_urls;
         Ok(cluster)
     }

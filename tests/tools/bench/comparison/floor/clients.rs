@@ -1,4 +1,4 @@
-//! Answers the clients of one member of the floor, with replies that are all zeros.
+//! Answers the clients of one member of the [floor](super), with replies that are all zeros.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::io;
@@ -24,7 +24,7 @@ enum Request {
 struct Client {
     socket: Socket,
     has_session: bool,
-    /// Begins with a request that waits for its commit.
+    /// The unanswered requests. The first one is waiting for its commit.
     waiting: VecDeque<Request>,
 }
 
@@ -51,12 +51,14 @@ impl Clients {
             self.clients.remove(&number);
             return;
         }
+
         while let Some(request) = client.socket.next_frame() {
             if !std::mem::replace(&mut client.has_session, true) {
                 client.waiting.push_back(Request::Connect);
                 propose(&request);
                 continue;
             }
+
             let mut header = &request[..];
             let xid = header.get_i32();
             let op = OpCode::from_wire(header.get_i32());
@@ -70,6 +72,7 @@ impl Clients {
                 propose(&request);
             }
         }
+
         client.answer_reads();
         self.unsent.insert(number);
     }
@@ -92,6 +95,7 @@ impl Clients {
             Some(Request::Write { xid }) => put_reply(out, xid, STAT_BYTES),
             _ => connect::write_connect_response(out, SessionId::from_wire(1), &[0; 16], 30_000, Some(false)),
         }
+
         client.answer_reads();
         self.unsent.insert(number);
     }

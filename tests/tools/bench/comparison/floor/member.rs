@@ -1,4 +1,4 @@
-//! Replicates and syncs the writes of the floor, on one thread for each member.
+//! Replicates and fsyncs the writes of the [floor](super), on one thread for each member.
 //!
 //! The leader has one entry in flight. An entry is a sequence of frames, each with the member and
 //! the connection of a request, and the request itself.
@@ -18,7 +18,7 @@ use rustix::time::Timespec;
 
 use super::clients::Clients;
 
-/// The log is written in advance and reused, so that a sync changes no metadata.
+/// The log is preallocated and reused, so that an fsync changes no metadata.
 const LOG_BYTES: usize = 16 << 20;
 
 /// The first byte of a message between members.
@@ -102,10 +102,12 @@ impl Member {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         register(&epoll, &listener, LISTENER)?;
         (0..).zip(&peers).try_for_each(|(number, peer)| register(&epoll, peer, number))?;
+
         let log = tempfile::tempfile_in(harness::scratch_directory())?;
-        // Page by page: after a large write, the kernel would sync large blocks of the cache.
+        // Page by page: after a large write, the kernel would flush large blocks of the page cache.
         (0..LOG_BYTES as u64).step_by(4_096).try_for_each(|at| log.write_all_at(&[0; 4_096], at))?;
         log.sync_all()?;
+
         Ok(Self {
             id,
             is_leader,
@@ -128,7 +130,7 @@ impl Member {
         self.listener.local_addr()
     }
 
-    /// Serves until `stop` is set. Returns the number of syncs.
+    /// Serves until `stop` is set. Returns the number of fsyncs.
     pub(super) fn run(mut self, stop: &AtomicBool) -> io::Result<i64> {
         let mut events = Vec::with_capacity(1_024);
         let mut chunk = vec![0; 256 << 10];
@@ -139,9 +141,10 @@ impl Member {
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
             }
+
             let mut sources = events.iter().map(|event| event.data);
             let served = sources.try_for_each(|source| self.receive(source.u64(), &mut chunk));
-            let served = served.and_then(|()| self.finish_turn());
+            let served = served.and_then(|()| self.finish_pass());
             // A peer that has stopped first has closed its connection.
             if !stop.load(Ordering::SeqCst) {
                 served?;
@@ -178,7 +181,7 @@ impl Member {
             match message.get_u8() {
                 FORWARD => self.proposals.put(message),
                 ENTRY => self.append(message),
-                // The leader has synced the entry too, so the first follower makes a majority.
+                // The leader has fsynced the entry too, so the first follower makes a majority.
                 ACK if message.get_u64() == self.entries && !self.uncommitted.is_empty() => {
                     self.peers.iter_mut().for_each(|peer| peer.queue(COMMIT, &[]));
                     self.commit();
@@ -208,9 +211,11 @@ impl Member {
         }
     }
 
-    /// Sends what this turn has queued, and then syncs, so that the others work meanwhile.
-    fn finish_turn(&mut self) -> io::Result<()> {
-        if !self.proposals.is_empty() && (!self.is_leader || self.uncommitted.is_empty()) {
+    /// Sends what this pass of the loop has queued, and then fsyncs, so that the other members work
+    /// in the meantime.
+    fn finish_pass(&mut self) -> io::Result<()> {
+        let may_propose = !self.is_leader || self.uncommitted.is_empty();
+        if !self.proposals.is_empty() && may_propose {
             let proposals = self.proposals.split().freeze();
             let kind = if self.is_leader { ENTRY } else { FORWARD };
             self.peers.iter_mut().for_each(|peer| peer.queue(kind, &proposals));
@@ -218,11 +223,14 @@ impl Member {
                 self.append(proposals);
             }
         }
+
         self.peers.iter_mut().try_for_each(Socket::send)?;
         self.clients.send();
+
         if self.unsynced.is_empty() {
             return Ok(());
         }
+
         self.sync()?;
         if !self.is_leader {
             self.peers[0].queue(ACK, &self.entries.to_be_bytes());
@@ -235,6 +243,7 @@ impl Member {
         if self.log_position + self.unsynced.len() > LOG_BYTES {
             self.log_position = 0;
         }
+
         self.log.write_all_at(&self.unsynced, self.log_position as u64)?;
         self.log_position += self.unsynced.len();
         self.unsynced.clear();

@@ -1,9 +1,10 @@
-//! Measures the floor of the machine: three members that make only the necessary system calls.
+//! Measures the floor: the lowest cost at which this machine can run a replicated store.
 //!
-//! They answer `corral bench` with replies of the right size. A write goes to the leader, is synced
-//! by a majority, and is answered after the commit message, as in ZooKeeper and Corral. But each
-//! member is one thread, with no tree, no checks and no tolerance for failures. So the distance of
-//! a server from this floor is what its own code costs.
+//! The floor is three mock members that make only the necessary system calls. They answer
+//! `corral bench` with replies of the right size. A write goes to the leader, is fsynced by a
+//! majority, and is answered after the commit message, as in ZooKeeper and Corral. But each member
+//! is one thread, with no tree, no checks and no fault tolerance. So a server's distance from the
+//! floor is the cost of its own code.
 
 mod clients;
 mod member;
@@ -21,7 +22,9 @@ use member::Member;
 /// Runs a load of `corral bench` against new members.
 pub(crate) fn measure(load: LoadOptions, reported: &str) -> Result<Measured> {
     take_all_file_descriptors();
-    let ((to_first, first), (to_second, second)) = (connected_pair()?, connected_pair()?);
+
+    let (to_first, first) = connected_pair()?;
+    let (to_second, second) = connected_pair()?;
     // The leader is last, as in the addresses of the real servers.
     let members = [
         Member::follower(1, first)?,
@@ -29,6 +32,7 @@ pub(crate) fn measure(load: LoadOptions, reported: &str) -> Result<Measured> {
         Member::leader(3, [to_first, to_second])?,
     ];
     let addresses: Vec<SocketAddr> = members.iter().map(Member::address).collect::<Result<_, _>>()?;
+
     let stop = &AtomicBool::new(false);
     let (outcome, syncs) = std::thread::scope(|scope| {
         let threads = members.map(|member| scope.spawn(move || member.run(stop)));
@@ -40,6 +44,7 @@ pub(crate) fn measure(load: LoadOptions, reported: &str) -> Result<Measured> {
         }
         anyhow::Ok((outcome?, syncs))
     })?;
+
     let figures = outcome.operation(reported)?.figures().into();
     Ok(Measured { figures, syncs, raw: outcome.raw, ..Measured::default() })
 }

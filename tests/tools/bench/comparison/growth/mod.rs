@@ -3,9 +3,9 @@
 //! A cost that is quadratic hides at the sizes of the other rows. Here it shows as a factor of up
 //! to 100 between two sizes, where a linear cost has 10 and a fixed cost has less.
 //!
-//! Each size gets new members, because a process keeps memory that an earlier load has freed. New
-//! JVMs run slow code, so ZooKeeper then repeats the larger size as a warm-up, and its times are
-//! those of one more run of each size on these members.
+//! Each size gets new members, because a process keeps memory that an earlier load has freed. A new
+//! JVM is slow, so ZooKeeper then repeats the larger size as a warm-up. Its times come from one
+//! more run of each size on the warm members.
 //!
 //! `dimensions` lists the sizes, `session_loads` and `znode_loads` have the loads, `trial` measures
 //! one of them, and `section` writes the table.
@@ -74,12 +74,14 @@ fn measure_sizes(dimension: &Dimension, side: Side, about: &mut Environment) -> 
     if !about.small {
         conntrack::wait_for_room();
     }
+
     let [smaller, larger] = dimension.sizes(about.small);
     let mut trials = 0;
     let mut run = |ensemble: &Ensemble, size| {
         trials += 1;
         Trial::run(ensemble, &format!("/{trials}"), |trial| (dimension.load)(trial, size))
     };
+
     let first = run(&start(side, about)?, smaller)?;
     let ensemble = start(side, about)?;
     let started = Instant::now();
@@ -87,9 +89,11 @@ fn measure_sizes(dimension: &Dimension, side: Side, about: &mut Environment) -> 
     if side != Side::ZooKeeper {
         return Ok([first, second]);
     }
+
     while started.elapsed().as_secs_f64() < about.warmup {
         run(&ensemble, larger)?;
     }
+
     Ok([
         TrialUsage { memory_bytes: first.memory_bytes, ..run(&ensemble, smaller)? },
         TrialUsage { memory_bytes: second.memory_bytes, ..run(&ensemble, larger)? },
@@ -105,6 +109,7 @@ fn start(side: Side, about: &mut Environment) -> Result<Ensemble> {
         // ZooKeeper puts the paths of all ephemerals into the transaction that closes their
         // session, and its followers reject a transaction above this size.
         .with_jvm_flag("-Djute.maxbuffer=16777216");
+
     let ensemble = Ensemble::start(&options);
     about.record_server(side, &ensemble)?;
     Ok(ensemble)

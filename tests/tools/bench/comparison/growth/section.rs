@@ -36,6 +36,7 @@ pub(crate) fn section(results: &GrowthResults) -> String {
         HEADER.join(" | "),
         "---:|".repeat(HEADER.len() - 3)
     );
+
     let mut notes = Vec::new();
     for (dimension, used) in &results.dimensions {
         let id = dimension.id;
@@ -48,11 +49,12 @@ pub(crate) fn section(results: &GrowthResults) -> String {
             let cells = cells(*usage).join(" | ");
             let _written =
                 writeln!(out, "| `{id}` | {sizes} {description} | {server} | {cells} | {ratios} |");
-            if usage.iter().any(|it| it.leader_changed) {
+            if usage.iter().any(|trial| trial.leader_changed) {
                 notes.push(format!("{id} with {server}: the leader changed"));
             }
         }
     }
+
     notes.extend(results.failures.iter().map(|failure| format!("Failed: {failure}")));
     if !notes.is_empty() {
         let _written = writeln!(out, "\n* {}", notes.join("\n* "));

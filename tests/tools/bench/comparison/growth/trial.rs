@@ -47,6 +47,7 @@ impl<'a> Trial<'a> {
         let mut client = Client::open(servers[0])?;
         client.call(Op::create(root, b"", PERSISTENT))?;
         ensemble::sync_members(&servers)?;
+
         let before = Counters::read_when_idle(ensemble)?;
         let resident_bytes = before.resident_bytes;
         let mut trial = Self { ensemble, servers, root, client, started: (before, Instant::now()) };
@@ -64,14 +65,14 @@ impl<'a> Trial<'a> {
         })
     }
 
-    /// Leaves the time so far out of the result, because a linear preparation would hide a part of
+    /// Excludes the time so far from the result, because a linear preparation would hide a part of
     /// the growth. All members have the prepared znodes on return.
     pub(super) fn end_preparation(&mut self) -> Result<()> {
         self.started = (finish_deferred_work(self.ensemble, &self.servers)?, Instant::now());
         Ok(())
     }
 
-    /// Returns the paths of this many children of the root. Their names are in no order.
+    /// Returns the paths of this many children of the root. Their names are random.
     pub(super) fn child_paths(&self, count: usize) -> Vec<String> {
         let mut random = fastrand::Rng::with_seed(count as u64);
         (0..count).map(|_| format!("{}/{:016x}", self.root, random.u64(..))).collect()
@@ -80,7 +81,7 @@ impl<'a> Trial<'a> {
 
 /// Returns the counters when all members have applied and stored the writes so far.
 ///
-/// Corral passes changes to its state on disk with the first log entry after a delay. Without such
+/// Corral persists changes to its on-disk state at the first log entry after a delay. Without such
 /// an entry, a short load would lack this cost, and the factor would be too large.
 fn finish_deferred_work(ensemble: &Ensemble, servers: &[SocketAddr]) -> Result<Counters> {
     std::thread::sleep(PERSIST_DELAY_MAX);

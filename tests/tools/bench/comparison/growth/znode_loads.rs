@@ -1,4 +1,4 @@
-//! Defines the loads that grow in znodes.
+//! Defines the loads whose size is a number of znodes.
 
 use std::time::{Duration, Instant};
 
