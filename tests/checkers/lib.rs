@@ -7,7 +7,7 @@
 //! | [`history_checker`] | each reply with the log |
 //! | [`watch_checker`] | the events of each session with those that its watches require |
 //! | [`client_audit`] | the caches of real client libraries with the tree |
-//! | [`mixed_workload`] | how an overloaded member treats each client with how that client behaves |
+//! | [`mixed_workload`] | each client's behaviour with how an overloaded member treats it |
 //! | [`differential`] | each reply with that of ZooKeeper |
 //!
 //! The suites run them briefly, and the programs in `tests/tools` for any length of time.

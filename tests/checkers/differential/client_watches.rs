@@ -1,5 +1,4 @@
-//! Tracks the watches of a client as client libraries do, so that they can be resent after a
-//! reconnect.
+//! Tracks the watches of a client as libraries do, in order to resend them after a reconnect.
 
 use std::collections::BTreeSet;
 

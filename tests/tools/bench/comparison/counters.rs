@@ -1,5 +1,4 @@
-//! Reads the members' CPU, disk and memory counters from the kernel, precisely enough for short
-//! loads.
+//! Reads the kernel's CPU, disk and memory counters precisely enough for short loads.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
