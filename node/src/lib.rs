@@ -1,6 +1,6 @@
 //! Implements the `corral` command: the server and its operator tools.
 //!
-//! The binary only adds the version, so that a new commit compiles nearly nothing.
+//! The binary adds only the version, so that a new commit recompiles almost nothing.
 
 mod cli;
 mod logging;

@@ -28,8 +28,8 @@ const LOGGING_CRATES: [&str; 16] = [
     "tower",
 ];
 
-/// Sends log lines to standard error. `CORRAL_LOG` selects them. `CORRAL_LOG_FORMAT` selects text,
-/// or with `json` one JSON object per line.
+/// Sends log lines to standard error. `CORRAL_LOG` filters them. `CORRAL_LOG_FORMAT` selects
+/// `text`, or `json` for one JSON object per line.
 ///
 /// # Errors
 /// If one of the two variables is invalid.
@@ -41,15 +41,17 @@ pub(crate) fn start() -> Result<(), String> {
     let filter = format!("{},{}=warn", without_openraft(&with_crate_names(&filter)), module_path!());
     let filter = EnvFilter::try_new(without_frames(without_trace(&filter)))
         .map_err(|error| format!("CORRAL_LOG: {error}"))?;
+
     log_output::start().map_err(|error| format!("cannot start the thread of the log output: {error}"))?;
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogOutput);
-    // These errors would be reported by `eprintln!`, which may block or panic.
+    // Internal errors would be reported with `eprintln!`, which may block or panic.
     let lines = lines.log_internal_errors(false);
     match variable("CORRAL_LOG_FORMAT").as_deref() {
         None | Some("text") => lines.with_ansi(std::io::stderr().is_terminal()).init(),
         Some("json") => lines.json().init(),
         Some(other) => return Err(format!("CORRAL_LOG_FORMAT: `{other}` is neither `text` nor `json`")),
     }
+
     for word in unknown_words {
         tracing::warn!(
             word,
@@ -74,30 +76,32 @@ fn is_misspelt_variable(name: &str) -> bool {
 /// Splits off the directives that name no level, or no crate that logs.
 ///
 /// [`EnvFilter`] logs only the modules that it names, so `inf` or `nod=debug` would turn the
-/// log off. Therefore a filter without a level for all modules gets one.
+/// log off. A filter without a global level therefore gets one.
 fn without_unknown_words(filter: &str) -> (String, Vec<&str>) {
     let is_level = |directive: &str| directive.parse::<LevelFilter>().is_ok();
     let is_known = |directive: &&str| {
         let (module, level) = directive.split_once('=').unwrap_or((directive, DEFAULT_LEVEL));
-        directive.contains('[') || is_level(directive) || is_level(level) && is_in_logging_crate(module)
+        directive.contains('[') || is_level(directive) || (is_level(level) && is_in_logging_crate(module))
     };
+
     let directives = filter.split(',').map(str::trim).filter(|directive| !directive.is_empty());
     let (mut known, unknown): (Vec<_>, Vec<_>) = directives.partition(is_known);
+
     if !known.iter().copied().any(is_level) {
         known.push(if unknown.is_empty() { "warn" } else { DEFAULT_LEVEL });
     }
     (known.join(","), unknown)
 }
 
-/// Lowers `trace` to `debug`, which is the most that is compiled in. [`EnvFilter`] would otherwise
-/// print advice for developers, outside the format of the log.
+/// Lowers `trace` to `debug`, the most verbose level that is compiled in. [`EnvFilter`] would
+/// otherwise print advice for developers, bypassing the log's format.
 fn without_trace(filter: &str) -> String {
     let lower = |directive: &str| {
         let (selector, level) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
         match level.parse() {
             Ok(LevelFilter::TRACE) => format!("{selector}debug"),
             Ok(_) => directive.to_owned(),
-            // A module without a level stands for all levels.
+            // A module without a level enables all levels.
             Err(_) => format!("{directive}=debug"),
         }
     };
@@ -134,9 +138,9 @@ fn with_crate_names(filter: &str) -> String {
     Vec::from_iter(filter.split(',').map(translate)).join(",")
 }
 
-/// Turns openraft's lines off unless the filter names it. Its levels do not have Corral's meaning:
-/// it logs an error for each cancelled request, and a warning for each failed call. `consensus`
-/// logs the failures that stop Raft.
+/// Disables openraft's logging unless the filter names it. Its levels mean something different from
+/// Corral's: it logs an error for each cancelled request, and a warning for each failed call.
+/// `consensus` logs the failures that stop Raft.
 fn without_openraft(filter: &str) -> String {
     if filter.contains("openraft") { filter.to_owned() } else { format!("{filter},openraft=off") }
 }

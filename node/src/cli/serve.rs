@@ -221,7 +221,7 @@ async fn serve(
     let cause = tokio::select! {
         () = wait_for_signal(&mut terminate, &mut interrupt, until_stdin_ends) => ShutdownCause::Signal,
         () = server.wait_for_fault() => ShutdownCause::Fault,
-        Some(()) = OptionFuture::from(supervision.as_mut().map(|watch| watch.run(&server))) => ShutdownCause::Migration,
+        Some(()) = OptionFuture::from(supervision.as_mut().map(|task| task.run(&server))) => ShutdownCause::Migration,
         () = reloader.run(&server, hangup) => ShutdownCause::Fault,
         () = dynamic_file::follow(&server, member, ensemble) => ShutdownCause::Fault,
     };

@@ -1,8 +1,8 @@
-//! Finds the servers that a command addresses.
+//! Finds the servers that a command should talk to.
 //!
-//! All commands look in the same places: the option `--server`, then `CORRAL_SERVER` in the
-//! [`defaults`], then the member that is configured on this host, and last the members of
-//! `corral ensemble`.
+//! All commands look in the same places, in this order: the `--server` option, `CORRAL_SERVER` in
+//! the [`defaults`], the member that is configured on this host, and the members of `corral
+//! ensemble`.
 use std::io;
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ const LOCAL_CLIENT_PORTS: [&str; 3] = ["127.0.0.1:2181", "127.0.0.1:2182", "127.
 /// The AdminServers of `corral ensemble`.
 const LOCAL_ADMIN_SERVERS: [&str; 3] = ["127.0.0.1:8080", "127.0.0.1:8081", "127.0.0.1:8082"];
 
-/// Longest wait for a member to tell the port of its AdminServer.
+/// How long to wait for a member to report the port of its AdminServer.
 const DISCOVERY_WAIT: Duration = Duration::from_secs(2);
 
 /// The client ports of a connect string.
@@ -35,11 +35,11 @@ const DISCOVERY_WAIT: Duration = Duration::from_secs(2);
 pub(super) struct ConnectString {
     /// Each as `host:port`.
     pub(super) addresses: Vec<String>,
-    /// Empty, or a path without a slash at its end.
+    /// Empty, or a path without a trailing slash.
     pub(super) chroot: String,
     /// Whether this host's member accepts only TLS, or `$CORRAL_TLS` asks for it.
     pub(super) needs_tls: bool,
-    /// Whether the chroot was written with a slash at its end, as `/$name` without a name.
+    /// Whether the chroot had a trailing slash, as `/$name` does if the variable is empty.
     pub(super) has_open_chroot: bool,
 }
 
@@ -59,7 +59,8 @@ impl ConnectString {
             OwnAddress::Plain(text) => Self::parse(&text),
             OwnAddress::Secure(own) => Self { needs_tls: true, ..Self::parse(&own) },
         };
-        Ok(Self { needs_tls: found.needs_tls || named(option).is_some() && is_tls_default(), ..found })
+        let is_tls_requested = named(option).is_some() && is_tls_default();
+        Ok(Self { needs_tls: found.needs_tls || is_tls_requested, ..found })
     }
 
     /// Reads `host:port,host:port/chroot`.
@@ -74,11 +75,11 @@ impl ConnectString {
     }
 }
 
-/// Calls `request` with the address of one AdminServer after the other, until it succeeds. So
-/// `request` must fail only if it is safe to repeat it at another member.
+/// Calls `request` with the address of each AdminServer until it succeeds. `request` must therefore
+/// fail only if it is safe to retry on another member.
 ///
 /// # Errors
-/// The failure at each server.
+/// If all servers fail. The error lists each failure.
 pub(super) async fn first_admin_server<T>(
     option: Option<&str>,
     request: impl AsyncFn(&str) -> Result<T>,
@@ -87,6 +88,7 @@ pub(super) async fn first_admin_server<T>(
         Some(servers) => servers,
         None => own_admin_servers().await?,
     };
+
     let mut failures = Vec::new();
     for entry in entries(&servers) {
         match async { request(&admin_server_of(entry).await?).await }.await {
@@ -107,7 +109,8 @@ async fn own_admin_servers() -> Result<String> {
 
     let own = own_admin_address();
     if is_installed() {
-        // A member also runs if another server has taken the port of its AdminServer.
+        // Verify the identity: a member keeps running if another server has taken its AdminServer's
+        // port.
         if let OwnAddress::Plain(client_address) = own_address()
             && let Some(named) = identity_of(&client_address).await
         {
@@ -117,26 +120,27 @@ async fn own_admin_servers() -> Result<String> {
         if has_local_ensemble().await {
             return Ok(LOCAL_CLIENT_PORTS.join(","));
         }
-        return Ok(LOCAL_ADMIN_SERVERS.map(|it| format!("http://{it}")).join(","));
+        return Ok(LOCAL_ADMIN_SERVERS.map(|address| format!("http://{address}")).join(","));
     }
     Ok(if own.starts_with(HTTPS) { own } else { format!("http://{own}") })
 }
 
-/// Whether a member answers at the client ports of `corral ensemble`. Its AdminServers may have
-/// left their usual ports to another program.
+/// Whether a member answers on the client ports of `corral ensemble`. Its AdminServers may not be
+/// on their usual ports, if another program had those.
 async fn has_local_ensemble() -> bool {
     let is_default = matches!(own_address(), OwnAddress::Plain(own) if own == LOCAL_CLIENT_PORTS[0]);
-    let questions = LOCAL_CLIENT_PORTS.map(|it| Box::pin(async move { identity_of(it).await.ok_or(()) }));
+    let questions =
+        LOCAL_CLIENT_PORTS.map(|address| Box::pin(async move { identity_of(address).await.ok_or(()) }));
     is_default && !is_in_image() && select_ok(questions).await.is_ok()
 }
 
-/// What the server on this client port says about itself. Older builds do not tell.
+/// The identity of the server on this client port. Older builds do not report one.
 async fn identity_of(client_address: &str) -> Option<ServerIdentity> {
     ServerIdentity::parse(&discover("adid", client_address).await.ok()?)
 }
 
-/// Checks that the AdminServer belongs to the server on this client port. It may not if a port is
-/// mapped to another number.
+/// Checks that the AdminServer belongs to the server on this client port. With port mapping, it may
+/// belong to a different one.
 async fn check_identity(named: ServerIdentity, client_address: &str, admin_address: &str) -> Result<()> {
     let advice = "name its AdminServer as `http://HOST:PORT`, or map that port to the same number";
     let response = timeout(DISCOVERY_WAIT, get(admin_address, "/", "ip")).await;
@@ -144,6 +148,7 @@ async fn check_identity(named: ServerIdentity, client_address: &str, admin_addre
     let response = response.with_context(|| {
         format!("the AdminServer at {admin_address} (if its port is mapped, name it as `http://HOST:PORT`)")
     })?;
+
     let header = response.headers().get(ServerIdentity::HEADER).and_then(|value| value.to_str().ok());
     ensure!(
         header.and_then(ServerIdentity::parse).is_some_and(|found| named.is_served_by(found)),
@@ -155,7 +160,7 @@ async fn check_identity(named: ServerIdentity, client_address: &str, admin_addre
 /// The advice in the error of [`no_answer`].
 pub(super) const NAME_OTHERS: &str = " Choose other servers with --server.";
 
-/// The error of a command that has tried all these servers.
+/// The error for a command that failed on all these servers.
 pub(super) fn no_answer(failures: Vec<(&str, anyhow::Error)>) -> anyhow::Error {
     let lines =
         Vec::from_iter(failures.into_iter().map(|(server, error)| format!("\n  {server}: {error:#}")));
@@ -169,8 +174,8 @@ pub(super) fn chroot(option: Option<&str>) -> String {
     named.map(|text| ConnectString::parse(&text).chroot).unwrap_or_default()
 }
 
-/// The address for a command that concerns one member. A variable that is set for other commands
-/// must not redirect a health check, but its user should learn that.
+/// The address for a command that concerns a single member. `CORRAL_SERVER` is ignored, because it
+/// is set for other commands and must not redirect a health check. The user is told so.
 pub(super) fn one_member(given: Option<String>) -> Result<OwnAddress> {
     if given.is_none() {
         check_own_file()?;
@@ -187,22 +192,23 @@ pub(super) fn one_member(given: Option<String>) -> Result<OwnAddress> {
     Ok(found)
 }
 
-/// Whether `$CORRAL_TLS` stands for `--tls` at the client ports that the user has named.
+/// Whether `$CORRAL_TLS` implies `--tls` for the client ports that the user has named.
 pub(super) fn is_tls_default() -> bool {
-    // A misspelled value must not send a password in plain text.
+    // Treat unknown values as true, so that a typo cannot send a password in plain text.
     defaults::get("CORRAL_TLS").is_some_and(|value| {
         !matches!(value.trim().to_lowercase().as_str(), "" | "false" | "0" | "no" | "off")
     })
 }
 
-/// The servers that the user has named. Scripts pass an empty text for a variable that is not set.
+/// The servers that the user has named. An empty string counts as none, because scripts pass it for
+/// an unset variable.
 pub(super) fn named(option: Option<&str>) -> Option<String> {
     let texts = [option.map(str::to_owned), defaults::get("CORRAL_SERVER")];
     texts.into_iter().flatten().find(|text| !text.trim().is_empty())
 }
 
-/// Fails for an empty `--server`, because a command that changes something must not go to another
-/// ensemble than its script has meant.
+/// Rejects an empty `--server`. A command that changes something must not fall back to a different
+/// ensemble than its script intended.
 pub(super) fn check_not_empty(option: Option<&str>) -> Result<()> {
     let is_empty = option.is_some_and(|text| entries(text).next().is_none());
     ensure!(!is_empty, Reason::Refused.with("--server names no server: is a variable empty?"));
@@ -213,17 +219,19 @@ fn entries(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
-/// The AdminServer's address for one entry, which names a client port or the AdminServer itself.
+/// Resolves one entry, which names either a client port or an AdminServer, to the AdminServer's
+/// address.
 async fn admin_server_of(entry: &str) -> Result<String> {
     if entry.contains("://") {
         return Ok(with_admin_port(entry));
     }
+
     let entry = entry.split('/').next().unwrap_or_default();
     let client_address = with_client_port(entry);
     // The line feed makes an HTTP server reject the word at once.
     let answer = match discover("admn\n", &client_address).await {
-        // Without a port the AdminServer may still answer, because a firewall may hide only the
-        // client port.
+        // Give up only if the entry has an explicit port. Otherwise the default AdminServer port
+        // may still answer, because a firewall may block only the client port.
         Err(error) if error.kind() == io::ErrorKind::TimedOut && client_address == entry => {
             bail!("timed out")
         }
@@ -233,6 +241,7 @@ async fn admin_server_of(entry: &str) -> Result<String> {
         Err(error) if error.kind() == io::ErrorKind::Unsupported => return Err(error.into()),
         answer => answer.unwrap_or_default(),
     };
+
     let host = client_address.rsplit_once(':').map_or(entry, |(host, _)| host);
     let (prefix, port) = match answer.trim().split_once(' ') {
         Some(("http", port)) => ("", port),
@@ -242,9 +251,12 @@ async fn admin_server_of(entry: &str) -> Result<String> {
         }
         _ => return Ok(with_admin_port(entry)),
     };
+
     let admin_address = format!("{prefix}{host}:{port}");
     let Some(named) = identity_of(&client_address).await else { return Ok(admin_address) };
-    // The published port is right on the host, and the member's own port in other containers.
+
+    // Try the published port first. It is the right one from the host, whereas other containers
+    // need the member's own port.
     let mut published_error = None;
     if let Some(published) = named.published_port.map(|port| format!("{prefix}{host}:{port}")) {
         match check_identity(named, &client_address, &published).await {
@@ -252,6 +264,7 @@ async fn admin_server_of(entry: &str) -> Result<String> {
             Err(error) => published_error = Some(error),
         }
     }
+
     match (check_identity(named, &client_address, &admin_address).await, published_error) {
         (Err(own), Some(published)) => {
             bail!("{own:#}. `corral.adminPublishedPort` does not help: {published:#}")
@@ -260,11 +273,11 @@ async fn admin_server_of(entry: &str) -> Result<String> {
     }
 }
 
-/// Sends a word to a client port, with TLS if the port accepts nothing else. The words carry no
-/// secret, so plain text may be tried first.
+/// Sends a word to a client port, with TLS if the port requires it. The words carry no secrets, so
+/// it is safe to try plain text first.
 ///
 /// # Errors
-/// As `send_word`, and `Unsupported` if the port needs TLS and that fails.
+/// Those of `send_word`, and `Unsupported` if the port needs TLS and that fails.
 async fn discover(word: &str, address: &str) -> io::Result<String> {
     match (WordPort { address, uses_tls: false }).send(word, DISCOVERY_WAIT).await {
         Err(error) if error.kind() == io::ErrorKind::Unsupported => {

@@ -1,4 +1,4 @@
-//! Keeps a client session with any server of a connect string, with or without TLS.
+//! Opens a client session with any server of a connect string, with or without TLS.
 //!
 //! Every command that uses the client protocol connects here, so all accept the same logins.
 use std::time::Duration;
@@ -20,13 +20,13 @@ use super::login::log_in;
 use super::reason::{Reason, rejection};
 use super::servers::{ConnectString, no_answer};
 
-/// Longest wait for a session from one server.
+/// How long to wait for one server to open a session.
 const CONNECT_WAIT: Duration = Duration::from_secs(5);
 
 /// The largest request that a server accepts by default, without its header.
 const FRAME_BYTES_DEFAULT: usize = (1 << 20) - 9;
 
-/// Longest wait for the server to confirm the end of a session.
+/// How long to wait for the server to confirm that a session is closed.
 const CLOSE_WAIT: Duration = Duration::from_secs(1);
 
 type Stream = Either<TcpStream, TlsStream<TcpStream>>;
@@ -44,8 +44,8 @@ pub(super) struct LoginOptions {
     pub(super) tls: bool,
 }
 
-/// The credentials of `--auth`, or else of `$CORRAL_AUTH`, which other users of this machine cannot
-/// read.
+/// The credentials from `--auth`, or else from `$CORRAL_AUTH`. Unlike the command line, the
+/// variable is hidden from other users of this machine.
 pub(super) fn credentials(option: Option<&str>) -> String {
     option.map(str::to_owned).or_else(|| defaults::get("CORRAL_AUTH")).unwrap_or_default()
 }
@@ -63,7 +63,7 @@ pub(super) async fn open_stream(address: &str, uses_tls: bool) -> Result<Stream>
 /// The servers of a connect string, and how to log in there.
 pub(super) struct Servers {
     addresses: Vec<String>,
-    /// Empty, or a path without a slash at its end.
+    /// Empty, or a path without a trailing slash.
     pub(super) chroot: String,
     uses_tls: bool,
     auth: String,
@@ -71,7 +71,7 @@ pub(super) struct Servers {
     pub(super) session_timeout: Duration,
 }
 
-/// A session, and the server that has it.
+/// A session, and the index of the server that it is connected to.
 pub(super) struct Session {
     pub(super) connection: Connection,
     pub(super) server: usize,
@@ -91,7 +91,7 @@ impl Servers {
         }
     }
 
-    /// Opens a new session at the first server that gives one.
+    /// Opens a new session on the first server that accepts one.
     pub(super) async fn open_session(&self) -> Result<Session> {
         ensure!(
             !self.chroot.starts_with("//"),
@@ -124,7 +124,8 @@ impl Servers {
         Err(no_answer(failures))
     }
 
-    /// Fails unless sessions have a login that an ACL can name. `purpose` needs it.
+    /// Fails unless sessions have a login that an ACL can name. `purpose` says in the error what
+    /// needs the login.
     pub(super) fn require_login(&self, purpose: &str) -> Result<()> {
         let remedy = "any will do, such as --auth digest:USER:PASSWORD";
         // Over TLS, the certificate is a login.
@@ -132,9 +133,10 @@ impl Servers {
             self.uses_tls || !self.auth.is_empty(),
             Reason::NoAuth.with(format_args!("{purpose} needs a login: {remedy}"))
         );
+
         ensure!(
             !self.auth.starts_with("digest:")
-                || self.auth.splitn(3, ':').nth(2).is_some_and(|it| !it.is_empty()),
+                || self.auth.splitn(3, ':').nth(2).is_some_and(|password| !password.is_empty()),
             Reason::Refused
                 .with(format_args!("{purpose} needs a login with a password: is a variable empty?"))
         );
@@ -159,7 +161,7 @@ impl Servers {
 }
 
 impl Session {
-    /// Returns the body of the reply. An error names `subject`.
+    /// Sends a request and returns the body of the reply. Errors name `subject`.
     pub(super) async fn call(&mut self, subject: &str, request: &Op) -> Result<Bytes> {
         self.try_call(subject, request).await?.map_err(|code| rejection(subject, code))
     }
@@ -169,7 +171,7 @@ impl Session {
         let _ = timeout(CLOSE_WAIT, self.connection.call(&Op::close_session())).await;
     }
 
-    /// As [`Self::call`], but it leaves an error code to the caller.
+    /// Like [`Self::call`], but returns an error code for the caller to handle.
     pub(super) async fn try_call(&mut self, subject: &str, request: &Op) -> Result<Result<Bytes, i32>> {
         let hint = match request.body.len() > FRAME_BYTES_DEFAULT {
             true => {
@@ -177,6 +179,7 @@ impl Session {
             }
             false => "",
         };
+
         self.connection.call(request).await.with_context(|| {
             Reason::ConnectionLoss.with(format_args!("{subject}: the outcome is unknown{hint}"))
         })

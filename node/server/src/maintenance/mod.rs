@@ -1,8 +1,8 @@
 //! Executes the admin commands that move the leadership, drain a member or end a session.
 //!
 //! The operator may send a command to any member. That member validates it, forwards it to the
-//! member concerned (`calls`), and waits for the result. Nothing here adds to the replicated state,
-//! so members of older releases can run in the same ensemble.
+//! member concerned (`calls`), and waits for the result. None of this is stored in the replicated
+//! state, so members of older releases can run in the same ensemble.
 //!
 //! | command | file | the rest of the work |
 //! |---|---|---|

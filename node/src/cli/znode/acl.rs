@@ -1,4 +1,4 @@
-//! Prints and replaces ACLs, and computes the identities of the scheme `digest`.
+//! Implements `corral acl`, which prints and replaces ACLs, and computes `digest` identities.
 use std::ffi::OsString;
 
 use anyhow::{Context as _, Result, ensure};
@@ -76,6 +76,7 @@ async fn get(target: &Target) -> Result<()> {
         Ok(entries(&reply::read_acl(client.session.call(&path, &Op::get_acl(&path)).await?)?))
     })
     .await?;
+
     match target.options.json {
         true => print_json(&json!({"path": target.path, "acl": acl})),
         false => print(visible(&acl.join(","))),
@@ -96,6 +97,7 @@ async fn get_subtree(target: &Target) -> Result<()> {
         Ok(unreadable)
     })
     .await?;
+
     acls.sort_unstable_by(|(one, _), (other, _)| tree_order(one, other));
     if target.options.json {
         print_json(&acls.iter().map(|(path, acl)| json!({"path": path, "acl": acl})).collect());
@@ -113,6 +115,7 @@ async fn set(options: &SetAclOptions) -> Result<()> {
     let SetAclOptions { target, acl, recursive, dry_run, version } = options;
     let servers = target.servers()?;
     let acl = acl.checked(&servers)?;
+
     let paths = with_client(servers, async |client| {
         let root = client.full_path(&target.path);
         if !recursive {
@@ -123,6 +126,7 @@ async fn set(options: &SetAclOptions) -> Result<()> {
         Ok(Vec::from_iter(paths.into_iter().map(|path| client.shown_path(&path).to_owned())))
     })
     .await?;
+
     if *recursive {
         print_changed(&paths, "changed", *dry_run, target.options.json);
     }
@@ -131,10 +135,11 @@ async fn set(options: &SetAclOptions) -> Result<()> {
 
 fn print_identity(argument: &OsString, algorithm: DigestAlgorithm) -> Result<()> {
     let credentials = String::from_utf8(read_argument(argument)?).context("the credentials are not UTF-8")?;
-    // Editors and `echo` add these to a file.
+    // Strip the byte order mark and the line break that editors and `echo` add to a file.
     let credentials = credentials.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
     let is_complete = credentials.split_once(':').is_some_and(|(_, password)| !password.is_empty());
     ensure!(is_complete, "the credentials must be USER:PASSWORD");
+
     print(visible(&node_security::auth::digest_identity(credentials.as_bytes(), algorithm)));
     Ok(())
 }

@@ -1,8 +1,9 @@
-//! Replaces the ACLs of a subtree, so that a second run finishes an interrupted one.
+//! Replaces the ACLs of a subtree, in such a way that a second run can finish an interrupted one.
 //!
-//! A new ACL may lock the command out. Its finished work then looks like the znodes of a stranger,
-//! for which it must refuse. So after its checks, it marks the root with an ACL entry that grants
-//! nothing, and that names the new ACL by a checksum. The last write removes that mark.
+//! The new ACL may lock the command out. To a second run, the finished znodes then look like
+//! another user's, and it would have to refuse. So after its checks, the command marks the root
+//! with an ACL entry that grants nothing and identifies the new ACL by a checksum. The last write
+//! removes the mark.
 use anyhow::{Context as _, Result};
 use proto::jute::reply::{read_acl, read_stat};
 use proto::{Acl, Code, Id, Op, Permissions};
@@ -15,18 +16,19 @@ use super::target::is_reserved;
 use crate::cli::output::{print_note, progress};
 use crate::cli::reason::rejection;
 
-/// The permission bit without a meaning that each mark has, and the bits for its checksum.
+/// The unused permission bit that identifies a mark, and the bits that hold its checksum.
 const MARK_BIT: i32 = 1 << 29;
 const CHECKSUM_BITS: i32 = 0x0fff_ff00;
 
-/// Gives a subtree this ACL, and returns its paths.
+/// Sets this ACL on a subtree, and returns the subtree's paths.
 pub(super) async fn set(
     client: &mut Client,
     root: &str,
     acl: &[Acl],
     is_dry_run: bool,
 ) -> Result<Vec<String>> {
-    // Clients read the member list there, and whoever may write it can change the members.
+    // Leave `/zookeeper` alone: clients read the member list there, and anyone who can write it can
+    // change the membership.
     let is_wanted = |path: &str| root != "/" || !is_reserved(path);
     let Listing { mut paths, unreadable, mut samples } =
         probe::list(client, root, Permissions::ADMIN, is_wanted).await?;
@@ -34,6 +36,7 @@ pub(super) async fn set(
         Ok(body) => (read_acl(body.clone())?, read_stat(&body)?.aversion),
         Err(_) => (Vec::new(), 0),
     };
+
     let mark = mark_for(acl);
     let is_resumed = root_acl.contains(&mark);
     if is_resumed {
@@ -47,40 +50,47 @@ pub(super) async fn set(
     } else {
         unreadable.check("nothing was changed")?;
     }
+
     samples.push(root.to_owned());
     probe::acl_changes(client, &samples, acl).await.context("nothing was changed")?;
     if is_dry_run {
         return Ok(paths);
     }
+
     client.unfinished = Some("some ACLs may have been replaced: repeat this command".to_owned());
-    let stays_open = [Permissions::READ, Permissions::ADMIN].into_iter().all(|it| Public::of(acl).may(it));
-    if !is_resumed && !stays_open && paths.len() > 1 && !root_acl.is_empty() {
+    let stays_open =
+        [Permissions::READ, Permissions::ADMIN].into_iter().all(|permission| Public::of(acl).may(permission));
+    let needs_mark = !is_resumed && !stays_open && paths.len() > 1 && !root_acl.is_empty();
+    if needs_mark {
         root_acl.push(mark);
-        // It fails if the old ACL has a scheme that the server has lost. That must not stop its
-        // repair.
+        // This fails if the old ACL uses a scheme that the server no longer supports. That must not
+        // prevent replacing the ACL.
         let _marked = client.call(&Op::set_acl_entries(root, &root_acl, aversion)).await?;
     }
+
     set_all(client, &paths, acl).await?;
     Ok(paths)
 }
 
-/// Every reader sees the mark, so no hash of a password enters it.
+/// The mark for an ACL. Every reader can see it, so password hashes are left out of the checksum.
 fn mark_for(acl: &[Acl]) -> Acl {
     let text = String::from_iter(acl.iter().map(|entry| masked(entry).to_string()));
     let checksum = crc32fast::hash(text.as_bytes()).cast_signed();
     Acl { permissions: Permissions::from_bits(MARK_BIT | checksum & CHECKSUM_BITS), id: Id::anyone() }
 }
 
-/// Begins with the children, so that the rest can still be listed if the command is interrupted.
+/// Sets the ACLs, children first, so that the rest can still be listed if the command is
+/// interrupted.
 async fn set_all(client: &mut Client, paths: &[String], acl: &[Acl]) -> Result<()> {
     let progress = progress("setting ACLs", Some(paths.len() as u64));
     for paths in paths.rchunks(BATCH_OPERATIONS_MAX) {
         let losses = client.losses;
         let replies =
             client.call_all(paths.iter().rev().map(|path| Op::set_acl_entries(path, acl, -1))).await?;
-        // A request that was sent twice is locked out by its first copy.
-        let is_done =
-            |code| code == Code::NoNode.to_wire() || code == Code::NoAuth.to_wire() && client.losses > losses;
+
+        // After a lost connection a request is resent, and its first copy may have locked it out.
+        let was_resent = client.losses > losses;
+        let is_done = |code| code == Code::NoNode.to_wire() || (code == Code::NoAuth.to_wire() && was_resent);
         for (path, reply) in paths.iter().rev().zip(replies) {
             if let Some(code) = reply.err().filter(|code| !is_done(*code)) {
                 return Err(rejection(path, code));

@@ -1,4 +1,4 @@
-//! Reads ACLs as zkCli writes them: `scheme:id:permissions`, separated by commas.
+//! Parses ACLs in zkCli's syntax: `scheme:id:permissions`, separated by commas.
 use std::str::FromStr;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -18,15 +18,16 @@ c(reate children), d(elete children), r(ead), w(rite) and a(dminister the ACL).
   x509:CN=kafka:cdrwa      a certificate
   ip:10.0.0.0/8:r          addresses";
 
-/// Bytes of the hashes that the scheme `digest` can use.
+/// The lengths of the hashes that the `digest` scheme can use.
 const HASH_BYTES: [usize; 4] = [20, 32, 48, 64];
 
-/// An ACL of the command line. The server validates its schemes and ids.
+/// An ACL from the command line. The server validates its schemes and ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AclText(pub(super) Vec<Acl>);
 
 impl AclText {
-    /// The entries, unless they would protect less or more than anybody can have meant.
+    /// Returns the entries, unless the ACL is surely a mistake: it grants nothing, or uses `auth`
+    /// without a login.
     pub(super) fn checked(&self, servers: &Servers) -> anyhow::Result<&[Acl]> {
         let grants = self.0.iter().any(|entry| entry.permissions.intersects(Permissions::ALL));
         anyhow::ensure!(
@@ -50,7 +51,8 @@ impl FromStr for AclText {
             let entry = text[start..end].trim();
             match parse_entry(entry) {
                 Ok(entry) => acl.push(entry),
-                // The subject of a certificate has commas of its own.
+                // The subject of a certificate may contain commas, so extend the entry to the next
+                // one.
                 Err(_) if entry.starts_with("x509:") && end < text.len() => continue,
                 Err(error) => return Err(error),
             }
@@ -75,7 +77,8 @@ fn parse_entry(text: &str) -> Result<Acl, &'static str> {
                 _ => return Err(FORM),
             })
     })?;
-    // Servers accept a password in the place of its hash, and then nobody can log in.
+
+    // Servers accept a password in place of its hash, but then nobody can log in.
     let hash = id.split_once(':').and_then(|(_, hash)| BASE64_STANDARD.decode(hash).ok());
     if scheme == "digest" && !hash.is_some_and(|hash| HASH_BYTES.contains(&hash.len())) {
         return Err("`digest` needs the hash of the password: `corral acl digest USER:PASSWORD` prints it");
@@ -91,7 +94,7 @@ pub(super) fn masked(entry: &Acl) -> Acl {
     }
 }
 
-/// Whether a server has hidden a hash of this ACL.
+/// Whether the server has masked a password hash in this ACL.
 pub(super) fn is_masked(acl: &[Acl]) -> bool {
     acl.iter().any(|entry| entry.id.scheme == "digest" && entry.id.id.ends_with(":x"))
 }

@@ -1,4 +1,4 @@
-//! Sends the requests of a command, many at a time, and continues its session if a server fails.
+//! Sends a command's requests in pipelined batches, and moves its session if a server fails.
 use std::iter::Peekable;
 use std::time::Duration;
 
@@ -15,26 +15,27 @@ use crate::cli::output::print_note;
 use crate::cli::reason::Reason;
 use crate::cli::session::{Servers, Session};
 
-/// Operations in one multi, as in zkCli's `deleteall`. Other clients wait while it is applied.
+/// The most operations in one multi, as in zkCli's `deleteall`. Other clients wait while it is
+/// applied.
 pub(super) const BATCH_OPERATIONS_MAX: usize = 1_000;
 
-/// Bytes of a multi that is not made smaller for a server with a low `jute.maxbuffer`.
+/// Multis do not shrink below this size, even for a server with a low `jute.maxbuffer`.
 const BATCH_BYTES_MIN: usize = 512;
 
-/// Bytes of a multi that does not hold up other clients.
+/// The size limit of a multi, chosen so that it does not hold up other clients.
 const BATCH_BYTES_MAX: usize = 128 << 10;
 
-/// Bytes of the requests that are sent before their replies are read. They must fit into the socket
-/// buffers, because a server stops reading while its replies are not read.
+/// The most request bytes to send before reading the replies. They must fit into the socket
+/// buffers, because a server stops reading while its replies go unread.
 const WINDOW_BYTES_MAX: usize = 32 << 10;
 
-/// Times that the same requests are sent, each on a new connection.
+/// How many times the same requests are sent, each time on a new connection.
 const ATTEMPTS_MAX: usize = 5;
 
-/// Longest time without a server, after which a command gives up.
+/// How long a command tries to reconnect before it gives up.
 const RECONNECT_WAIT: Duration = Duration::from_secs(60);
 
-/// Pause between two rounds of attempts to reconnect.
+/// The pause between two rounds of reconnection attempts.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The body of a reply, or its error code.
@@ -44,9 +45,10 @@ pub(super) type Reply = Result<Bytes, i32>;
 pub(super) struct Client {
     pub(super) servers: Servers,
     pub(super) session: Session,
-    /// Connections that were lost. If it grows during a write, the write may have been sent twice.
+    /// The number of lost connections. If it grows during a write, the write may have been sent
+    /// twice.
     pub(super) losses: usize,
-    /// What the command leaves behind if it fails or is interrupted now.
+    /// Describes what would be left behind if the command failed now. It is added to any error.
     pub(super) unfinished: Option<String>,
 }
 
@@ -60,6 +62,7 @@ pub(super) async fn with_client<T>(
         result = work(&mut client) => result,
         stopped = stop_signal() => stopped.and(Err(anyhow!("interrupted"))),
     };
+
     client.session.close().await;
     result.map_err(|error| client.unfinished.into_iter().fold(error, anyhow::Error::context))
 }
@@ -77,17 +80,17 @@ impl Client {
     /// Opens a session that sees all earlier writes.
     pub(super) async fn open(servers: Servers) -> Result<Self> {
         let mut session = servers.open_session().await?;
-        // The last command may have written through another server.
+        // Sync, because the previous command may have written through another server.
         session.call(servers.address(&session), &Op::sync("/")).await?;
         Ok(Self { servers, session, losses: 0, unfinished: None })
     }
 
-    /// A path of the command line, with the chroot.
+    /// Prepends the chroot to a path from the command line.
     pub(super) fn full_path(&self, path: &str) -> String {
         join(&self.servers.chroot, path)
     }
 
-    /// A path for the output, without the chroot.
+    /// Strips the chroot from a path, for output.
     pub(super) fn shown_path<'a>(&self, path: &'a str) -> &'a str {
         without_chroot(&self.servers.chroot, path)
     }
@@ -97,7 +100,7 @@ impl Client {
         self.call_window(std::slice::from_ref(request)).await?.pop().context("no reply")
     }
 
-    /// The same for many requests, which do not wait for each other's replies.
+    /// Like [`Self::call`], but pipelines many requests.
     pub(super) async fn call_all(&mut self, requests: impl IntoIterator<Item = Op>) -> Result<Vec<Reply>> {
         let mut requests = requests.into_iter().peekable();
         let mut replies = Vec::new();
@@ -107,9 +110,10 @@ impl Client {
         Ok(replies)
     }
 
-    /// Performs all writes or none. Returns the index and the error code of the one that failed.
+    /// Performs the writes atomically. If one fails, returns its index and error code.
     pub(super) async fn transact(&mut self, writes: &[Op]) -> Result<Option<(usize, i32)>> {
-        // A multi would add bytes to a value that may be near the limit.
+        // Send a single write as it is: a multi would add bytes to a value that may be near the
+        // limit.
         if let [write] = writes {
             return Ok(self.call(write).await?.err().map(|code| (0, code)));
         }
@@ -119,10 +123,11 @@ impl Client {
         }
     }
 
-    /// Whether the server takes a request with a body of this size. No request tells its
-    /// `jute.maxbuffer`, and above that it closes the connection, so a read tries it out.
+    /// Whether the server accepts a request body of this size. A server does not reveal its
+    /// `jute.maxbuffer`, and just closes the connection above it, so this probes with a padded
+    /// read.
     pub(super) async fn accepts(&mut self, bytes: usize) -> Result<bool> {
-        // The first connection may break for another reason.
+        // Try twice, because the first connection may break for an unrelated reason.
         for _ in 0..2 {
             if self.session.connection.call(&Op::exists("/", false).padded(bytes)).await.is_ok() {
                 return Ok(true);
@@ -132,7 +137,7 @@ impl Client {
         Ok(false)
     }
 
-    /// Bytes of a multi that the server takes, and that does not hold up other clients.
+    /// Finds a size for multis that the server accepts, and that does not hold up other clients.
     pub(super) async fn batch_bytes(&mut self) -> Result<usize> {
         let mut bytes = BATCH_BYTES_MAX;
         while bytes > BATCH_BYTES_MIN && !self.accepts(bytes).await? {
@@ -144,7 +149,7 @@ impl Client {
     /// Keeps the session alive while the command does other work.
     pub(super) async fn while_idle<T>(&mut self, work: impl Future<Output = T>) -> T {
         let ping = async {
-            // The next request replaces a lost connection.
+            // Ignore errors: the next request replaces a lost connection.
             let _ = self.session.connection.next_event().await;
             std::future::pending().await
         };
@@ -167,23 +172,25 @@ impl Client {
         }
     }
 
-    /// Continues the session on any server. The requests of the old connection have then been
-    /// applied, or never will be.
+    /// Resumes the session on any server. Afterwards, each request of the old connection has either
+    /// been applied or never will be.
     async fn reconnect(&mut self) -> Result<()> {
         self.losses += 1;
         let resume = self.session.connection.resume_request();
         let deadline = Instant::now() + RECONNECT_WAIT;
         let mut is_reported = false;
+
         loop {
             let attempt = async {
                 let mut session = match self.servers.connect(self.session.server + 1, Some(&resume)).await? {
                     Some(session) => session,
-                    // These commands own no znodes and no watches, so a new session does as well.
+                    // These commands own no znodes or watches, so a new session is just as good.
                     None => self.servers.open_session().await?,
                 };
                 session.call("sync", &Op::sync("/")).await?;
                 anyhow::Ok(session)
             };
+
             match attempt.await {
                 Ok(session) => {
                     self.session = session;

@@ -1,9 +1,11 @@
-//! Reads, changes and watches znodes as a client does. So ACLs apply, and ZooKeeper answers too.
+//! Implements the commands that read, change and watch znodes.
 //!
-//! [`target`] parses what a command addresses, and rejects paths that an empty variable in a script
+//! They act as an ordinary client, so ACLs apply, and they also work against ZooKeeper.
+//!
+//! [`target`] parses the path and the servers, and rejects paths that an empty variable in a script
 //! would produce. Each command then gets a [`client::Client`], whose paths include the chroot.
-//! Commands for one znode send their request once. Those for a subtree [`walk`] it with many
-//! requests in flight, write in batches, and continue on another server if theirs fails.
+//! Commands on a single znode send their request once. Commands on a subtree [`walk`] it with many
+//! requests in flight, write in batches, and fail over to another server.
 
 mod acl;
 mod acl_subtree;
@@ -66,7 +68,7 @@ pub(super) enum ZnodeCommand {
     Copy(subtree::CopyOptions),
 }
 
-/// Runs a command in a session of its own.
+/// Runs a command in its own session.
 pub(super) fn run(command: &ZnodeCommand) -> ExitCode {
     let runtime = match small_runtime() {
         Ok(runtime) => runtime,

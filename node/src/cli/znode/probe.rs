@@ -1,8 +1,9 @@
 //! Asks a server whether it would permit a write, without changing anything.
 //!
-//! A command that changes many znodes must not fail halfway for a reason that it could have known.
-//! It cannot judge an ACL itself, because servers hide hashes and know more schemes. So it sends
-//! the write with a version that no znode has. Servers check that last, so `BadVersion` means yes.
+//! A command that changes many znodes should not fail halfway for a reason that it could have
+//! foreseen. It cannot evaluate ACLs itself, because servers mask hashes and may support more
+//! schemes. So it sends a probe: the write with a version that no znode has. Servers check the
+//! version last, so `BadVersion` means that the write is permitted.
 use std::collections::BTreeMap;
 
 use anyhow::Result;
@@ -15,10 +16,10 @@ use super::client::{BATCH_OPERATIONS_MAX, Client};
 use super::walk::{self, Parts, Unreadable, tree_order};
 use crate::cli::reason::rejection;
 
-/// Versions count up from 0, and -1 matches all.
+/// A version that never matches. Versions count up from 0, and -1 matches any.
 const NO_VERSION: i32 = -2;
 
-/// The paths of a subtree, and one path for each ACL that may withhold a permission.
+/// The paths of a subtree, with one sample path for each ACL that may deny a permission.
 pub(super) struct Listing {
     /// In the order of [`tree_order`].
     pub(super) paths: Vec<String>,
@@ -26,8 +27,8 @@ pub(super) struct Listing {
     pub(super) samples: Vec<String>,
 }
 
-/// Lists a subtree. For [`Permissions::DELETE`], the samples are children of znodes with such ACLs,
-/// because the parent decides. `is_wanted` selects the paths.
+/// Lists the paths of a subtree that `is_wanted` accepts. For [`Permissions::DELETE`], each sample
+/// is a child of a znode with such an ACL, because the parent's ACL governs deletion.
 pub(super) async fn list(
     client: &mut Client,
     root: &str,
@@ -37,19 +38,23 @@ pub(super) async fn list(
     let mut paths = Vec::new();
     let mut samples = BTreeMap::new();
     let visit = |path: String, znode: walk::RemoteZnode| {
-        let is_open =
-            znode.acl.iter().any(|it| it.id == Id::anyone() && it.permissions.intersects(permission));
+        let is_open = znode
+            .acl
+            .iter()
+            .any(|entry| entry.id == Id::anyone() && entry.permissions.intersects(permission));
         let sample = match permission == Permissions::DELETE {
             true => znode.children.first().map(|name| walk::child_path(&path, name)),
             false => Some(path.clone()),
         };
         if let Some(sample) = sample.filter(|_| !is_open && is_wanted(&path)) {
-            // Hidden hashes may differ, as they do after a change of a password.
+            // Masked ACLs that look equal may differ, for example after a password change, so each
+            // gets its own sample.
             let own = is_masked(&znode.acl).then(|| path.clone());
             samples.entry((znode.acl, own)).or_insert(sample);
         }
         paths.extend(Some(path).filter(|path| is_wanted(path)));
     };
+
     let mut unreadable =
         walk::walk(client, root, usize::MAX, Parts { data: false, acl: true }, visit).await?;
     unreadable.0.retain(|path| is_wanted(path));
@@ -67,7 +72,7 @@ pub(super) async fn acl_changes(client: &mut Client, paths: &[String], acl: &[Ac
     check(client, paths, |path| acl_change(path, acl)).await
 }
 
-/// The probe for a deletion. The znode need not exist, because its parent decides.
+/// The probe for a deletion. The znode need not exist, because its parent's ACL decides.
 pub(super) fn deletion(path: &str) -> Op {
     Op::delete_version(path, NO_VERSION)
 }
@@ -82,17 +87,19 @@ pub(super) fn acl_change(path: &str, acl: &[Acl]) -> Op {
     Op::set_acl_entries(path, acl, NO_VERSION)
 }
 
-/// The probe for raising the numbers of a znode.
+/// The probe for raising the versions and the sequence counter of a znode.
 pub(super) fn raise(path: &str) -> Op {
     Op::raise_counters(&ZnodeCounters { path: path.into(), sequence: NO_VERSION, ..ZnodeCounters::default() })
 }
 
-/// The probe for a creation. That has no version, so a check behind it fails their multi.
+/// The probe for a creation. A create has no version, so it goes into a multi with a check that
+/// fails.
 pub(super) fn creation(path: &str, acl: &[Acl], mode: CreateMode) -> Op {
     Op::multi(&[Op::create_znode(path, None, acl, mode), Op::check("/", NO_VERSION)])
 }
 
-/// Sends the probe of each subject. Returns those whose write would fail, with the error code.
+/// Sends the probe for each subject. Returns the subjects whose write would fail, with the error
+/// code.
 pub(super) async fn refusals<'a, T: Ord>(
     client: &mut Client,
     subjects: &'a [T],

@@ -1,4 +1,6 @@
-//! Lists, sets and deletes quotas, in the znodes that zkCli uses (`docs/protocol.md`, "Quotas").
+//! Implements `corral quota`, which lists, sets and deletes quotas.
+//!
+//! Quotas are stored in the same znodes that zkCli uses (`docs/protocol.md`, "Quotas").
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail, ensure};
@@ -86,11 +88,12 @@ impl Numbers {
     /// The number with this name, unless it is missing or negative.
     fn get(&self, name: &str) -> Option<i64> {
         let mut values =
-            self.0.trim().rsplit([',', ';']).filter_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+            self.0.trim().rsplit([',', ';']).filter_map(|field| field.strip_prefix(name)?.strip_prefix('='));
         values.next()?.trim_end_matches('=').parse().ok().filter(|number| *number > NONE)
     }
 
-    /// The text of these limits after a change. The extra `=` hides the rest from ZooKeeper 3.6.
+    /// The text of these limits after applying `new`. The extra `=` hides the hard limits from
+    /// ZooKeeper 3.6.
     fn with(&self, new: &NewLimits) -> String {
         let limit = |new: Option<i64>, name| new.or_else(|| self.get(name)).unwrap_or(NONE);
         format!(
@@ -142,6 +145,7 @@ async fn list(path: &str, options: &ClientOptions) -> Result<()> {
         Ok(quotas)
     })
     .await?;
+
     if options.json {
         let row = |(path, numbers): (String, [Option<i64>; 6])| {
             Value::from_iter(COLUMNS.into_iter().zip(numbers.map(Value::from)).chain([("path", json!(path))]))
@@ -149,6 +153,7 @@ async fn list(path: &str, options: &ClientOptions) -> Result<()> {
         print_json(&quotas.into_iter().map(row).collect());
         return Ok(());
     }
+
     let print_row = |cells: [String; 6], path: &str| {
         print(format_args!("{}{}", cells.map(|cell| format!("{cell:>10}  ")).concat(), visible(path)));
     };
@@ -157,7 +162,10 @@ async fn list(path: &str, options: &ClientOptions) -> Result<()> {
         "PATH",
     );
     for (path, numbers) in quotas {
-        print_row(numbers.map(|number| number.map_or_else(|| "-".to_owned(), |it| it.to_string())), &path);
+        print_row(
+            numbers.map(|number| number.map_or_else(|| "-".to_owned(), |value| value.to_string())),
+            &path,
+        );
     }
     Ok(())
 }
@@ -167,28 +175,32 @@ async fn set(client: &mut Client, path: &str, new: &NewLimits) -> Result<()> {
         path != "/" && !is_reserved(path),
         Reason::Refused.with(format_args!("{path} cannot have a quota"))
     );
+
     let limits_path = quota_znode(path, LIMITS);
     if let Some((old, version)) = read(client, path, LIMITS).await? {
         let request = Op::set_data(&limits_path, old.with(new).as_bytes(), version);
         return client.session.call(&limits_path, &request).await.map(drop);
     }
+
     if let Some(code) =
-        client.call(&Op::exists(path, false)).await?.err().filter(|it| *it != Code::NoAuth.to_wire())
+        client.call(&Op::exists(path, false)).await?.err().filter(|code| *code != Code::NoAuth.to_wire())
     {
         return Err(rejection(path, code));
     }
     check_not_nested(client, path).await?;
 
-    // zkCli gives these znodes an open ACL, so that any client could lift the quota.
+    // Copy the ACL of the quota root. zkCli uses an open ACL, which lets any client lift the quota.
     let acl = reply::read_acl(client.session.call(QUOTAS, &Op::get_acl(QUOTAS)).await?)?;
     ensure!(!is_masked(&acl), Reason::NoAuth.with(format_args!("log in as an administrator of {QUOTAS}")));
     let directories = Vec::from_iter(ancestors(&limits_path).take_while(|directory| *directory != QUOTAS));
     let directories = directories.into_iter().rev().map(|directory| (directory.to_owned(), String::new()));
-    // The servers count the subtree when its usage is created, which must follow the limits.
+
+    // Create the usage znode after the limits: its creation makes the servers count the subtree.
     let files = [
         (limits_path.clone(), Numbers::default().with(new)),
         (quota_znode(path, USAGE), "count=0,bytes=0".to_owned()),
     ];
+
     let mode = CreateMode { lifetime: Lifetime::Persistent, sequential: false };
     for (znode, data) in directories.chain(files) {
         let request = Op::create_znode(&znode, Some(data.as_bytes()), &acl, mode);
@@ -202,12 +214,14 @@ async fn set(client: &mut Client, path: &str, new: &NewLimits) -> Result<()> {
     Ok(())
 }
 
-/// Only the nearest quota applies to a znode, so an inner one would be a hole in the outer one.
+/// Rejects nested quotas. Only the nearest quota applies to a znode, so an inner one would be a
+/// hole in the outer one.
 async fn check_not_nested(client: &mut Client, path: &str) -> Result<()> {
     let mut others = Vec::from_iter(find_below(client, path).await?.into_iter().map(|(inner, _)| inner));
     for outer in ancestors(path).filter(|outer| *outer != "/") {
         others.extend(read(client, outer, LIMITS).await?.map(|_| outer.to_owned()));
     }
+
     match others.first() {
         Some(other) => {
             bail!(Reason::Refused.with(format_args!("quotas cannot be nested, and {other} has one")))
@@ -225,24 +239,30 @@ async fn delete(client: &mut Client, path: &str) -> Result<()> {
         }
         Err(code) => return Err(rejection(&limits_path, code)),
     }
-    // The quota has ended. Directorys that other quotas need are not empty, and stay.
+
+    // The quota is gone, so clean up. Directories that other quotas need are not empty, and stay.
     let directories = ancestors(&limits_path).take_while(|directory| *directory != QUOTAS);
     let requests = [Op::delete(&quota_znode(path, USAGE))].into_iter().chain(directories.map(Op::delete));
     client.call_all(requests).await.map(drop)
 }
 
-/// The quotas within and above a subtree, with the znodes and bytes that their hard limits leave.
+/// The quotas within and above a subtree, each with the znodes and bytes that remain under its hard
+/// limits.
 pub(super) async fn room_around(client: &mut Client, root: &str) -> Result<BTreeMap<String, [i64; 2]>> {
     let mut quotas = find_below(client, root).await?;
     for outer in ancestors(root).filter(|outer| *outer != "/") {
         quotas.extend(read(client, outer, LIMITS).await?.map(|(limits, _)| (outer.to_owned(), limits)));
     }
+
     let mut room = BTreeMap::new();
     for (path, limits) in quotas {
         let usage = read(client, &path, USAGE).await?.unwrap_or_default().0;
         let limits = machine::QuotaLimits::parse(Some(limits.0.as_bytes()));
         let left = [(limits.count, "count"), (limits.bytes, "bytes")].map(|(limit, name)| {
-            limit.filter(|it| it.hard).zip(usage.get(name)).map_or(i64::MAX, |(limit, used)| limit.max - used)
+            limit
+                .filter(|limit| limit.hard)
+                .zip(usage.get(name))
+                .map_or(i64::MAX, |(limit, used)| limit.max - used)
         });
         room.insert(path, left);
     }
@@ -256,6 +276,7 @@ async fn find_below(client: &mut Client, root: &str) -> Result<Vec<(String, Numb
     if client.call(&Op::exists(&directory, false)).await? == Err(Code::NoNode.to_wire()) {
         return Ok(quotas);
     }
+
     let unreadable = walk(client, &directory, usize::MAX, Parts { data: true, acl: false }, |path, znode| {
         if let Some(subject) = path.strip_suffix(LIMITS).and_then(|directory| suffix(QUOTAS, directory)) {
             quotas.push((join("/", subject), Numbers::new(znode.data.as_deref())));

@@ -1,4 +1,4 @@
-//! Prints one znode: `ls`, `get` and `stat`.
+//! Implements `corral ls`, `get` and `stat`, which print a single znode.
 use std::io::{IsTerminal as _, Write as _, stdout};
 
 use anyhow::Result;
@@ -35,6 +35,7 @@ pub(super) async fn ls(LsOptions { target, long }: &LsOptions) -> Result<()> {
         Ok(if *long { (Vec::new(), read_stats(client, &path, names).await?) } else { (names, Vec::new()) })
     })
     .await?;
+
     match (long, target.options.json) {
         (false, is_json) => print_list(names.iter().map(|name| &**name), is_json),
         (true, false) => print_long_list(&stats),
@@ -45,7 +46,7 @@ pub(super) async fn ls(LsOptions { target, long }: &LsOptions) -> Result<()> {
     Ok(())
 }
 
-/// The children that still exist, each with its stat if that may be read.
+/// The children that still exist, each with its stat if the ACL allows reading it.
 async fn read_stats(
     client: &mut Client,
     parent: &str,
@@ -53,6 +54,7 @@ async fn read_stats(
 ) -> Result<Vec<(Text, Option<Stat>)>> {
     let replies =
         client.call_all(names.iter().map(|name| Op::exists(&child_path(parent, name), false))).await?;
+
     let mut stats = Vec::new();
     for (name, reply) in names.into_iter().zip(replies) {
         match reply {
@@ -73,6 +75,7 @@ fn print_long_list(stats: &[(Text, Option<Stat>)]) {
         ));
     };
     print_row(["BYTES", "CHILDREN", "VERSION", "CHANGED", "EPHEMERAL OWNER"].map(str::to_owned), "NAME");
+
     for (name, stat) in stats {
         let cells =
             stat.map(|Stat { data_length, num_children, version, mtime, ephemeral_owner, .. }| {
@@ -90,13 +93,14 @@ fn print_long_list(stats: &[(Text, Option<Stat>)]) {
     }
 }
 
-/// Prints the data: its exact bytes, unless a terminal would interpret them.
+/// Prints the exact bytes of the data. On a terminal, control characters are escaped.
 pub(super) async fn get(target: &Target) -> Result<()> {
     let (data, stat) = with_client(target.options.servers()?, async |client| {
         let path = client.full_path(&target.path);
         Ok(reply::read_data(client.session.call(&path, &Op::get_data(&path, false)).await?)?)
     })
     .await?;
+
     let data = data.unwrap_or_default();
     if target.options.json {
         let text = str::from_utf8(&data).ok();
@@ -117,9 +121,11 @@ pub(super) async fn stat(target: &Target) -> Result<()> {
         client.session.call(&path, &Op::get_acl(&path)).await
     })
     .await?;
+
     let stat = read_stat(&body)?;
     let acl = reply::read_acl(body)?.iter().map(ToString::to_string).collect();
     let fields = stat_fields(&stat).into_iter().chain([("acl", acl)]);
+
     if target.options.json {
         print_json(&fields.collect());
         return Ok(());
@@ -148,7 +154,7 @@ fn stat_fields(stat: &Stat) -> [(&'static str, Value); 11] {
     ]
 }
 
-/// Prints one item a line, or a JSON array.
+/// Prints one item per line, or a JSON array.
 pub(super) fn print_list<'a>(items: impl Iterator<Item = &'a str>, is_json: bool) {
     if is_json { print_json(&items.collect()) } else { items.for_each(|item| print(visible(item))) }
 }

@@ -1,4 +1,4 @@
-//! Deletes a znode, or a subtree in batches.
+//! Implements `corral rm`, which deletes a znode, or a subtree in batches.
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use node_remote::text::visible;
@@ -33,7 +33,7 @@ pub(crate) struct RmOptions {
     version: Option<i32>,
 }
 
-/// Deletes the znode. For a subtree, it prints the number of znodes.
+/// Deletes the znode. For a subtree, also prints the number of deleted znodes.
 pub(super) async fn run(RmOptions { path, options, recursive, dry_run, version }: &RmOptions) -> Result<()> {
     let paths = with_client(options.servers_to_change()?, async |client| {
         let root = client.full_path(path);
@@ -45,17 +45,20 @@ pub(super) async fn run(RmOptions { path, options, recursive, dry_run, version }
             client.session.call(&root, &Op::delete_version(&root, version.unwrap_or(-1))).await?;
             return Ok(Vec::new());
         }
+
         let Listing { paths, unreadable, mut samples } =
             probe::list(client, &root, Permissions::DELETE, |_| true).await?;
         unreadable.check("nothing was deleted")?;
         samples.push(root);
         probe::deletions(client, &samples).await.context("nothing was deleted")?;
+
         if !dry_run {
             delete_all(client, &paths).await?;
         }
         Ok(Vec::from_iter(paths.into_iter().map(|path| client.shown_path(&path).to_owned())))
     })
     .await?;
+
     if *recursive {
         print_changed(&paths, "deleted", *dry_run, options.json);
     }
@@ -76,12 +79,14 @@ pub(super) fn print_changed(paths: &[String], change: &str, is_dry_run: bool, is
     }
 }
 
-/// Deletes znodes that are listed with their parents first. Those that are gone already count.
+/// Deletes `paths`, which lists parents first, in reverse order. A znode that is already gone
+/// counts as deleted.
 async fn delete_all(client: &mut Client, paths: &[String]) -> Result<()> {
     let bytes_max = client.batch_bytes().await?;
     let progress = progress("deleting", Some(paths.len() as u64));
     let mut requests = paths.iter().rev().map(|path| Op::delete(path)).peekable();
     let mut left = paths;
+
     client.unfinished = paths.first().map(|root| format!("{root} may be partly deleted"));
     while let Some(batch) = next_batch(&mut requests, bytes_max) {
         let (rest, own) = left.split_at(left.len() - batch.len());
@@ -92,12 +97,14 @@ async fn delete_all(client: &mut Client, paths: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Sends the requests for `paths`, which are in the opposite order.
+/// Sends a batch of deletions. `paths` has their paths in reverse order.
 async fn delete_batch(client: &mut Client, batch: Vec<Op>, paths: &[String]) -> Result<()> {
     if client.transact(&batch).await?.is_none() {
         return Ok(());
     }
-    // One znode that has gone meanwhile, as ephemeral ones do, fails the whole multi.
+
+    // Retry one by one: a single znode that has vanished, as ephemeral ones do, fails the whole
+    // multi.
     let replies = client.call_all(batch).await?;
     let mut failures = paths.iter().rev().zip(replies).filter_map(|(path, reply)| Some((path, reply.err()?)));
     failures

@@ -1,6 +1,6 @@
-//! Lists and measures a subtree: `tree`, `find` and `du`.
+//! Implements `corral tree`, `find` and `du`, which list and measure a subtree.
 //!
-//! Each prints what it could read, and then fails if an ACL has hidden something.
+//! Each prints what it could read, and then fails if an ACL hid part of the subtree.
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
@@ -70,6 +70,7 @@ pub(super) async fn find(FindOptions { tree, name, data }: &FindOptions) -> Resu
 async fn print_matches(options: &TreeOptions, pattern: &str, text: Option<Finder<'_>>) -> Result<()> {
     let TreeOptions { target, depth } = options;
     let has_name = |path: &str| is_match(pattern, path.rsplit('/').next().unwrap_or_default());
+
     let (mut paths, unreadable) = with_client(target.options.servers()?, async |client| {
         let root = client.full_path(&target.path);
         let mut paths = Vec::new();
@@ -82,16 +83,19 @@ async fn print_matches(options: &TreeOptions, pattern: &str, text: Option<Finder
             }
         })
         .await?;
+
         if text.is_none() {
-            // The parent has told the name, and the last level needs no more than that.
+            // The name of an unreadable znode is known from its parent. On the last level, nothing
+            // else is needed.
             paths.extend(unreadable.0.iter().filter(|path| has_name(path)).cloned());
-            unreadable
-                .0
-                .retain(|path| suffix(&root, path).is_some_and(|it| it.matches('/').count() < depth.max(1)));
+            unreadable.0.retain(|path| {
+                suffix(&root, path).is_some_and(|rest| rest.matches('/').count() < depth.max(1))
+            });
         }
         Ok((Vec::from_iter(paths.into_iter().map(|path| client.shown_path(&path).to_owned())), unreadable))
     })
     .await?;
+
     paths.sort_unstable_by(|one, other| tree_order(one, other));
     print_list(paths.iter().map(String::as_str), target.options.json);
     unreadable.check(INCOMPLETE)
@@ -101,7 +105,7 @@ async fn print_matches(options: &TreeOptions, pattern: &str, text: Option<Finder
 fn is_match(pattern: &str, name: &str) -> bool {
     let mut pattern = pattern.chars();
     let mut name = name.chars();
-    // Only the last star ever has to take more characters, so the time is at most quadratic.
+    // Only the last star ever needs to backtrack, so the time is at most quadratic.
     let mut last_star = None;
     loop {
         let wanted = pattern.next();
@@ -114,14 +118,15 @@ fn is_match(pattern: &str, name: &str) -> bool {
             (Some(wanted), Some(found), _) if wanted == '?' || wanted == found => {}
             (_, Some(_), Some((after_star, unmatched))) => {
                 unmatched.next();
-                (pattern, name) = (after_star.clone(), unmatched.clone());
+                pattern = after_star.clone();
+                name = unmatched.clone();
             }
             _ => return false,
         }
     }
 }
 
-/// The size of a subtree, counted as a quota counts it.
+/// The size of a subtree, counted as for a quota.
 #[derive(Default)]
 struct Size {
     znodes: u64,
@@ -129,7 +134,7 @@ struct Size {
     bytes: u64,
 }
 
-/// Prints the size of the subtree, and of those in its first levels.
+/// Prints the size of the subtree, and of each subtree down to `depth` levels below it.
 pub(super) async fn du(DuOptions { target, depth }: &DuOptions) -> Result<()> {
     let mut sizes = HashMap::<String, Size>::new();
     let unreadable = with_client(target.options.servers()?, async |client| {
@@ -147,8 +152,10 @@ pub(super) async fn du(DuOptions { target, depth }: &DuOptions) -> Result<()> {
         .await
     })
     .await?;
+
     let mut sizes = Vec::from_iter(sizes);
     sizes.sort_unstable_by(|(one, _), (other, _)| tree_order(one, other));
+
     if target.options.json {
         let row = |(path, Size { znodes, ephemerals, bytes })| json!({"path": path, "znodes": znodes, "ephemerals": ephemerals, "bytes": bytes});
         print_json(&sizes.into_iter().map(row).collect());
@@ -165,7 +172,7 @@ pub(super) async fn du(DuOptions { target, depth }: &DuOptions) -> Result<()> {
 mod tests {
     use super::*;
 
-    /// The definition, which takes exponential time.
+    /// A reference implementation, which takes exponential time.
     fn matches_by_definition(pattern: &[char], name: &[char]) -> bool {
         match (pattern, name) {
             (['*', rest @ ..], _) => {

@@ -1,8 +1,9 @@
-//! Parses the paths and servers that a command addresses.
+//! Parses the paths and servers that a command operates on.
 //!
-//! A script that runs `corral rm -r /tenants/$name` without a name must not delete all tenants. So
-//! a command that changes znodes accepts no slash at the end of its path or its chroot, and `/`
-//! only with a confirmation. Commands that read accept all of these, because shells add the slash.
+//! A script that runs `corral rm -r /tenants/$name` with an empty `$name` must not delete all
+//! tenants. So commands that change znodes reject a trailing slash on the path or the chroot, and
+//! accept `/` only with a confirmation. Read-only commands accept all of these, because shells add
+//! the slash.
 use anyhow::{Result, ensure};
 use clap::Args;
 use proto::ZnodePath;
@@ -43,7 +44,8 @@ impl ClientOptions {
     }
 }
 
-/// The servers of a connect string, unless its chroot may lack its last name.
+/// The servers of a connect string. Rejects a chroot with a trailing slash, which suggests an empty
+/// variable.
 pub(super) fn servers_to_change(server: Option<&str>, login: &LoginOptions) -> Result<Servers> {
     check_not_empty(server)?;
     let found = ConnectString::find(server)?;
@@ -103,19 +105,19 @@ impl RootOption {
     }
 }
 
-/// Accepts a slash at the end, and keeps it.
+/// Accepts a trailing slash, and keeps it.
 pub(super) fn parse_prefix(text: &str) -> Result<String, &'static str> {
     let completed = if text.ends_with('/') { format!("{text}0") } else { text.to_owned() };
     ZnodePath::parse(&completed).map(|_| text.to_owned()).or(Err(NO_PATH))
 }
 
-/// Accepts a slash at the end, and removes it.
+/// Accepts a trailing slash, and removes it.
 pub(super) fn parse_path(text: &str) -> Result<String, &'static str> {
     parse_prefix(text)?;
     Ok(text.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(text).to_owned())
 }
 
-/// Rejects a slash at the end.
+/// Rejects a trailing slash.
 pub(super) fn parse_exact_path(text: &str) -> Result<String, &'static str> {
     Some(parse_path(text)?).filter(|path| path == text).ok_or(ENDS_IN_SLASH)
 }
@@ -130,8 +132,8 @@ pub(super) fn join(root: &str, suffix: &str) -> String {
     }
 }
 
-/// What follows `root` in `path`: nothing, or names that each begin with a slash. `None` if `path`
-/// is outside of that subtree.
+/// The part of `path` below `root`: either empty, or starting with a slash. `None` if `path` is
+/// outside that subtree.
 pub(super) fn suffix<'a>(root: &str, path: &'a str) -> Option<&'a str> {
     let rest = path.trim_end_matches('/').strip_prefix(root.trim_end_matches('/'))?;
     (rest.is_empty() || rest.starts_with('/')).then_some(rest)

@@ -1,7 +1,7 @@
 //! Reads the znodes of a subtree from a server, many at a time.
 //!
-//! A walk is not a snapshot: it sees each znode as it is at that moment, and passes over those that
-//! are deleted meanwhile.
+//! A walk is not a snapshot: it sees each znode as it is when read, and skips znodes that are
+//! deleted in the meantime.
 use std::cmp::Ordering;
 
 use anyhow::{Result, ensure};
@@ -14,10 +14,10 @@ use super::target::join;
 use crate::cli::output::progress;
 use crate::cli::reason::{Reason, rejection};
 
-/// Znodes that are requested at once. Their data is in memory together.
+/// The number of znodes to request at once. Their data is in memory at the same time.
 pub(super) const WINDOW_ZNODES: usize = 128;
 
-/// What is read of a znode, besides its stat and the names of its children.
+/// Which parts of a znode to read, besides its stat and the names of its children.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Parts {
     pub(super) data: bool,
@@ -38,13 +38,13 @@ pub(super) struct RemoteZnode {
     pub(super) acl: Vec<Acl>,
 }
 
-/// The znodes whose ACL has hidden them and their subtrees from a walk.
+/// The znodes that a walk could not read because of their ACLs. Their subtrees were skipped.
 #[must_use = "a walk must not omit znodes silently"]
 #[derive(Default)]
 pub(super) struct Unreadable(pub(super) Vec<String>);
 
 impl Unreadable {
-    /// Fails if there are any, with this consequence.
+    /// Fails if any znode was unreadable. The error begins with `consequence`.
     pub(super) fn check(&self, consequence: &str) -> Result<()> {
         ensure!(
             self.0.is_empty(),
@@ -58,7 +58,7 @@ impl Unreadable {
     }
 }
 
-/// Passes each znode down to `depth` levels below `root` to `visit`, parents first.
+/// Calls `visit` for each znode down to `depth` levels below `root`, parents first.
 pub(super) async fn walk(
     client: &mut Client,
     root: &str,
@@ -66,19 +66,21 @@ pub(super) async fn walk(
     parts: Parts,
     mut visit: impl FnMut(String, RemoteZnode),
 ) -> Result<Unreadable> {
-    let mut open = vec![(root.to_owned(), depth)];
+    let mut pending = vec![(root.to_owned(), depth)];
     let mut unreadable = Unreadable::default();
     let progress = progress("reading znodes", None);
-    while !open.is_empty() {
+
+    while !pending.is_empty() {
         let (paths, depths): (Vec<_>, Vec<_>) =
-            open.drain(open.len().saturating_sub(WINDOW_ZNODES)..).unzip();
+            pending.drain(pending.len().saturating_sub(WINDOW_ZNODES)..).unzip();
         let znodes = read_znodes(client, &paths, parts).await?;
         progress.inc(paths.len() as u64);
+
         for ((path, depth), znode) in paths.into_iter().zip(depths).zip(znodes) {
             match znode {
                 Ok(znode) => {
                     let children = znode.children.iter().filter(|_| depth > 0);
-                    open.extend(children.map(|name| (child_path(&path, name), depth - 1)));
+                    pending.extend(children.map(|name| (child_path(&path, name), depth - 1)));
                     visit(path, znode);
                 }
                 Err(code) if code == Code::NoNode.to_wire() && path != root => {}
@@ -87,6 +89,7 @@ pub(super) async fn walk(
             }
         }
     }
+
     unreadable.0.sort_unstable();
     Ok(unreadable)
 }
@@ -98,10 +101,11 @@ pub(super) async fn read_znodes(
     parts: Parts,
 ) -> Result<Vec<Result<RemoteZnode, i32>>> {
     let requests = paths.iter().flat_map(|path| {
-        let (data, acl) =
-            (parts.data.then(|| Op::get_data(path, false)), parts.acl.then(|| Op::get_acl(path)));
+        let data = parts.data.then(|| Op::get_data(path, false));
+        let acl = parts.acl.then(|| Op::get_acl(path));
         [Some(Op::get_children2(path, false)), data, acl].into_iter().flatten()
     });
+
     let replies = client.call_all(requests).await?;
     let each = 1 + usize::from(parts.data) + usize::from(parts.acl);
     replies.chunks(each).map(|replies| decode(replies, parts)).collect()
@@ -112,7 +116,8 @@ fn decode(replies: &[Reply], parts: Parts) -> Result<Result<RemoteZnode, i32>> {
         Ok(bodies) => bodies,
         Err(code) => return Ok(Err(code)),
     };
-    // The stat is not newer than the data and the ACL, so its versions protect a later write.
+
+    // The stat was read before the data and the ACL, so its versions can guard a later write.
     let stat = read_stat(&bodies[0])?;
     let children = reply::read_children(bodies[0].clone())?;
     let data = if parts.data { reply::read_data(bodies[1].clone())?.0 } else { None };

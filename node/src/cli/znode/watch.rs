@@ -1,4 +1,4 @@
-//! Prints the events of a persistent watch, and keeps its session when a server fails.
+//! Implements `corral watch`, which prints the events of a persistent watch across server failures.
 use std::io::{Write as _, stdout};
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use super::target::{Target, join, without_chroot};
 use crate::cli::output::{self, print_note};
 use crate::cli::session::{Servers, Session};
 
-/// The timeout that the session asks for, so that it outlasts a pause of the command, as in the
-/// tour. Servers grant at most their `maxSessionTimeout`.
+/// The session timeout to request. It is long, so that the session survives while the command is
+/// suspended, as in the tour. Servers grant at most their `maxSessionTimeout`.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// Options of `corral watch`.
@@ -30,11 +30,12 @@ pub(crate) struct WatchOptions {
     count: Option<u64>,
 }
 
-/// Prints events until a signal arrives, or nobody reads them any more.
+/// Prints events until a signal arrives or standard output is closed.
 pub(super) async fn run(options: &WatchOptions) -> Result<()> {
     let mut servers = options.target.options.servers()?;
     servers.session_timeout = SESSION_TIMEOUT;
     let Client { servers, mut session, .. } = Client::open(servers).await?;
+
     let result = tokio::select! {
         result = watch(&servers, &mut session, options) => result,
         result = stop_signal() => result,
@@ -49,9 +50,11 @@ async fn watch(servers: &Servers, session: &mut Session, options: &WatchOptions)
     let WatchOptions { ref target, recursive: is_recursive, count } = *options;
     let path = &join(&servers.chroot, &target.path);
     session.call(path, &Op::add_watch(path, is_recursive.into())).await?;
-    // The server gets time to replicate the watch before a script relies on it.
+    // Give the server time to replicate the watch before a script relies on it.
     session.call(path, &Op::sync(path)).await?;
-    // Before the announcement, because a request fails if its server dies, and a watch does not.
+
+    // Check this before announcing the watch: a request fails if its server dies, whereas the watch
+    // survives.
     let is_withheld =
         session.try_call(path, &Op::get_data(path, false)).await? == Err(Code::NoAuth.to_wire());
     let id = session.connection.resume_request().session;
@@ -61,11 +64,14 @@ async fn watch(servers: &Servers, session: &mut Session, options: &WatchOptions)
             "the ACL does not let this session read the znode, so its events are withheld: use --auth",
         );
     }
-    // The events of the last transaction. After a reconnect, Corral sends them again.
+
+    // After a reconnect, Corral resends the events of the last transaction. Count how many of them
+    // were printed, in order to skip as many.
     let mut last = Zxid::ZERO;
     let mut printed = 0;
     let mut repeated = 0;
     let mut left = count.unwrap_or(u64::MAX);
+
     while left > 0 {
         let (zxid, kind, at) = match session.connection.next_event().await {
             Ok(event) => event,
@@ -77,11 +83,16 @@ async fn watch(servers: &Servers, session: &mut Session, options: &WatchOptions)
                 continue;
             }
         };
+
         if zxid == last && zxid != Zxid::ZERO && repeated > 0 {
             repeated -= 1;
             continue;
         }
-        (printed, last, repeated, left) = (if zxid == last { printed + 1 } else { 1 }, zxid, 0, left - 1);
+        printed = if zxid == last { printed + 1 } else { 1 };
+        last = zxid;
+        repeated = 0;
+        left -= 1;
+
         let zxid = (zxid != Zxid::ZERO).then(|| zxid.to_string());
         let at = without_chroot(&servers.chroot, &at);
         let line = match target.options.json {
@@ -95,13 +106,14 @@ async fn watch(servers: &Servers, session: &mut Session, options: &WatchOptions)
     Ok(())
 }
 
-/// Continues the session on any server. It tries until one answers, because only a server knows
+/// Resumes the session on any server. Retries until one answers, because only a server knows
 /// whether the session has expired.
 async fn reconnect(servers: &Servers, session: &mut Session, path: &str, is_recursive: bool) -> Result<()> {
     let resume = session.connection.resume_request();
     let (persistent, recursive): (&[&str], &[&str]) =
         if is_recursive { (&[], &[path]) } else { (&[path], &[]) };
     let list = Op::set_watches2(resume.last_zxid.to_wire(), [&[], &[], &[], persistent, recursive]);
+
     loop {
         if let Ok(resumed) = servers.connect(session.server + 1, Some(&resume)).await {
             *session = resumed.context("the session has expired, so events may be missing")?;

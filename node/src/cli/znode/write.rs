@@ -1,4 +1,4 @@
-//! Writes one znode: `set` and `create`.
+//! Implements `corral set` and `create`, which write a single znode.
 use std::ffi::OsString;
 use std::io::Read as _;
 use std::os::unix::ffi::OsStrExt as _;
@@ -68,18 +68,23 @@ pub(super) async fn create(options: &CreateOptions) -> Result<()> {
     let CreateOptions { path, data, options, acl, parents, sequential } = options;
     let is_complete = *sequential || path == "/" || !path.ends_with('/');
     ensure!(is_complete, Reason::Refused.with(format_args!("the path {path} {ENDS_IN_SLASH}")));
+
     let servers = options.servers_to_change()?;
     let acl = acl.checked(&servers)?;
     let data = data.as_ref().map_or(Ok(Vec::new()), read_argument)?;
+
     let created = with_client(servers, async |client| {
         let path =
             if *sequential { format!("{}{path}", client.servers.chroot) } else { client.full_path(path) };
         let mode = CreateMode { lifetime: Lifetime::Persistent, sequential: *sequential };
         let request = Op::create_znode(&path, Some(&data), acl, mode);
-        let ancestors = Vec::from_iter(proto::path::ancestors(&path).filter(|it| *parents && *it != "/"));
+
+        let ancestors =
+            Vec::from_iter(proto::path::ancestors(&path).filter(|ancestor| *parents && *ancestor != "/"));
         for parent in ancestors.into_iter().rev() {
             let created = client.session.try_call(parent, &Op::create(parent, b"", PERSISTENT)).await?;
-            // An ACL also rejects the creation of a parent that exists.
+            // An ACL also rejects creating a parent that already exists, so check that it is
+            // missing.
             if let Err(code) = created
                 && code != Code::NodeExists.to_wire()
                 && client.session.try_call(parent, &Op::exists(parent, false)).await?
@@ -88,10 +93,12 @@ pub(super) async fn create(options: &CreateOptions) -> Result<()> {
                 return Err(rejection(parent, code));
             }
         }
+
         let created = Reader::new(client.session.call(&path, &request).await?).text()?;
         Ok(client.shown_path(&created).to_owned())
     })
     .await?;
+
     if options.json {
         print_json(&json!({"path": created}));
     } else {
@@ -100,8 +107,8 @@ pub(super) async fn create(options: &CreateOptions) -> Result<()> {
     Ok(())
 }
 
-/// The bytes of an argument, or of standard input for `-`. Call it before the session is opened,
-/// which would expire while a slow pipe is read.
+/// The bytes of an argument, or of standard input for `-`. Call this before opening the session,
+/// which could expire while a slow pipe is read.
 pub(super) fn read_argument(argument: &OsString) -> Result<Vec<u8>> {
     if argument != "-" {
         return Ok(argument.as_bytes().to_vec());

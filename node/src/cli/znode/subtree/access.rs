@@ -1,9 +1,9 @@
 //! Keeps the loader from locking itself out of a parent that it has just created.
 //!
-//! A parent's ACL need not let the loader create children. An open ACL for the time being would
-//! show the data to every client. So the parent gets its own ACL at once, and one more entry for
-//! the loader alone, which is removed at the end. That entry has a permission bit without a
-//! meaning. By this bit, a second run tells it from an entry that somebody else has added.
+//! A parent's ACL may forbid the loader to create its children, and a temporarily open ACL would
+//! expose the data to every client. So the parent gets its real ACL at once, plus a temporary entry
+//! for the loader alone, which is removed at the end. That entry has an unused permission bit set,
+//! so a second run can tell it from an entry that somebody else added.
 use anyhow::Result;
 use proto::jute::reply::read_identities;
 use proto::{Acl, Id, Op, Permissions};
@@ -27,22 +27,26 @@ impl Public {
         Self(entries.fold(0, |bits, entry| bits | entry.permissions.bits() as u8))
     }
 
-    /// Whether they include this one.
+    /// Whether every client has this permission.
     pub(in crate::cli::znode) fn may(self, permission: Permissions) -> bool {
         Permissions::from_bits(self.0.into()).intersects(permission)
     }
 
-    /// Whether every client can fill such a parent.
+    /// Whether every client may read such a parent, and create and delete its children.
     pub(super) fn may_fill(self) -> bool {
-        [Permissions::READ, Permissions::CREATE, Permissions::DELETE].into_iter().all(|it| self.may(it))
+        [Permissions::READ, Permissions::CREATE, Permissions::DELETE]
+            .into_iter()
+            .all(|permission| self.may(permission))
     }
 }
 
-/// The entry for this client's login. The super user needs none.
+/// The temporary entry for this client's login. The super user needs none.
 pub(super) async fn temporary_entry(client: &mut Client) -> Result<Option<Acl>> {
-    // An entry for its address would admit all clients there, and stays if the load is interrupted.
+    // An entry for the client's address would admit every client at that address, and would remain
+    // if the load is interrupted.
     client.servers.require_login("a parent with an ACL")?;
-    // ZooKeeper before 3.7 does not tell.
+
+    // ZooKeeper before 3.7 does not support this request.
     let identities = client.call(&Op::who_am_i()).await?.ok().map(read_identities).transpose()?;
     let is_super = identities.is_some_and(|all| all.iter().any(|id| id.scheme == "super"));
     Ok((!is_super).then(|| Acl { permissions: TEMPORARY, id: Id::new("auth", "") }))

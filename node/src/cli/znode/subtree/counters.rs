@@ -1,12 +1,12 @@
 //! Restores the counters by which parents number their sequential children.
 //!
-//! A queue that returns with `item-0000000500` has a counter of 1. Its next items would sort in
-//! front of the old ones, and number 500 would fail for as long as the old item exists, because a
-//! failed create does not count.
+//! Suppose a queue is restored with the single item `item-0000000500`, which leaves its counter at
+//! 1. New items would sort before the old one. And creating number 500 would fail for as long as
+//!    the old item exists, because a failed create does not advance the counter.
 //!
-//! Corral has a request that raises counters. At other servers, the loader creates and deletes a
-//! placeholder, both in one multi, until the counter is that of the source. No read sees the
-//! placeholder, but watches fire.
+//! Corral has a request that raises counters. On other servers, the loader repeatedly creates and
+//! deletes a placeholder, both in one multi, until the counter matches the source. No read ever
+//! sees the placeholder, but watches fire.
 use anyhow::Result;
 use clap::ValueEnum;
 use proto::jute::reply::read_stat;
@@ -19,11 +19,11 @@ use crate::cli::reason::rejection;
 use crate::cli::znode::client::{BATCH_OPERATIONS_MAX, Client};
 use crate::cli::znode::walk::child_path;
 
-/// Placeholders that are created without `--counters`. More take long, and displace the history
-/// from which other clients get the events that they have missed.
+/// The most placeholders to create without `--counters`. More would take long, and would evict the
+/// history from which other clients replay missed events.
 pub(super) const PLACEHOLDERS_DEFAULT_MAX: u64 = 5_000;
 
-/// Ten digits without a leading zero are more likely a time than a sequence number.
+/// Ten digits without a leading zero are more likely a timestamp than a sequence number.
 pub(super) const TIME_LIKE_MIN: u32 = 1_000_000_000;
 
 /// Digits of a sequence number.
@@ -47,9 +47,10 @@ impl Counters {
         if self == Self::Numbered {
             for (index, child) in image.znodes.iter().enumerate() {
                 if let Some(parent) = image.parent(index).filter(|_| child.lifetime != Lifetime::Ephemeral) {
-                    // A larger number does not come from the counter: it may be a time.
-                    selected[parent] |=
-                        sequence_number(&child.suffix).is_some_and(|it| it < image.znodes[parent].counter);
+                    // A number at or above the counter was not issued by it, and may be a
+                    // timestamp.
+                    selected[parent] |= sequence_number(&child.suffix)
+                        .is_some_and(|number| number < image.znodes[parent].counter);
                 }
             }
         }
@@ -57,10 +58,11 @@ impl Counters {
     }
 }
 
-/// Raises each counter above the numbers of its children, which an editor may have added.
+/// Raises each counter above the numbers of its children, which may have been added by editing the
+/// dump.
 pub(super) fn raise_above_children(image: &mut Image) {
     for index in 0..image.znodes.len() {
-        let number = sequence_number(&image.znodes[index].suffix).filter(|it| *it < TIME_LIKE_MIN);
+        let number = sequence_number(&image.znodes[index].suffix).filter(|number| *number < TIME_LIKE_MIN);
         if let Some((parent, number)) = image.parent(index).zip(number) {
             let counter = &mut image.znodes[parent].counter;
             *counter = (number + 1).max(*counter);
@@ -84,8 +86,8 @@ pub(super) fn placeholder(parent: &str) -> String {
     child_path(parent, ".corral-counter")
 }
 
-/// Raises the counter of a parent to `wanted`, or a little more if a batch is sent twice. Passes
-/// the steps of each batch to `report`.
+/// Raises the counter of a parent to `wanted`, or slightly above if a batch is sent twice. Calls
+/// `report` with the number of steps in each batch.
 pub(super) async fn advance(
     client: &mut Client,
     parent: &str,
@@ -99,13 +101,16 @@ pub(super) async fn advance(
         Err(code) if code == Code::NoNode.to_wire() => return Ok(()),
         Err(code) => return Err(rejection(parent, code)),
     };
-    // It is ephemeral, so that nobody takes the record of its deletion for lost data.
+
+    // Make the placeholder ephemeral, so that nobody mistakes the record of its deletion for data
+    // loss.
     let placeholder = placeholder(parent);
     let mode = CreateMode { lifetime: Lifetime::Ephemeral, sequential: false };
     let step = [Op::create_znode(&placeholder, None, &[Acl::open()], mode), Op::delete(&placeholder)];
     let step_bytes: usize = step.iter().map(|write| MULTI_HEADER_BYTES + write.body.len()).sum();
     let steps_max =
         ((batch_bytes - MULTI_HEADER_BYTES) / step_bytes).clamp(1, BATCH_OPERATIONS_MAX / step.len());
+
     let mut left = wanted.saturating_sub(current) as usize;
     while left > 0 {
         let steps = left.min(steps_max);

@@ -1,4 +1,4 @@
-//! Writes and reads a dump: JSON documents, one a line, so that `grep` and `jq` can search it.
+//! Writes and reads a dump, which has one JSON document per line so that `grep` and `jq` work.
 //!
 //! ```text
 //! {"corral_dump":2,"root":"/app","time":"…","has_kinds":true,"is_stale":false,"omitted":[]}
@@ -7,9 +7,10 @@
 //! {"znodes":2,"crc32":1234567890}
 //! ```
 //!
-//! Data that is not UTF-8 is in `data_base64`, and null data has neither key. The checksum covers
-//! all earlier lines without their ends, which Git or Windows may convert. A dump without its last
-//! line is truncated. Versions of 0 are left out, and format 1 has none.
+//! Data that is not UTF-8 goes into `data_base64`, and null data has neither key. The checksum
+//! covers all earlier lines without their line endings, which Git or Windows may convert. A dump
+//! that lacks its last line is truncated. Znode versions of 0 are omitted, and format 1 has no
+//! versions at all.
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read as _, Write};
 
@@ -36,7 +37,7 @@ const HEAD_START: &[u8] = br#"{"corral_dump":"#;
 const TAIL_START: &[u8] = br#"{"znodes":"#;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// The first line. All formats begin with their number.
+/// The first line. In every format, it begins with the format number.
 #[derive(Serialize, Deserialize)]
 struct Head<Rest> {
     corral_dump: u32,
@@ -99,11 +100,13 @@ pub(super) fn write(image: &Image, out: &mut impl Write) -> io::Result<()> {
         checksum.update(&line);
         out.write_all(&line).and_then(|()| out.write_all(b"\n"))
     };
+
     write_line(serde_json::to_vec(&Head { corral_dump: FORMAT, rest: &image.origin })?)?;
     for znode in &image.znodes {
         let data = image.values.get(znode.data)?;
         write_line(serde_json::to_vec(&encode(&image.origin.root, znode, data.as_deref()))?)?;
     }
+
     serde_json::to_writer(&mut *out, &Tail { znodes: image.znodes.len(), crc32: checksum.finalize() })?;
     out.write_all(b"\n").and_then(|()| out.flush())
 }
@@ -119,8 +122,8 @@ fn encode<'a>(root: &str, znode: &'a ImageZnode, data: Option<&'a [u8]>) -> Line
         acl: znode.acl.iter().map(entry).collect(),
         kind: znode.lifetime,
         counter: znode.counter,
-        version: Some(znode.version).filter(|it| *it != 0),
-        aversion: Some(znode.aversion).filter(|it| *it != 0),
+        version: Some(znode.version).filter(|version| *version != 0),
+        aversion: Some(znode.aversion).filter(|aversion| *aversion != 0),
     }
 }
 
@@ -138,10 +141,12 @@ pub(super) fn read(mut input: impl BufRead, path: Option<&str>) -> Result<Image>
         origin.omitted.retain(|omitted| suffix(path, omitted).is_some());
         path.clone_into(&mut origin.root);
     }
+
     let mut decoder = Decoder::default();
     let mut count = 0;
     let mut buffer = Vec::new();
     let progress = progress("reading the znodes of the dump", None);
+
     let tail = loop {
         buffer.clear();
         input.read_until(b'\n', &mut buffer)?;
@@ -149,14 +154,17 @@ pub(super) fn read(mut input: impl BufRead, path: Option<&str>) -> Result<Image>
         if line.starts_with(TAIL_START) {
             break serde_json::from_slice::<Tail>(line).context(damaged("its last line is incomplete"))?;
         }
+
         ensure!(buffer.ends_with(b"\n"), damaged("it is truncated"));
         checksum.update(line);
         count += 1;
-        let added =
-            serde_json::from_slice(line).map_err(Into::into).and_then(|it| decoder.add(it, &origin.root));
+        let added = serde_json::from_slice(line)
+            .map_err(Into::into)
+            .and_then(|parsed| decoder.add(parsed, &origin.root));
         added.with_context(|| damaged(&format!("line {}", count + 1)))?;
         progress.inc(1);
     };
+
     ensure!(
         tail == Tail { znodes: count, crc32: checksum.finalize() },
         damaged("its checksum does not match")
@@ -164,11 +172,12 @@ pub(super) fn read(mut input: impl BufRead, path: Option<&str>) -> Result<Image>
     for byte in input.bytes() {
         ensure!(byte?.is_ascii_whitespace(), damaged("there is data after its end"));
     }
+
     Image::new(origin, decoder.znodes, decoder.values)
 }
 
-/// Reads JSON documents in any order and layout. A head and a tail may be among them, but count for
-/// little: without `path`, the root is the znode with the shortest path.
+/// Reads an edited dump: JSON documents in any order and layout. A head and a tail are ignored.
+/// Without `path`, the root is the znode with the shortest path.
 pub(super) fn read_edited(mut input: impl BufRead, path: Option<&str>) -> Result<Image> {
     if input.fill_buf()?.starts_with(BYTE_ORDER_MARK) {
         input.consume(BYTE_ORDER_MARK.len());
@@ -178,18 +187,21 @@ pub(super) fn read_edited(mut input: impl BufRead, path: Option<&str>) -> Result
         !is_utf16,
         Reason::Damaged.with("the file is compressed or in UTF-16: unpack it, or save it as UTF-8")
     );
+
     let mut decoder = Decoder::default();
     for (number, document) in (1_u64..).zip(serde_json::Deserializer::from_reader(input).into_iter()) {
         let invalid = || Reason::Damaged.with(format_args!("JSON document {number} is invalid"));
         let document: serde_json::Value = document.with_context(invalid)?;
         // `jq -s` puts all documents into one array.
         let documents = if let serde_json::Value::Array(all) = document { all } else { vec![document] };
-        let is_znode = |it: &serde_json::Value| it.get("corral_dump").or_else(|| it.get("znodes")).is_none();
+        let is_znode =
+            |value: &serde_json::Value| value.get("corral_dump").or_else(|| value.get("znodes")).is_none();
         for document in documents.into_iter().filter(is_znode) {
             let line = serde_json::from_value(document).with_context(invalid)?;
             decoder.add(line, path.unwrap_or("/")).with_context(invalid)?;
         }
     }
+
     let root = path.map_or_else(|| decoder.cut_common_root(), |path| Ok(path.to_owned()))?;
     let origin = Origin {
         root,
@@ -203,21 +215,23 @@ pub(super) fn read_edited(mut input: impl BufRead, path: Option<&str>) -> Result
     Ok(image)
 }
 
-/// Reads the first line, and begins the checksum with it.
+/// Reads the first line, and returns its origin and the checksum so far.
 fn read_head(input: &mut impl BufRead) -> Result<(Origin, Hasher)> {
     let damaged = || Reason::Damaged.with(format_args!("the dump is damaged: line 1{IF_EDITED}"));
-    // Another kind of file may have no line end for gigabytes.
+    // Check the prefix first, because another kind of file may have no line break for gigabytes.
     let mut line = Vec::new();
     input.take((BYTE_ORDER_MARK.len() + HEAD_START.len()) as u64).read_to_end(&mut line)?;
     if line.starts_with(BYTE_ORDER_MARK) {
         line.drain(..BYTE_ORDER_MARK.len());
     }
+
     ensure!(
         line.starts_with(HEAD_START),
         Reason::Damaged.with(format_args!(
             "this is neither a dump nor a backup of Corral, or it is compressed or in UTF-16{IF_EDITED}"
         ))
     );
+
     input.read_until(b'\n', &mut line)?;
     let format = serde_json::from_slice::<Head<()>>(&line).with_context(damaged)?.corral_dump;
     if !(1..=FORMAT).contains(&format) {
@@ -226,6 +240,7 @@ fn read_head(input: &mut impl BufRead) -> Result<(Origin, Hasher)> {
                 .with(format_args!("this dump has format {format}, and this version reads up to {FORMAT}"))
         );
     }
+
     let origin = serde_json::from_slice::<Head<Origin>>(&line).with_context(damaged)?.rest;
     ZnodePath::parse(&origin.root).with_context(damaged)?;
     let mut checksum = Hasher::new();
@@ -244,6 +259,7 @@ impl Decoder {
             !matches!(kind, Lifetime::Ttl(ttl_ms) if !(1..=TTL_MAX_MS).contains(&ttl_ms)),
             "invalid time to live"
         );
+
         let data = match (data, data_base64) {
             (text, None) => text.map(|text| text.into_owned().into_bytes()),
             (None, Some(base64)) => Some(BASE64_STANDARD.decode(base64)?),
@@ -265,9 +281,9 @@ impl Decoder {
         Ok(())
     }
 
-    /// Makes the paths relative to the shortest one, and returns that.
+    /// Makes all paths relative to the shortest one, and returns that path.
     fn cut_common_root(&mut self) -> Result<String> {
-        let shortest = self.znodes.iter().map(|it| &*it.suffix).min_by_key(|it| it.len());
+        let shortest = self.znodes.iter().map(|znode| &*znode.suffix).min_by_key(|path| path.len());
         let root = join("/", shortest.unwrap_or_default());
         for znode in &mut self.znodes {
             let outside = || Reason::Damaged.with(format_args!("{} is not below {root}", znode.suffix));
@@ -313,26 +329,30 @@ mod tests {
             data.each_ref().map(Option::as_deref),
             [Some(&b"\xff\0"[..]), Some(b""), None, Some("grün\n".as_bytes())]
         );
+
         let lifetimes = ["/container", "/ephemeral", "/ttl"].map(|suffix| find(suffix).lifetime);
         assert_eq!(lifetimes, [Lifetime::Container, Lifetime::Ephemeral, Lifetime::Ttl(3_600_000)]);
         assert_eq!(
             (find("/queue").counter, find("/null").acl[1].to_string()),
             (43, "ip:10.0.0.1:cdrwa".into())
         );
+
         assert_eq!(written(read(FIXTURE.as_bytes(), None)), FIXTURE);
     }
 
     #[test]
     fn edited_dump_may_have_any_order_and_layout() {
         let znodes =
-            |dump: &str| Vec::from_iter(dump.lines().filter(|it| it.contains("path")).map(str::to_owned));
+            |dump: &str| Vec::from_iter(dump.lines().filter(|line| line.contains("path")).map(str::to_owned));
         let moved = FIXTURE.replace("/app", "/staging/app").replace("grün", "blau");
         let pretty = |line| format!("{:#}\r\n\n", serde_json::from_str::<serde_json::Value>(line).unwrap());
+
         for variant in
             [format!("\u{feff}{moved}"), znodes(&moved).join("\n"), moved.lines().rev().map(pretty).collect()]
         {
             assert_eq!(znodes(&written(read_edited(variant.as_bytes(), None))), znodes(&moved));
         }
+
         for (old, new, cause) in [
             ("/app/text", "/other/text", "/other/text is not below /app"),
             (r#""data":"job""#, r#""date":"job""#, "document 9 is invalid: unknown field `date`"),
@@ -369,7 +389,7 @@ mod tests {
             for bit in 0..8 {
                 let mut changed = whole.to_vec();
                 changed[at] ^= 1 << bit;
-                // Also outside of the subtree that is loaded.
+                // Damage is detected even outside the subtree that is loaded.
                 assert!(read(&changed[..], Some("/app/queue")).is_err(), "bit {bit} of byte {at}");
             }
         }

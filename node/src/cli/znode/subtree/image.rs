@@ -1,4 +1,4 @@
-//! Holds a subtree, independent of its source and of its path.
+//! Holds an image: a copy of a subtree that is independent of its source and its path.
 use std::collections::HashSet;
 
 use anyhow::{Context as _, Result, ensure};
@@ -18,7 +18,7 @@ pub(super) struct Origin {
     pub(super) root: String,
     /// When it was read, or when its backup was taken.
     pub(super) time: String,
-    /// Whether containers and TTL znodes are known. Clients see them as persistent znodes.
+    /// Whether containers and TTL znodes are marked as such. To a client they look persistent.
     pub(super) has_kinds: bool,
     /// Whether its backup was taken without a leader.
     pub(super) is_stale: bool,
@@ -44,7 +44,7 @@ pub(super) struct ImageZnode {
 ///
 /// Invariants:
 /// * the znodes are ordered by path, so the root is first and each parent precedes its children;
-/// * each znode but the root has its parent in the image, and that is not ephemeral.
+/// * every znode except the root has its parent in the image, and no parent is ephemeral.
 #[derive(Debug)]
 pub(super) struct Image {
     pub(super) origin: Origin,
@@ -61,6 +61,7 @@ impl Image {
             znodes.first().is_some_and(|root| root.suffix.is_empty()),
             Reason::NoNode.with(format_args!("it has no znode {}", origin.root))
         );
+
         let mut parents = vec![0];
         for [before, znode] in znodes.array_windows() {
             let damaged =
@@ -85,7 +86,7 @@ impl Image {
     }
 }
 
-/// Stores each distinct ACL once, in the form in which a server would store it again.
+/// Interns ACLs, in the normalized form in which a server would store them.
 #[derive(Default)]
 pub(super) struct SharedAcls(HashSet<ArcSlice<Acl>>);
 
@@ -95,7 +96,8 @@ impl SharedAcls {
         if let Some(known) = self.0.get(acl) {
             return known.clone();
         }
-        // The texts are copied, because they may be part of a large buffer.
+
+        // Copy the strings, because they may point into a large buffer.
         let copied = |text: &Text| Text::from(&**text);
         let copy =
             |entry: &Acl| Acl { id: Id::new(copied(&entry.id.scheme), copied(&entry.id.id)), ..*entry };
@@ -106,6 +108,7 @@ impl SharedAcls {
         if entries.is_empty() {
             entries.push(Acl::open());
         }
+
         let shared = ArcSlice::from(entries);
         self.0.insert(shared.clone());
         shared

@@ -1,8 +1,9 @@
 //! Sends the writes of a plan.
 //!
-//! Each write names the version that the plan has seen, or creates. So it fails rather than replace
-//! what another client has written since. One batch is in flight at a time, which leaves most of
-//! the log to the other clients, and leaves one batch in doubt if the connection is lost.
+//! Each write either creates a znode or is conditional on the version that the plan saw, so it
+//! never overwrites what another client has written since. Only one batch is in flight at a time.
+//! That leaves most of the log's capacity to other clients, and only one batch in doubt if the
+//! connection is lost.
 use anyhow::{Result, bail, ensure};
 use proto::jute::reply::read_stat;
 use proto::{Code, Op};
@@ -24,7 +25,7 @@ pub(super) struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
-    /// Checks all that can be known without a write.
+    /// Runs every check that is possible without writing.
     pub(super) async fn prepare(client: &'a mut Client, plan: &'a Plan<'a>) -> Result<Self> {
         plan.check()?;
         check_parent(client, plan).await?;
@@ -43,6 +44,7 @@ impl<'a> Loader<'a> {
         };
         self.client.unfinished =
             Some(format!("the subtree is incomplete{entries} until this command is repeated and succeeds"));
+
         self.perform(Step::Protect, "protecting znodes").await?;
         self.perform(Step::SetData, "replacing data").await?;
         self.perform(Step::Create, "creating znodes").await?;
@@ -51,6 +53,7 @@ impl<'a> Loader<'a> {
             false => self.advance_counters().await?,
         }
         self.perform(Step::SetAcl, "setting ACLs").await?;
+
         self.client.unfinished = None;
         Ok(())
     }
@@ -59,6 +62,7 @@ impl<'a> Loader<'a> {
         let Self { client, writes, batch_bytes } = self;
         let znodes = writes.znodes(step);
         let progress = progress(work, Some(znodes.len() as u64));
+
         let has_data = matches!(step, Step::SetData | Step::Create);
         let mut read = Ok(());
         let request = |index: &usize| {
@@ -66,6 +70,7 @@ impl<'a> Loader<'a> {
             Some(writes.request(step, *index, data.map_err(|error| read = Err(error)).ok()?.as_deref()))
         };
         let mut requests = znodes.iter().map_while(request).fuse().peekable();
+
         let mut left = &znodes[..];
         while let Some(batch) = next_batch(&mut requests, *batch_bytes) {
             let (own, rest) = left.split_at(batch.len());
@@ -73,12 +78,13 @@ impl<'a> Loader<'a> {
             let failure = match step {
                 Step::SetData | Step::Create => client.transact(&batch).await?,
                 Step::RaiseCounters => client.transact(&[Op::raise_all_counters(&batch)]).await?,
-                // A multi cannot contain them.
+                // A multi cannot contain ACL changes.
                 Step::Protect | Step::SetAcl => {
                     let replies = client.call_all(batch).await?.into_iter();
                     replies.enumerate().find_map(|(at, reply)| Some((at, reply.err()?)))
                 }
             };
+
             // A batch that was sent twice fails if its first copy was applied.
             if let Some((at, code)) = failure
                 && (client.losses == losses || !are_done(client, writes, step, own).await?)
@@ -88,6 +94,7 @@ impl<'a> Loader<'a> {
             progress.inc(own.len() as u64);
             left = rest;
         }
+
         drop(requests);
         read
     }
@@ -106,11 +113,11 @@ impl<'a> Loader<'a> {
     }
 }
 
-/// Checks the parent of the subtree, which the image lacks.
+/// Checks the parent of the subtree, which is not part of the image.
 async fn check_parent(client: &mut Client, plan: &Plan<'_>) -> Result<()> {
     let Some(parent) = proto::path::parent(&plan.root) else { return Ok(()) };
     let counter = match client.call(&Op::exists(parent, false)).await? {
-        // An open one would let every client delete the subtree.
+        // Do not create it: a parent with an open ACL would let every client delete the subtree.
         Err(code) if code == Code::NoNode.to_wire() => {
             bail!(
                 Reason::NoNode
@@ -120,8 +127,9 @@ async fn check_parent(client: &mut Client, plan: &Plan<'_>) -> Result<()> {
         Err(_) => return Ok(()),
         Ok(body) => counters::counter_of(&read_stat(&body)?),
     };
-    let number =
-        counters::sequence_number(&plan.root).filter(|it| counter < *it && *it < counters::TIME_LIKE_MIN);
+
+    let number = counters::sequence_number(&plan.root)
+        .filter(|number| counter < *number && *number < counters::TIME_LIKE_MIN);
     ensure!(
         number.is_none() || plan.options.counters.is_some() || plan.presences[0] != Presence::Missing,
         Reason::Refused.with(format_args!(
@@ -132,11 +140,12 @@ async fn check_parent(client: &mut Client, plan: &Plan<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Whether these znodes are as this step leaves them, as far as their ACLs show.
+/// Whether this step has already been applied to these znodes, as far as their ACLs let us see.
 async fn are_done(client: &mut Client, writes: &Writes<'_>, step: Step, znodes: &[usize]) -> Result<bool> {
     let plan = writes.plan;
     let paths = Vec::from_iter(znodes.iter().map(|index| plan.path(*index)));
     let found = read_znodes(client, &paths, Parts::ALL).await?;
+
     for ((index, path), found) in znodes.iter().zip(&paths).zip(found) {
         let is_done = match (Presence::of(path, &found, plan.image, *index)?, step) {
             (Presence::Missing | Presence::Skipped, _)

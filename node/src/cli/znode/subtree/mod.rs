@@ -1,21 +1,22 @@
-//! Dumps, loads and copies a subtree, through the client protocol and while the ensemble serves.
+//! Dumps, loads and copies a subtree through the client protocol, while the ensemble is serving.
 //!
-//! A restore replaces the whole ensemble, and ends all sessions. These commands bring back one
-//! subtree as an ordinary client would, so they also work with ZooKeeper. Each has two halves:
+//! A restore replaces the whole ensemble and ends all sessions. These commands bring back a single
+//! subtree as an ordinary client would, so they also work with ZooKeeper. They run in two phases:
 //!
 //! 1. [`source`] reads a server, a backup or a [`dump_file`] into an [`image::Image`]. The image is
-//!    complete and verified before anything is written. So a damaged file changes nothing, and a
-//!    copy never reads what it has written. Only its paths are in memory, and not its [`values`].
-//! 2. [`plan`] compares the image with the target, and [`writes`] orders what must change.
-//!    [`room`] and [`permission`] check all of it, and then [`loader`] sends it. [`report`] prints
-//!    the difference or the result.
+//!    complete and verified before anything is written, so a damaged file changes nothing, and a
+//!    copy never reads its own writes. Only the paths stay in memory; the [`values`] go to a
+//!    temporary file.
+//! 2. [`plan`] compares the image with the target, and [`writes`] puts the changes in order.
+//!    [`room`] and [`permission`] check them all, and then [`loader`] sends them. [`report`] prints
+//!    the differences or the result.
 //!
 //! The loader keeps no record of its progress, because the target itself is that record: a second
-//! run finds the znodes of an interrupted one equal, and continues behind them.
+//! run finds that the znodes of an interrupted run already match, and continues with the rest.
 //!
-//! Two things would go wrong if it only created the znodes. A parent's ACL may forbid it to create
-//! the children, which [`access`] solves. And a new parent numbers its sequential children from
-//! zero, in front of the restored ones, which [`counters`] solves.
+//! Simply creating the znodes would go wrong in two ways. A parent's ACL may forbid the loader to
+//! create the children, which [`access`] solves. And a new parent numbers its sequential children
+//! from zero, so they sort before the restored ones, which [`counters`] solves.
 
 mod access;
 mod counters;
@@ -171,6 +172,7 @@ pub(super) async fn dump(options: &DumpOptions) -> Result<()> {
         is_streamed || !file.exists(),
         Reason::Refused.with(format_args!("{} exists already", file.display()))
     );
+
     let servers = options.servers()?;
     let image = match backup {
         Some(backup) if backup == Path::new(STANDARD_STREAM) => {
@@ -182,6 +184,7 @@ pub(super) async fn dump(options: &DumpOptions) -> Result<()> {
                 .await?
         }
     };
+
     if is_streamed {
         if !output::record(dump_file::write(&image, &mut BufWriter::new(io::stdout().lock()))) {
             return Ok(());
@@ -204,8 +207,9 @@ pub(super) async fn load(
     LoadOptions { file, path, to, edited, write, options }: &LoadOptions,
 ) -> Result<ExitCode> {
     let servers = options.servers_to_change()?;
-    // Before the session, which would expire while a large file is read.
+    // Read the file before opening the session, which would expire while a large file is read.
     let image = source::read_file(file, &servers.chroot, path.as_deref(), *edited)?;
+
     let to = to.as_ref().unwrap_or(&image.origin.root);
     write.root.check(to)?;
     with_client(servers, async |client| write_image(client, &image, to, write, options.json).await).await
@@ -223,6 +227,7 @@ pub(super) async fn copy(options: &CopyOptions) -> Result<ExitCode> {
         }
         None => options.servers_to_change()?,
     };
+
     with_client(target_servers, async |target| {
         let mut source = target.while_idle(Client::open(source_servers)).await?;
         let image = async {
@@ -236,8 +241,8 @@ pub(super) async fn copy(options: &CopyOptions) -> Result<ExitCode> {
     .await
 }
 
-/// Refuses a copy into itself or over its own parent. It would change its source, so that a second
-/// run would not continue the first.
+/// Refuses to copy a subtree into itself or over its own parent. That would change the source, so a
+/// second run could not resume the first.
 async fn check_apart(
     (source, from): (&mut Client, &str),
     (target, to): (&mut Client, &str),
@@ -249,8 +254,8 @@ async fn check_apart(
     let is_into_itself = match (overlaps, may_be_two_ensembles) {
         (false, _) => false,
         (true, false) => true,
-        // Two connect strings name the same znode if it has the same stat. A copy onto the same
-        // path does no harm then, and it is usual between ensembles with a common past.
+        // The two connect strings lead to the same znode if it has the same stat. Copying onto the
+        // same path is harmless then, and is common between ensembles that share a past.
         (true, true) => {
             let request = Op::exists(&from, false);
             let stat = source.call(&request).await?;
@@ -273,6 +278,7 @@ async fn write_image(
 ) -> Result<ExitCode> {
     let plan = plan::compare(client, image, client.full_path(to), options).await?;
     let report = Report::new(&plan, &client.servers.chroot);
+
     let prepared = Loader::prepare(client, &plan).await.inspect(|_| report.warn());
     if options.dry_run {
         let code = report.print(is_json);

@@ -18,10 +18,10 @@ use crate::cli::znode::walk::{Parts, RemoteZnode, WINDOW_ZNODES, child_path, rea
 /// What the target has at the path of a znode of the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Presence {
-    /// Not looked up, because the znode of the image is ephemeral. Only its session could own it.
+    /// Not looked up, because the image's znode is ephemeral and only its session could own it.
     Skipped,
     Missing,
-    /// A znode whose ACL hides it.
+    /// A znode exists, but its ACL hides it.
     Unreadable,
     Present(Comparison),
 }
@@ -39,7 +39,7 @@ pub(super) struct Comparison {
     counter: u32,
 }
 
-/// How their ACLs compare.
+/// How the ACL in the target compares with the one in the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AclMatch {
     Equal,
@@ -78,7 +78,7 @@ impl Presence {
 
     /// Whether a znode exists that is known to differ.
     pub(super) fn differs(self) -> bool {
-        matches!(self, Self::Present(it) if it.has_other_data || it.acl == AclMatch::Other || it.is_ephemeral)
+        matches!(self, Self::Present(found) if found.has_other_data || found.acl == AclMatch::Other || found.is_ephemeral)
     }
 
     /// Whether a znode exists that may differ.
@@ -93,6 +93,7 @@ fn compare_acls(found: &[Acl], wanted: &[Acl]) -> AclMatch {
     if found == wanted {
         return AclMatch::Equal;
     }
+
     // The order of the entries has no meaning.
     let sorted = |entries: &mut dyn Iterator<Item = Acl>| {
         let mut entries = Vec::from_iter(entries);
@@ -100,6 +101,7 @@ fn compare_acls(found: &[Acl], wanted: &[Acl]) -> AclMatch {
         entries.dedup();
         entries
     };
+
     let lasting = sorted(&mut found.iter().filter(|entry| !is_temporary(entry)).cloned());
     let is_equal = lasting == sorted(&mut wanted.iter().cloned());
     let is_masked = lasting == sorted(&mut wanted.iter().map(masked));
@@ -121,13 +123,13 @@ pub(super) struct Plan<'a> {
     pub(super) presences: Vec<Presence>,
     /// The subtrees that only the target has.
     pub(super) extra: Vec<String>,
-    /// For each znode, by how much its counter is behind when its children are there.
+    /// For each znode, how far its counter will lag behind the image once its children are created.
     pub(super) counter_lags: Vec<u32>,
-    /// For each znode, whether its counter is then advanced.
+    /// For each znode, whether its counter will be advanced.
     pub(super) advances_counter: Vec<bool>,
 }
 
-/// Reads what the target has of an image. The children of a missing znode need no request.
+/// Compares an image with the target. The children of a missing znode are not requested.
 pub(super) async fn compare<'a>(
     client: &mut Client,
     image: &'a Image,
@@ -138,10 +140,12 @@ pub(super) async fn compare<'a>(
     let mut extra = Vec::new();
     let progress = progress("comparing", Some(image.znodes.len() as u64));
     let mut next = 0;
+
     let is_in_image = |path: &str| {
         suffix(&root, path)
-            .is_some_and(|rest| image.znodes.binary_search_by(|it| (*it.suffix).cmp(rest)).is_ok())
+            .is_some_and(|rest| image.znodes.binary_search_by(|znode| (*znode.suffix).cmp(rest)).is_ok())
     };
+
     while next < image.znodes.len() {
         let mut window = Vec::new();
         while next < image.znodes.len() && window.len() < WINDOW_ZNODES {
@@ -154,6 +158,7 @@ pub(super) async fn compare<'a>(
             }
             next += 1;
         }
+
         let paths = Vec::from_iter(window.iter().map(|index| join(&root, &image.znodes[*index].suffix)));
         let found = read_znodes(client, &paths, Parts::ALL).await?;
         for ((index, path), found) in window.into_iter().zip(&paths).zip(found) {
@@ -163,11 +168,13 @@ pub(super) async fn compare<'a>(
         }
         progress.set_position(next as u64);
     }
+
     extra.sort_unstable();
     let counter_lags = counter_lags(image, &presences);
     let selected = options.counters.unwrap_or(Counters::All).select(image);
     let advances_counter =
         selected.into_iter().zip(&counter_lags).map(|(is_selected, lag)| is_selected && *lag > 0).collect();
+
     let facts = client.call(&Op::get_data(SERVER_FACTS, false)).await?.ok().map(read_data).transpose()?;
     let server = facts.and_then(|(json, _)| serde_json::from_slice(&json?).ok()).unwrap_or_default();
     Ok(Plan { image, options, server, root, presences, extra, counter_lags, advances_counter })
@@ -180,6 +187,7 @@ fn counter_lags(image: &Image, presences: &[Presence]) -> Vec<u32> {
             Presence::Present(found) => znode.counter.saturating_sub(found.counter),
             Presence::Skipped | Presence::Unreadable => 0,
         }));
+
     for (index, presence) in presences.iter().enumerate() {
         if let (Some(parent), Presence::Missing) = (image.parent(index), presence) {
             lags[parent] = lags[parent].saturating_sub(1);
@@ -210,7 +218,8 @@ impl Plan<'_> {
         self.server.raises_counters && self.options.counters != Some(Counters::None)
     }
 
-    /// Whether a znode gets the data of the image with a lower version, unless that is raised.
+    /// Whether a znode ends up with the image's data but a lower version, unless the version is
+    /// raised.
     pub(super) fn has_lower_version(&self, index: usize) -> bool {
         let version = match self.presences[index] {
             Presence::Missing => Some(0),
@@ -220,7 +229,7 @@ impl Plan<'_> {
         version.is_some_and(|version| (0..self.image.znodes[index].version).contains(&version))
     }
 
-    /// The placeholders that the counters need.
+    /// The number of placeholders that advancing the counters takes.
     pub(super) fn placeholders(&self) -> u64 {
         if self.server.raises_counters {
             return 0;
@@ -229,7 +238,7 @@ impl Plan<'_> {
         lags.filter(|(_, is_advanced)| **is_advanced).map(|(lag, _)| u64::from(*lag)).sum()
     }
 
-    /// Fails if the plan needs a decision of the operator, or cannot be carried out.
+    /// Fails if the plan needs a decision from the operator, or cannot be executed.
     pub(super) fn check(&self) -> Result<()> {
         let refusal = |text: String| Reason::Refused.with(text);
         ensure!(
@@ -241,8 +250,10 @@ impl Plan<'_> {
         {
             bail!(refusal(format!("{path} belongs to the servers")));
         }
+
         let different = self.select(Presence::differs);
-        let ephemeral = self.select(|it| matches!(it, Presence::Present(found) if found.is_ephemeral));
+        let ephemeral =
+            self.select(|presence| matches!(presence, Presence::Present(found) if found.is_ephemeral));
         match (self.options.existing, &different[..], &ephemeral[..]) {
             (Existing::Refuse, [first, ..], _) => bail!(Reason::NodeExists.with(format_args!(
                 "{} exists and differs; such znodes: {}. See them with --dry-run, and choose --existing keep or overwrite",
@@ -254,6 +265,7 @@ impl Plan<'_> {
             }
             _ => {}
         }
+
         ensure!(
             self.options.counters.is_some() || self.placeholders() <= PLACEHOLDERS_DEFAULT_MAX,
             refusal(format!(

@@ -1,4 +1,4 @@
-//! Prints what a dump, a load or a copy has done or would do, and what it could not bring back.
+//! Prints what a dump, load or copy did or would do, and what it could not restore.
 use std::collections::BTreeMap;
 use std::fmt;
 use std::process::ExitCode;
@@ -12,10 +12,11 @@ use super::plan::{AclMatch, Plan, Presence};
 use crate::cli::output::{print, print_json, print_note};
 use crate::cli::znode::target::without_chroot;
 
-/// Exit code if nothing is known to differ, but not all could be read. `corral compare` has it too.
+/// The exit code if nothing is known to differ, but some znodes could not be read. `corral compare`
+/// uses the same code.
 const EXIT_INCOMPLETE: u8 = 3;
 
-/// What there is to say about a znode.
+/// What the comparison found for a znode.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Finding {
     Missing,
@@ -46,7 +47,7 @@ impl Finding {
         Self::VersionBehind,
     ];
 
-    /// Its permanent word, and what becomes of such znodes.
+    /// Returns the finding's stable name, and what happens to such znodes.
     const fn describe(self, existing: Existing) -> (&'static str, &'static str) {
         match (self, existing) {
             (Self::Missing, _) => ("missing", "created"),
@@ -88,7 +89,7 @@ impl<'a> Report<'a> {
         Self { plan, chroot: chroot.to_owned(), counts }
     }
 
-    /// Says what the server cannot restore. That must be known before the first write.
+    /// Warns about what the server cannot restore. Call this before the first write.
     pub(super) fn warn(&self) {
         if let Some(count) =
             self.counts.get(&Finding::VersionBehind).filter(|_| !self.plan.server.raises_counters)
@@ -106,11 +107,13 @@ impl<'a> Report<'a> {
             true => "Zxids, times and quotas are not restored.".to_owned(),
             false => "Versions, zxids, times and quotas are not restored.".to_owned(),
         });
+
         if is_json {
             self.print_json(&notes);
         } else {
             self.print_text(&notes);
         }
+
         let is_incomplete =
             self.counts.contains_key(&Finding::Unreadable) && self.plan.options.existing != Existing::Keep;
         ExitCode::from(if is_incomplete { EXIT_INCOMPLETE } else { 0 })
@@ -128,13 +131,14 @@ impl<'a> Report<'a> {
 
     fn print_json(&self, notes: &[String]) {
         let is_dry_run = self.plan.options.dry_run;
-        let counts =
-            Finding::ALL.map(|it| (self.word(it), self.counts.get(&it).copied().unwrap_or_default()));
+        let counts = Finding::ALL
+            .map(|finding| (self.word(finding), self.counts.get(&finding).copied().unwrap_or_default()));
         let summary = json!({"dry_run": is_dry_run, "counts": Value::from_iter(counts), "notes": notes});
         if !is_dry_run {
             return print_json(&summary);
         }
-        // One by one, because there may be millions.
+
+        // Stream the differences, because there may be millions.
         let differences = fmt::from_fn(|out| {
             self.differences().enumerate().try_for_each(|(place, (finding, path, parts))| {
                 let one = json!({"path": path, "finding": self.word(finding), "parts": parts});
@@ -156,6 +160,7 @@ impl<'a> Report<'a> {
             }
             print("\nThis is a dry run. Without it:");
         }
+
         for (finding, count) in &self.counts {
             let (word, consequence) = finding.describe(self.plan.options.existing);
             print(format_args!("{word:17}{count:>8}  {consequence}"));
@@ -174,6 +179,7 @@ fn findings(plan: &Plan<'_>) -> impl Iterator<Item = Difference> {
             _ if presence.is_uncertain() => Finding::Unreadable,
             _ => Finding::Equal,
         };
+
         let counter =
             if plan.advances_counter[index] { Finding::CounterAdvanced } else { Finding::CounterBehind };
         let version = if plan.raises_counters() { Finding::VersionRaised } else { Finding::VersionBehind };
@@ -181,7 +187,8 @@ fn findings(plan: &Plan<'_>) -> impl Iterator<Item = Difference> {
             (plan.counter_lags[index] > 0).then_some(counter),
             plan.has_lower_version(index).then_some(version),
         ];
-        let numbers = numbers.into_iter().flatten().map(move |it| (it, plan.path(index), Vec::new()));
+        let numbers =
+            numbers.into_iter().flatten().map(move |finding| (finding, plan.path(index), Vec::new()));
         [(finding, plan.path(index), different_parts(*presence))].into_iter().chain(numbers)
     });
     of_image.chain(plan.extra.iter().map(|path| (Finding::Extra, path.clone(), Vec::new())))
@@ -194,7 +201,7 @@ fn different_parts(presence: Presence) -> Vec<&'static str> {
     parts.into_iter().filter_map(|(differs, part)| differs.then_some(part)).collect()
 }
 
-/// Says what a dump contains. If the dump itself is on standard output, this goes beside it.
+/// Prints a summary of a dump. It goes to standard error if the dump itself is on standard output.
 pub(super) fn print_dumped(image: &Image, is_streamed: bool, is_json: bool) {
     let count = image.znodes.len();
     let notes = notes(&image.origin);
@@ -206,7 +213,7 @@ pub(super) fn print_dumped(image: &Image, is_streamed: bool, is_json: bool) {
     }
 }
 
-/// What the source could not tell.
+/// Notes about the source, and about what it could not provide.
 fn notes(Origin { root, time, has_kinds, is_stale, omitted }: &Origin) -> Vec<String> {
     let mut notes = vec![format!("The source is {root} as of {time}.")];
     if *is_stale {

@@ -1,4 +1,4 @@
-//! Checks that the writes of a plan fit: each into a request, and their sum into memory and quotas.
+//! Checks that the writes of a plan fit within the request size, the memory limit and the quotas.
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail, ensure};
@@ -14,7 +14,8 @@ use crate::cli::reason::Reason;
 use crate::cli::znode::client::Client;
 use crate::cli::znode::quota;
 
-/// Fails if a write or their sum is too large. The server takes requests of `batch_bytes`.
+/// Fails if a single write or their total is too large. The server is known to accept requests of
+/// `batch_bytes`.
 pub(super) async fn check(client: &mut Client, writes: &Writes<'_>, batch_bytes: usize) -> Result<()> {
     let plan = writes.plan;
     let size =
@@ -30,11 +31,12 @@ pub(super) async fn check(client: &mut Client, writes: &Writes<'_>, batch_bytes:
             ))
         );
     }
+
     check_memory(writes)?;
     check_quotas(client, writes).await
 }
 
-/// The writes with data in their order, each with its znode and the bytes of data that it adds.
+/// The writes that carry data, in order, each with its znode and the number of bytes that it adds.
 fn additions(writes: &Writes<'_>) -> impl Iterator<Item = (Step, usize, i64)> {
     let added = |index| {
         let old = writes.plan.overwritten(index).map_or(0, |old| old.data_bytes);
@@ -47,6 +49,7 @@ fn additions(writes: &Writes<'_>) -> impl Iterator<Item = (Step, usize, i64)> {
 fn check_memory(writes: &Writes<'_>) -> Result<()> {
     let plan = writes.plan;
     let Some(left) = plan.server.memory_left else { return Ok(()) };
+
     let mut sum = 0;
     let mut peak = 0;
     let mut acls = BTreeSet::new();
@@ -60,6 +63,7 @@ fn check_memory(writes: &Writes<'_>) -> Result<()> {
         sum += data_bytes + if step == Step::Create { overhead as i64 } else { 0 };
         peak = peak.max(sum.max(0) as u64);
     }
+
     ensure!(
         peak <= left,
         Reason::Refused.with(format_args!(
@@ -76,6 +80,7 @@ async fn check_quotas(client: &mut Client, writes: &Writes<'_>) -> Result<()> {
     if plan.server.enforces_quotas == Some(false) {
         return Ok(());
     }
+
     let mut quotas = match quota::room_around(client, &plan.root).await {
         Ok(quotas) if quotas.is_empty() => return Ok(()),
         Err(error) if Reason::of(&error) == Reason::NoAuth => {
@@ -84,10 +89,18 @@ async fn check_quotas(client: &mut Client, writes: &Writes<'_>) -> Result<()> {
         }
         quotas => quotas?,
     };
+
     for (step, index, bytes) in additions(writes) {
         let path = plan.path(index);
-        let nearest = [path.as_str()].into_iter().chain(ancestors(&path)).find(|it| quotas.contains_key(*it));
-        let Some((subject, left)) = nearest.and_then(|it| Some((it, quotas.get_mut(it)?))) else { continue };
+        let nearest = [path.as_str()]
+            .into_iter()
+            .chain(ancestors(&path))
+            .find(|candidate| quotas.contains_key(*candidate));
+        let Some((subject, left)) = nearest.and_then(|subject| Some((subject, quotas.get_mut(subject)?)))
+        else {
+            continue;
+        };
+
         for (left, (added, unit)) in
             left.iter_mut().zip([((step == Step::Create).into(), "znodes"), (bytes, "bytes")])
         {

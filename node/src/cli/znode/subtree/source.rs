@@ -32,8 +32,9 @@ pub(super) async fn read_server(client: &mut Client, path: &str, skips_unreadabl
     let mut acls = SharedAcls::default();
     let mut masked = Vec::new();
     let mut values = Values::default();
+
     let mut unreadable = walk(client, &root, usize::MAX, Parts::ALL, |path, znode| {
-        // A copy with `x` for each hash would lock out the owners of the znode for good.
+        // Copying a masked ACL, with `x` for each hash, would lock out the znode's owners for good.
         if is_masked(&znode.acl) {
             masked.push(path);
         } else if let Some(suffix) = part_of(&root, &path) {
@@ -53,6 +54,7 @@ pub(super) async fn read_server(client: &mut Client, path: &str, skips_unreadabl
         }
     })
     .await?;
+
     masked.retain(|path| part_of(&root, path).is_some());
     if let Some(path) = masked.iter().min().filter(|path| !skips_unreadable || **path == root) {
         bail!(Reason::NoAuth.with(format_args!(
@@ -60,17 +62,20 @@ pub(super) async fn read_server(client: &mut Client, path: &str, skips_unreadabl
              passwords only to a login with the permission `a`: use such a login, the super user or a backup"
         )));
     }
+
     unreadable.0.extend(masked);
     unreadable.0.retain(|path| part_of(&root, path).is_some());
     unreadable.0.sort_unstable();
     if !skips_unreadable || unreadable.0.first() == Some(&root) {
         unreadable.check("the subtree cannot be read completely")?;
     }
+
     // The children of a znode with a masked ACL were read, but have no parent in the image.
-    let is_omitted = |path: &str| unreadable.0.binary_search_by(|it| it.as_str().cmp(path)).is_ok();
+    let is_omitted = |path: &str| unreadable.0.binary_search_by(|other| other.as_str().cmp(path)).is_ok();
     if !unreadable.0.is_empty() {
         znodes.retain(|znode| !proto::path::ancestors(&join(&root, &znode.suffix)).any(is_omitted));
     }
+
     let omitted = unreadable.0.iter().map(|path| client.shown_path(path).to_owned()).collect();
     Image::new(
         Origin { root: path.to_owned(), time, has_kinds: false, is_stale: false, omitted },
@@ -85,13 +90,16 @@ pub(super) fn read_file(file: &Path, chroot: &str, path: Option<&str>, is_edited
     let name = || file.display().to_string();
     let mut input: Box<dyn Read> =
         if is_streamed { Box::new(io::stdin()) } else { Box::new(File::open(file).with_context(name)?) };
+
     let mut start = Vec::new();
     input.by_ref().take(BACKUP_START.len() as u64).read_to_end(&mut start).with_context(name)?;
     ensure!(!start.is_empty(), Reason::Damaged.with(format_args!("{} is empty", name())));
+
     if start != BACKUP_START {
         let read = if is_edited { dump_file::read_edited } else { dump_file::read };
         return read(BufReader::new(start.as_slice().chain(input)), path).with_context(name);
     }
+
     let path =
         path.with_context(|| Reason::Refused.with(format_args!("{} is a backup: name the subtree", name())))?;
     if is_streamed || !file.is_file() {
@@ -109,6 +117,7 @@ pub(super) fn read_backup(file: &Path, chroot: &str, path: &str) -> Result<Image
     let mut znodes = Vec::new();
     let mut acls = SharedAcls::default();
     let mut values = Values::default();
+
     let backup = offline::read_backup(file, |record| {
         progress.inc(1);
         let Record::Znode(znode) = record else { return };
@@ -129,6 +138,7 @@ pub(super) fn read_backup(file: &Path, chroot: &str, path: &str) -> Result<Image
             aversion: znode.aversion,
         });
     })?;
+
     let time = rfc3339(backup.time);
     let origin =
         Origin { root: path.to_owned(), time, has_kinds: true, is_stale: backup.stale, omitted: Vec::new() };
@@ -136,7 +146,7 @@ pub(super) fn read_backup(file: &Path, chroot: &str, path: &str) -> Result<Image
     Image::new(origin, znodes, values).with_context(|| format!("{}{within}", file.display()))
 }
 
-/// The suffix of a path that belongs to the subtree. `/zookeeper` does not belong to `/`, because
+/// The suffix of a path, if it belongs to the subtree. `/zookeeper` is not part of `/`, because
 /// each ensemble has its own.
 fn part_of<'a>(root: &str, path: &'a str) -> Option<&'a str> {
     suffix(root, path).filter(|_| root != "/" || !is_reserved(path))

@@ -1,4 +1,4 @@
-//! Passes the data of an image's znodes through a temporary file, so that it takes little memory.
+//! Spills the data of an image's znodes to a temporary file, to keep memory use low.
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
@@ -6,10 +6,10 @@ use std::os::unix::fs::FileExt as _;
 use crate::cli::output::print_note;
 use crate::cli::scratch::scratch_file;
 
-/// Bytes that stay in memory. A smaller subtree needs no file.
+/// How much data is buffered in memory. A smaller subtree needs no file.
 const BUFFER_BYTES: usize = 4 << 20;
 
-/// The place of one value.
+/// The location of one value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Value {
     offset: u64,
@@ -18,13 +18,13 @@ pub(super) struct Value {
 }
 
 impl Value {
-    /// The bytes of the data.
+    /// The length of the data in bytes.
     pub(super) fn len(self) -> usize {
         self.length.unwrap_or(0) as usize
     }
 }
 
-/// All values, one after the other: the older ones in the file, and the newest in the buffer.
+/// All values, concatenated: the older ones in the file, and the newest in the buffer.
 #[derive(Debug, Default)]
 pub(super) struct Values {
     file: Option<io::Result<File>>,
@@ -36,9 +36,12 @@ impl Values {
     /// Stores a value. Without a usable file, as in a read-only container, it stays in memory.
     pub(super) fn push(&mut self, data: Option<&[u8]>) -> Value {
         let before = self.buffer.len();
-        let value = Value { offset: self.file_bytes + before as u64, length: data.map(|it| it.len() as u32) };
+        let value =
+            Value { offset: self.file_bytes + before as u64, length: data.map(|bytes| bytes.len() as u32) };
         self.buffer.extend_from_slice(data.unwrap_or_default());
-        // After a failure the buffer stays above this size, so there is no further attempt.
+
+        // Flush when the buffer crosses the limit. After a failure it stays above the limit, so
+        // there is no second attempt.
         if (before..self.buffer.len()).contains(&BUFFER_BYTES)
             && let Err(error) = self.flush()
         {
@@ -80,12 +83,13 @@ mod tests {
 
     #[test]
     fn values_return_with_and_without_a_file() {
-        let all = Vec::from_iter((0..30).map(|it| (it % 7 > 0).then(|| vec![it as u8; (it % 3) << 19])));
+        let all = Vec::from_iter((0..30).map(|n| (n % 7 > 0).then(|| vec![n as u8; (n % 3) << 19])));
         for file in [None, Some(Err(io::ErrorKind::ReadOnlyFilesystem.into())), Some(File::open("/dev/null"))]
         {
             let has_file = file.is_none();
             let mut values = Values { file, ..Values::default() };
             let places = Vec::from_iter(all.iter().map(|data| values.push(data.as_deref())));
+
             assert!(places.into_iter().map(|place| values.get(place).unwrap()).eq(all.clone()));
             assert_eq!(values.buffer.len() <= BUFFER_BYTES, has_file);
         }

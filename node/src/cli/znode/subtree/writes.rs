@@ -1,7 +1,7 @@
-//! Turns a plan into writes, in an order in which every prefix is safe.
+//! Turns a plan into writes, ordered so that it is safe to stop after any of them.
 //!
-//! Data is never under an ACL that shows it to more clients than its own, except to the loader.
-//! That holds for the old data of a znode as well as for the new.
+//! At no point can anyone but the loader read data that its own ACL would hide from them. This
+//! holds for a znode's old data as well as its new data.
 use anyhow::Result;
 use proto::request::{CreateMode, ZnodeCounters};
 use proto::{Acl, Id, Op, Permissions};
@@ -11,14 +11,15 @@ use super::plan::{AclMatch, Plan, Presence};
 use crate::cli::znode::client::Client;
 use crate::cli::znode::probe;
 
-/// A kind of write, in the order of their execution.
+/// The kinds of write, in the order in which they are executed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     /// Gives an existing znode an ACL that hides what the next steps write.
     Protect,
     SetData,
     Create,
-    /// After the children, because an empty container with a counter is deleted.
+    /// Runs after the children are created, because an empty container with a nonzero counter is
+    /// deleted.
     RaiseCounters,
     SetAcl,
 }
@@ -26,13 +27,14 @@ pub(super) enum Step {
 /// The writes of a plan.
 pub(super) struct Writes<'a> {
     pub(super) plan: &'a Plan<'a>,
-    /// The entry that lets the loader finish a znode.
+    /// The ACL entry that lets the loader finish a znode: see [`access`].
     pub(super) temporary_entry: Option<Acl>,
     /// For each znode, whether a child is created.
     pub(super) gets_child: Vec<bool>,
     /// For each znode, whether it is created with the temporary entry.
     needs_entry: Vec<bool>,
-    /// The unreadable znodes whose numbers an interrupted run may have left too low, in order.
+    /// The unreadable znodes whose versions or counters an interrupted run may have left too low,
+    /// sorted.
     hidden_to_raise: Vec<usize>,
 }
 
@@ -46,9 +48,11 @@ impl<'a> Writes<'a> {
             needs_entry: none,
             hidden_to_raise: Vec::new(),
         };
-        for parent in writes.znodes(Step::Create).into_iter().filter_map(|it| plan.image.parent(it)) {
+
+        for parent in writes.znodes(Step::Create).into_iter().filter_map(|index| plan.image.parent(index)) {
             writes.gets_child[parent] = true;
         }
+
         writes.find_locked_znodes(client).await?;
         if writes.needs_entry.contains(&true) || !writes.znodes(Step::Protect).is_empty() {
             writes.temporary_entry = access::temporary_entry(client).await?;
@@ -56,12 +60,13 @@ impl<'a> Writes<'a> {
         if writes.temporary_entry.is_none() {
             writes.needs_entry.fill(false);
         }
-        let mut hidden = plan.select(|it| it == Presence::Unreadable && plan.raises_counters());
+
+        let mut hidden = plan.select(|presence| presence == Presence::Unreadable && plan.raises_counters());
         hidden.retain(|index| {
             let znode = &plan.image.znodes[*index];
             znode.counter > 0 || znode.version > 0 || znode.aversion > 0
         });
-        let refused = probe::refusals(client, &hidden, |it| probe::raise(&plan.path(*it))).await?;
+        let refused = probe::refusals(client, &hidden, |index| probe::raise(&plan.path(*index))).await?;
         let hidden_to_raise = hidden.iter().filter(|index| !refused.contains_key(index)).copied().collect();
         Ok(Self { hidden_to_raise, ..writes })
     }
@@ -72,16 +77,18 @@ impl<'a> Writes<'a> {
         let mut leaves = Vec::new();
         for index in self.znodes(Step::Create) {
             let public = Public::of(&plan.image.znodes[index].acl);
-            let is_filled = self.gets_child[index] || plan.advances_counter[index] && !plan.raises_counters();
+            let needs_placeholders = plan.advances_counter[index] && !plan.raises_counters();
+            let is_filled = self.gets_child[index] || needs_placeholders;
             let lacks_admin = self.needs(Step::RaiseCounters, index) && !public.may(Permissions::ADMIN);
             self.needs_entry[index] = is_filled && (lacks_admin || !public.may_fill());
             let has_old_parent =
-                plan.image.parent(index).is_none_or(|it| plan.presences[it] != Presence::Missing);
+                plan.image.parent(index).is_none_or(|parent| plan.presences[parent] != Presence::Missing);
             leaves.extend((lacks_admin && !is_filled && has_old_parent).then_some(index));
         }
-        // A client may raise the numbers of a leaf that it could delete.
+
+        // A client may raise the versions and the counter of a leaf that it could delete.
         for index in
-            probe::refusals(client, &leaves, |it| probe::deletion(&plan.path(*it))).await?.into_keys()
+            probe::refusals(client, &leaves, |leaf| probe::deletion(&plan.path(*leaf))).await?.into_keys()
         {
             self.needs_entry[*index] = true;
         }
@@ -91,7 +98,8 @@ impl<'a> Writes<'a> {
     /// The znodes that need this step, in the order of their writes.
     pub(super) fn znodes(&self, step: Step) -> Vec<usize> {
         let all = (0..self.plan.presences.len()).filter(|index| self.needs(step, *index));
-        // A parent is locked only when all below it is finished, so a second run needs no access.
+        // Lock a parent only after everything below it is finished, so that a second run needs no
+        // access to it.
         if step == Step::SetAcl { all.rev().collect() } else { all.collect() }
     }
 
@@ -102,6 +110,7 @@ impl<'a> Writes<'a> {
         let overwritten = plan.overwritten(index);
         let gets_data = overwritten.is_some_and(|found| found.has_other_data);
         let gets_acl = overwritten.is_some_and(|found| found.acl == AclMatch::Other);
+
         match (step, plan.presences[index]) {
             (_, Presence::Skipped) => false,
             (Step::Protect, _) => {
@@ -131,6 +140,7 @@ impl<'a> Writes<'a> {
         let (version, aversion) = self.versions(index);
         let mode = CreateMode { lifetime: znode.lifetime, sequential: false };
         let is_hidden = plan.presences[index] == Presence::Unreadable;
+
         match step {
             Step::Protect => Op::set_acl_entries(&path, &self.interim_acl(index), aversion),
             Step::SetData => Op::set_nullable_data(&path, data, version),
@@ -155,7 +165,7 @@ impl<'a> Writes<'a> {
         }
     }
 
-    /// The versions of the data and of the ACL that the plan has seen.
+    /// The data version and the ACL version that the plan saw.
     pub(super) fn versions(&self, index: usize) -> (i32, i32) {
         match self.plan.presences[index] {
             Presence::Present(found) => (found.version, found.aversion),
@@ -179,12 +189,12 @@ impl<'a> Writes<'a> {
         self.versions(index).1.wrapping_add(self.needs(Step::Protect, index).into())
     }
 
-    /// The version to which that of the ACL is raised, so that it ends as in the image.
+    /// The value to raise the ACL version to, if any, so that it ends up as in the image.
     fn raised_aversion(&self, index: usize) -> Option<i32> {
         let wanted =
             self.plan.image.znodes[index].aversion.saturating_sub(self.needs(Step::SetAcl, index).into());
         let is_kept = self.plan.presences[index].differs() && self.plan.overwritten(index).is_none();
-        (self.plan.raises_counters() && !is_kept && (0..wanted).contains(&self.interim_aversion(index)))
-            .then_some(wanted)
+        let is_behind = || (0..wanted).contains(&self.interim_aversion(index));
+        (self.plan.raises_counters() && !is_kept && is_behind()).then_some(wanted)
     }
 }

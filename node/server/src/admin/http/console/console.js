@@ -94,8 +94,8 @@ async function navigate() {
   recoverFocus();
 }
 
-// Focus is lost when its element is replaced. Move it to the editor if one has opened, and otherwise
-// to the start of the new view, so that Tab continues from there.
+// Focus is lost when its element is replaced. Move it to the editor if one has opened, and
+// otherwise to the start of the new view, so that Tab continues from there.
 function recoverFocus() {
   if (document.activeElement !== document.body) return;
   const editor = main.querySelector("form:has(textarea) :is(input, textarea)");
