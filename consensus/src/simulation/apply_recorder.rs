@@ -31,11 +31,11 @@ pub(crate) enum Recipient {
 /// The outcomes for one recipient.
 pub(crate) type OutcomeReceiver = mpsc::UnboundedReceiver<(Zxid, Outcome)>;
 
-/// The listener of one simulated member.
+/// The apply listener of one simulated member.
 pub(crate) struct ApplyRecorder {
     member: u64,
     checker: Arc<InvariantChecker>,
-    /// The listener of the workload on top of this member.
+    /// The apply listener of the workload that runs on this member.
     workload: Arc<dyn ApplyListener>,
     subscribers: Mutex<BTreeMap<Recipient, mpsc::UnboundedSender<(Zxid, Outcome)>>>,
     closed_sessions: Mutex<BTreeSet<SessionId>>,
@@ -79,6 +79,7 @@ impl ApplyRecorder {
 impl ApplyListener for ApplyRecorder {
     fn applied(&self, machine: &Machine, command: &machine::Command, applied: &Applied) {
         self.workload.applied(machine, command, applied);
+
         let Applied { zxid, outcome, .. } = applied;
         if matches!(
             outcome,
@@ -89,9 +90,11 @@ impl ApplyListener for ApplyRecorder {
         ) {
             self.checker.check_outcome(self.member, applied);
         }
+
         if let Outcome::Closed { session, .. } = outcome {
             self.closed_sessions.lock().insert(*session);
         }
+
         match outcome {
             Outcome::FeatureLevelRaised => self.checker.record(LEVELS_RAISED, &[self.member]),
             Outcome::Opened { connection, .. }
@@ -111,13 +114,14 @@ impl ApplyListener for ApplyRecorder {
     fn replaced(&self, old: &Machine, new: &Machine) {
         self.workload.replaced(old, new);
         self.checker.record("snapshots installed", &[self.member]);
-        // The answers within the snapshot are unknown here, so all connections are closed.
+        // A snapshot does not contain the replies to the writes that it covers, so close all client
+        // connections.
         self.subscribers.lock().clear();
     }
 }
 
-/// Returns a callback that passes the state of a member to the invariant checker, at some log
-/// entries with a digest of the state in memory.
+/// Returns a callback that reports the state of a member to the invariant checker. Every
+/// `DIGEST_INTERVAL` entries, it also reports a digest of the in-memory state.
 pub(crate) fn state_check(
     member: u64,
     own: Arc<OnceLock<Weak<Member>>>,
@@ -125,7 +129,8 @@ pub(crate) fn state_check(
 ) -> state::simulated::ChecksumListener {
     Arc::new(move |applied, state, is_in_memory| {
         checker.check_applied(member, **applied.committed_leader_id(), applied.index(), state);
-        // A digest takes long.
+
+        // Computing a digest is expensive.
         let is_due = is_in_memory && applied.index().is_multiple_of(DIGEST_INTERVAL);
         if let Some(running) = own.get().filter(|_| is_due).and_then(Weak::upgrade) {
             checker.check_digest(member, applied.index(), running.node.replica.read(Machine::digest));

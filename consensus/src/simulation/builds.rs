@@ -1,4 +1,6 @@
-//! Chooses the build that each simulated member runs: this one, or one from before feature levels.
+//! Simulates rolling upgrades by choosing the build that a member runs each time it starts.
+//!
+//! A member runs either the current build or one that predates feature levels.
 
 use std::time::Duration;
 
@@ -17,8 +19,8 @@ pub(super) const LEVELS_RAISED: &str = "feature levels raised";
 pub(super) struct MemberBuild {
     /// The newest feature level that it supports.
     newest: FeatureLevel,
-    /// Whether the member ran a newer build earlier. The leader may know that one, and not this
-    /// one yet. So this member may receive a raise, at which it stops.
+    /// Whether the member has run a newer build before. The leader may not have noticed the
+    /// downgrade yet and raise the feature level, which stops this member.
     is_downgrade: bool,
 }
 
@@ -28,8 +30,8 @@ impl Default for MemberBuild {
     }
 }
 
-/// When members run the older build. By default they never do, and the feature level stays, so that
-/// scenarios know all entries of the log.
+/// Decides when members run the older build. By default they never do and the feature level is
+/// never raised, so a scenario knows every entry in the log.
 #[derive(Debug, Default)]
 pub(super) struct BuildSchedule(Mutex<BuildMix>);
 
@@ -39,7 +41,7 @@ struct BuildMix {
     older_per_thousand: u64,
     /// Whether voters use it too, and not only observers.
     among_voters: bool,
-    /// The simulated time after which no start does, in milliseconds.
+    /// The simulated time in milliseconds after which all starts use the current build.
     older_until: u64,
     raise_after: Duration,
     may_raise: bool,
@@ -57,21 +59,22 @@ impl BuildSchedule {
         };
     }
 
-    /// Lets the first start of each member use the older build, and no later one.
+    /// Makes each member use the older build for its first start only.
     pub(super) fn begin_with_older(&self) {
         let mut mix = self.0.lock();
         *mix = BuildMix { older_per_thousand: 1_000, among_voters: true, older_until: 1, ..*mix };
     }
 
-    /// Lets members that start from now on raise the feature level after this time of support, or
-    /// with `None` never.
+    /// Sets how long all members must have supported a feature level before it is raised. `None`
+    /// disables raising. This affects only members that start after the call.
     pub(super) fn set_raise_after(&self, time: Option<Duration>) {
         let mut mix = self.0.lock();
-        (mix.may_raise, mix.raise_after) = (time.is_some(), time.unwrap_or_default());
+        mix.may_raise = time.is_some();
+        mix.raise_after = time.unwrap_or_default();
     }
 
-    /// Chooses the build of a member that starts. After a raise, older builds are not used any
-    /// more.
+    /// Chooses the build of a starting member. Once the feature level has been raised, that is
+    /// always the current build.
     pub(super) fn next_build(&self, cluster: &SimCluster, member: u64, last: MemberBuild) -> MemberBuild {
         let mix = *self.0.lock();
         let is_older = mix.older_per_thousand > 0
@@ -80,12 +83,14 @@ impl BuildSchedule {
             && cluster.rng.chance(mix.older_per_thousand)
             && !last.is_downgrade
             && !cluster.is_level_raised();
+
         if is_older {
             return MemberBuild {
                 newest: FeatureLevel::FIRST,
                 is_downgrade: last.newest > FeatureLevel::FIRST,
             };
         }
+
         MemberBuild { newest: FeatureLevel::NEWEST, is_downgrade: false }
     }
 
@@ -113,10 +118,11 @@ impl SimCluster {
         self.sim_members.lock()[&member].build.newest == FeatureLevel::FIRST && self.is_level_raised()
     }
 
-    /// Whether a member has stopped because it was downgraded just before the feature level was
-    /// raised, or because the ensemble was founded before the member had called.
+    /// Whether a member stopped because its build is too old. Either it was downgraded just before
+    /// the feature level was raised, or the ensemble bootstrapped before the member had connected.
     pub(super) fn has_too_old_build(&self, member: u64, fault: &str) -> bool {
-        let is_new = self.running(member).is_some_and(|it| it.consensus.read(Machine::cluster).is_none());
+        let is_new =
+            self.running(member).is_some_and(|running| running.consensus.read(Machine::cluster).is_none());
         fault.contains("feature level") && (is_new || self.sim_members.lock()[&member].build.is_downgrade)
     }
 }

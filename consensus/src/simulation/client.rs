@@ -1,4 +1,4 @@
-//! Writes to the simulated ensemble as a client, and checks the results.
+//! Runs a simulated client that writes to the ensemble and checks the results.
 //!
 //! Each client has a znode that only it writes. Each write is a multi that increments a number in
 //! this znode and does one other operation. The number therefore shows which writes were applied,
@@ -37,6 +37,7 @@ struct HistoryState {
     in_flight: BTreeMap<u64, ExtraOperation>,
     /// The persistent children of the client's znode.
     children: BTreeSet<u64>,
+    /// When the client received its last reply, in simulated milliseconds.
     answered_at: u64,
 }
 
@@ -51,12 +52,13 @@ enum ExtraOperation {
 }
 
 impl ClientHistory {
-    /// When it received its last answer, in simulated milliseconds.
+    /// When the client received its last reply, in simulated milliseconds.
     pub(crate) fn answered_at(&self) -> u64 {
         self.0.lock().answered_at
     }
 
-    /// Checks that a state has all acknowledged writes of this client, and none that is impossible.
+    /// Checks that a state contains every acknowledged write of this client, and no write that
+    /// cannot have been applied.
     pub(crate) fn check(&self, machine: &Machine) -> Result<(), String> {
         self.0.lock().check(machine)
     }
@@ -71,6 +73,8 @@ impl HistoryState {
         if !self.created {
             return Ok(());
         }
+
+        // The number in the znode tells which of the writes in flight were applied.
         let (number, version) = read_number(machine, &self.path())?;
         let mut expected_state = Self {
             last_applied: self.last_applied,
@@ -80,6 +84,8 @@ impl HistoryState {
         };
         expected_state.in_flight.clone_from(&self.in_flight);
         expected_state.apply_through(number)?;
+
+        // The version and the children must match exactly those writes.
         if i64::from(version) != expected_state.applied_count {
             return Err(format!(
                 "{} was written {version} times, but {} of its writes were applied",
@@ -107,6 +113,7 @@ impl HistoryState {
                 self.in_flight.keys()
             ));
         }
+
         let later = self.in_flight.split_off(&(number + 1));
         for (number, extra) in std::mem::replace(&mut self.in_flight, later) {
             self.applied_count += 1;
@@ -153,12 +160,14 @@ impl Client {
             if self.rng.chance(300) {
                 self.switch_member();
             }
+
             // A member that does not serve closes the connection at once.
             let Some(running) = self.cluster.running(self.member).filter(RunningMember::serves) else {
                 self.switch_member();
                 sleep(self.rng.millis(5..60)).await;
                 continue;
             };
+
             let result = match self.session_client.connect(&self.cluster, running).await {
                 Ok(Some(connection)) => self.use_connection(connection).await,
                 Ok(None) => {
@@ -185,13 +194,14 @@ impl Client {
             return Ok(());
         }
         self.check_own_writes(&connection)?;
+
         for _ in 0..self.rng.in_range(1..30) {
             if self.cluster.is_over() {
                 return Ok(());
             }
             match self.rng.in_range(0..100) {
                 0..3 => {
-                    // Silent for about a short session timeout, or for longer.
+                    // Stay silent for about the length of a short session timeout, or longer.
                     let time = self.session_client.timeout_ms.min(5_000);
                     sleep(self.rng.millis(time - 100..time + self.rng.choose(&[300, 1_000, 1_500]))).await;
                     self.switch_member();
@@ -206,15 +216,18 @@ impl Client {
                 16..24 => self.update_watches(&mut connection),
                 _ => {}
             }
+
             for _ in 0..self.rng.in_range(1..6) {
                 self.propose(&mut connection);
             }
+
             if self.rng.chance(80) {
                 // The connection breaks with all requests in flight.
                 sleep(self.rng.millis(0..40)).await;
                 self.switch_member();
                 return Ok(());
             }
+
             if !self.receive_replies(&mut connection).await? {
                 return Ok(());
             }
@@ -230,6 +243,7 @@ impl Client {
         for path in ["/s".to_owned(), "/e".to_owned(), format!("/c{}", self.session_client.number)] {
             connection.write(Vec::new(), OpCode::Create, create(&path, b"0", 0));
         }
+
         let last = connection.seq;
         loop {
             match timeout(REPLY_TIMEOUT, connection.outcomes.recv()).await {
@@ -252,6 +266,8 @@ impl Client {
         let own_path = format!("/c{}", self.session_client.number);
         let mut body = multi_operation(5, &set(&own_path, number.to_string().as_bytes()));
         let mut history = self.history.0.lock();
+
+        // Choose the second operation. No child is deleted twice.
         let being_deleted: BTreeSet<u64> = history
             .in_flight
             .values()
@@ -265,6 +281,7 @@ impl Client {
             (4, _) => ExtraOperation::Sequential,
             _ => ExtraOperation::Nothing,
         };
+
         match extra {
             ExtraOperation::Nothing => {}
             ExtraOperation::Create => {
@@ -278,13 +295,16 @@ impl Client {
                 body.extend(multi_operation(1, &create("/s/s-", own_path.as_bytes(), 2)));
             }
         }
+
+        // This header marks the end of the multi.
         body.extend([0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff]);
+
         history.in_flight.insert(number, extra);
         drop(history);
         connection.write(Vec::new(), OpCode::Multi, body);
     }
 
-    /// Receives the answers to all its requests. Returns `false` if the connection ends.
+    /// Receives the replies to all outstanding requests. Returns `false` if the connection ends.
     async fn receive_replies(&mut self, connection: &mut ClientConnection) -> Result<bool, String> {
         let mut expected = None;
         loop {
@@ -300,6 +320,8 @@ impl Client {
                 }
                 _ => return Ok(false),
             };
+
+            // Replies must belong to this connection and arrive in order.
             if attachment != connection.attachment {
                 if attachment > connection.attachment {
                     return Ok(false);
@@ -314,6 +336,7 @@ impl Client {
             }
             self.session_client.last_zxid = zxid;
             expected = Some(seq.next());
+
             let mut history = self.history.0.lock();
             // Multis are answered in the order of their numbers.
             if matches!(&result, Ok(Reply::Multi(_))) {
@@ -328,6 +351,7 @@ impl Client {
             } else {
                 return Err(format!("a write was rejected: {result:?}"));
             }
+
             if seq == connection.seq {
                 return Ok(true);
             }
@@ -343,6 +367,7 @@ impl Client {
             if moved {
                 return Ok(());
             }
+
             let mut history = self.history.0.lock();
             let (number, _) = read_number(machine, &history.path())?;
             history.apply_through(number)?;
@@ -352,14 +377,15 @@ impl Client {
         })
     }
 
-    /// Checks that after a read index this member has applied everything that was acknowledged
-    /// before.
+    /// Checks that after a read index, this member has applied every write that was acknowledged
+    /// before the request.
     async fn check_read_index(&self, connection: &ClientConnection) -> Result<(), String> {
         let acknowledged = self.cluster.acknowledged();
         let skip_quorum = self.cluster.bug == Some(Bug::ReadIndexWithoutQuorum);
         let answer =
             if skip_quorum { Ok(()) } else { connection.running.consensus.wait_for_read_index().await };
         self.cluster.checker.record("read indexes", &[self.session_client.number, u64::from(answer.is_ok())]);
+
         let applied = connection.running.consensus.read(|machine| machine.last_zxid().get());
         if answer.is_ok() && applied < acknowledged {
             return Err(format!(

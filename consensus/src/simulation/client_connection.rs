@@ -1,4 +1,4 @@
-//! Connects a simulated client to a member, and writes over the connection.
+//! Opens or resumes the session of a simulated client on a member, and sends its writes.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -26,8 +26,8 @@ pub(super) struct SessionClient {
     connected_at: u64,
     /// The newest zxid that the client has received.
     pub(super) last_zxid: Zxid,
-    /// How long it waits for a connect response.
-    patience: Duration,
+    /// How long the client waits for a connect response.
+    connect_timeout: Duration,
 }
 
 /// An open connection with an attached session.
@@ -48,13 +48,13 @@ impl SessionClient {
             session: None,
             connected_at: 0,
             last_zxid: Zxid::ZERO,
-            patience: REPLY_TIMEOUT,
+            connect_timeout: REPLY_TIMEOUT,
         }
     }
 
-    /// Lets it wait this long for a connect response.
-    pub(super) const fn with_reply_timeout(self, patience: Duration) -> Self {
-        Self { patience, ..self }
+    /// Sets how long the client waits for a connect response.
+    pub(super) const fn with_reply_timeout(self, connect_timeout: Duration) -> Self {
+        Self { connect_timeout, ..self }
     }
 
     /// Opens a session, or attaches the existing one. Returns `None` if the member does not
@@ -69,6 +69,7 @@ impl SessionClient {
         let connection_id =
             ConnectionId { member: MemberId::new(member), boot: running.boot, number: connection };
         let mut outcomes = running.recorder.subscribe(Recipient::Connection(connection));
+
         let timeout_ms = u32::try_from(self.timeout_ms).unwrap_or(1_000);
         let address = Text::from("10.0.0.1");
         let asked_at = cluster.checker.now();
@@ -83,10 +84,12 @@ impl SessionClient {
                 address,
             },
         });
-        let Ok(Some((zxid, outcome))) = timeout(self.patience, outcomes.recv()).await else {
+
+        let Ok(Some((zxid, outcome))) = timeout(self.connect_timeout, outcomes.recv()).await else {
             running.consensus.withdraw(connection_id);
             return Ok(None);
         };
+
         if zxid < self.last_zxid {
             return Err(format!("connected at zxid {zxid} after it had seen {}", self.last_zxid));
         }
@@ -99,8 +102,10 @@ impl SessionClient {
                 return Ok(None);
             }
         };
+
         cluster.checker.record("sessions attached", &[self.number, member, attachment.get()]);
-        (self.session, self.connected_at) = (Some(session), asked_at);
+        self.session = Some(session);
+        self.connected_at = asked_at;
         self.last_zxid = zxid;
         let outcomes = running.recorder.subscribe(Recipient::Session(session));
         Ok(Some(ClientConnection {
@@ -113,10 +118,10 @@ impl SessionClient {
         }))
     }
 
-    /// Records that the session ended without a request of the client. Returns an error if that was
-    /// before its timeout.
+    /// Records that the session has expired. Returns an error if it expired before its timeout.
     pub(super) fn session_expired(&mut self, now: u64) -> Result<(), String> {
         self.session = None;
+
         let lived = now - self.connected_at;
         // Both times are rounded to milliseconds.
         if lived + 1 < self.timeout_ms {

@@ -51,7 +51,7 @@ pub(crate) struct SimCluster {
     pub(crate) voters: u64,
     /// Number of observers at the start. They have the next ids.
     pub(super) observers: u64,
-    /// Number of all members that may exist. Those beyond voters and observers may be added later.
+    /// Number of all members that may exist, including the spares that a reconfiguration can add.
     pub(crate) size: u64,
     pub(super) retention: LogRetention,
     pub(super) timeouts: ElectionTimeouts,
@@ -65,12 +65,14 @@ pub(crate) struct SimCluster {
     pub(super) builds: BuildSchedule,
     /// The newest zxid that any client has received in an answer.
     acknowledged: Mutex<u64>,
-    /// The number of the next connection of this crate's clients. A workload has lower numbers.
+    /// The next connection number for this crate's clients. A workload uses lower numbers.
     pub(super) connections: AtomicU64,
     pub(crate) is_over: AtomicBool,
 }
 
 impl SimCluster {
+    /// Creates an ensemble whose size, network and log retention are drawn from `rng`. No member is
+    /// running yet.
     pub(crate) fn new(
         rng: SimRng,
         checker: Arc<InvariantChecker>,
@@ -81,6 +83,7 @@ impl SimCluster {
         let voters = rng.choose(&[3, 3, 3, 5, 4]);
         let observers = rng.choose(&[0, 0, 1]);
         let size = voters + observers + if with_reconfig { rng.in_range(1..3) } else { 0 };
+
         let faults = NetworkFaults {
             delay: 0..rng.choose(&[1, 2, 4, 8]),
             late: rng.choose(&[0, 2, 10]),
@@ -88,12 +91,14 @@ impl SimCluster {
             duplicated: 20,
         };
         let network = SimNetwork::new(SimRng::new(rng.next_u64()), checker.clone(), faults);
+
         let snapshot_every = rng.choose(&[4, 10, 25, 60, 1_000]);
         let retention = LogRetention {
             snapshot_every,
             keep: rng.in_range(1..snapshot_every),
             bytes_max: if rng.in_range(1..20) < 3 { 50_000 } else { u64::MAX },
         };
+
         let sim_member = |id| SimMember {
             id,
             host_offset: 0,
@@ -131,7 +136,7 @@ impl SimCluster {
         })
     }
 
-    /// Starts a member unless it runs. Returns when it has joined the ensemble.
+    /// Starts a member unless it is already running. Returns when it has joined the ensemble.
     pub(crate) async fn start(self: Arc<Self>, member: u64) {
         let boot = self.rng.next_u64();
         let (process, log, state) = {
@@ -152,10 +157,12 @@ impl SimCluster {
             sim_member.repair_disks();
             (process, sim_member.log.clone(), sim_member.state.clone())
         };
+
         self.checker.record("starts", &[member]);
         self.checker.forget_history(member);
         let listener = self.workload.member_starts(MemberId::new(member), boot);
         let recorder = ApplyRecorder::new(member, self.checker.clone(), listener);
+
         let starting = {
             let config = self.config(member, boot);
             let network = self.network.transport_of(member);
@@ -168,6 +175,7 @@ impl SimCluster {
                 let (log, close_log) = log.open(&process, config.overlaps_syncs)?;
                 let (store, machine, progress) = state.open(&process, checksum_listener)?;
                 crate::membership::cluster_id::check_same_cluster(log.known_cluster_id(), &machine)?;
+
                 let store_to_close = store.clone();
                 let disk_space = Arc::default();
                 let close = resources::close_future(async move {
@@ -180,12 +188,13 @@ impl SimCluster {
                 Ok(Consensus { member: started })
             }
         };
+
         match process.spawn(starting).await {
             Ok(Ok(consensus)) => {
                 self.on_started(member, RunningMember { process, boot, consensus, recorder });
             }
             Ok(Err(fault)) => self.on_start_failed(member, &process, &fault),
-            // It was killed while it started.
+            // The member was killed during its start.
             Err(error) if error.is_cancelled() => {}
             Err(error) => self.checker.report_violation(&format!("member {member} does not start: {error}")),
         }
@@ -197,9 +206,11 @@ impl SimCluster {
         if !sim_member.process.as_ref().is_some_and(|current| Arc::ptr_eq(current, &running.process)) {
             return;
         }
+
         if sim_member.is_damaged {
             self.checker.report_violation(&format!("member {member} starts with a damaged log"));
         }
+
         if let Some(raft) = running.consensus.member.raft() {
             drop(running.process.spawn(check_leaders(member, raft, self.checker.clone())));
         }
@@ -210,6 +221,7 @@ impl SimCluster {
         self.workload.member_joined(handle, consensus);
     }
 
+    /// Handles a failed start. It is a violation unless an injected disk fault explains it.
     fn on_start_failed(self: &Arc<Self>, member: u64, process: &Arc<SimProcess>, fault: &Fault) {
         let (is_damaged, has_unrelated_volumes, has_failed) = {
             let sim_members = self.sim_members.lock();
@@ -219,6 +231,7 @@ impl SimCluster {
             }
             (sim_member.is_damaged, sim_member.has_unrelated_volumes, sim_member.has_failed())
         };
+
         match fault {
             Fault::Damaged(_) if is_damaged => {
                 self.checker.record("damaged logs detected", &[member]);
@@ -235,18 +248,21 @@ impl SimCluster {
         self.start_later(member);
     }
 
+    /// Builds the configuration of the member that runs on this machine.
     fn config(&self, machine: u64, boot: u64) -> Config {
         let (member, offset, edited_file, build) = {
             let member = &self.sim_members.lock()[&machine];
             (member.id, member.host_offset, member.edited_file.clone(), member.build)
         };
+
         let address = |member: u64| (MemberId::new(member), format!("member{}:1", member + offset));
         let file = edited_file.unwrap_or_else(|| self.first_members());
-        let with_vote = |votes| file.iter().filter(move |(_, it)| **it == votes).map(|(id, _)| *id);
-        // A member that is to be added later has the others in its configuration, and itself as an
-        // observer.
+        let with_vote =
+            |votes| file.iter().filter(move |(_, is_voter)| **is_voter == votes).map(|(id, _)| *id);
+        // A spare member lists the initial members in its configuration, and itself as an observer.
         let added = Some(member).filter(|member| !file.contains_key(member));
         let lines = file.iter().map(|(id, votes)| server_line_at(*id, id + offset, !votes)).collect();
+
         Config {
             member: MemberId::new(member),
             boot,
@@ -293,12 +309,12 @@ impl SimCluster {
         });
     }
 
-    /// Returns a member if it runs.
+    /// Returns a member if it is running.
     pub(crate) fn running(&self, member: u64) -> Option<RunningMember> {
         self.sim_members.lock().get(&member)?.running.clone()
     }
 
-    /// Returns all members that run.
+    /// Returns all running members.
     pub(crate) fn all_running(&self) -> BTreeMap<u64, RunningMember> {
         let sim_members = self.sim_members.lock();
         sim_members
@@ -310,15 +326,15 @@ impl SimCluster {
     /// Returns a member that considers itself the leader.
     pub(crate) fn leader(&self) -> Option<u64> {
         let running = self.all_running();
-        let leads = |it: &RunningMember| it.consensus.status().borrow().role == Role::Leader;
-        running.into_iter().find(|(_, it)| leads(it)).map(|(member, _)| member)
+        let leads = |node: &RunningMember| node.consensus.status().borrow().role == Role::Leader;
+        running.into_iter().find(|(_, node)| leads(node)).map(|(member, _)| member)
     }
 
     /// The published members according to the most advanced state, and whether each votes.
     pub(crate) fn members(&self) -> BTreeMap<u64, bool> {
         let running = self.all_running();
-        let newest = running.values().max_by_key(|it| it.consensus.read(Machine::last_zxid));
-        let published = newest.into_iter().flat_map(|it| it.consensus.read(Machine::member_list));
+        let newest = running.values().max_by_key(|node| node.consensus.read(Machine::last_zxid));
+        let published = newest.into_iter().flat_map(|node| node.consensus.read(Machine::member_list));
         let published: BTreeMap<u64, bool> = published
             .filter_map(|line| server_list::parse_member_line(&line))
             .map(|(id, line)| (id.get(), !line.observer))
@@ -331,21 +347,23 @@ impl SimCluster {
         (1..=self.voters + self.observers).map(|member| (member, member <= self.voters)).collect()
     }
 
-    /// Kills a member, which loses what it has not synced. Its connections are closed.
+    /// Kills a member. It loses all data that it has not fsynced, and its connections are closed.
     pub(crate) fn crash(&self, member: u64) {
         self.crash_with(member, SimNetwork::crash);
     }
 
-    /// The same, but half of the time the connections only fall silent.
+    /// Like `crash`, but half of the time the connections go silent instead of closing, as after a
+    /// power loss.
     pub(crate) fn crash_either_way(&self, member: u64) {
         self.crash_with(member, self.rng.choose(&[SimNetwork::crash, SimNetwork::cut_power]));
     }
 
-    /// The same, with this effect on the network.
+    /// Like `crash`, with `disconnect` as the effect on the network.
     pub(crate) fn crash_with(&self, member: u64, disconnect: fn(&SimNetwork, u64)) {
         let mut sim_members = self.sim_members.lock();
         let sim_member = sim_members.get_mut(&member).expect("the member exists");
         let Some(process) = sim_member.process.take() else { return };
+
         sim_member.running = None;
         process.kill();
         self.workload.member_stopped(MemberId::new(member));
@@ -360,6 +378,7 @@ impl SimCluster {
         let Some(running) = self.running(member) else { return };
         self.checker.record_fault("shutdowns", &[member]);
         self.sim_members.lock().get_mut(&member).expect("the member exists").running = None;
+
         let consensus = running.consensus.clone();
         let clients = self.workload.member_leaves(MemberId::new(member));
         let leaving = async move {
@@ -369,6 +388,7 @@ impl SimCluster {
         };
         // A crash may interrupt the shutdown.
         let _ = running.process.spawn(leaving).await;
+
         let mut sim_members = self.sim_members.lock();
         let sim_member = sim_members.get_mut(&member).expect("the member exists");
         if let Some(process) = sim_member.process.take_if(|process| Arc::ptr_eq(process, &running.process)) {
@@ -389,9 +409,11 @@ impl SimCluster {
             if running.process.has_panicked() {
                 self.checker.report_violation(&format!("a task of member {member} has panicked"));
             }
-            if self.check_history(member, &running) {
+
+            if self.restart_if_requested(member, &running) {
                 continue;
             }
+
             let Err(fatal) = stopped else {
                 if self.needs_upgrade(member) {
                     self.checker.record("members upgraded", &[member]);
@@ -400,6 +422,7 @@ impl SimCluster {
                 }
                 continue;
             };
+
             if !self.has_failed(member) && !self.has_too_old_build(member, &fatal.to_string()) {
                 self.checker.report_violation(&format!("member {member} has stopped: {fatal}"));
             }
@@ -415,7 +438,7 @@ impl SimCluster {
         *acknowledged = zxid.get().max(*acknowledged);
     }
 
-    /// Forgets all answers, because restored disks may have lost their writes.
+    /// Forgets all acknowledged writes, because restored disks may have lost them.
     pub(super) fn forget_acknowledged(&self) {
         *self.acknowledged.lock() = 0;
     }

@@ -1,4 +1,4 @@
-//! Draws what an operator chooses, so that no fault hides behind the usual values.
+//! Randomizes the settings that an operator chooses, so that no bug hides behind the usual values.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::ElectionTimeouts;
 use crate::peer::simulated::NetworkFaults;
 use crate::runtime::rng::SimRng;
 
-/// The round trips of an ensemble without faults.
+/// The network round-trip times in the absence of faults.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Distances {
     pub(super) between_voters: Duration,
@@ -33,7 +33,7 @@ impl SimCluster {
         self.restore_distances();
     }
 
-    /// Leaves the network with its distances, and without late, lost or repeated messages.
+    /// Ends all late, lost and duplicated messages, and restores the configured round-trip times.
     pub(super) fn calm_network(&self) {
         self.network.set_faults(NetworkFaults { delay: 0..3, late: 0, lost: 0, duplicated: 0 });
         self.restore_distances();

@@ -1,4 +1,8 @@
-//! Copies and restores the disks of simulated machines, and checks that one history is served.
+//! Copies and restores the disks of simulated machines, and checks that no diverged log is served.
+//!
+//! Restoring an old copy breaks Raft's assumption that a disk never goes back in time, so logs may
+//! diverge. The checker therefore suspends Raft's invariants from a restore until all members agree
+//! again. In the meantime, members that serve under the same leader must still have the same log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +15,10 @@ use crate::Restart;
 use crate::log::simulated::SimLogDisk;
 use crate::state::simulated::SimStateDisk;
 
-/// The interval at which the histories of serving members are compared.
+/// The interval at which the logs of serving members are compared.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The disks of a machine at one moment, as a snapshot of its volume has them.
+/// A point-in-time copy of the disks of a machine, like a volume snapshot.
 pub(super) struct DiskCopy {
     id: u64,
     has_unrelated_volumes: bool,
@@ -23,7 +27,7 @@ pub(super) struct DiskCopy {
 }
 
 impl SimCluster {
-    /// Copies the disks of a machine, which may run.
+    /// Copies the disks of a machine, even while it is running.
     pub(super) fn copy_disks(&self, machine: u64) -> DiskCopy {
         let (id, has_unrelated_volumes) = {
             let member = &self.sim_members.lock()[&machine];
@@ -42,7 +46,8 @@ impl SimCluster {
         self.restore_volumes(machine, copy, copy);
     }
 
-    /// The same with the log of one copy and the state of another. Both must be of one member.
+    /// Like `restore_disks`, but takes the log from one copy and the state from another. Both
+    /// copies must be of the same member.
     pub(super) fn restore_volumes(&self, machine: u64, log: &DiskCopy, state: &DiskCopy) {
         self.checker.record_fault("disks restored", &[machine, log.id]);
         self.checker.allow_forks();
@@ -52,6 +57,7 @@ impl SimCluster {
             member.id = log.id;
             member.has_unrelated_volumes |= log.has_unrelated_volumes || !std::ptr::eq(log, state);
         }
+
         self.log(machine).copy_from(&log.log);
         self.log(machine).crash(&self.rng);
         self.state(machine).copy_from(&state.state);
@@ -66,16 +72,16 @@ impl SimCluster {
         self.start_after(machine, Duration::ZERO);
     }
 
-    /// Restarts a member that asks for it as its process would, and returns whether it has. Without
-    /// a restore, each report of a difference is a false alarm.
-    pub(super) fn check_history(self: &Arc<Self>, machine: u64, running: &RunningMember) -> bool {
+    /// Restarts a member that requests a restart, as its real process would, and returns whether it
+    /// did. Unless a disk was restored, any report of diverged logs or of a lost majority is a
+    /// false alarm.
+    pub(super) fn restart_if_requested(self: &Arc<Self>, machine: u64, running: &RunningMember) -> bool {
         let status = running.consensus.status().borrow().clone();
-        if (status.members_differ() || status.is_majority_lost())
-            && self.checker.baseline().is_some()
-            && self.bug.is_none()
-        {
+        let raises_alarm = status.members_differ() || status.is_majority_lost();
+        if raises_alarm && self.checker.baseline().is_some() && self.bug.is_none() {
             self.checker.report_violation(&format!("false alarm on member {machine}: {status:?}"));
         }
+
         match status.restart {
             Some(Restart::Empty) => {
                 self.checker.record("empty disks discarded", &[machine]);
@@ -95,11 +101,13 @@ impl SimCluster {
     }
 }
 
-/// Checks that the members that serve under one leader have one history. When all members and
-/// clones serve under the same leader, Raft's guarantees hold again until the next restore.
-pub(super) async fn check_one_history(cluster: Arc<SimCluster>) {
+/// Checks that the logs of members that serve under the same leader have not diverged. Once all
+/// members and clones serve under one leader, Raft's invariants are checked again until the next
+/// restore.
+pub(super) async fn check_no_divergence(cluster: Arc<SimCluster>) {
     loop {
         sleep(CHECK_INTERVAL).await;
+
         let leadership = |running: &RunningMember| {
             let status = running.consensus.status().borrow().clone();
             status
@@ -110,23 +118,27 @@ pub(super) async fn check_one_history(cluster: Arc<SimCluster>) {
         let running = cluster.all_running();
         let serving: Vec<_> = running
             .iter()
-            .filter(|(_, it)| it.serves())
-            .map(|(machine, it)| (*machine, leadership(it)))
+            .filter(|(_, node)| node.serves())
+            .map(|(machine, node)| (*machine, leadership(node)))
             .collect();
         for (at, (one, leader)) in serving.iter().enumerate() {
             for (other, _) in serving[..at].iter().filter(|(_, other)| other == leader) {
                 cluster.checker.check_same_history(*one, *other);
             }
         }
+
         // A member with an empty log counts too, because the leader reports it until it follows.
         let is_member = |id: u64| {
-            running.values().any(|it| it.consensus.status().borrow().members.contains_key(&MemberId::new(id)))
+            running
+                .values()
+                .any(|node| node.consensus.status().borrow().members.contains_key(&MemberId::new(id)))
         };
-        let machines = (1..=cluster.size).filter(|it| is_member(cluster.sim_members.lock()[it].id));
+        let machines = (1..=cluster.size).filter(|machine| is_member(cluster.sim_members.lock()[machine].id));
         let have_agreed = !serving.is_empty()
             && machines.eq(serving.iter().map(|(machine, _)| *machine))
             && serving.iter().all(|(_, leader)| *leader == serving[0].1)
-            && running.values().all(|it| !it.consensus.status().borrow().members_differ());
+            && running.values().all(|node| !node.consensus.status().borrow().members_differ());
+
         if have_agreed && cluster.checker.baseline().is_none() {
             cluster.checker.reset_baseline();
             cluster.forget_acknowledged();

@@ -1,4 +1,6 @@
-//! Runs an ensemble whose faults a test of another crate chooses.
+//! Runs a simulated ensemble whose faults are injected by a test in another crate.
+//!
+//! The random simulation chooses its own faults. Here the test chooses them, through [`Controls`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,21 +24,21 @@ pub const LEASE_BUGS: [Bug; 1] = [Bug::LeaseTooLong];
 /// The `tickTime`, the `syncLimit` and the distances of an ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Configuration {
-    /// A tick of 500 ms, a limit of 5 s, and near members.
+    /// A `tickTime` of 500 ms, a `syncLimit` of 5 s, and members close to each other.
     Usual,
-    /// The same for a single server.
+    /// Like `Usual`, with a single server.
     Single,
-    /// The same with a limit of 30 s.
-    Patient,
-    /// The seed decides.
+    /// Like `Usual`, with a `syncLimit` of 30 s.
+    LongSyncLimit,
+    /// Drawn from the seed.
     Drawn,
 }
 
 /// The controls of a running ensemble.
 pub struct Controls(Arc<SimCluster>);
 
-/// Starts members with the default election timeouts, and runs `test` when all of them serve. The
-/// `workload` learns of the members, but is not started.
+/// Starts members with the default election timeouts, and runs `test` once all of them serve. The
+/// `workload` is notified of the members, but its `start` is not called.
 pub fn run_directed(
     seed: u64,
     bug: Option<Bug>,
@@ -53,18 +55,22 @@ pub fn run_directed(
         match configuration {
             Configuration::Usual => {}
             Configuration::Single => [unstarted.voters, unstarted.observers, unstarted.size] = [1, 0, 1],
-            Configuration::Patient => unstarted.sync_limit = Duration::from_secs(30),
+            Configuration::LongSyncLimit => unstarted.sync_limit = Duration::from_secs(30),
             Configuration::Drawn => unstarted.draw_configuration(),
         }
 
         cluster.calm_network();
         cluster.builds.set_raise_after(Some(Duration::ZERO));
         supervise(cluster.clone());
+
         let controls = Controls(cluster.clone());
         (1..=cluster.size).for_each(|member| controls.start(member));
-        while !(1..=cluster.size).all(|it| controls.serves(it) && !cluster.log(it).is_recovering()) {
+        while !(1..=cluster.size)
+            .all(|member| controls.serves(member) && !cluster.log(member).is_recovering())
+        {
             sleep(Duration::from_millis(50)).await;
         }
+
         test(SimContext::new(cluster.clone()), controls).await;
         cluster.check_members();
     })
@@ -98,7 +104,7 @@ impl Controls {
 
     /// Whether this member accepts clients.
     pub fn serves(&self, member: u64) -> bool {
-        self.0.running(member).is_some_and(|it| it.serves())
+        self.0.running(member).is_some_and(|running| running.serves())
     }
 
     /// Cuts each of these members off from all others, and restores the other links.
@@ -115,26 +121,26 @@ impl Controls {
         (1..=self.0.size).for_each(|other| self.0.network.close_connections(member, other));
     }
 
-    /// Lets the heartbeats of this member pass, but not its entries or proposals.
+    /// Blocks the entries and proposals that this member sends. Its heartbeats still pass.
     pub fn stall_entries(&self, member: u64) {
         self.0.checker.record_fault("entries stalled", &[member]);
         self.0.network.stall_large_messages(self.0.links().filter(|(from, _)| *from == member));
     }
 
-    /// Lets no fsync of any log end, or lets them end again.
+    /// Makes every fsync of every log hang, or ends that fault.
     pub fn set_disks_stalled(&self, is_stalled: bool) {
         self.0.checker.record_fault("disks stalled", &[is_stalled.into()]);
         (1..=self.0.size).for_each(|member| self.0.log(member).set_hangs(is_stalled));
     }
 
-    /// Freezes a member, or lets it go on.
+    /// Freezes or resumes a member.
     pub fn set_paused(&self, member: u64, is_paused: bool) {
         self.0.checker.record_fault("pauses", &[member, is_paused.into()]);
         let Some(running) = self.0.running(member) else { return };
         if is_paused { running.process.pause_except(None) } else { running.process.resume() }
     }
 
-    /// Lets each fsync of all members take this long.
+    /// Makes each fsync on all members take this long.
     pub fn set_fsync_time(&self, millis: u64) {
         (1..=self.0.size).for_each(|member| self.0.set_disk_latency(member, millis..millis + 1, 0..2));
     }
@@ -145,7 +151,7 @@ impl Controls {
         self.0.crash_either_way(member);
     }
 
-    /// Starts a member unless it runs.
+    /// Starts a member unless it is already running.
     pub fn start(&self, member: u64) {
         self.0.start_after(member, Duration::ZERO);
     }

@@ -5,13 +5,14 @@ use super::member::SimMember;
 use crate::{log, state};
 
 impl SimCluster {
-    /// Whether the ensemble tolerates that this member loses its disk: the members that must catch
-    /// up first are at most those that a quorum can do without.
+    /// Whether the ensemble tolerates the loss of this member's disk. The voters that do not have
+    /// to catch up must still form a quorum.
     fn tolerates_disk_loss(&self, member: u64) -> bool {
         let sim_members = self.sim_members.lock();
         let must_catch_up = |other: u64, sim_member: &SimMember| {
             other == member || sim_member.is_damaged || sim_member.log.is_recovering()
         };
+
         let voters = sim_members.iter().filter(|(other, _)| **other <= self.voters);
         let catching_up =
             voters.filter(|(other, sim_member)| must_catch_up(**other, sim_member)).count() as u64;
@@ -23,6 +24,7 @@ impl SimCluster {
         if !self.tolerates_disk_loss(member) {
             return false;
         }
+
         self.checker.record_fault("disks lost", &[member]);
         self.crash(member);
         self.wipe_disks(member);
@@ -35,6 +37,7 @@ impl SimCluster {
         if !self.tolerates_disk_loss(member) || self.sim_members.lock()[&member].is_damaged {
             return false;
         }
+
         self.crash(member);
         let mut sim_members = self.sim_members.lock();
         let sim_member = sim_members.get_mut(&member).expect("the member exists");
@@ -61,7 +64,7 @@ impl SimCluster {
         sim_member.state.replace();
     }
 
-    /// Lets all further writes to one of the disks of a member fail until it is restarted.
+    /// Makes all further writes to one of a member's disks fail until the member restarts.
     pub(crate) fn fail_disk(&self, member: u64, is_log: bool) {
         self.checker.record_fault("disks failed", &[member, u64::from(is_log)]);
         let sim_members = self.sim_members.lock();

@@ -1,4 +1,4 @@
-//! Changes the membership of a simulated ensemble by edited files and restarts.
+//! Changes the membership as an operator would without `reconfig`: edit `zoo.cfg` and restart.
 
 use proto::MemberId;
 use std::collections::BTreeMap;
@@ -14,19 +14,22 @@ use super::membership_changes::draw_members;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Restarts the new members with their server lines, in any order. Members that leave keep their
-/// old files. Returns when the change is complete.
+/// Draws a new membership, and restarts its members in random order with the new server lines.
+/// Departing members keep their old configuration. Returns when the change is complete.
 pub(super) async fn run(cluster: Arc<SimCluster>) {
     let is_bootstrapped = |member: &RunningMember| !member.consensus.read(Machine::member_list).is_empty();
     while !cluster.all_running().values().any(is_bootstrapped) {
         sleep(CHECK_INTERVAL).await;
     }
+
+    // A majority of the initial voters must remain members.
     let wanted = loop {
         let drawn = draw_members(&cluster);
         if 2 * drawn.range(..=cluster.voters).count() as u64 > cluster.voters {
             break drawn;
         }
     };
+
     let mut order: Vec<u64> = wanted.keys().copied().collect();
     order.sort_by_cached_key(|_| cluster.rng.next_u64());
     for member in order {
@@ -40,12 +43,13 @@ pub(super) async fn run(cluster: Arc<SimCluster>) {
         cluster.start_after(member, cluster.rng.millis(0..100));
         sleep(cluster.rng.millis(0..600)).await;
     }
+
     while !is_complete(&cluster, &wanted) && !cluster.is_over() {
         sleep(CHECK_INTERVAL).await;
     }
 }
 
-/// Whether the published list and the leader's voters are the wanted ones.
+/// Whether both the published member list and the leader's voters match `wanted`.
 fn is_complete(cluster: &SimCluster, wanted: &BTreeMap<u64, bool>) -> bool {
     let raft = cluster.leader().and_then(|leader| cluster.running(leader)?.consensus.member.raft());
     let voters = wanted.iter().filter(|(_, votes)| **votes).map(|(member, _)| MemberId::new(*member));

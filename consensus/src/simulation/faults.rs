@@ -1,4 +1,7 @@
-//! Injects faults, chosen at random.
+//! Injects random faults into the processes, disks, clocks and network of a simulated ensemble.
+//!
+//! Most faults are single events, such as a crash. Some are short scripts that reach a state which
+//! independent faults would rarely produce.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,7 +32,7 @@ enum FaultKind {
     TransferLeadership,
     ShutDown,
     Pause,
-    /// Only the tasks of Raft stand still, or only those that serve clients.
+    /// Blocks either the Raft tasks or the tasks that serve clients, while the others keep running.
     BlockThread,
     SetClock,
     /// The leader's disk hangs, and the leader crashes and restarts at once. The entries that it
@@ -48,9 +51,9 @@ enum FaultKind {
     WrongMtu,
     /// One member, or each, moves far away from the others.
     Distance,
-    /// For a while, names lead to the wrong members.
+    /// For a while, host names resolve to the wrong members.
     WrongNames,
-    /// For a while, names do not resolve.
+    /// For a while, host names do not resolve.
     NoNames,
 }
 
@@ -81,8 +84,8 @@ const FAULT_WEIGHTS: [(FaultKind, u64); 23] = [
     (FaultKind::NoNames, 3),
 ];
 
-/// The faults of one seed. Each seed selects a few kinds, which finds both bugs that need one kind
-/// many times and bugs that need several together.
+/// The faults of one seed. Each seed enables only some kinds. This finds both the bugs that need
+/// one kind of fault many times and those that need several kinds together.
 pub(crate) struct FaultSchedule {
     kinds: Vec<(FaultKind, u64)>,
     /// The longest pause between two faults, in milliseconds.
@@ -90,8 +93,8 @@ pub(crate) struct FaultSchedule {
 }
 
 impl FaultSchedule {
-    /// Selects the faults. With `with_reconfig`, members are added and removed meanwhile. Then no
-    /// disk is lost, because the change may depend on the member that loses it.
+    /// Selects the faults. If `with_reconfig` is set, the membership changes during the run. No
+    /// disk is lost in that case, because a change may depend on the member that would lose it.
     pub(crate) fn new(rng: &SimRng, with_reconfig: bool) -> Self {
         let disk_losses = [FaultKind::LoseDisk, FaultKind::DamageDisk, FaultKind::LoseQuorumMember];
         let possible =
@@ -103,13 +106,14 @@ impl FaultSchedule {
         Self { kinds, pause_max: rng.choose(&[150, 400, 900]) }
     }
 
-    /// The same without wrong names, for a scenario that sets the names itself.
+    /// Removes the `WrongNames` fault, for a scenario that controls name resolution itself.
     pub(crate) fn with_own_names(mut self) -> Self {
         self.kinds.retain(|(kind, _)| *kind != FaultKind::WrongNames);
         self
     }
 
-    /// Makes the faults frequent that can reveal this bug, if hundreds of seeds would pass without.
+    /// Favors the faults that reveal `bug`, for bugs that would otherwise survive hundreds of
+    /// seeds.
     pub(crate) fn aimed_at(mut self, bug: Option<Bug>) -> Self {
         let revealing: &[FaultKind] = match bug {
             Some(Bug::VoteNotFlushed) => &[FaultKind::RepeatElection],
@@ -215,6 +219,7 @@ pub(crate) fn end_faults(cluster: &Arc<SimCluster>) {
     cluster.network.stall_large_messages([]);
     cluster.network.limit_bandwidth([], 1);
     cluster.calm_network();
+
     for member in 1..=cluster.size {
         cluster.set_disk_latency(member, 0..2, 0..2);
         cluster.log(member).set_hangs(false);
@@ -251,6 +256,7 @@ async fn lose_quorum_member(cluster: &Arc<SimCluster>) {
         (0..=cluster.voters / 2).map(|other| (leader - 1 + other) % cluster.voters + 1).collect();
     cluster.checker.record_fault("quorums reduced", &quorum);
     cluster.partition(&quorum.iter().copied().collect());
+
     sleep(cluster.rng.millis(300..900)).await;
     if cluster.lose_disk(quorum[1]) {
         cluster.start_after(quorum[1], Duration::ZERO);
@@ -277,6 +283,7 @@ async fn repeat_election(cluster: &Arc<SimCluster>) {
     let Some(old) = cluster.leader() else { return };
     cluster.checker.record_fault("elections repeated", &[old]);
     cluster.crash(old);
+
     let mut checks_left = 150;
     let new = loop {
         sleep(Duration::from_millis(10)).await;
@@ -289,10 +296,12 @@ async fn repeat_election(cluster: &Arc<SimCluster>) {
             None => {}
         }
     };
+
     for member in (1..=cluster.size).filter(|member| *member != new) {
         cluster.crash(member);
         cluster.start_after(member, Duration::ZERO);
     }
+
     cluster.partition(&BTreeSet::from([new]));
     sleep(cluster.rng.millis(1_000..1_800)).await;
     cluster.network.partition([]);
@@ -305,6 +314,7 @@ fn partition(cluster: &SimCluster) {
     let other = cluster.rng.choose(&members);
     let half = cluster.rng.next_u64();
     let side = |member: u64| half >> member & 1;
+
     let all = || cluster.links();
     let (kind, cut): (_, Vec<(u64, u64)>) = match cluster.rng.in_range(0..6) {
         0 => (
@@ -322,7 +332,7 @@ fn partition(cluster: &SimCluster) {
     };
     cluster.checker.record_fault(kind, &[isolated, other]);
 
-    // A firewall that resets connections gets a living leader replaced long before its lease ends.
+    // If a firewall resets the connections, a live leader is replaced long before its lease ends.
     if cluster.rng.chance(300) {
         cut.iter().for_each(|(from, to)| cluster.network.close_connections(*from, *to));
     }
@@ -340,6 +350,7 @@ fn pause(cluster: &SimCluster, member: u64, exempt: Option<TaskGroup>) {
     let Some(running) = cluster.running(member) else { return };
     cluster.checker.record_fault(if exempt.is_some() { "threads blocked" } else { "pauses" }, &[member]);
     running.process.pause_except(exempt);
+
     let time = cluster.rng.millis(20..4_000);
     spawn_unowned(async move {
         sleep(time).await;

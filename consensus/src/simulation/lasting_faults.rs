@@ -1,7 +1,7 @@
-//! Injects a fault that lasts, and requires the healthy majority to serve meanwhile.
+//! Injects one long-lasting fault, and requires the healthy majority to serve while it lasts.
 //!
-//! Other faults end after a moment, and an ensemble that merely waits for their end passes. So half
-//! of the seeds add this *liveness phase*, as TigerBeetle's simulator has it.
+//! All other faults are brief, so an ensemble that merely waited for them to end would pass. Half
+//! of the seeds therefore add this *liveness phase*, modeled on TigerBeetle's simulator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,17 +23,17 @@ const ADAPTATION_MAX: Duration = Duration::from_secs(8);
 /// A fault that a majority must outlast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LastingFault {
-    /// Each sync of all members takes this many milliseconds.
+    /// Each fsync on every member takes this many milliseconds.
     SlowDisks(u64),
     /// All members can send this many bytes per second.
     SlowLinks(u64),
-    /// No sync of the victim ends.
+    /// Every fsync of the victim hangs.
     HungDisk,
-    /// The victim's tasks of Raft stand still, and those for clients run.
+    /// The victim's Raft tasks are blocked, while its client tasks keep running.
     BlockedRaft,
-    /// Nobody can call the victim, and its own calls pass.
+    /// Nobody can connect to the victim, but its own requests pass.
     ClosedInbound,
-    /// The victim can call nobody, and calls to it pass.
+    /// The victim cannot connect to anybody, but requests to it pass.
     ClosedOutbound,
     /// Only small messages of the victim arrive, as on a path with a wrong MTU.
     LargeMessagesLost,
@@ -64,7 +64,9 @@ impl LastingFault {
                 ("lasting hung disks", victim)
             }
             Self::BlockedRaft => {
-                cluster.running(victim).inspect(|it| it.process.pause_except(Some(TaskGroup::Clients)));
+                cluster
+                    .running(victim)
+                    .inspect(|running| running.process.pause_except(Some(TaskGroup::Clients)));
                 ("lasting blocked threads", victim)
             }
             Self::ClosedInbound => {
@@ -107,11 +109,14 @@ pub(super) async fn run(cluster: &Arc<SimCluster>) {
     let rng = &cluster.rng;
     let voters: Vec<u64> =
         cluster.members().into_iter().filter(|(_, votes)| *votes).map(|(id, _)| id).collect();
-    // With fewer voters, or one that recovers its vote, the others are not a majority.
+    // With fewer than three voters, or while one is still recovering its vote, the victim's peers
+    // are not a majority.
     if voters.len() < 3 || voters.iter().any(|voter| cluster.log(*voter).is_recovering()) {
         return;
     }
     let Some(holders) = LockHolders::start(cluster, &voters).await else { return };
+
+    // Choose the fault and its victim.
     let slowest_sync = u64::try_from(cluster.sync_limit.as_millis()).unwrap_or(0) / 3;
     let any_fault = rng.choose(&[
         LastingFault::SlowDisks(slowest_sync / 4),
@@ -126,11 +131,12 @@ pub(super) async fn run(cluster: &Arc<SimCluster>) {
         LastingFault::Isolated,
         LastingFault::Outage,
     ]);
-    // Few seeds allow syncs that take longer than an election, so these get more of them.
+    // Few seeds allow fsyncs that outlast an election, so those seeds favor slow disks.
     let outlasts_elections = cluster.sync_limit / 3 > 2 * cluster.timeouts.election_max;
     let fault =
         if outlasts_elections && rng.chance(300) { LastingFault::SlowDisks(slowest_sync) } else { any_fault };
     let victim = cluster.leader().filter(|_| rng.chance(700)).unwrap_or_else(|| rng.choose(&voters));
+
     if matches!(fault, LastingFault::SlowDisks(_)) {
         // A member may still serve on a heartbeat from before the last fault.
         sleep(Duration::from_secs(2)).await;
@@ -139,13 +145,15 @@ pub(super) async fn run(cluster: &Arc<SimCluster>) {
     if fault == LastingFault::ClosedInbound {
         holders.avoid(victim);
     }
-    // The fault must outlast the sessions, and whatever gets `syncLimit`.
+
+    // The fault must outlast the session timeouts, and every wait that `syncLimit` bounds.
     let sessions = if fault == LastingFault::Outage { 2 * MOVING_TIMEOUT } else { 2 * STAYING_TIMEOUT };
     let end = Instant::now() + cluster.sync_limit.max(sessions) + rng.millis(0..2_000);
     if matches!(fault, LastingFault::SlowDisks(_)) {
         check_leader_stays(cluster, &voters, end).await;
     }
     sleep_until(end).await;
+
     if fault.hits_all() && rng.chance(500) {
         cluster.crash(victim);
     }
@@ -154,11 +162,12 @@ pub(super) async fn run(cluster: &Arc<SimCluster>) {
         let text = format!("no majority serves while {fault:?} lasts, with victim {victim}");
         cluster.checker.report_violation(&text);
     }
+
     end_faults(cluster);
     holders.finish(cluster).await;
 }
 
-/// Checks until `end` that no voter loses the leader that it has now.
+/// Checks until `end` that every voter keeps its current leader.
 async fn check_leader_stays(cluster: &SimCluster, voters: &[u64], end: Instant) {
     let leader_of = |member: &u64| cluster.running(*member)?.consensus.status().borrow().leader;
     let before: Vec<_> = voters.iter().map(leader_of).collect();
@@ -170,8 +179,8 @@ async fn check_leader_stays(cluster: &SimCluster, voters: &[u64], end: Instant) 
     }
 }
 
-/// Whether a quorum of the `others` opens a session for a new client. Of the two ends of a cut
-/// link, either may be left out.
+/// Whether a quorum of the `others` each open a session for a new client. If a link is cut, the
+/// member at either end may be left out.
 async fn majority_writes(cluster: &SimCluster, voters: usize, others: &[u64], fault: LastingFault) -> bool {
     let needed = voters / 2 + usize::from(fault != LastingFault::CutLink);
     let limit = ADAPTATION_MAX + cluster.sync_limit + snapshot_time(cluster, fault);
@@ -186,18 +195,20 @@ async fn majority_writes(cluster: &SimCluster, voters: usize, others: &[u64], fa
             sleep(Duration::from_millis(50)).await;
         }
     };
+
     let writes: FuturesUnordered<_> = others.iter().map(write_at).collect();
     timeout(limit, writes.take(needed).count()).await.is_ok()
 }
 
-/// The time in which a slow link carries the state to all other members. Some seeds keep so few
-/// entries that a new leader must send it before it can commit.
+/// How long a slow link takes to send a snapshot to all other members. Some seeds retain so few
+/// entries that a new leader must send snapshots before it can commit.
 fn snapshot_time(cluster: &SimCluster, fault: LastingFault) -> Duration {
     /// A generous size of a znode, a session or a transaction of the simulated clients.
     const RECORD_BYTES: u64 = 100;
 
     let LastingFault::SlowLinks(bytes_per_second) = fault else { return Duration::ZERO };
     let count = |machine: &Machine| machine.records().count() as u64;
-    let records = cluster.all_running().values().map(|it| it.consensus.read(count)).max().unwrap_or(0);
+    let records =
+        cluster.all_running().values().map(|running| running.consensus.read(count)).max().unwrap_or(0);
     Duration::from_secs((cluster.size - 1) * records * RECORD_BYTES / bytes_per_second)
 }

@@ -18,13 +18,13 @@ use super::cluster::{RunningMember, SimCluster};
 /// notice a closed port.
 pub(super) const MOVING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The session timeout of a client that stays with its member: the shortest that members grant.
+/// The session timeout of a client that stays on one member. It is the shortest that members grant.
 pub(super) const STAYING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often the clients act.
 const STEP: Duration = Duration::from_millis(100);
 
-/// The clients. They stop when this is dropped.
+/// The running clients. They stop when this value is dropped.
 pub(super) struct LockHolders {
     _clients: JoinSet<()>,
     /// A member that clients cannot reach, or 0.
@@ -32,18 +32,20 @@ pub(super) struct LockHolders {
 }
 
 impl LockHolders {
-    /// Opens one session that moves, and one that stays on each voter. `None` if a voter does not
-    /// answer.
+    /// Opens one session whose client tries all members, and one session on each voter whose client
+    /// stays there. Returns `None` if a voter does not answer.
     pub(super) async fn start(cluster: &Arc<SimCluster>, voters: &[u64]) -> Option<Self> {
         let open = async |member: u64, number: u64, timeout: Duration| {
             let running = cluster.running(member)?;
             let mut client = SessionClient::new((1 << 26) + number, u64::try_from(timeout.as_millis()).ok()?);
             client.connect(cluster, running).await.ok()?
         };
+
         let avoided = Arc::<AtomicU64>::default();
         let mut clients = JoinSet::new();
         let moving = open(voters[0], 0, MOVING_TIMEOUT).await?;
         clients.spawn(try_all_members(cluster.clone(), moving.session, avoided.clone()));
+
         for voter in voters {
             let asked_at = Instant::now();
             let staying = open(*voter, *voter, STAYING_TIMEOUT).await?;
@@ -52,12 +54,12 @@ impl LockHolders {
         Some(Self { _clients: clients, avoided })
     }
 
-    /// Closes a member to the client that moves.
+    /// Makes a member unreachable for the client that tries all members.
     pub(super) fn avoid(&self, member: u64) {
         self.avoided.store(member, Ordering::Relaxed);
     }
 
-    /// Waits until an expiry from the time of the fault would be applied, and stops the clients.
+    /// Waits until any expiry caused by the fault would have been applied, and stops the clients.
     pub(super) async fn finish(self, cluster: &SimCluster) {
         let service = async {
             while !cluster.all_running().values().any(RunningMember::serves) {
@@ -70,7 +72,7 @@ impl LockHolders {
     }
 }
 
-/// Pings at each member that serves.
+/// Pings every serving member, and reports a violation if the session expires nevertheless.
 async fn try_all_members(cluster: Arc<SimCluster>, session: SessionId, avoided: Arc<AtomicU64>) {
     while !has_ended(&cluster, session) {
         for (member, running) in cluster.all_running() {
@@ -80,15 +82,19 @@ async fn try_all_members(cluster: Arc<SimCluster>, session: SessionId, avoided: 
         }
         sleep(STEP).await;
     }
+
     cluster
         .checker
         .report_violation(&format!("session {session} has expired, although its client tried all members"));
 }
 
-/// Pings at one member for as long as a client may trust that member's last answer.
+/// Pings one member for as long as a client may trust that member's last answer. The session must
+/// not end during that time.
 async fn stay(cluster: Arc<SimCluster>, member: RunningMember, session: SessionId, attached_at: Instant) {
     let RunningMember { consensus, process, .. } = member;
-    let is_running = || cluster.running(process.member).is_some_and(|it| Arc::ptr_eq(&it.process, &process));
+    let is_running =
+        || cluster.running(process.member).is_some_and(|current| Arc::ptr_eq(&current.process, &process));
+
     while is_running() && consensus.sessions_confirmed_at().max(attached_at).elapsed() < STAYING_TIMEOUT {
         if has_ended(&cluster, session) {
             let text =

@@ -9,15 +9,16 @@ use super::builds::MemberBuild;
 use crate::runtime::sim_process::SimProcess;
 use crate::{Consensus, log, state};
 
-/// How long a member may need to notice its situation after a pause.
+/// How long a member may need after a pause to notice what it has missed.
 const WAKE_UP_TIME: Duration = Duration::from_millis(500);
 
 /// A simulated member, running or not.
 pub(super) struct SimMember {
-    /// The id in its configuration. It is the number of its machine, unless it replaces another.
+    /// The id in its configuration. This is the machine's number, unless it replaces another
+    /// machine.
     pub(super) id: u64,
-    /// What its file adds to a member's id to get the number of its machine. A copy of an ensemble
-    /// runs on other machines.
+    /// The difference between machine numbers and member ids in its configuration. It is nonzero
+    /// for a copy of an ensemble, which runs on other machines.
     pub(super) host_offset: u64,
     /// The members in its edited configuration file, and whether each votes.
     pub(super) edited_file: Option<BTreeMap<u64, bool>>,

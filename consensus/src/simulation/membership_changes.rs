@@ -1,4 +1,4 @@
-//! Changes the membership of a simulated ensemble while it runs.
+//! Changes the membership of a running simulated ensemble with random `reconfig` requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,6 +24,7 @@ pub(crate) async fn run(cluster: Arc<SimCluster>) {
         sleep(cluster.rng.millis(50..900)).await;
         let member = cluster.rng.in_range(1..cluster.size + 1);
         let Some(running) = cluster.running(member).filter(RunningMember::serves) else { continue };
+
         let result = match client.connect(&cluster, running).await {
             Ok(Some(connection)) => {
                 reconfigure(&cluster, &mut client, connection, &draw_members(&cluster)).await
@@ -37,7 +38,7 @@ pub(crate) async fn run(cluster: Arc<SimCluster>) {
     }
 }
 
-/// Requests the members in `wanted`, each with or without a vote, and waits for the answer. An
+/// Sends a `reconfig` and waits for the reply. `wanted` maps each member to whether it votes. An
 /// error is a violated guarantee.
 pub(super) async fn reconfigure(
     cluster: &SimCluster,
@@ -50,6 +51,7 @@ pub(super) async fn reconfigure(
     connection.write(vec![superuser], OpCode::Reconfig, reconfig(&lines.join(",")));
     let voters: Vec<u64> = wanted.iter().filter(|(_, votes)| **votes).map(|(member, _)| *member).collect();
     cluster.checker.record_fault("reconfigurations started", &voters);
+
     while let Ok(Some((zxid, outcome))) = timeout(REPLY_TIMEOUT, connection.outcomes.recv()).await {
         connection.running.consensus.touch(connection.session);
         match outcome {
@@ -78,6 +80,7 @@ pub(super) fn draw_members(cluster: &SimCluster) -> BTreeMap<u64, bool> {
             _ => drop(members.insert(member, true)),
         }
     }
+
     let voters_min = cluster.rng.in_range(2..4);
     for member in 1..=cluster.size {
         if members.values().filter(|votes| **votes).count() as u64 >= voters_min {

@@ -1,23 +1,29 @@
-//! Simulates a whole ensemble in one thread and in simulated time: the real state machine, log,
-//! elections, forwarding, session expiry and snapshots, over a simulated network and simulated
-//! disks, with injected faults.
+//! Simulates a whole ensemble deterministically, in one thread and in simulated time.
 //!
-//! A seed determines one run. Three to five voters and perhaps an observer start, and two to five
-//! clients write. For up to four seconds faults are injected every few hundred milliseconds, of the
-//! kinds that the seed selects. In three of ten seeds members are also added, removed, promoted and
-//! demoted. Some members may first run a build from before feature levels, and be upgraded at a
-//! restart. Then all faults end, and every member must serve within a time limit. In half of the
-//! seeds one fault follows that lasts, and a majority must serve meanwhile. At last all states are
-//! compared. A run takes some ten simulated seconds, and the same seed repeats it exactly.
+//! The state machine, log, elections, forwarding, session expiry and snapshots are the real code.
+//! The network and the disks are simulated, so that faults can be injected into them.
 //!
-//! The seed also draws the [`configuration`]: `tickTime`, `syncLimit`, timeouts and distances.
+//! A seed determines a run, which takes about ten simulated seconds and can be repeated exactly:
+//!
+//! 1. Three to five voters and perhaps an observer start, and two to five clients write. The seed
+//!    also draws the [`configuration`]: `tickTime`, `syncLimit`, timeouts and distances.
+//! 2. For up to four seconds, a fault is injected every few hundred milliseconds. The seed selects
+//!    the kinds of faults. Three in ten seeds also add, remove, promote and demote members. Some
+//!    members may start with a build that predates feature levels, and be upgraded at a restart.
+//! 3. All faults end, and every member must serve within a time limit.
+//! 4. Half of the seeds then inject one lasting fault, during which a majority must serve.
+//! 5. The states of all members are compared.
 //!
 //! An invariant checker observes every write and apply, and each client checks the results of its
-//! own requests. Bugs can be injected, and the tests check that the simulation finds them: most
-//! within a number of seeds, the others in scenarios. `make simulate BUG=name` shows a failure.
+//! own requests. To test the simulation itself, the tests inject bugs and check that it finds them:
+//! most within a given number of seeds, the others in scripted scenarios. `make simulate BUG=name`
+//! shows such a failure.
 //!
-//! Old copies of disks break Raft's assumptions, and with them those invariants. Their seeds
-//! (`scenarios/copies.rs`) have another oracle: members that serve together have one history.
+//! Restoring an old copy of a disk breaks Raft's assumptions, and with them those invariants. The
+//! seeds that do so (`scenarios/copies.rs`) use another oracle: the logs of members that serve
+//! together must not have diverged.
+//!
+//! Start reading at `run.rs`, which has the steps above, or at any file in `scenarios`.
 
 mod apply_recorder;
 mod builds;

@@ -1,4 +1,4 @@
-//! Encodes the requests of simulated clients, and reads znodes for them.
+//! Encodes the requests of simulated clients in ZooKeeper's wire format, and reads znodes for them.
 
 use std::collections::BTreeSet;
 
@@ -46,6 +46,7 @@ fn write_buffer(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend(bytes);
 }
 
+/// Encodes a `create` request with the open ACL: all permissions for `world:anyone`.
 pub(super) fn create(path: &str, data: &[u8], flags: i32) -> Vec<u8> {
     let mut body = Vec::new();
     write_buffer(&mut body, path.as_bytes());
@@ -89,7 +90,7 @@ pub(super) fn server_line(member: u64, observer: bool) -> String {
     server_line_at(member, member, observer)
 }
 
-/// The same for a member on another machine than the one with its number.
+/// Like `server_line`, for a member whose machine number differs from its id.
 pub(super) fn server_line_at(member: u64, machine: u64, observer: bool) -> String {
     let role = if observer { "observer" } else { "participant" };
     format!("server.{member}=member{machine}:1:2:{role};0.0.0.0:2181")

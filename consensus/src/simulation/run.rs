@@ -1,4 +1,7 @@
-//! Runs one simulation from its seed to the final checks.
+//! Runs one random simulation, from its seed to the final checks.
+//!
+//! `simulate` has the phases of a run: start, faults, recovery, a lasting fault, and the comparison
+//! of all states. A seed repeats its run only as long as random draws and spawns keep their order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,6 +81,7 @@ pub(super) fn record_run(verbose: bool, simulation: impl AsyncFnOnce(Arc<Invaria
         let millis = checker.now();
         (checker, millis)
     });
+
     let (faults, mut counts) = checker.counts();
     counts.insert("terms", checker.term_count());
     let violation = checker.violation();
@@ -87,6 +91,7 @@ pub(super) fn record_run(verbose: bool, simulation: impl AsyncFnOnce(Arc<Invaria
 }
 
 async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, workload: Arc<dyn Workload>) {
+    // Draw the faults and the configuration.
     let rng = SimRng::new(seed);
     let with_reconfig = rng.chance(300);
     let faults = FaultSchedule::new(&rng, with_reconfig).aimed_at(bug);
@@ -105,6 +110,8 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     if bug == Some(Bug::RaiseIgnoresObservers) {
         upgrade_only_voters(cluster.clone());
     }
+
+    // Start the members, the oracles and the clients.
     supervise(cluster.clone());
     for member in 1..=cluster.size {
         spawn_unowned(cluster.clone().start(member));
@@ -113,11 +120,15 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     spawn_unowned(view_oracles::check_serving_members_are_current(cluster.clone()));
     let clients = start_clients(&cluster);
     cluster.workload.start(SimContext::new(cluster.clone()));
+
+    // Inject faults, possibly during membership changes.
     sleep(rng.millis(0..1_500)).await;
     let edits = (with_reconfig && rng.chance(400)).then(|| spawn_unowned(edited_files::run(cluster.clone())));
     let operator =
         (with_reconfig && edits.is_none()).then(|| spawn_unowned(membership_changes::run(cluster.clone())));
     faults.inject(&cluster, rng.millis(500..4_000)).await;
+
+    // End the faults. The ensemble must recover.
     faults::end_faults(&cluster);
     operator.inspect(tokio::task::JoinHandle::abort);
     if let Some(edits) = edits
@@ -127,10 +138,14 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
         cluster.checker.report_violation(&format!("the edited files have no effect; Raft's view: {views:?}"));
     }
     wait_until_recovered(&cluster, &clients).await;
+
+    // In half of the seeds, a majority must also serve through a lasting fault.
     if rng.chance(500) && !cluster.checker.has_violation() {
         lasting_faults::run(&cluster).await;
         wait_until_recovered(&cluster, &clients).await;
     }
+
+    // Stop the clients, and compare the final states.
     cluster.finish();
     if timeout(RECOVERY_MAX, cluster.workload.finish()).await.is_err() {
         cluster.checker.report_violation(&format!(
@@ -141,7 +156,8 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     cluster.check_members();
 }
 
-/// Random restarts would rarely leave exactly the observers with the older build.
+/// Starts all members with the older build, and then upgrades only the voters. Random restarts
+/// would rarely leave exactly the observers behind.
 fn upgrade_only_voters(cluster: Arc<SimCluster>) {
     cluster.builds.begin_with_older();
     spawn_unowned(async move {
@@ -153,7 +169,7 @@ fn upgrade_only_voters(cluster: Arc<SimCluster>) {
     });
 }
 
-/// Checks the members for panics and faults from now on.
+/// Spawns a task that keeps checking the members for panics and faults.
 pub(super) fn supervise(cluster: Arc<SimCluster>) {
     spawn_unowned(async move {
         loop {
@@ -173,12 +189,14 @@ pub(super) fn start_clients(cluster: &Arc<SimCluster>) -> Vec<Arc<ClientHistory>
     (0..cluster.rng.in_range(2..6)).map(start).collect()
 }
 
-/// Waits until each client is answered and each member serves.
+/// Waits until every client has received a reply, every member serves, and no reconfiguration is
+/// pending.
 async fn wait_until_recovered(cluster: &SimCluster, clients: &[Arc<ClientHistory>]) {
     let faults_ended_at = cluster.checker.now();
     let until = Instant::now() + RECOVERY_MAX;
     while !cluster.checker.has_violation() {
         sleep(Duration::from_millis(50)).await;
+
         let running = cluster.all_running();
         let members = cluster.members();
         let serves = |member: &u64| running.get(member).is_some_and(RunningMember::serves);
@@ -188,7 +206,8 @@ async fn wait_until_recovered(cluster: &SimCluster, clients: &[Arc<ClientHistory
         let is_changing = running
             .iter()
             .filter(|(member, _)| members.contains_key(member))
-            .any(|(_, it)| it.consensus.read(|machine| machine.pending_reconfiguration().is_some()));
+            .any(|(_, node)| node.consensus.read(|machine| machine.pending_reconfiguration().is_some()));
+
         if unserved.is_empty() && unanswered == 0 && !is_changing {
             return;
         }
@@ -211,21 +230,22 @@ fn raft_view(running: &RunningMember) -> Option<String> {
     Some(format!("{own} ({:?}): {members}, replicated up to {:?}", metrics.state, metrics.replication))
 }
 
-/// Checks that all members have the same state, with everything that was acknowledged.
+/// Checks that all members converge on one state, which contains every acknowledged write.
 async fn check_final_states(cluster: &SimCluster, clients: &[Arc<ClientHistory>]) {
     let until = Instant::now() + RECOVERY_MAX;
     let members = cluster.members();
     let running = || cluster.all_running().into_iter().filter(|(member, _)| members.contains_key(member));
     let states = || -> BTreeMap<u64, (u64, u64)> {
         let zxid_and_digest = |machine: &Machine| (machine.last_zxid().get(), machine.digest());
-        running().map(|(member, it)| (member, it.consensus.read(zxid_and_digest))).collect()
+        running().map(|(member, node)| (member, node.consensus.read(zxid_and_digest))).collect()
     };
+
     // The last requests of the clients may still be in flight.
     sleep(Duration::from_secs(1)).await;
     while !cluster.checker.has_violation() {
         let states = states();
         let first = states.values().next().copied().unwrap_or_default();
-        if states.values().all(|it| *it == first) {
+        if states.values().all(|state| *state == first) {
             break;
         }
         if Instant::now() > until {
@@ -236,6 +256,7 @@ async fn check_final_states(cluster: &SimCluster, clients: &[Arc<ClientHistory>]
     if cluster.checker.has_violation() {
         return;
     }
+
     for (member, running) in running() {
         running.consensus.read(|machine| {
             machine.assert_invariants();

@@ -1,4 +1,4 @@
-//! Runs many seeds in parallel and sums up their results.
+//! Runs many seeds in parallel and summarizes their results.
 #![allow(clippy::print_stdout, reason = "long runs report their progress")]
 
 use std::collections::BTreeMap;
@@ -18,8 +18,8 @@ use crate::runtime::lower_priority;
 /// The interval between two progress reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The longest real time for a seed. A seed that takes longer hangs: one of its tasks never waits,
-/// so simulated time stands still.
+/// The limit on the real time of one seed. A seed that exceeds it hangs: one of its tasks never
+/// waits, so simulated time cannot advance.
 const SEED_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Reads a number from an environment variable.
@@ -65,10 +65,14 @@ pub fn run_seeds(seeds: u64, attempt: &(dyn Fn(u64) -> Result<SimResult, String>
     let seeds = env_number("CORRAL_SEEDS").unwrap_or(seeds);
     let failures = env_number("CORRAL_FAILURES").unwrap_or(1);
     let time_limit = env_number("CORRAL_SECONDS").map_or(Duration::MAX, Duration::from_secs);
+
     let started = Instant::now();
     let next = AtomicU64::new(first);
     let totals = Mutex::new(Totals::default());
-    let (running, (alive, end)) = (RunningSeeds::default(), mpsc::channel());
+    let running = RunningSeeds::default();
+    // Each worker holds a sender, so the channel closes when all workers have finished.
+    let (alive, end) = mpsc::channel();
+
     std::thread::scope(|scope| {
         for _ in 0..env_number("CORRAL_THREADS").unwrap_or(2) {
             let alive = alive.clone();
@@ -77,7 +81,7 @@ pub fn run_seeds(seeds: u64, attempt: &(dyn Fn(u64) -> Result<SimResult, String>
             let running = &running;
             scope.spawn(move || {
                 let _alive = alive;
-                // Tests of real members may run beside this one, and they have timeouts.
+                // Tests with real processes may run at the same time, and they have timeouts.
                 lower_priority();
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -85,6 +89,7 @@ pub fn run_seeds(seeds: u64, attempt: &(dyn Fn(u64) -> Result<SimResult, String>
                     if is_over || totals.lock().failed.len() as u64 >= failures {
                         return;
                     }
+
                     running.lock().insert(seed, Instant::now());
                     let result = attempt(seed);
                     running.lock().remove(&seed);
@@ -92,9 +97,11 @@ pub fn run_seeds(seeds: u64, attempt: &(dyn Fn(u64) -> Result<SimResult, String>
                 }
             });
         }
+
         drop(alive);
         abort_if_hanging(&running, &end);
     });
+
     let totals = totals.into_inner();
     totals.report(started.elapsed());
     assert!(totals.failed.is_empty(), "{}", totals.failed.join("\n"));
@@ -149,6 +156,7 @@ impl Totals {
                 self.failed.push(failure);
             }
         }
+
         if elapsed > self.reported_at + REPORT_INTERVAL {
             self.reported_at = elapsed;
             self.report(elapsed);

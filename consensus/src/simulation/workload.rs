@@ -1,4 +1,4 @@
-//! Defines the interface for workloads of other crates on simulated members.
+//! Lets other crates run their own workloads on simulated members.
 //!
 //! The clients of this crate only propose and read. Another crate can run more of the server on top
 //! of the simulated members, with one part in each member process. The workload checks its own
@@ -19,23 +19,24 @@ use crate::{ApplyListener, Consensus, Measurement};
 
 /// A workload on the members of one simulation.
 pub trait Workload: Send + Sync {
-    /// A member process starts. Returns the listener for the commands that it applies.
+    /// Called when a member process starts. Returns the apply listener for that process.
     fn member_starts(&self, member: MemberId, boot: u64) -> Arc<dyn ApplyListener>;
 
-    /// The member has joined the ensemble.
+    /// Called when the member has joined the ensemble.
     fn member_joined(&self, process: MemberHandle, consensus: Consensus);
 
-    /// The member shuts down gracefully. The future resolves when its clients are disconnected.
+    /// Called at a graceful shutdown. The future resolves when the member's clients are
+    /// disconnected.
     fn member_leaves(&self, member: MemberId) -> BoxFuture<'static, ()>;
 
-    /// The member process has ended.
+    /// Called when the member process has ended.
     fn member_stopped(&self, member: MemberId);
 
-    /// The ensemble starts, and clients may connect.
+    /// Called when the ensemble starts and clients may connect.
     fn start(&self, context: SimContext);
 
-    /// All faults have ended and every member serves. The future resolves when all clients have
-    /// received everything that they must.
+    /// Called when all faults have ended and every member serves. The future resolves when all
+    /// clients have received everything that they are owed.
     fn finish(&self) -> BoxFuture<'static, ()>;
 }
 
@@ -123,7 +124,7 @@ impl SimContext {
     }
 }
 
-/// No further workload.
+/// The empty workload, for simulations that use only this crate's clients.
 pub(crate) struct NoWorkload;
 
 impl Workload for NoWorkload {

@@ -1,4 +1,7 @@
-//! Checks the commands by which the chapters in `docs/internals` let their readers inject a bug.
+//! Checks the bug injection commands in the chapters of `docs/internals`.
+//!
+//! Each chapter ends with a command that injects a bug, so that readers can watch a simulation
+//! catch it.
 
 use super::{copies, newest_data, seeds};
 use crate::runtime::injected_bugs::Bug;
@@ -8,7 +11,8 @@ scenarios![each_chapter_names_bugs_that_its_simulation_finds];
 
 const CHAPTERS: [&str; 6] = ["writes", "sessions", "watches", "elections", "storage", "membership"];
 
-/// The bugs that the command in this line accepts. A `BUG=` without a command is for `simulate`.
+/// The bugs that the command in this line accepts. A `BUG=` without a command refers to `make
+/// simulate`.
 fn accepted_bugs(line: &str) -> Vec<Bug> {
     if line.contains("SIMULATION=recurring") {
         SESSION_CLOCK_BUGS.to_vec()
@@ -25,11 +29,13 @@ fn accepted_bugs(line: &str) -> Vec<Bug> {
     }
 }
 
+/// Each chapter must name at least one bug, and only bugs that the named simulation can find.
 fn each_chapter_names_bugs_that_its_simulation_finds() {
     for chapter in CHAPTERS {
         let path = format!("{}/../docs/internals/{chapter}.md", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(&path).unwrap();
         assert!(text.contains("BUG="), "{chapter}.md names no bug");
+
         for line in text.lines() {
             for rest in line.split("BUG=").skip(1) {
                 let name: String = rest.chars().take_while(char::is_ascii_alphanumeric).collect();

@@ -1,4 +1,4 @@
-//! A follower loses its disk, with the entries that it had acknowledged.
+//! Checks what happens when a follower loses its disk, along with entries that it had acknowledged.
 
 use std::time::Duration;
 
@@ -17,21 +17,23 @@ scenarios![
     member_with_lost_disk_does_not_elect_a_leader_without_acknowledged_writes
 ];
 
-/// How long the member may take. Without writes nothing is purged, so it must be filled from the
-/// log and not by a snapshot.
+/// How long the member may take to recover. Without writes nothing is purged, so it must catch up
+/// from the log and not from a snapshot.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Number of entries before the disk is lost. A leader first probes the middle of a log that is
 /// longer than a few entries.
 const ENTRIES: u64 = 40;
 
-/// Whether the member receives all entries again and accepts clients.
+/// Wipes the disk of a follower. Returns whether it receives all entries again and accepts clients.
 async fn emptied_member_recovers(bug: Option<Bug>) -> bool {
     let cluster = three_members(bug, |retention| retention.snapshot_every >= 1_000);
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
     all_votes_recovered(&cluster).await;
     let leader_id = leader(&cluster, &[1, 2, 3]).await;
+
+    // Write enough entries, and wait until the follower has them all.
     while cluster.log(leader_id).last_durable().is_none_or(|last| last.index() < ENTRIES) {
         write(&cluster, leader_id).await;
     }
@@ -43,6 +45,8 @@ async fn emptied_member_recovers(bug: Option<Bug>) -> bool {
             .filter(|last| Some(*last) == cluster.log(leader_id).last_durable())
     })
     .await;
+
+    // Wipe its disk, and give it time to catch up.
     assert!(cluster.lose_disk(emptied));
     start(&cluster, [emptied]);
     let started_at = Instant::now();
@@ -50,6 +54,8 @@ async fn emptied_member_recovers(bug: Option<Bug>) -> bool {
         sleep(Duration::from_millis(10)).await;
         assert!(!cluster.checker.has_violation(), "{:?}", cluster.checker.violation());
     }
+
+    // It must accept a client if and only if it has caught up, under the same leader.
     assert_eq!(cluster.leader(), Some(leader_id));
     let running = cluster.running(emptied).unwrap();
     let is_accepted = SessionClient::new(1, 20_000).connect(&cluster, running).await.unwrap().is_some();
@@ -61,6 +67,8 @@ async fn emptied_member_recovers(bug: Option<Bug>) -> bool {
     is_accepted
 }
 
+/// A follower restarts with an empty disk. The leader must send it the whole log again, although
+/// the follower had already acknowledged those entries.
 fn leader_refills_a_follower_that_lost_its_disk() {
     assert!(runtime().block_on(emptied_member_recovers(None)));
     assert!(!runtime().block_on(emptied_member_recovers(Some(Bug::ReversionForbidden))));
@@ -74,21 +82,31 @@ async fn lagging_member_is_elected(bug: Option<Bug>) -> bool {
     let (lagging, emptied) = others(old_leader);
     write(&cluster, old_leader).await;
     all_serve(&cluster, &[1, 2, 3]).await;
+
+    // Commit writes that the lagging member misses.
     cluster.shut_down(lagging).await;
     write(&cluster, old_leader).await;
+
+    // Of the two members that have them, one goes down and the other loses its disk.
     cluster.crash(old_leader);
     assert!(cluster.lose_disk(emptied));
+
+    // Run only the two members without those writes.
     cluster.clone().start(lagging).await;
     cluster.clone().start(emptied).await;
     let mut status = cluster.running(lagging).unwrap().consensus.status();
     if timeout(TIMEOUT, status.wait_for(|status| status.role == Role::Leader)).await.is_ok() {
         return true;
     }
+
+    // The ensemble recovers when the old leader returns.
     start(&cluster, [old_leader]);
     all_serve(&cluster, &[1, 2, 3]).await;
     false
 }
 
+/// Only a lagging member and one with a wiped disk are running. They must not elect a leader,
+/// because neither has the latest acknowledged writes.
 fn member_with_lost_disk_does_not_elect_a_leader_without_acknowledged_writes() {
     assert!(!runtime().block_on(lagging_member_is_elected(None)));
     assert!(runtime().block_on(lagging_member_is_elected(Some(Bug::EmptyDiskVotes))));

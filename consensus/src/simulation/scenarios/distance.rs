@@ -1,5 +1,4 @@
-//! Checks how long distant members take to elect a leader and to write, and that they keep their
-//! leader.
+//! Checks elections and write latency when the members are far apart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,22 +24,22 @@ scenarios![
     named_successor_wins_although_it_is_distant_or_slow
 ];
 
-/// Round trips in milliseconds, each with the two members that it is between.
+/// Three links, each as (one member, the other member, round trip in milliseconds).
 type RoundTrips = [(u64, u64, u64); 3];
 
 /// Voters in three regions.
 const REGIONS: RoundTrips = [(1, 2, 50), (1, 3, 100), (2, 3, 200)];
 
-/// Each round trip is longer than the whole election timeout of near members.
+/// Each round trip is longer than the entire election timeout of members that are close together.
 const CONTINENTS: RoundTrips = [(1, 2, 500), (1, 3, 500), (2, 3, 500)];
 
 /// Time from the start until the first leader serves.
 const FIRST_ELECTION_MAX: Duration = Duration::from_secs(10);
 
-/// How long the leader must stay without any request.
+/// How long an idle ensemble must keep its leader.
 const IDLE_TIME: Duration = Duration::from_secs(60);
 
-/// Time for a write in addition to the round trip.
+/// How much longer than one round trip a write may take.
 const WRITE_TIME_MAX: Duration = Duration::from_millis(30);
 
 /// Starts three voters and this many observers, with the election timeouts of a real member.
@@ -68,7 +67,7 @@ async fn elected_within(cluster: &SimCluster, limit: Duration) -> Option<u64> {
     None
 }
 
-/// Whether a member serves for `IDLE_TIME` without a break, and in one term.
+/// Whether a member serves for `IDLE_TIME` without interruption, and in a single term.
 async fn keeps_its_leader(cluster: &SimCluster, member: u64) -> bool {
     let term = status(cluster, member).term;
     let mut status = cluster.running(member).unwrap().consensus.status();
@@ -76,7 +75,7 @@ async fn keeps_its_leader(cluster: &SimCluster, member: u64) -> bool {
     timeout(IDLE_TIME, status.wait_for(is_lost)).await.is_err()
 }
 
-/// Elects a leader, leaves it idle, writes through it and crashes it. The next leader must serve
+/// Elects a leader, leaves it idle, writes through it, and crashes it. The next leader must serve
 /// within `failover_max`.
 async fn elect_keep_and_replace(
     bug: Option<Bug>,
@@ -89,12 +88,14 @@ async fn elect_keep_and_replace(
         return Err("the idle leader was lost");
     }
 
+    // A write at the leader takes one round trip to the nearest follower.
     let own = round_trips.iter().filter(|(one, other, _)| [*one, *other].contains(&leader));
     let nearest = Duration::from_millis(own.map(|(_, _, millis)| *millis).min().unwrap());
     let connection = SessionClient::new(1, 600_000).connect(&cluster, cluster.running(leader).unwrap()).await;
     let mut connection = connection.unwrap().ok_or("the leader accepts no client")?;
     for number in 0..20 {
-        // A simulated stream carries one message at a time, so the last commit index must be gone.
+        // A simulated stream carries one message at a time, so wait until the previous commit index
+        // has been delivered.
         sleep(nearest).await;
         let sent_at = Instant::now();
         create(&mut connection, &format!("/{number}")).await;
@@ -102,6 +103,7 @@ async fn elect_keep_and_replace(
         assert!((nearest..=nearest + WRITE_TIME_MAX).contains(&time), "{time:?} at {nearest:?}");
     }
 
+    // Replace the leader.
     all_votes_recovered(&cluster).await;
     cluster.crash(leader);
     let next = elected_within(&cluster, failover_max).await.ok_or("no next leader")?;
@@ -109,15 +111,19 @@ async fn elect_keep_and_replace(
     Ok(())
 }
 
+/// Voters in different regions or continents must elect a leader, keep it while idle, commit in one
+/// round trip, and replace it after a crash.
 fn distant_members_elect_a_leader_and_keep_it() {
     let run = |bug, round_trips, seconds| {
         runtime().block_on(elect_keep_and_replace(bug, round_trips, Duration::from_secs(seconds)))
     };
+
     assert_eq!(run(None, REGIONS, 5), Ok(()));
     assert_eq!(run(None, CONTINENTS, 10), Ok(()));
     assert!(run(Some(Bug::RoundTripsIgnored), CONTINENTS, 10).is_err());
 }
 
+/// An observer is 300 ms away from all voters. It must serve without ever losing its leader.
 fn distant_observer_keeps_its_leader() {
     runtime().block_on(async {
         let cluster = start_distant(None, 1, [(1, 4, 300), (2, 4, 300), (3, 4, 300)]);
@@ -127,21 +133,27 @@ fn distant_observer_keeps_its_leader() {
     });
 }
 
+/// A distant leader shuts down after both followers have crashed. Its failed leadership transfers
+/// must not take longer because of the distance.
 fn shutdown_without_a_quorum_does_not_grow_with_the_distance() {
     runtime().block_on(async {
         let cluster = start_distant(None, 0, CONTINENTS);
         let leader = elected_within(&cluster, FIRST_ELECTION_MAX).await.unwrap();
         all_votes_recovered(&cluster).await;
+
         <[u64; 2]>::from(others(leader)).into_iter().for_each(|member| cluster.crash(member));
-        // The last answers are still on their way.
+        // Wait for the last replies, which are still in flight.
         sleep(Duration::from_millis(600)).await;
+
         let stopped_at = Instant::now();
         cluster.shut_down(leader).await;
-        // It tries to transfer its leadership before and after its clients leave.
+        // The leader attempts a transfer both before and after its clients leave.
         assert!(stopped_at.elapsed() <= 2 * LEADER_TRANSFER_TIMEOUT, "{:?}", stopped_at.elapsed());
     });
 }
 
+/// Leadership is transferred back and forth, also to a member that is distant or has a slow disk.
+/// The chosen successor must win every time.
 fn named_successor_wins_although_it_is_distant_or_slow() {
     for (round_trip, sync) in [(150, 1), (300, 1), (1, 200), (1, 400), (150, 150)] {
         runtime().block_on(async {
@@ -149,13 +161,16 @@ fn named_successor_wins_although_it_is_distant_or_slow() {
             all_serve(&cluster, &[1, 2, 3]).await;
             all_votes_recovered(&cluster).await;
             cluster.set_disk_latency(3, sync..sync + 1, 0..1);
+
             for successor in [1, 3, 2, 3, 1, 3] {
                 sleep(Duration::from_secs(3)).await;
                 let Some(leader) = cluster.leader().filter(|leader| *leader != successor) else { continue };
+
                 let running = cluster.running(leader).unwrap();
                 let transfer =
                     async move { running.consensus.transfer_leadership_to(MemberId::new(successor)).await };
                 assert_eq!(running.process.spawn(transfer).await.unwrap(), Ok(()));
+
                 sleep(Duration::from_secs(3)).await;
                 assert_eq!(cluster.leader(), Some(successor), "{round_trip} ms away, fsyncs of {sync} ms");
             }
@@ -163,7 +178,8 @@ fn named_successor_wins_although_it_is_distant_or_slow() {
     }
 }
 
-/// The search for the end of its log takes many round trips, and longer than `syncLimit` in all.
+/// A distant observer returns with a short log after a change of leader. It must catch up, although
+/// the search for the end of its log takes many round trips, and longer than `syncLimit` in total.
 fn distant_member_catches_up_with_a_new_leader() {
     runtime().block_on(async {
         let mut cluster = ensemble(None, 3, 1);
@@ -172,6 +188,7 @@ fn distant_member_catches_up_with_a_new_leader() {
         start(&cluster, 1..=4);
         all_serve(&cluster, &[1, 2, 3, 4]).await;
 
+        // The observer misses many entries. The next leader does not know where its log ends.
         cluster.crash(4);
         let old = leader(&cluster, &[1, 2, 3]).await;
         fill_log(&cluster, old, 300).await;

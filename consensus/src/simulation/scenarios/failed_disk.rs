@@ -1,4 +1,4 @@
-//! A member whose disk fails stops without a panic.
+//! Checks that a member whose disk fails stops cleanly, without a panic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +15,8 @@ use crate::simulation::workload::NoWorkload;
 
 scenarios![member_with_failed_disk_stops_and_answers_read_indexes];
 
+/// A write to a follower's log fails. The follower must stop, and then reject read index requests
+/// instead of leaving them unanswered.
 fn member_with_failed_disk_stops_and_answers_read_indexes() {
     runtime().block_on(async {
         let cluster = SimCluster::new(
@@ -27,6 +29,8 @@ fn member_with_failed_disk_stops_and_answers_read_indexes() {
         for member in 1..=cluster.size {
             spawn_unowned(cluster.clone().start(member));
         }
+
+        // Wait until a leader and a follower serve.
         let serves = |member: u64| cluster.running(member).filter(RunningMember::serves);
         let (leader, follower) = loop {
             sleep(Duration::from_millis(50)).await;
@@ -37,8 +41,12 @@ fn member_with_failed_disk_stops_and_answers_read_indexes() {
                 break both;
             }
         };
+
+        // The next write hits the failed disk, but commits without it.
         cluster.fail_disk(follower.process.member, true);
         assert!(SessionClient::new(0, 5_000).connect(&cluster, leader).await.unwrap().is_some());
+
+        // The follower stops, and reports that it is unavailable.
         let mut status = follower.consensus.status();
         drop(
             timeout(Duration::from_secs(10), status.wait_for(|status| status.stopped))

@@ -1,4 +1,4 @@
-//! The end of a log is truncated, fewer entries replace it, and the power fails.
+//! Checks that the truncation of a log survives a power loss.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use crate::simulation::run::runtime;
 
 scenarios![overwritten_entries_do_not_return_after_power_loss];
 
-/// The number of entries that an isolated leader appends. The next leader seldom appends fewer by
-/// chance before the power fails.
+/// The number of entries that the isolated leader appends. With random faults, the next leader
+/// would seldom append fewer than that before the power fails.
 const OVERWRITTEN_ENTRIES: u64 = 4;
 
 /// Longer than a write to the disk.
@@ -31,10 +31,11 @@ async fn restart_failure(bug: Option<Bug>) -> Option<String> {
     write(&cluster, old).await;
     all_serve(&cluster, &[1, 2, 3]).await;
 
+    // Isolate the leader, and let it append entries that it cannot commit.
     cluster.partition(&BTreeSet::from([old]));
     let before = cluster.log(old).last_durable().unwrap();
     let isolated = cluster.running(old).unwrap();
-    // Each request times out, so that the next leader does not receive it.
+    // Each request times out, so that it is not resent to the next leader.
     join_all((0..OVERWRITTEN_ENTRIES).map(async |number| {
         sleep(2 * BATCH_HOLD_MAX * u32::try_from(number).unwrap()).await;
         let connection = SessionClient::new(number, 20_000).connect(&cluster, isolated.clone()).await;
@@ -43,6 +44,8 @@ async fn restart_failure(bug: Option<Bug>) -> Option<String> {
     .await;
     let overwritten = cluster.log(old).last_durable().unwrap();
     assert_eq!(overwritten.index(), before.index() + OVERWRITTEN_ENTRIES);
+
+    // A new leader replaces them with fewer entries.
     let (one, other) = others(old);
     let new = leader(&cluster, &[one, other]).await;
     cluster.network.partition([]);
@@ -56,6 +59,7 @@ async fn restart_failure(bug: Option<Bug>) -> Option<String> {
     // With the bug the truncation has not reached the disk.
     assert_eq!(cluster.log(old).last_durable(), Some(if bug.is_none() { end } else { overwritten }));
 
+    // Cut the power of the old leader, and restart it.
     cluster.crash(old);
     start(&cluster, [old]);
     let started_at = Instant::now();
@@ -63,6 +67,8 @@ async fn restart_failure(bug: Option<Bug>) -> Option<String> {
         assert!(started_at.elapsed() < TIMEOUT, "the member neither starts nor fails");
         sleep(SHORT_TIME).await;
     }
+
+    // If it starts, it must also work.
     if !cluster.checker.has_violation() {
         all_serve(&cluster, &[1, 2, 3]).await;
         write(&cluster, old).await;
@@ -71,8 +77,11 @@ async fn restart_failure(bug: Option<Bug>) -> Option<String> {
     cluster.checker.violation()
 }
 
+/// A deposed leader's uncommitted entries are replaced by fewer entries, and then its power fails.
+/// The remaining old entries must not reappear behind the new ones, which would corrupt the log.
 fn overwritten_entries_do_not_return_after_power_loss() {
     assert_eq!(runtime().block_on(restart_failure(None)), None);
+
     let violation = runtime().block_on(restart_failure(Some(Bug::TruncationNotFlushed))).unwrap();
     assert!(
         violation.contains(" does not start: log entry ")

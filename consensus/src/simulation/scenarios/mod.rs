@@ -1,6 +1,10 @@
-//! Runs random seeds, and scenarios for what random faults would rarely reveal.
+//! Runs random seeds, and scripted scenarios for bugs that random faults would rarely reveal.
 //!
-//! These are tests, and they need the private parts of this crate. As unit tests, they would make
+//! A scenario builds an ensemble with the functions in `steps.rs`, injects a few specific faults,
+//! and checks one promise. Many scenarios run twice. Without an injected bug the promise must hold.
+//! With a `Bug` it must fail, which proves that the scenario can detect the problem.
+//!
+//! Scenarios are tests that need the private parts of this crate. As unit tests, they would make
 //! the compiler generate all of Raft a second time. So the library lists them, and
 //! `tests/suite/scenarios.rs` runs them. The compiler reports an unlisted scenario as dead code.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a scenario is a test")]
@@ -97,7 +101,7 @@ impl Scenario {
         .concat()
     }
 
-    /// Its module and its function, such as `seeds::injected_bugs_are_found`.
+    /// The scenario's module and function, such as `seeds::injected_bugs_are_found`.
     pub fn name(&self) -> &'static str {
         self.path.trim_start_matches(concat!(module_path!(), "::"))
     }

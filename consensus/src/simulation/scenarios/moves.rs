@@ -1,4 +1,7 @@
-//! Copies of the disks start on other machines, whose files name only each other.
+//! Starts copies of an ensemble's disks on other machines, configured to know only each other.
+//!
+//! The copied logs still contain the addresses of the original ensemble. The edited configuration
+//! must take precedence, or the copies would connect to the originals.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +25,8 @@ scenarios![copies_leave_the_original_alone, moved_ensemble_has_its_new_addresses
 /// The copy of member 1 runs on machine 4, and so on.
 const OFFSET: u64 = 3;
 
-/// Stops three voters, and copies these of them.
+/// Starts and stops three voters, and copies the `copied` ones to other machines. With
+/// `has_reconfig`, the ensemble has run a `reconfig` before.
 async fn copy_ensemble(bug: Option<Bug>, has_reconfig: bool, copied: &[u64]) -> Arc<SimCluster> {
     let cluster = ensemble(bug, 3, 0);
     start_at_newest_level(&cluster).await;
@@ -31,17 +35,19 @@ async fn copy_ensemble(bug: Option<Bug>, has_reconfig: bool, copied: &[u64]) -> 
         reconfigure(&cluster, 1, &lines(&[1, 2, 3], &[])).await;
     }
     all_serve(&cluster, &[1, 2, 3]).await;
+
     (1..=3).for_each(|member| cluster.crash(member));
     for member in copied {
         cluster.restore_disks(member + OFFSET, &cluster.copy_disks(*member));
         let mut machines = cluster.sim_members.lock();
         let copy = machines.get_mut(&(member + OFFSET)).unwrap();
-        (copy.host_offset, copy.edited_file) = (OFFSET, Some(copied.iter().map(|id| (*id, true)).collect()));
+        copy.host_offset = OFFSET;
+        copy.edited_file = Some(copied.iter().map(|id| (*id, true)).collect());
     }
     cluster
 }
 
-/// Whether the copies of these members call the original of member 3, which runs alone.
+/// Whether the copies of these members connect to the original member 3, which runs alone.
 async fn copies_reach_the_original(bug: Option<Bug>, has_reconfig: bool, copied: &[u64]) -> bool {
     let cluster = copy_ensemble(bug, has_reconfig, copied).await;
     start(&cluster, copied.iter().map(|member| member + OFFSET).chain([3]));
@@ -49,6 +55,8 @@ async fn copies_reach_the_original(bug: Option<Bug>, has_reconfig: bool, copied:
     cluster.running(3).unwrap().consensus.member.peers.identity().processes.is_reachable()
 }
 
+/// Some or all members are copied, while one original keeps running. The copies must never connect
+/// to it.
 fn copies_leave_the_original_alone() {
     for (has_reconfig, copied) in [(true, &[1, 2, 3][..]), (true, &[1, 2]), (false, &[1, 2])] {
         assert!(!runtime().block_on(copies_reach_the_original(None, has_reconfig, copied)), "{copied:?}");
@@ -56,12 +64,16 @@ fn copies_leave_the_original_alone() {
     assert!(runtime().block_on(copies_reach_the_original(Some(Bug::FileEditsIgnored), true, &[1, 2, 3])));
 }
 
+/// A full copy runs beside the original ensemble. The copy must commit its new addresses to its
+/// log, and the original must keep its own.
 fn moved_ensemble_has_its_new_addresses_in_the_log() {
     for has_reconfig in [false, true] {
         runtime().block_on(async {
             let cluster = copy_ensemble(None, has_reconfig, &[1, 2, 3]).await;
             start(&cluster, 1..=6);
             write(&cluster, 4).await;
+
+            // The copies publish their new addresses.
             let new_lines: Vec<String> = (1..=3).map(|id| server_line_at(id, id + OFFSET, false)).collect();
             let has_moved = |machine| {
                 let consensus = cluster.running(machine).unwrap().consensus;
@@ -70,7 +82,8 @@ fn moved_ensemble_has_its_new_addresses_in_the_log() {
             };
             wait_for(&cluster, "the log has the addresses", || (4..=6).all(has_moved).then_some(())).await;
 
-            // A new log replays the old addresses, and must not claim its id from the original.
+            // A copy that starts over with an empty log replays the old addresses. It must not
+            // claim its id from the original ensemble.
             cluster.recover(6);
             all_serve(&cluster, &[4, 5, 6]).await;
             write(&cluster, 3).await;

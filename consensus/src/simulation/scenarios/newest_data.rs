@@ -1,4 +1,7 @@
-//! One voter with the newest writes runs, while the others return restored, lagging or empty.
+//! Checks that restored, lagging or empty members never outvote a voter with newer data.
+//!
+//! Restored members can form a quorum that lacks acknowledged writes. If a running voter still has
+//! those writes, they must not be lost. That voter is called the *witness* here.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,14 +32,17 @@ scenarios![
 /// Bugs that the seeds of this file find.
 pub(super) const BUGS: [Bug; 1] = [Bug::NewestDataOutvoted];
 
+/// Runs random mixes of restored, lagging and empty members. None may commit a log that lacks the
+/// witness's newest write.
 fn no_restore_loses_a_write_that_a_running_voter_knows() {
     let bug = selected_bug(&BUGS);
     run_seeds(8, &|seed| run(seed, bug));
 }
 
+/// If starting members trust their own disks, the oracle must find a lost write within 50 seeds.
 fn oracle_finds_outvoted_data() {
     let failure = (0..50).find_map(|seed| run(seed, Some(Bug::NewestDataOutvoted)).err());
-    assert!(failure.as_ref().is_some_and(|it| it.contains("has outvoted")), "{failure:?}");
+    assert!(failure.as_ref().is_some_and(|text| text.contains("has outvoted")), "{failure:?}");
 }
 
 fn run(seed: u64, bug: Option<Bug>) -> Result<SimResult, String> {
@@ -64,8 +70,10 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>) {
     let witness = current[0];
     write(&cluster, witness).await;
 
+    // All other members are restored from older copies, or lose their disks. The witness may
+    // restart.
     let mut stopped = Vec::new();
-    for (member, copy) in copies.iter().filter(|(it, _)| *it != witness && !lagging.contains(it)) {
+    for (member, copy) in copies.iter().filter(|(id, _)| *id != witness && !lagging.contains(id)) {
         cluster.restore_disks(*member, copy);
         if rng.chance(100) {
             cluster.wipe_disks(*member);
@@ -77,11 +85,12 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>) {
         cluster.clone().start(witness).await;
     }
 
-    // A slow disk makes the witness lose each race.
+    // A slow disk makes the witness lose every race.
     cluster.set_disk_latency(witness, 0..rng.choose(&[1, 300]), 0..2);
     let newest = lineage(&cluster.running(witness).unwrap()).committed().unwrap();
     spawn_unowned(check_commit_stays(cluster.clone(), witness, newest));
 
+    // Bring everybody back at random times.
     let spread = rng.choose(&[1, 100, 2_000]);
     stopped.iter().for_each(|member| cluster.start_after(*member, rng.millis(0..spread)));
     sleep(rng.millis(0..spread)).await;
@@ -89,11 +98,13 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>) {
     wait_for_service_or_advice(&cluster, &members).await;
 }
 
-/// Checks that no member commits a history without this entry of the witness.
+/// Checks that no member commits a log that lacks this entry of the witness.
 async fn check_commit_stays(cluster: Arc<SimCluster>, witness: u64, newest: HashedLogId) {
     loop {
         sleep(Duration::from_millis(20)).await;
-        for (member, _) in cluster.all_running().iter().filter(|(_, it)| lineage(it).excludes(newest)) {
+        for (member, _) in
+            cluster.all_running().iter().filter(|(_, running)| lineage(running).excludes(newest))
+        {
             let text =
                 format!("member {member} has outvoted entry {} of member {witness}", newest.at.index());
             cluster.checker.report_violation(&text);
@@ -105,6 +116,8 @@ fn lineage(running: &RunningMember) -> &Lineage {
     &running.consensus.member.peers.divergence_check().lineage
 }
 
+/// A starting member first asks its peers whether they have newer data. A peer that is down or
+/// frozen must delay the start by at most one second.
 fn silent_voter_delays_a_restart_by_at_most_a_second() {
     for is_frozen in [false, true] {
         let [asking, trusting] =
@@ -113,10 +126,11 @@ fn silent_voter_delays_a_restart_by_at_most_a_second() {
     }
 }
 
-/// The time in which members 1 and 2 serve again, without member 3.
+/// How long members 1 and 2 take to serve after a restart, while member 3 is down or frozen.
 async fn restart_time(bug: Option<Bug>, is_frozen: bool) -> Duration {
     let cluster = with_defaults(bug, 3);
     start_voters(&cluster).await;
+
     match is_frozen {
         true => cluster.running(3).unwrap().process.pause_except(None),
         false => cluster.crash(3),

@@ -14,7 +14,7 @@ scenarios![replayed_entries_stay_in_the_log_until_durable];
 /// How often all members crash.
 const CRASHES: usize = 3;
 
-/// How long they run between two crashes, after all serve.
+/// How long the members run between two crashes, once all of them serve.
 const UPTIME: Duration = Duration::from_secs(1);
 
 /// Waits until all members serve. Returns `false` if one does not start.
@@ -31,8 +31,8 @@ async fn all_recover(cluster: &SimCluster) -> bool {
     true
 }
 
-/// Whether all members restart each time. The log is long enough to be purged, and too short for a
-/// flush of the state.
+/// Whether all members restart after each crash. The log is long enough to be purged, but too short
+/// to trigger a flush of the state.
 async fn members_survive_crashes(bug: Option<Bug>) -> bool {
     let cluster = three_members(bug, |retention| retention.snapshot_every == 60 && retention.keep < 20);
     start(&cluster, 1..=3);
@@ -41,6 +41,8 @@ async fn members_survive_crashes(bug: Option<Bug>) -> bool {
     while cluster.log(leader).last_durable().is_none_or(|last| last.index() < 35) {
         write(&cluster, leader).await;
     }
+
+    // Each crash loses the state, so each restart must replay the log.
     for _ in 0..CRASHES {
         for member in 1..=3 {
             cluster.state(member).discard_unsynced();
@@ -52,12 +54,14 @@ async fn members_survive_crashes(bug: Option<Bug>) -> bool {
         }
         sleep(UPTIME).await;
     }
+
     let end = cluster.log(leader).last_durable().map_or(0, |last| last.index());
     assert!(end < 60, "the state was flushed in between: the log is at {end}");
     true
 }
 
-/// The log is not compacted beyond the durable state.
+/// All members lose power repeatedly before their state is flushed. The entries that they replay at
+/// a restart must stay in the log, because the next restart needs them again.
 fn replayed_entries_stay_in_the_log_until_durable() {
     assert!(runtime().block_on(members_survive_crashes(None)));
     assert!(!runtime().block_on(members_survive_crashes(Some(Bug::PurgedAtStart))));

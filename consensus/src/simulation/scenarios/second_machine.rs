@@ -1,4 +1,7 @@
 //! Starts a second machine with the id of a voter whose first machine still exists.
+//!
+//! If both machines counted as that voter, two disjoint quorums could form. So the new machine
+//! claims a higher *incarnation* of the id, and its peers reject the old machine from then on.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -56,31 +59,40 @@ async fn replaced_machine_forms_a_quorum(bug: Option<Bug>) -> bool {
     let cluster = start_three(bug).await;
     let first = leader(&cluster, &[1, 2, 3]).await;
     let (replaced, stale) = others(first);
+
+    // Replace a follower. Only the leader learns its new address.
     cluster.crash(replaced);
     cluster.network.names().set_record(first, replaced, SPARE);
     start_spare_as(&cluster, replaced);
     all_serve(&cluster, &[first, stale, SPARE]).await;
+
+    // Commit a write that neither the old machine nor the stale voter has.
     cluster.crash(stale);
     write(&cluster, first).await;
 
+    // Start those two on their own.
     cluster.partition(&BTreeSet::from([replaced, stale]));
     start(&cluster, [replaced, stale]);
     sleep(OBSERVATION_TIME).await;
     serves(&cluster, replaced) || serves(&cluster, stale)
 }
 
+/// A replaced machine returns, together with a voter that still has its address. That voter must
+/// remember the replacement across its restart, so that the two cannot serve.
 fn replaced_machine_forms_no_quorum_when_it_returns() {
     assert!(!runtime().block_on(replaced_machine_forms_a_quorum(None)));
     assert!(runtime().block_on(replaced_machine_forms_a_quorum(Some(Bug::IncarnationNotSaved))));
 }
 
-/// Whether the old machine commits an entry through a stream that was open before it was replaced.
-/// It is the sender of the stream with `replaces_leader`, and the receiver otherwise.
+/// Whether the old machine commits an entry through a stream that was opened before it was
+/// replaced. With `replaces_leader` it is the sender of that stream, and otherwise the receiver.
 async fn open_stream_commits(replaces_leader: bool, bug: Option<Bug>) -> bool {
     let cluster = start_three(bug).await;
     let first = leader(&cluster, &[1, 2, 3]).await;
     let (follower, third) = others(first);
     let (replaced, peer) = if replaces_leader { (first, follower) } else { (follower, first) };
+
+    // Replace the machine. The stream between it and its peer stays open.
     cluster.network.names().set_record(third, replaced, SPARE);
     cluster.network.close_connections(third, replaced);
     start_spare_as(&cluster, replaced);
@@ -88,6 +100,8 @@ async fn open_stream_commits(replaces_leader: bool, bug: Option<Bug>) -> bool {
         cluster.log(peer).has_incarnations().then_some(())
     })
     .await;
+
+    // Leave those two alone, and try to write.
     cluster.partition(&BTreeSet::from([first, follower]));
     let running = cluster.running(first).unwrap();
     let last_zxid = || cluster.running(follower).unwrap().consensus.read(Machine::last_zxid);
@@ -97,6 +111,8 @@ async fn open_stream_commits(replaces_leader: bool, bug: Option<Bug>) -> bool {
     SessionClient::new(0, 20_000).connect(&cluster, running).await.unwrap().is_some() || last_zxid() > before
 }
 
+/// A machine is replaced while it has an open log stream. From then on, that stream must not commit
+/// anything, in either direction.
 fn replaced_machine_commits_nothing_through_an_open_stream() {
     for replaces_leader in [false, true] {
         assert!(!runtime().block_on(open_stream_commits(replaces_leader, None)));
@@ -104,11 +120,15 @@ fn replaced_machine_commits_nothing_through_an_open_stream() {
     }
 }
 
+/// A machine starts with the id of a healthy member, but no address leads to it. It must not serve,
+/// and the real member must be unaffected.
 fn machine_that_no_member_calls_replaces_none() {
     runtime().block_on(async {
         let cluster = start_three(None).await;
+
         start_spare_as(&cluster, 2);
         sleep(OBSERVATION_TIME).await;
+
         write(&cluster, 2).await;
         assert!(!serves(&cluster, SPARE));
     });
@@ -122,10 +142,14 @@ async fn simulate_two_machines(seed: u64, checker: Arc<InvariantChecker>) {
     supervise(cluster.clone());
     let clients = start_clients(&cluster);
     all_votes_recovered(&cluster).await;
+
+    // Start a second machine with the id of a random voter.
     let replaced = rng.in_range(1..cluster.voters + 1);
     let spare = cluster.size;
     members.retain(|member| *member != replaced);
     start_spare_as(&cluster, replaced);
+
+    // Keep switching the other members between the two machines.
     let faults = FaultSchedule::new(&rng, true).with_own_names();
     for _ in 0..4 {
         for member in &members {
@@ -137,7 +161,8 @@ async fn simulate_two_machines(seed: u64, checker: Arc<InvariantChecker>) {
     }
 
     end_faults(&cluster);
-    // While lookups still hang, a member keeps its last address, and the machine there is refilled.
+    // Point all members at the new machine. This is repeated, because a member keeps its last
+    // address while lookups still hang, and the machine at that address is refilled.
     for _ in 0..3 {
         for member in &members {
             cluster.network.names().set_record(*member, replaced, spare);
@@ -146,6 +171,8 @@ async fn simulate_two_machines(seed: u64, checker: Arc<InvariantChecker>) {
         sleep(OBSERVATION_TIME).await;
         cluster.finish();
     }
+
+    // The new machine has taken over, with every acknowledged write.
     members.push(spare);
     all_serve(&cluster, &members).await;
     wait_for(&cluster, "the old machine is out", || (!serves(&cluster, replaced)).then_some(())).await;
@@ -155,6 +182,7 @@ async fn simulate_two_machines(seed: u64, checker: Arc<InvariantChecker>) {
     }
 }
 
+/// Runs random faults while two machines compete for one id. No acknowledged write may be lost.
 fn two_machines_with_one_id_lose_no_acknowledged_write() {
     run_seeds(4, &|seed| {
         run_seed(seed, "simulate SIMULATION=two_machines", |verbose| {

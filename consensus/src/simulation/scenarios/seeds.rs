@@ -1,4 +1,4 @@
-//! Runs a number of seeds, and checks that injected bugs are found.
+//! Runs the random simulation for a number of seeds, and checks that it finds injected bugs.
 
 use std::{env, fs};
 
@@ -9,7 +9,7 @@ use crate::simulation::seed_runner::{self, env_number, selected_bug};
 
 scenarios![no_fault_loses_acknowledged_writes, same_seed_repeats_the_run, injected_bugs_are_found];
 
-/// Seeds in each test run.
+/// The default number of seeds in a test run.
 const SEEDS: u64 = 6;
 
 /// Runs one seed. An error contains the command that repeats it.
@@ -17,24 +17,26 @@ fn run_seed(seed: u64, bug: Option<Bug>) -> Result<SimResult, String> {
     seed_runner::run_seed(seed, "simulate", |verbose| run(seed, bug, verbose))
 }
 
-/// The environment selects seeds, threads and an injected bug, see `make simulate`.
+/// Runs random faults, during which no invariant may be violated. Environment variables select the
+/// seeds, the threads and an injected bug: see `make simulate`.
 fn no_fault_loses_acknowledged_writes() {
     let bug = selected_bug(&findable_bugs());
     seed_runner::run_seeds(SEEDS, &|seed| run_seed(seed, bug));
 }
 
+/// Two runs of one seed must produce exactly the same events.
 fn same_seed_repeats_the_run() {
     let [first, second] = [1_000_001; 2].map(|seed| run(seed, None, false));
     assert_eq!(first.trace_hash, second.trace_hash, "{:?} and {:?}", first.counts, second.counts);
 }
 
-/// The file with a seed that has found each bug. The search begins there, which saves minutes. A
-/// change of the timing makes these seeds useless, and then `make bless` renews them.
+/// The file that records, for each bug, a seed that has found it. The search begins with that seed,
+/// which saves minutes. A change in timing invalidates these seeds, and `make bless` renews them.
 const REVEALING_SEEDS: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data/fixtures/revealing_seeds.txt");
 
-/// Bugs that random seeds must find, each with the number of seeds. The other bugs have scenarios
-/// of their own in the modules beside this one.
+/// The bugs that random seeds must find, each with the number of seeds that it may take. The other
+/// bugs have their own scenarios in the neighboring modules.
 const BUGS: [(Bug, u64); 25] = [
     (Bug::EmptyDiskVotes, 200),
     (Bug::AcknowledgedBeforeSync, 60),
@@ -67,7 +69,7 @@ pub(super) fn findable_bugs() -> Vec<Bug> {
     BUGS.iter().map(|(bug, _)| *bug).collect()
 }
 
-/// Checks that the simulation can find bugs at all.
+/// Tests the simulation itself: it must find each bug in `BUGS` within that bug's number of seeds.
 fn injected_bugs_are_found() {
     lower_priority();
     let known = fs::read_to_string(REVEALING_SEEDS).unwrap();

@@ -1,4 +1,6 @@
-//! Builds scenarios in which only the test injects faults.
+//! Provides the building blocks of scenarios: create an ensemble, write, and wait for a condition.
+//!
+//! These ensembles get no random faults. Only the scenario injects any.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +24,7 @@ use crate::{ElectionTimeouts, LogRetention, Status};
 /// Time limit for everything that a scenario waits for.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Creates three members whose log retention fulfils `is_wanted`.
+/// Creates three members whose log retention satisfies `is_wanted`.
 pub(super) fn three_members(bug: Option<Bug>, is_wanted: impl Fn(&LogRetention) -> bool) -> Arc<SimCluster> {
     three_and_spare_members(bug, 0, is_wanted)
 }
@@ -32,7 +34,7 @@ pub(super) fn five_members(bug: Option<Bug>) -> Arc<SimCluster> {
     members_with(5, bug, 0, |_| true)
 }
 
-/// Creates three members, and `spares` further ones with the next ids that may be added.
+/// Creates three members, and `spares` more with the following ids, which can be added later.
 pub(super) fn three_and_spare_members(
     bug: Option<Bug>,
     spares: u64,
@@ -61,6 +63,7 @@ pub(super) fn with_defaults(bug: Option<Bug>, voters: u64) -> Arc<SimCluster> {
     cluster
 }
 
+/// Tries seeds in order, until one draws an ensemble with the wanted size and log retention.
 fn members_with(
     voters: u64,
     bug: Option<Bug>,
@@ -76,6 +79,7 @@ fn members_with(
             Arc::new(NoWorkload),
         )
     });
+
     let fits = |cluster: &Arc<SimCluster>| {
         cluster.members().len() as u64 == voters
             && (cluster.voters, cluster.size) == (voters, voters + spares)
@@ -84,6 +88,7 @@ fn members_with(
     candidates.into_iter().find(fits).unwrap()
 }
 
+/// Starts these members in the background.
 pub(super) fn start(cluster: &Arc<SimCluster>, members: impl IntoIterator<Item = u64>) {
     for member in members {
         cluster.start_after(member, Duration::ZERO);
@@ -108,21 +113,22 @@ pub(super) fn status(cluster: &SimCluster, member: u64) -> Status {
     cluster.running(member).unwrap().consensus.status().borrow().clone()
 }
 
-/// Waits until a member runs with a status that fulfils `condition`.
+/// Waits until a member is running with a status that satisfies `condition`.
 pub(super) async fn wait_for_status(
     cluster: &SimCluster,
     member: u64,
     what: &str,
     condition: impl Fn(&Status) -> bool,
 ) {
-    let holds = || cluster.running(member).filter(|it| condition(&it.consensus.status().borrow()));
+    let holds = || cluster.running(member).filter(|running| condition(&running.consensus.status().borrow()));
     wait_for(cluster, &format!("member {member} {what}"), holds).await;
 }
 
 /// Waits until all these members serve and have the same state.
 pub(super) async fn all_serve(cluster: &SimCluster, members: &[u64]) {
-    let serves = |member: &u64| cluster.running(*member).is_some_and(|it| it.serves());
+    let serves = |member: &u64| cluster.running(*member).is_some_and(|running| running.serves());
     wait_for(cluster, "all serve", || members.iter().all(serves).then_some(())).await;
+
     let applied = |member: &u64| cluster.running(*member).unwrap().consensus.read(Machine::digest);
     wait_for(cluster, "all have the same state", || {
         let digests: BTreeSet<u64> = members.iter().map(applied).collect();
@@ -136,7 +142,7 @@ pub(super) async fn leader(cluster: &SimCluster, members: &[u64]) -> u64 {
     wait_for(cluster, "one of them leads", || {
         let leads = |member: &u64| {
             let running = cluster.running(*member).filter(RunningMember::serves)?;
-            let is_self = running.consensus.status().borrow().leader.is_some_and(|it| it.get() == *member);
+            let is_self = running.consensus.status().borrow().leader.is_some_and(|id| id.get() == *member);
             is_self.then_some(*member)
         };
         members.iter().find_map(leads)
@@ -165,10 +171,12 @@ pub(super) async fn start_at_newest_level(cluster: &Arc<SimCluster>) -> Vec<u64>
     cluster.builds.set_raise_after(Some(Duration::ZERO));
     start(cluster, members.clone());
     all_serve(cluster, &members).await;
+
     let is_raised = |member: &u64| {
         cluster.running(*member).unwrap().consensus.read(Machine::feature_level) == FeatureLevel::NEWEST
     };
     wait_for(cluster, "the level is raised", || members.iter().all(is_raised).then_some(())).await;
+
     write(cluster, 1).await;
     all_serve(cluster, &members).await;
     members
@@ -188,16 +196,17 @@ pub(super) async fn commits_within(cluster: &SimCluster, members: &[u64], limit:
 
 /// Commits a few transactions through this member.
 pub(super) async fn write(cluster: &SimCluster, member: u64) {
-    // Each client has a new number. A second request of the same connection would count as a
-    // repeat.
+    // Each client gets a new number, because a second request from the same connection would count
+    // as a duplicate.
     let first = cluster.checker.event_count() * 4;
     for number in first..first + 4 {
         let mut client = SessionClient::new(number, 20_000);
         let end = Instant::now() + TIMEOUT;
         loop {
-            let running =
-                wait_for(cluster, "it serves", || cluster.running(member).filter(RunningMember::serves))
-                    .await;
+            let running = wait_for(cluster, "the member serves", || {
+                cluster.running(member).filter(RunningMember::serves)
+            })
+            .await;
             if client.connect(cluster, running).await.unwrap().is_some() {
                 break;
             }
@@ -206,7 +215,7 @@ pub(super) async fn write(cluster: &SimCluster, member: u64) {
     }
 }
 
-/// Opens a session on this member. It outlasts every scenario without heartbeats.
+/// Opens a session on this member, with a timeout that outlasts every scenario without pings.
 pub(super) async fn connect(cluster: &SimCluster, member: u64) -> ClientConnection {
     let mut client = SessionClient::new(cluster.checker.event_count() * 8 + member, 600_000);
     let running = cluster.running(member).unwrap();
@@ -241,6 +250,7 @@ pub(super) async fn fill_log(cluster: &SimCluster, member: u64, entries: usize) 
     }
 }
 
+/// The two other members of an ensemble of three.
 pub(super) fn others(member: u64) -> (u64, u64) {
     (member % 3 + 1, (member + 1) % 3 + 1)
 }

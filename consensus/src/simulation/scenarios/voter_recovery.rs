@@ -1,4 +1,8 @@
-//! Scenarios of members with an empty log, which random faults would rarely produce.
+//! Checks voter recovery: the rules for a member that starts with an empty log.
+//!
+//! Such a member may have lost its disk, and with it votes and acknowledgements that Raft requires
+//! to be durable. It must therefore query its peers before it acknowledges, votes or leads. Random
+//! faults would rarely produce these cases. See `docs/internals/voter-recovery.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,17 +44,22 @@ async fn deposed_leader_is_confirmed(bug: Option<Bug>) -> bool {
         write(&cluster, member).await;
     }
     all_votes_recovered(&cluster).await;
+
+    // Isolate the leader, and let the others elect a new one and write.
     let old = leader(&cluster, &[1, 2, 3]).await;
     cluster.partition(&BTreeSet::from([old]));
     let (one, other) = others(old);
     let new = leader(&cluster, &[one, other]).await;
     let emptied = if new == one { other } else { one };
     write(&cluster, new).await;
-    // Only the new leader knows the new term now.
+
+    // Wipe the follower and stop the new leader, which is then the only one to know the new term.
     cluster.crash(new);
     assert!(cluster.lose_disk(emptied));
     cluster.network.partition([]);
     start(&cluster, [emptied]);
+
+    // The old leader and the emptied member look like a quorum.
     let until = Instant::now() + OBSERVATION_TIME;
     let mut confirmed = false;
     while Instant::now() < until && !confirmed {
@@ -58,23 +67,28 @@ async fn deposed_leader_is_confirmed(bug: Option<Bug>) -> bool {
         confirmed = running.consensus.wait_for_read_index().await.is_ok();
         sleep(Duration::from_millis(20)).await;
     }
+
+    // The ensemble recovers when the new leader returns.
     if !confirmed {
         start(&cluster, [new]);
         all_serve(&cluster, &[1, 2, 3]).await;
-        // The next write makes durable that the emptied member has caught up.
+        // The next write persists the fact that the emptied member has caught up.
         write(&cluster, emptied).await;
         all_votes_recovered(&cluster).await;
     }
     confirmed
 }
 
+/// A member helps to elect a new leader, and then loses its disk. It must not confirm the old
+/// leader, which could then serve stale reads.
 fn emptied_member_does_not_confirm_a_deposed_leader() {
     assert!(!runtime().block_on(deposed_leader_is_confirmed(None)));
     assert!(runtime().block_on(deposed_leader_is_confirmed(Some(Bug::EmptyDiskAcknowledges))));
 }
 
-/// The emptied member may have voted for the isolated one, which would win without the entries that
-/// are acknowledged now.
+/// The leader needs the acknowledgement of an emptied member while another voter is down. That
+/// member may have voted for the isolated one, which could win without the entries that are
+/// acknowledged from here on. So it must wait until such a vote has timed out.
 fn emptied_member_waits_for_votes_in_flight_before_it_acknowledges() {
     runtime().block_on(async {
         let cluster = steps::five_members(None);
@@ -84,19 +98,24 @@ fn emptied_member_waits_for_votes_in_flight_before_it_acknowledges() {
             write(&cluster, member).await;
         }
         all_votes_recovered(&cluster).await;
+
+        // Of five voters, one is down and one has lost its disk.
         let leader = leader(&cluster, &[1, 2, 3, 4, 5]).await;
         let others: Vec<u64> = (1..=5).filter(|member| *member != leader).collect();
         let [near, emptied, isolated, down] = others[..] else { unreachable!() };
         cluster.crash(down);
         cluster.crash(emptied);
         assert!(cluster.lose_disk(emptied));
-        // Only the emptied member can reach it.
+
+        // Only the emptied member can reach the isolated one.
         cluster.network.partition([
             (leader, isolated),
             (isolated, leader),
             (near, isolated),
             (isolated, near),
         ]);
+
+        // A write needs the emptied member for its quorum.
         let started_at = Instant::now();
         start(&cluster, [emptied]);
         write(&cluster, leader).await;
@@ -115,81 +134,101 @@ async fn partly_refilled_member_leads(bug: Option<Bug>) -> bool {
         write(&cluster, member).await;
     }
     all_votes_recovered(&cluster).await;
+
+    // Commit writes that the isolated member misses.
     let old = leader(&cluster, &[1, 2, 3]).await;
     let (emptied, isolated) = others(old);
     cluster.partition(&BTreeSet::from([isolated]));
     sleep(Duration::from_millis(100)).await;
     let isolated_last = cluster.log(isolated).last_durable().unwrap();
     write(&cluster, old).await;
+
+    // Stop the leader. The emptied member has got back only part of its log.
     cluster.crash(old);
     cluster.crash(emptied);
     cluster.state(emptied).replace();
     cluster.log(emptied).start_recovery(isolated_last.index() + 1);
     cluster.network.partition([]);
     start(&cluster, [emptied]);
+
+    // Watch for a leader.
     let until = Instant::now() + OBSERVATION_TIME;
     let mut led = false;
     while Instant::now() < until && !led {
         sleep(Duration::from_millis(20)).await;
         led = cluster.leader().is_some();
     }
+
+    // The ensemble recovers when the old leader returns.
     if !led {
         start(&cluster, [old]);
         all_serve(&cluster, &[1, 2, 3]).await;
-        // The next write makes durable that the emptied member has caught up.
+        // The next write persists the fact that the emptied member has caught up.
         write(&cluster, emptied).await;
         all_votes_recovered(&cluster).await;
     }
     led
 }
 
+/// A member that lost its disk has received only part of its log again. It must not become the
+/// leader, because acknowledged writes are missing from that part.
 fn emptied_member_does_not_lead_before_it_has_caught_up() {
     assert!(!runtime().block_on(partly_refilled_member_leads(None)));
     assert!(runtime().block_on(partly_refilled_member_leads(Some(Bug::EmptyDiskCampaigns))));
 }
 
-/// Restarts a new ensemble after a power failure, with the first leader's first entry on this
-/// many members.
+/// Restarts a new ensemble after a power loss, when only this many members have stored the first
+/// entry of the first leader.
 async fn restart_new_ensemble(members_with_entry: usize) {
     let cluster = three(None);
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
     let leader = leader(&cluster, &[1, 2, 3]).await;
+
+    // Put all members back into voter recovery, with or without entries.
     (1..=3).for_each(|member| cluster.crash(member));
     let (one, other) = others(leader);
     for (place, member) in (0..).zip([leader, one, other]) {
         cluster.state(member).replace();
         cluster.log(member).start_recovery(if place < members_with_entry { u64::MAX } else { 0 });
     }
+
+    // They must serve and recover their votes.
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
     let has_caught_up = |member| cluster.running(member).unwrap().consensus.status().borrow().vote_recovered;
     wait_for(&cluster, "all have caught up", || (1..=3).all(has_caught_up).then_some(())).await;
-    // The next writes make durable that the members have caught up.
+
+    // The next writes persist the fact that the members have caught up.
     for member in 1..=3 {
         write(&cluster, member).await;
     }
     all_votes_recovered(&cluster).await;
 }
 
-/// A new ensemble begins, whichever members have received the first entry of its first leader.
+/// A new ensemble loses power during its bootstrap. It must start again, however many members have
+/// received the first entry of its first leader.
 fn new_ensemble_starts_with_any_number_of_first_entries() {
     for members_with_entry in 1..=3 {
         runtime().block_on(restart_new_ensemble(members_with_entry));
     }
 }
 
+/// Two of three voters start with empty disks. They must not bootstrap until the third is up.
 fn new_ensemble_waits_for_all_voters() {
     runtime().block_on(async {
         let cluster = three(None);
         start(&cluster, [1, 2]);
         sleep(OBSERVATION_TIME).await;
         assert_eq!((cluster.leader(), cluster.log(1).first()), (None, None));
+
         start(&cluster, [3]);
         all_serve(&cluster, &[1, 2, 3]).await;
     });
 }
 
+/// Two of three voters lose their disks while the third is down. They must not bootstrap a new
+/// ensemble. When the third returns, they must report the lost majority and leave its data intact.
 fn two_emptied_members_begin_no_ensemble_of_their_own() {
     runtime().block_on(async {
         let cluster = three(None);
@@ -197,6 +236,8 @@ fn two_emptied_members_begin_no_ensemble_of_their_own() {
         all_serve(&cluster, &[1, 2, 3]).await;
         write(&cluster, 3).await;
         cluster.shut_down(3).await;
+
+        // The two emptied members elect nobody.
         for member in [1, 2] {
             cluster.crash(member);
             cluster.wipe_disks(member);
@@ -204,6 +245,8 @@ fn two_emptied_members_begin_no_ensemble_of_their_own() {
         start(&cluster, [1, 2]);
         sleep(OBSERVATION_TIME).await;
         assert_eq!(cluster.leader(), None);
+
+        // The third member still has the four sessions that `write` opened.
         start(&cluster, [3]);
         let knows_of_loss = |member| steps::status(&cluster, member).is_majority_lost();
         wait_for(&cluster, "both report the loss", || (knows_of_loss(1) && knows_of_loss(2)).then_some(()))
@@ -212,6 +255,8 @@ fn two_emptied_members_begin_no_ensemble_of_their_own() {
     });
 }
 
+/// A member's log ends with entries of an older term that conflict with its newer state. The state
+/// must take precedence, so that the member starts and rejoins.
 fn state_ahead_of_its_log_overrules_the_log() {
     runtime().block_on(async {
         let cluster = three(None);
@@ -220,6 +265,8 @@ fn state_ahead_of_its_log_overrules_the_log() {
         all_votes_recovered(&cluster).await;
         let first = leader(&cluster, &[1, 2, 3]).await;
         write(&cluster, first).await;
+
+        // Write in a second term.
         cluster.crash(first);
         let (one, other) = others(first);
         let second = leader(&cluster, &[one, other]).await;
@@ -228,8 +275,11 @@ fn state_ahead_of_its_log_overrules_the_log() {
         write(&cluster, second).await;
         let behind = if second == one { other } else { one };
         all_serve(&cluster, &[1, 2, 3]).await;
+
+        // Remove that term from a follower's log, but not from its state.
         cluster.shut_down(behind).await;
         cluster.log(behind).replace_last_term();
+
         start(&cluster, [behind]);
         all_serve(&cluster, &[1, 2, 3]).await;
         write(&cluster, behind).await;
