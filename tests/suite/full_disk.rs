@@ -1,5 +1,7 @@
-//! Tests members whose disks are full: no member stops, clients can delete data, and all
-//! writes are accepted again when there is space.
+//! Tests members whose disks are full.
+//!
+//! No member may stop, clients must be able to delete data, and all writes must be accepted again
+//! when there is space.
 //!
 //! Each member has a small in-memory file system. The tests run in their own mount namespace, so
 //! that all these file systems disappear when they end.

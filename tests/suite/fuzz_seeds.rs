@@ -1,5 +1,6 @@
-//! Runs every decoder with the seeds of its fuzzer (`make fuzz`) and with variations of them. No
-//! input may cause a panic or allocate memory out of proportion to its size.
+//! Runs every decoder on the seeds of its fuzzer (`make fuzz`) and on variations of them.
+//!
+//! No input may cause a panic or allocate memory out of proportion to its size.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 #![allow(unreachable_pub, reason = "the modules are those of the fuzzer, where they are public")]
 

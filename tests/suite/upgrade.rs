@@ -25,8 +25,8 @@ fn level(ensemble: &Ensemble, arguments: &[&str]) -> (bool, String) {
     (output.status.success(), output_text(&output))
 }
 
-/// Restarts one member after the other with this binary, the leader last. After each step all
-/// members must have the same digest.
+/// Restarts the members one by one with this binary, the leader last. After each step, all members
+/// must have the same digest.
 #[track_caller]
 fn replace_all(ensemble: &mut Ensemble, load: &Load, binary: Option<&PathBuf>) {
     let leader = ensemble.wait_for_leader();
@@ -60,14 +60,15 @@ fn main() -> ExitCode {
         })
         .with_ignored_flag(is_ignored || ServerKind::under_test().is_apache())
     };
-    // Only `make check-packages` builds the preview builds, and fills a history.
+
+    // Only `make check-packages` runs the tests that build the preview builds or fill a history.
     let trials = vec![
         trial("previous_build_and_this_one_work_together", || works_with("previous"), false),
         trial("fifth_preview_and_this_build_work_together", || works_with("fifth"), true),
-        trial("full_history_of_the_fourth_preview_serves_an_absent_listener", keeps_full_history, true),
+        trial("full_history_of_the_fourth_preview_serves_an_absent_watcher", keeps_full_history, true),
         trial("fourth_preview_and_this_build_work_together", || works_with("fourth"), true),
         trial("third_preview_and_this_build_work_together", || works_with("third"), true),
-        trial("different_data_of_the_third_preview_shows_until_it_is_cured", reports_different_data, true),
+        trial("different_data_of_the_third_preview_shows_until_it_is_repaired", reports_different_data, true),
         trial("second_preview_and_this_build_work_together", works_with_second_preview, true),
         trial("rolling_upgrade_and_return_lose_no_write_before_the_level_is_raised", raises_level, true),
         trial("backup_of_a_newer_level_is_refused_by_the_first_preview", refuses_newer_backup, true),
@@ -86,6 +87,7 @@ fn start_old(old: &Path) -> Ensemble {
         ensemble.set_binary(id, Some(old.to_owned()));
         ensemble.start_member(id);
     }
+
     ensemble.wait_until_serving();
     ensemble.wait_until_recovered();
     ensemble
@@ -97,6 +99,7 @@ fn upgrade_and_return(mut ensemble: Ensemble, old: &PathBuf) -> (Ensemble, Load)
     load.wait_for_progress(WRITES_PER_STEP);
 
     replace_all(&mut ensemble, &load, None);
+
     // The old binary must read the blob file that this value gets.
     let large = Op::create("/large", &vec![7; 100_000], PERSISTENT);
     assert_eq!(ensemble.open(1).call(&large).err, 0);
@@ -108,13 +111,14 @@ fn upgrade_and_return(mut ensemble: Ensemble, old: &PathBuf) -> (Ensemble, Load)
 fn works_with(build: &str) {
     let old = earlier_build(build);
     let (mut ensemble, load) = upgrade_and_return(start_old(&old), &old);
+
     ensemble.stop(3);
     ensemble.set_binary(3, Some(old));
     ensemble.start_member(3);
     ensemble.wait_until_serving();
 
-    // Each build votes for the other, and follows it. The old build stands later after a leader's
-    // death, so only a longer log makes it win.
+    // Each build votes for the other, and follows it. The old build campaigns later after a
+    // leader's death, so it wins only with a longer log.
     for (winner, voter) in [(1, 3), (3, 1)] {
         ensemble.kill(voter);
         load.wait_for_progress(WRITES_PER_STEP);
@@ -138,7 +142,7 @@ fn keeps_full_history() {
     let old = earlier_build("fourth");
     let ensemble = start_old(&old);
     let member = ensemble.address(1);
-    let listener = AbsentListener::after_full_history(ensemble.address(2));
+    let watcher = AbsentListener::after_full_history(ensemble.address(2));
     create(member, "/topics/old-build");
 
     let (ensemble, load) = upgrade_and_return(ensemble, &old);
@@ -150,12 +154,12 @@ fn keeps_full_history() {
     assert_eq!(ensemble.compare_digests(), Ok(()));
     ensemble.wait_for_metric(1, "corral_feature_level", 3);
 
-    let paths = listener.missed_paths(ensemble.address(3));
+    let paths = watcher.missed_paths(ensemble.address(3));
     assert_eq!(paths, ["/topics/old-build", "/topics/new-build", "/topics/new-level"]);
     check_load(&ensemble.addresses(), &load.pause());
 }
 
-/// The third preview lets a member continue on top of another history. Only digests find that.
+/// The third preview lets a member continue on top of a diverged log. Only digests detect that.
 fn reports_different_data() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3).with_admin());
     let set_binaries = |ensemble: &mut Ensemble, binary: Option<PathBuf>| {
@@ -166,11 +170,14 @@ fn reports_different_data() {
             run_successfully(Command::new("sh").args(["-ec", script]).current_dir(ensemble.directory(id)));
         }
     };
+
+    // With the third preview, restore members 1 and 2 to a copy that lacks member 3's writes.
     set_binaries(&mut ensemble, Some(earlier_build("third")));
     ensemble.start_all();
     ensemble.wait_until_recovered();
     ensemble.stop_all();
     copy(&ensemble, "cp -a data copy");
+
     ensemble.start_all();
     (0..30).for_each(|number| create(ensemble.address(3), &format!("/lost-{number}")));
     ensemble.stop(3);
@@ -179,8 +186,9 @@ fn reports_different_data() {
     let lost_term = terms.max().unwrap();
     ensemble.kill_all();
     copy(&ensemble, "rm -r data; mv copy data");
-    // The entries that follow the lost ones must have no older term. Otherwise the previous build
-    // writes a log whose terms decrease, which no build opens. Each start begins a new term.
+
+    // The entries that follow the lost ones must not have an older term. Otherwise the previous
+    // build writes a log whose terms decrease, which no build opens. Each start begins a new term.
     for _ in 0..lost_term {
         ensemble.kill_all();
         [1, 2].into_iter().for_each(|id| ensemble.start_member(id));
@@ -190,6 +198,7 @@ fn reports_different_data() {
     ensemble.start_all();
     ensemble.stop_all();
 
+    // This build finds the difference, and still reports it after a restart.
     set_binaries(&mut ensemble, None);
     ensemble.start_all();
     let follower = ensemble.admin_address(ensemble.follower()).unwrap().to_string();
@@ -220,10 +229,12 @@ fn reports_different_data() {
 fn works_with_second_preview() {
     let old = earlier_build("second");
     let (mut ensemble, load) = upgrade_and_return(start_old(&old), &old);
+
     ensemble.stop(3);
     ensemble.set_binary(3, Some(old));
     ensemble.start_member(3);
     ensemble.wait_until_serving();
+
     let status = ensemble.wait_for_verdict(1, &["status"], "healthy");
     assert_eq!(status["members"][2]["health"], "older version", "{status:#}");
     check_load(&ensemble.addresses(), &load.pause());
@@ -245,11 +256,13 @@ fn raises_level() {
         assert!(!succeeded && text.contains("feature level 0\n"), "{text}");
         text.contains("member 3 supports only level 0").then_some(())
     });
+
     ensemble.stop(3);
     ensemble.set_binary(3, None);
     ensemble.start_member(3);
     ensemble.wait_until_serving();
     wait::until("the leader had heard of the new version", || level(&ensemble, &["raise"]).0.then_some(()));
+
     load.wait_for_progress(WRITES_PER_STEP);
     assert_eq!(ensemble.compare_digests(), Ok(()));
     for id in ensemble.ids() {
@@ -266,6 +279,7 @@ fn raises_level() {
     assert!(!ensemble.wait_for_exit(3).success());
     let log = ensemble.log(3);
     assert!(log.contains("has format 3"), "{log}");
+
     fs::remove_dir_all(ensemble.directory(3).join("data/log")).unwrap();
     fs::remove_dir_all(ensemble.directory(3).join("data/state")).unwrap();
     ensemble.start_member(3);
@@ -276,7 +290,8 @@ fn raises_level() {
             .then_some(())
     });
     load.wait_for_progress(WRITES_PER_STEP);
-    assert!(!harness::accepts_sessions(ensemble.address(3)), "the old version founded another ensemble");
+    assert!(!harness::accepts_sessions(ensemble.address(3)), "the old version bootstrapped another ensemble");
+
     ensemble.stop(3);
     ensemble.set_binary(3, None);
     ensemble.start_member(3);
@@ -292,11 +307,13 @@ fn refuses_newer_backup() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin());
     // A new ensemble does not wait for the level.
     wait::until("the level was raised", || (ensemble.metric(1, "corral_feature_level") >= 1).then_some(()));
+
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("backup");
     let server = ensemble.admin_address(1).unwrap().to_string();
     let taken = run_corral(&["backup", "--server", &server, file.to_str().unwrap()]);
     assert!(taken.status.success(), "{}", output_text(&taken));
+
     let check = Command::new(earlier_build("first")).args(["restore", "--check"]).arg(file).output().unwrap();
     assert!(!check.status.success() && output_text(&check).contains("format 2"), "{}", output_text(&check));
 }

@@ -1,5 +1,6 @@
-//! Checks that replies are consistent while members are killed, and that the checker finds injected
-//! inconsistencies.
+//! Checks that replies stay consistent while members are killed.
+//!
+//! Also checks that the checker finds injected inconsistencies.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! Checks all replies for consistency while members are killed, frozen, partitioned and slowed
-//! down.
+//! Checks all replies for consistency while members are killed, frozen, partitioned and slowed.
 
 use std::time::Duration;
 

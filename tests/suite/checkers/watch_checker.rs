@@ -1,5 +1,6 @@
-//! Checks that every session receives every watch event while members fail, and that the watch
-//! checker finds injected bugs.
+//! Checks that every session receives every watch event while members fail.
+//!
+//! Also checks that the watch checker finds injected bugs.
 
 use std::fmt::Write as _;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! Tests that requests in flight during a leader change are applied once and in order, without a
-//! reconnect.
+//! Tests that requests in flight during a leader change are applied once and in order.
+//!
+//! Their clients must not have to reconnect.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;

@@ -1,5 +1,4 @@
-//! Tests members at their memory limit: they reject writes that add data and serve all other
-//! requests.
+//! Tests members at their memory limit, which reject only the writes that add data.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -23,8 +23,8 @@ fn start_ensemble() -> Ensemble {
     Ensemble::start(&if is_apache { options.with_config_line("localSessionsEnabled=true") } else { options })
 }
 
-/// Kills the other members and waits until this one serves reads. Restarting one other member gives
-/// them a leader again.
+/// Kills the other members and waits until this one is read-only. Restarting one of them restores
+/// the quorum.
 #[track_caller]
 fn isolate(ensemble: &mut Ensemble, id: usize) {
     ensemble.wait_until_recovered();
@@ -57,6 +57,7 @@ fn member_without_quorum_serves_reads_until_there_is_a_leader() {
     let mut ensemble = start_ensemble();
     let is_apache = ServerKind::under_test().is_apache();
     let id = ensemble.follower();
+
     let (mut writer, _) = Connection::open(ensemble.address(id), TIMEOUT_MS);
     assert_eq!(writer.call(&Op::create("/a", b"x", PERSISTENT)).err, 0);
     let (mut global_client, global) = Connection::connect(ensemble.address(id), &read_only_request());
@@ -73,10 +74,13 @@ fn member_without_quorum_serves_reads_until_there_is_a_leader() {
             &ConnectRequest { read_only: Some(true), ..ConnectRequest::resume(&global, seen) },
         );
     }
+
+    // The member refuses clients that do not accept read-only mode, or that are ahead of it.
     for read_only in [None, Some(false)] {
         check_disconnected(&ensemble, id, &ConnectRequest { read_only, ..read_only_request() });
     }
     check_disconnected(&ensemble, id, &ConnectRequest { last_zxid: seen + 1, ..read_only_request() });
+
     if !is_apache {
         // A client that does not accept read-only mode stays connected, as in an election: its
         // reads are answered and its writes wait.
@@ -90,6 +94,8 @@ fn member_without_quorum_serves_reads_until_there_is_a_leader() {
     if !is_apache {
         assert_eq!(local.session >> 56, 0, "the top byte must be 0, unlike in replicated sessions");
     }
+
+    // A read-only session cannot write.
     let multi = Op::multi(&[Op::set_data("/a", b"z", -1)]);
     for write in [
         Op::create("/b", b"", PERSISTENT),
@@ -107,6 +113,8 @@ fn member_without_quorum_serves_reads_until_there_is_a_leader() {
         let reply = local_client.call(&write);
         assert_eq!((reply.err, reply.zxid), (NOT_READ_ONLY, seen), "operation {}", write.opcode);
     }
+
+    // It can read, set watches and log in.
     let reply = local_client.call(&Op::get_data("/a", true));
     assert_eq!((reply.zxid, reply.data().0.unwrap()), (seen, "x".into()));
     assert_eq!(local_client.call(&Op::get_children("/", true)).children(), ["a", "zookeeper"]);
@@ -133,6 +141,7 @@ fn member_without_quorum_serves_reads_until_there_is_a_leader() {
     assert_ne!(ended.session, local.session);
     assert_eq!(other.call(&Op::close_session()).err, 0);
     other.expect_disconnect();
+
     local_client.disconnect();
     let resume = ConnectRequest { read_only: Some(true), ..ConnectRequest::resume(&local, seen) };
     let (mut local_client, response) = Connection::connect(ensemble.address(id), &resume);
@@ -155,9 +164,11 @@ fn member_without_quorum_serves_reads_until_there_is_a_leader() {
         0,
         "a read-only session must end with the mode"
     );
+
     let (mut reconnected, response) = Connection::connect(ensemble.address(id), &read_only_request());
     assert_eq!(response.read_only, Some(false));
     assert_eq!(reconnected.call(&Op::create("/b", b"", PERSISTENT)).err, 0);
+
     // The replicated session from before is still valid.
     if !is_apache {
         let (mut resumed, _) =
@@ -171,13 +182,16 @@ fn watch_of_a_read_only_client_fires_at_most_once_before_it_is_disconnected() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let mut ensemble = start_ensemble();
     let id = ensemble.follower();
     let (mut writer, _) = Connection::open(ensemble.address(id), TIMEOUT_MS);
+
     isolate(&mut ensemble, id);
     writer.send(&Op::create("/a", b"", PERSISTENT)).unwrap();
     let (mut reader, _) = Connection::connect(ensemble.address(id), &read_only_request());
     assert_eq!(reader.call(&Op::exists("/a", true)).err, -101);
+
     let restarted = ensemble.ids().find(|other| *other != id).unwrap();
     ensemble.start_member(restarted);
     // Either the event or the end of the connection may come first, but no other packet.
@@ -189,6 +203,7 @@ fn watch_of_a_read_only_client_fires_at_most_once_before_it_is_disconnected() {
         Ok(reply) => panic!("expected an event or a disconnect, got {reply:?}"),
         Err(error) => assert_ne!(error.kind(), ErrorKind::TimedOut, "the client was not disconnected"),
     }
+
     wait_for_isro(&ensemble, id, "rw");
 }
 
@@ -199,6 +214,7 @@ fn member_without_quorum_serves_no_client_when_the_mode_is_off() {
     for other in ensemble.ids().filter(|other| *other != id) {
         ensemble.kill(other);
     }
+
     wait_for_isro(&ensemble, id, "null");
     // Longer than a member waits before it enters read-only mode.
     std::thread::sleep(proto::limits::READ_ONLY_MODE_DELAY * 2);

@@ -1,5 +1,4 @@
-//! Tests reconfiguration: its permissions, the rejection of invalid requests without any effect,
-//! and membership changes under load.
+//! Tests `reconfig`: permissions, invalid requests, and membership changes under load.
 
 use bytes::BufMut;
 use harness::codes::{
@@ -79,6 +78,7 @@ fn invalid_reconfig_is_rejected_without_effect() {
     let before = config(&mut client);
     let (_, version) = before.rsplit_once("\nversion=").unwrap();
     let version = i64::from_str_radix(version, 16).unwrap();
+
     let rows = [
         (Reconfig { version: Some(version + 1), ..leave("3") }, BAD_VERSION),
         (Reconfig { version: Some(version), ..leave("3") }, NO_AUTH),
@@ -94,10 +94,12 @@ fn invalid_reconfig_is_rejected_without_effect() {
         (leave("2,3"), BAD_ARGUMENTS),
         (leave("1,2,3"), BAD_ARGUMENTS),
     ];
+
     for (request, expected) in rows {
         let err = client.call(&request.to_op()).err;
         assert_eq!(err, expected, "{request:?}");
     }
+
     // Corral reports an invalid id as bad arguments. ZooKeeper reports a malformed request.
     let err = client.call(&leave("three").to_op()).err;
     assert_eq!(err, if ServerKind::under_test().is_apache() { -5 } else { BAD_ARGUMENTS });
@@ -122,11 +124,13 @@ fn reconfig_to_unreachable_majority_is_rejected() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper accepts the change and then never has a quorum again.
     }
-    // The leader must stay, because a leader does not dial its own new address.
+
+    // The leader must not change, because a leader does not connect to its own new address.
     let ensemble = start_first_with(3, EnsembleOptions::members(3).with_slow_elections());
     let leader = ensemble.wait_for_leader();
     let mut client = open_as_super_user(&ensemble, leader);
     let before = config(&mut client);
+
     // No member listens on the ports 1 to 3.
     let moved = |id: usize| {
         let own = ensemble.server_line(id, "participant");
@@ -135,9 +139,11 @@ fn reconfig_to_unreachable_majority_is_rejected() {
         format!("{prefix}:{id}:{rest}")
     };
     let lines: Vec<String> = ensemble.ids().filter(|id| *id != leader).map(moved).collect();
+
     assert_eq!(client.call(&join(&lines.join(",")).to_op()).err, NEW_CONFIG_NO_QUORUM);
     assert_eq!(config(&mut client), before);
     assert_eq!(client.call(&Op::create("/after", b"", PERSISTENT)).err, 0);
+
     // A single member may move to any address, as the others are a majority.
     assert_eq!(client.call(&join(&lines[0]).to_op()).err, 0);
     assert_eq!(client.call(&Op::create("/after/that", b"", PERSISTENT)).err, 0);
@@ -148,9 +154,11 @@ fn leader_that_moves_to_a_port_where_it_cannot_listen_hands_over() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper ends.
     }
+
     let ensemble = start_first(3, 3);
     ensemble.wait_until_recovered();
     let leader = ensemble.wait_for_leader();
+
     let used = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let line = format!(
         "server.{leader}={}:2:participant;{}",
@@ -158,9 +166,12 @@ fn leader_that_moves_to_a_port_where_it_cannot_listen_hands_over() {
         ensemble.address(leader).port()
     );
     assert_eq!(open_as_super_user(&ensemble, leader).call(&join(&line).to_op()).err, 0);
+
     harness::wait::until("another member led", || ensemble.leader().filter(|id| *id != leader));
     for id in ensemble.others(leader) {
-        harness::wait::until("it served", || harness::accepts_sessions(ensemble.address(id)).then_some(()));
+        harness::wait::until("the other members served", || {
+            harness::accepts_sessions(ensemble.address(id)).then_some(())
+        });
     }
 }
 
@@ -176,11 +187,15 @@ fn running_member_listens_on_the_port_that_a_reconfig_gives_it() {
     let mut ensemble = start_first(3, 3);
     ensemble.wait_until_recovered();
     let moved = ensemble.follower();
+
     let mut ports = PortRange::reserve().unwrap();
     let (port, line) = line_with_new_ports(&ensemble, moved, &mut ports);
     assert_eq!(open_as_super_user(&ensemble, ensemble.wait_for_leader()).call(&join(&line).to_op()).err, 0);
-    harness::wait::until("it listened", || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
-    // Its file still has the old port, and the ensemble needs its vote.
+    harness::wait::until("the member listened on its new port", || {
+        std::net::TcpStream::connect(("127.0.0.1", port)).ok()
+    });
+
+    // The member's configuration still has the old port, and the ensemble needs its vote.
     ensemble.kill(ensemble.wait_for_leader());
     ensemble.stop(moved);
     ensemble.start_member(moved);
@@ -194,6 +209,7 @@ fn member_that_missed_the_reconfig_of_its_port_learns_it_from_its_peers() {
     let moved = ensemble.follower();
     let mut ports = PortRange::reserve().unwrap();
     let (_, line) = line_with_new_ports(&ensemble, moved, &mut ports);
+
     ensemble.stop(moved);
     assert_eq!(open_as_super_user(&ensemble, ensemble.wait_for_leader()).call(&join(&line).to_op()).err, 0);
     ensemble.start_member(moved);
@@ -205,7 +221,8 @@ fn voter_that_a_quorum_needs_does_not_move_while_another_is_down() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper lets an empty member vote.
     }
-    // The moved member must not become the leader, which does not dial its own new address.
+
+    // The moved member must not become the leader, which does not connect to its own new address.
     let mut ensemble = start_first_with(3, EnsembleOptions::members(3).with_slow_elections());
     ensemble.wait_until_recovered();
     ensemble.kill(ensemble.follower());
@@ -213,6 +230,7 @@ fn voter_that_a_quorum_needs_does_not_move_while_another_is_down() {
     let leader = ensemble.wait_for_leader();
     let moved = ensemble.follower();
     ensemble.wait_for_line(leader, &["follower is not responding"]);
+
     let mut client = open_as_super_user(&ensemble, leader);
     // The member answers under this name too, as a new host would.
     let line = ensemble.server_line(moved, "participant").replacen("127.0.0.1", "localhost", 1);
@@ -224,12 +242,14 @@ fn reconfig_that_the_leader_rejects_leaves_the_files_in_charge() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper rewrites its files when `reconfig` is enabled.
     }
+
     // The promise does not hold if the leader changes during the request, because the next leader
     // cannot tell that this request wrote the server lines into the log.
     let mut ensemble = start_first_with(3, EnsembleOptions::members(4).with_slow_elections());
     let has_vote = |id| ensemble.metric_if_serving(id, "corral_log_new") == Some(0);
     harness::wait::until("the members could vote", || (1..=3).all(has_vote).then_some(()));
     let mut client = open_as_super_user(&ensemble, 1);
+
     // No member listens on these ports.
     let absent = "server.5=127.0.0.1:1:2;3,server.6=127.0.0.1:4:5;6,server.7=127.0.0.1:7:8;9";
     assert_eq!(client.call(&join(absent).to_op()).err, NEW_CONFIG_NO_QUORUM);
@@ -243,6 +263,7 @@ fn reconfig_that_the_leader_rejects_leaves_the_files_in_charge() {
         ensemble.start_member(id);
         assert!(ensemble.wait_until_serving_or_exited(id), "{}", ensemble.log(id));
     }
+
     ensemble.wait_until_serving();
     let (mut client, _) = Connection::open(ensemble.address(4), TIMEOUT_MS);
     harness::wait::until("member 4 was published", || {
@@ -288,8 +309,10 @@ fn replacing_each_member_in_turn_loses_no_acknowledged_write() {
     if ServerKind::under_test().is_apache() {
         return; // Only Corral has this command.
     }
+
     let mut ensemble = start_first(3, 3);
     let load = Load::start(&ensemble.addresses(), 6);
+
     for id in ensemble.ids() {
         load.wait_for_progress(WRITES_PER_PHASE);
         replace_member(&mut ensemble, id);
@@ -299,6 +322,7 @@ fn replacing_each_member_in_turn_loses_no_acknowledged_write() {
         check_load(&ensemble.addresses(), &records);
         load.resume();
     }
+
     eprintln!("{} acknowledged writes", load.acknowledged());
 }
 
@@ -307,6 +331,7 @@ fn replaced_log_is_rejected_when_it_returns() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper accepts it.
     }
+
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_slow_elections());
     harness::wait::until("the feature level was raised", || {
         ensemble
@@ -314,6 +339,8 @@ fn replaced_log_is_rejected_when_it_returns() {
             .all(|id| ensemble.metric_if_serving(id, "corral_feature_level") >= Some(1))
             .then_some(())
     });
+
+    // Replace member 3's disk and keep the old one. Then commit a write without member 2.
     let [data, old, new] = ["data", "old", "new"].map(|name| ensemble.directory(3).join(name));
     ensemble.stop(3);
     std::fs::rename(&data, &old).unwrap();
@@ -334,6 +361,7 @@ fn replaced_log_is_rejected_when_it_returns() {
     ensemble.start_member(3);
     ensemble.wait_for_line(3, &["member 3 has an outdated log"]);
     assert_eq!(ensemble.leader(), None);
+
     ensemble.stop(3);
     ensemble.start_member(1);
     ensemble.wait_until_serving();
@@ -346,6 +374,7 @@ fn observer_is_added_and_promoted_and_two_other_members_are_removed() {
     if ServerKind::under_test().is_apache() {
         return;
     }
+
     let mut ensemble = start_first(3, 4);
     let (mut client, _) = Connection::open(ensemble.address(1), 60_000);
     harness::wait::until("the member list was published", || (!config(&mut client).is_empty()).then_some(()));
@@ -353,6 +382,7 @@ fn observer_is_added_and_promoted_and_two_other_members_are_removed() {
     assert!(data.is_some());
     let load = Load::start(&ensemble.addresses()[..3], 6);
     load.wait_for_progress(WRITES_PER_PHASE);
+
     ensemble.start_member(4);
     let observer_line = ensemble.server_line(4, "observer");
     let text = run_member_command(&ensemble, 2, &["add", &observer_line]);
@@ -362,6 +392,7 @@ fn observer_is_added_and_promoted_and_two_other_members_are_removed() {
         ensemble.four_letter(4, "srvr").ok().filter(|answer| answer.contains("Mode: observer")).map(drop)
     });
     assert_eq!(client.expect_event(), (3, "/zookeeper/config".to_owned()));
+
     run_member_command(&ensemble, 4, &["promote", "4"]);
     load.wait_for_progress(WRITES_PER_PHASE);
     harness::wait::until("the promoted member was a follower", || {
@@ -386,6 +417,7 @@ fn observer_is_added_and_promoted_and_two_other_members_are_removed() {
         ensemble.stop(removed);
         load.wait_for_progress(WRITES_PER_PHASE);
     }
+
     let remaining: Vec<_> =
         ensemble.ids().filter(|id| ensemble.pid(*id).is_some()).map(|id| ensemble.address(id)).collect();
     assert_eq!(remaining.len(), 2);
@@ -398,6 +430,7 @@ fn each_new_observer_serves_before_its_reconfig_and_a_removed_one_stays_out() {
     if ServerKind::under_test().is_apache() {
         return; // A removed observer of ZooKeeper goes on serving.
     }
+
     let mut ensemble = start_first(2, 4);
     for id in [3, 4] {
         let line = ensemble.server_line(id, "observer");
@@ -407,6 +440,7 @@ fn each_new_observer_serves_before_its_reconfig_and_a_removed_one_stays_out() {
         ensemble.wait_until_serving();
         run_member_command(&ensemble, id, &["add", &line.replace("observer", "participant")]);
     }
+
     run_member_command(&ensemble, 1, &["remove", "4"]);
     ensemble.wait_for_line(4, &["this member was removed from the ensemble"]);
     assert!(!harness::accepts_sessions(ensemble.address(4)));

@@ -1,8 +1,8 @@
 //! Tests mass reconnects and mass session expiries.
 //!
-//! `CORRAL_STORM_SESSIONS=10000 cargo test --test members reconnect_storm --
-//! --test-threads=1 --nocapture` runs them with the documented number of sessions. Run them one at
-//! a time, as each needs as many file descriptors. The default is lower.
+//! `CORRAL_STORM_SESSIONS=10000 cargo test --test members reconnect_storm -- --test-threads=1
+//! --nocapture` runs them with the documented number of sessions. Run them one at a time, because
+//! each needs that many file descriptors. By default there are fewer sessions.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use harness::{
 };
 
 /// Parent of the ephemerals.
-const PARENT: &str = "/crowd";
+const PARENT: &str = "/sessions";
 
 /// Longer than any of these tests.
 const TIMEOUT_MS: i32 = 60_000;
@@ -86,6 +86,7 @@ fn check_reconnect(fault: impl Fn(&mut Ensemble, usize)) {
     let (mut ensemble, _) = prepare();
     let lost = ensemble.wait_for_leader();
     let survivors = ensemble.others(lost);
+
     let opening_start = Instant::now();
     let idle_sessions =
         IdleSessions::start(&session_options(10_000), &[ensemble.address(lost)], &ensemble.addresses());
@@ -106,6 +107,7 @@ fn check_reconnect(fault: impl Fn(&mut Ensemble, usize)) {
         start.elapsed(),
         idle_sessions.longest_disconnect()
     );
+
     for id in survivors {
         assert_eq!(count_ephemerals(ensemble.address(id)), session_count(), "on member {id}");
         assert!(
@@ -124,11 +126,13 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
     let addresses = ensemble.addresses();
     let mut idle_sessions = IdleSessions::start(&session_options(SHORT_MS), &addresses, &addresses);
     idle_sessions.wait_until_connected();
+
     let all: BTreeSet<String> = (0..session_count()).map(|number| format!("{PARENT}/e{number}")).collect();
     let watchers: Vec<Watcher> = addresses
         .iter()
         .map(|member| Watcher::start(&[*member], TIMEOUT_MS, PARENT, ReconnectBehavior::SetWatches2))
         .collect();
+
     // One-shot watches on some of the ephemerals and on their parent.
     let watched: BTreeSet<String> = all.iter().take(50).cloned().collect();
     for path in &watched {
@@ -140,6 +144,7 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
     load.wait_for_progress(40);
     idle_sessions.disconnect_all();
     let disconnected_at = Instant::now();
+
     // Other clients continue to write. Measure the longest time that one of them waits.
     let mut write_gaps = WriteGaps::start(&load);
     wait::until("all ephemerals were deleted", || {
@@ -151,9 +156,11 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
         session_count(),
         disconnected_at.elapsed()
     );
+
     for member in &addresses {
         assert_eq!(count_ephemerals(*member), 0);
     }
+
     for watcher in &watchers {
         let events = wait::until("a watcher received every deletion", || {
             let events = watcher.events();
@@ -164,6 +171,7 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
         assert_eq!(deleted.len(), session_count(), "a watcher received an event more than once");
         assert_eq!(deleted.into_iter().collect::<BTreeSet<_>>(), all);
     }
+
     let mut deleted = BTreeSet::new();
     let mut children = 0;
     for _ in 0..=watched.len() {
@@ -237,6 +245,7 @@ fn leader_frozen_for_longer_than_the_timeout_expires_no_session() {
     // By now, a leader with outdated session deadlines would have expired sessions.
     pass_time(SHORT_MS * 3 / 2, &idle_sessions);
     idle_sessions.wait_until_connected();
+
     for id in ensemble.ids() {
         assert_eq!(count_ephemerals(ensemble.address(id)), options.sessions, "on member {id}");
         assert!(
@@ -259,14 +268,17 @@ fn frozen_standalone_server_expires_no_session() {
     let addresses = ensemble.addresses();
     let (mut connection, _) = Connection::open(addresses[0], TIMEOUT_MS);
     assert_eq!(connection.call(&Op::create(PARENT, b"", PERSISTENT)).err, 0);
+
     let options =
         idle_sessions::IdleSessionOptions { sessions: harness::size(30, 300), ..session_options(SHORT_MS) };
     let idle_sessions = IdleSessions::start(&options, &addresses, &addresses);
     idle_sessions.wait_until_connected();
+
     ensemble.pause(1);
     pass_time(SHORT_MS * 3 / 2, &idle_sessions);
     ensemble.resume(1);
     pass_time(SHORT_MS * 3 / 2, &idle_sessions);
+
     idle_sessions.wait_until_connected();
     assert_eq!(count_ephemerals(addresses[0]), options.sessions);
 }

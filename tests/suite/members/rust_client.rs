@@ -51,6 +51,7 @@ async fn rust_client_supports_all_operations() {
         let (_, sequence) = client.create("/jobs/n-", b"", &sequential).await.unwrap();
         assert_eq!(sequence.into_i64(), expected);
     }
+
     other.sync("/").await.unwrap();
     let mut children = other.list_children("/jobs").await.unwrap();
     children.sort();
@@ -61,6 +62,7 @@ async fn rust_client_supports_all_operations() {
     multi.add_create("/jobs/multi", b"", &persistent).unwrap();
     multi.add_delete("/jobs/n-0000000000", None).unwrap();
     assert_eq!(multi.commit().await.unwrap().len(), 3);
+
     let mut failing = client.new_multi_writer();
     failing.add_create("/jobs/never", b"", &persistent).unwrap();
     failing.add_delete("/jobs/no-such", None).unwrap();
@@ -94,10 +96,12 @@ async fn rust_client_keeps_session_ephemerals_and_lock_through_leader_crashes() 
     let client = connect(&ensemble).await;
     let rival = connect(&ensemble).await;
     let session = client.session_id();
+
     let persistent = zk::CreateMode::Persistent.with_acls(ANYONE);
     let ephemeral = zk::CreateMode::Ephemeral.with_acls(ANYONE);
     client.create("/locks", b"", &persistent).await.unwrap();
     client.create("/mine", b"", &ephemeral).await.unwrap();
+
     let prefix = || zk::LockPrefix::new_curator("/locks", "lock-").unwrap();
     let held = client.lock(prefix(), b"first", ANYONE).await.unwrap();
     let waiting = tokio::spawn({
@@ -109,6 +113,7 @@ async fn rust_client_keeps_session_ephemerals_and_lock_through_leader_crashes() 
     for _ in 0..2 {
         let leader = ensemble.wait_for_leader();
         ensemble.kill(leader);
+
         // This also shows that writes continue. No other client uses this path.
         let deadline = std::time::Instant::now() + wait::TIMEOUT;
         let stat = loop {
@@ -119,9 +124,11 @@ async fn rust_client_keeps_session_ephemerals_and_lock_through_leader_crashes() 
         };
         assert_eq!(zk::SessionId(stat.ephemeral_owner), session);
         assert_eq!(client.session_id(), session);
+
         ensemble.start_member(leader);
         ensemble.wait_until_serving();
     }
+
     assert!(!waiting.is_finished(), "two clients hold one lock");
     drop(held);
     let second = waiting.await.unwrap().unwrap();
@@ -144,6 +151,7 @@ async fn rust_client_receives_every_event_while_members_crash() {
     let client = connect(&ensemble).await;
     let session = client.session_id();
     let mut events = client.watch(ROOT, zk::AddWatchMode::PersistentRecursive).await.unwrap();
+
     let received = tokio::spawn(async move {
         let mut received = Vec::new();
         let mut seen = BTreeSet::new();
@@ -165,18 +173,20 @@ async fn rust_client_receives_every_event_while_members_crash() {
             }
         }
     });
+
     let mut writer = Session::open(&ensemble.addresses(), 20_000).unwrap();
     let write = |writer: &mut Session, op: Op| assert_eq!(writer.call_until_answered(&op).unwrap().err, 0);
     write(&mut writer, Op::create("/once", b"", PERSISTENT));
     client.sync("/once").await.unwrap();
 
-    // The client's member and the leader are among them.
+    // Crash each member once, which includes the client's member and the leader.
     for member in ensemble.ids() {
         let path = format!("/once/{member}");
         let (_, created) = retry(async || client.check_and_watch_stat(&path).await).await.unwrap();
         let (.., changed) = retry(async || client.get_and_watch_data("/once").await).await.unwrap();
         let (_, children_changed) =
             retry(async || client.list_and_watch_children("/once").await).await.unwrap();
+
         changes.start(40);
         ensemble.kill(member);
         changes.wait();
@@ -185,6 +195,7 @@ async fn rust_client_receives_every_event_while_members_crash() {
         let _created = writer.call_until_answered(&Op::create(&path, b"", PERSISTENT)).unwrap();
         let _deleted = writer.call_until_answered(&Op::delete(&path)).unwrap();
         write(&mut writer, Op::set_data("/once", b"", -1));
+
         for (watcher, kind, path) in [
             (created, zk::EventType::NodeCreated, path.as_str()),
             (changed, zk::EventType::NodeDataChanged, "/once"),
@@ -197,6 +208,7 @@ async fn rust_client_receives_every_event_while_members_crash() {
                 "after the crash of member {member}"
             );
         }
+
         ensemble.start_member(member);
         ensemble.wait_until_serving();
     }

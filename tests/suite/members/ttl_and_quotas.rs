@@ -54,11 +54,13 @@ fn expired_znodes_are_deleted_also_after_a_leader_change() {
     must_succeed(&mut client, &Op::create_container("/used"));
     must_succeed(&mut client, &Op::create("/used/child", b"", PERSISTENT));
     must_succeed(&mut client, &Op::create_container("/unused"));
+
     // In one transaction, or the parent could expire before it has its child.
     let family = [Op::create_ttl("/parent", b"", 1), Op::create("/parent/child", b"", EPHEMERAL)];
     must_succeed(&mut client, &Op::multi(&family));
     must_succeed(&mut client, &Op::create_ttl("/long", b"", 3_600_000));
     must_succeed(&mut client, &Op::create("/plain", b"", PERSISTENT));
+
     // These are deleted: an expired one, and a container that loses its last child.
     must_succeed(&mut client, &Op::create_ttl("/short", b"", 1));
     must_succeed(&mut client, &Op::create_container("/emptied"));
@@ -76,6 +78,7 @@ fn expired_znodes_are_deleted_also_after_a_leader_change() {
         }
         Packet::Reply(reply) => panic!("{reply:?}"),
     }
+
     wait_until_gone(&mut client, &["/short", "/emptied"]);
     for path in ["/used", "/unused", "/parent", "/long", "/plain"] {
         assert!(exists(&mut client, path), "{path} was deleted");
@@ -111,6 +114,7 @@ fn quota_is_enforced_on_every_member_and_after_a_leader_change() {
     let leader = ensemble.wait_for_leader();
     let survivor = ensemble.follower();
     let mut client = ensemble.open(survivor);
+
     must_succeed(&mut client, &Op::create("/a", b"12", PERSISTENT));
     must_succeed(&mut client, &Op::create("/zookeeper/quota/a", b"", PERSISTENT));
     let limits = b"count=-1,bytes=-1=;byteHardLimit=10;countHardLimit=3";
@@ -123,6 +127,7 @@ fn quota_is_enforced_on_every_member_and_after_a_leader_change() {
     must_succeed(&mut client, &Op::create("/a/c", b"1234", PERSISTENT));
     assert_eq!(client.call(&Op::create("/a/d", b"", PERSISTENT)).err, QUOTA_EXCEEDED);
     assert_eq!(client.call(&Op::set_data("/a/c", b"12345", -1)).err, QUOTA_EXCEEDED);
+
     if ServerKind::under_test() == ServerKind::Corral {
         let name = "a_quota_exceeded_error_per_namespace";
         let count =
@@ -146,12 +151,14 @@ fn quota_is_enforced_on_every_member_and_after_a_leader_change() {
     assert_ne!(ensemble.wait_for_leader(), leader);
     ensemble.start_member(leader);
     ensemble.wait_until_serving();
+
     for member in ensemble.ids() {
         let mut other = ensemble.open(member);
         must_succeed(&mut other, &Op::sync("/"));
         assert_eq!(usage(&mut other), "count=3,bytes=10", "on member {member}");
         assert_eq!(other.call(&Op::create("/a/h", b"", PERSISTENT)).err, QUOTA_EXCEEDED);
     }
+
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper has disconnected the client.
     }

@@ -39,10 +39,12 @@ pub(crate) fn check_events(watcher: &Watcher, version_at_start: i32, history: &H
         let events = watcher.events();
         events.iter().any(|event| event.zxid >= last).then_some(events)
     });
+
     for pair in events.windows(2) {
         let in_order = pair[0].zxid < pair[1].zxid || pair[0].connection < pair[1].connection;
         assert!(in_order, "events out of order, or repeated on one connection: {pair:?}");
     }
+
     let changes: BTreeSet<i64> = events.iter().map(|event| event.zxid).collect();
     assert!(
         events
@@ -79,6 +81,7 @@ impl ZnodeWriter {
     pub(crate) fn start(members: &[SocketAddr]) -> Self {
         let mut session = Session::open(members, TIMEOUT_MS).unwrap();
         assert_eq!(session.call_until_answered(&Op::create(WATCHED, b"", PERSISTENT)).unwrap().err, 0);
+
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let thread = std::thread::spawn(move || {

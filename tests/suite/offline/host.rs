@@ -34,8 +34,9 @@ pub(crate) struct Host {
 impl Host {
     /// Creates the host of a standalone member without data.
     pub(crate) fn new() -> Self {
-        // Another test may have set it.
+        // Another test may have set the subscriber already.
         let _ = tracing::subscriber::set_global_default(LateCloseDetector);
+
         let dir = tempfile::tempdir().unwrap();
         let member = MemberId::new(1);
         let config = Config {
@@ -63,6 +64,7 @@ impl Host {
             },
             disk_reserve: 0,
         };
+
         Self { dir, config, pause: Duration::ZERO }
     }
 
@@ -93,8 +95,8 @@ impl Host {
         fault.to_string()
     }
 
-    /// Starts the member, and waits until it leads and appends no more entries of its own. The
-    /// raise of the feature level is the last of these.
+    /// Starts the member, and waits until it leads and has appended all entries of its own. The
+    /// last of these raises the feature level.
     pub(crate) async fn start_leader(&self) -> RunningMember {
         let member = self.start().await.unwrap();
         wait_until("the member serves", || member.consensus.status().borrow().recovered).await;
@@ -122,12 +124,14 @@ impl RunningMember {
             timeout_ms: 600_000,
             address,
         });
+
         let session = loop {
             match self.next_outcome().await {
                 Outcome::Opened { session, connection: opened, .. } if opened == connection => break session,
                 _ => {}
             }
         };
+
         for number in 0..count {
             self.consensus.propose(Proposal::Write {
                 session,
@@ -139,6 +143,7 @@ impl RunningMember {
             });
             while !matches!(self.next_outcome().await, Outcome::Answered { result: Ok(_), .. }) {}
         }
+
         session
     }
 
@@ -146,7 +151,8 @@ impl RunningMember {
         timeout(TIMEOUT, self.outcomes.recv()).await.expect("a command is applied").unwrap()
     }
 
-    /// Stops the member, and checks that it has not waited for a user of its log or its state.
+    /// Stops the member, and checks that it did not have to wait for its log or state to be
+    /// released.
     pub(crate) async fn stop(self) {
         self.consensus.shutdown().await;
         LateCloseDetector::check();

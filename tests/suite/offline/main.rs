@@ -1,5 +1,4 @@
-//! Tests the files of one member: what it refuses to start with, how it closes them, and the tools
-//! that inspect and repair them while it is stopped.
+//! Tests how one member opens and closes its files, and the offline tools that work on them.
 //!
 //! Ensembles are tested in `consensus/src/simulation`, and with real processes in `tests/suite`.
 #![allow(clippy::unwrap_used, reason = "it has only tests")]
@@ -53,15 +52,16 @@ async fn single_member_keeps_acknowledged_writes_after_restart() {
     member.stop().await;
 }
 
-/// A member that still refers to its log when it closes it would wait five seconds. The harness
-/// checks that after each stop and each failed start.
+/// A member that still holds a reference to its log when it closes it would wait five seconds. The
+/// harness checks for that after each stop and each failed start.
 #[tokio::test(flavor = "multi_thread")]
 async fn member_without_a_leader_releases_its_files_at_once() {
     let mut host = Host::new();
     let taken = host.add_silent_voter();
     host.config.listen = Some("127.0.0.1:0".to_owned());
     host.start().await.unwrap().stop().await;
-    // So does a member that cannot start, because its address is in use.
+
+    // The same holds for a member that cannot start because its address is in use.
     host.config.listen = Some(taken.local_addr().unwrap().to_string());
     host.start_error().await;
 }
@@ -76,12 +76,15 @@ async fn log_and_state_of_different_ensembles_are_rejected() {
         for host in &mut hosts {
             host.pause = pause;
             let member = host.start().await.unwrap();
-            wait_until("it has a cluster id", || member.consensus.read(Machine::cluster).is_some()).await;
+            wait_until("the member has a cluster id", || member.consensus.read(Machine::cluster).is_some())
+                .await;
             member.stop().await;
         }
+
         let [ours, theirs] = hosts;
         fs::remove_dir_all(ours.path("state")).unwrap();
         fs::rename(theirs.path("state"), ours.path("state")).unwrap();
+
         let error = ours.start_error().await;
         let expected =
             "the log belongs to ensemble 0000000000000001, but the state to ensemble 0000000000000b0b: ";
@@ -105,6 +108,7 @@ async fn damaged_files_are_replaced_by_an_empty_log_of_the_same_ensemble() {
         damage(&host);
         let error = host.start_error().await;
         assert!(error.contains("run `corral recover`"), "{error}");
+
         let recovered = offline::recover(&host.config, false).unwrap();
         assert_eq!((recovered.damage.len(), recovered.old_dirs.len()), (1, 2), "{recovered:?}");
         assert!(recovered.old_dirs.iter().all(|dir| dir.is_dir()));
@@ -119,6 +123,8 @@ fn append_unknown_change(dir: &Path) {
     let files = fs::read_dir(dir).unwrap().map(|file| file.unwrap().path());
     let newest = files.filter(|path| path.to_string_lossy().contains("/journal-")).max().unwrap();
     let mut bytes = fs::read(&newest).unwrap();
+
+    // Find the end of the last frame, and its number.
     let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap());
     let salt = u32::from_le_bytes(bytes[8..12].try_into().unwrap());
     let mut at = 16;
@@ -127,6 +133,7 @@ fn append_unknown_change(dir: &Path) {
         last = number(at);
         at = (at + 24 + usize::try_from(number(at + 8)).unwrap()).next_multiple_of(8);
     }
+
     let checksum = |before, bytes: &[u8]| {
         let mut crc = crc32fast::Hasher::new_with_initial(before);
         crc.update(bytes);
@@ -142,6 +149,7 @@ fn append_unknown_change(dir: &Path) {
         &change,
     ]
     .concat();
+
     bytes[at..at + frame.len()].copy_from_slice(&frame);
     fs::write(newest, bytes).unwrap();
 }
@@ -151,11 +159,13 @@ async fn data_of_a_newer_build_is_left_alone() {
     let mut host = host_with_znodes(5).await;
     let _voter = host.add_silent_voter();
     let log = host.path("log");
+
     let newer_builds: [fn(&Path); 2] =
         [|log| fs::write(log.join("CURRENT"), "journal-3\n").unwrap(), append_unknown_change];
     for write_as_newer_build in newer_builds {
         fs::write(log.join("CURRENT"), "journal\n").unwrap();
         write_as_newer_build(&log);
+
         let error = host.start_error().await;
         assert!(error.ends_with("written by a newer build. Start that build"), "{error}");
         let error = offline::recover(&host.config, false).unwrap_err().to_string();
@@ -169,10 +179,12 @@ async fn member_recovered_from_a_lost_disk_does_not_form_a_new_ensemble() {
     let mut host = Host::new();
     let _voter = host.add_silent_voter();
     offline::recover(&host.config, false).unwrap();
+
     // As the only voter, a member that has never had data would lead at once.
     host.config.members.pop_last();
     let member = host.start().await.unwrap();
     let mut status = member.consensus.status();
+
     let is_elected =
         timeout(Duration::from_secs(2), status.wait_for(|status| status.leader.is_some())).await.is_ok();
     member.stop().await;
@@ -186,6 +198,7 @@ async fn sole_survivor_continues_with_all_acknowledged_writes() {
     let survivor = offline::inspect_survivor(&host.config).unwrap();
     assert_eq!((survivor.cluster, survivor.zxid, survivor.sessions), (ClusterId::new(1), zxid, 1));
     assert_eq!(survivor.voters, [survivor.member]);
+
     let cluster_id = ClusterId::new(0xf0).unwrap();
     let forced = offline::force_new_ensemble(&host.config, cluster_id, Zxid::ZERO).unwrap();
     assert_eq!(forced.zxid, Zxid::new(1 << 32));
@@ -207,8 +220,10 @@ async fn offline_tools_describe_log_and_state() {
     let host = Host::new();
     let mut member = host.start_leader().await;
     let session = member.create_znodes("filled", 3).await;
-    let (zxid, digest, cluster_id) = member.consensus.read(|it| (it.last_zxid(), it.digest(), it.cluster()));
+    let (zxid, digest, cluster_id) =
+        member.consensus.read(|machine| (machine.last_zxid(), machine.digest(), machine.cluster()));
     member.stop().await;
+
     let mut commands = Vec::new();
     let log = offline::inspect_log(&host.path("log"), |entry| commands.extend(entry.commands)).unwrap();
     assert_eq!(
@@ -222,6 +237,7 @@ async fn offline_tools_describe_log_and_state() {
         commands.iter().any(|command| command.starts_with(&created) && command.contains("/filled-2")),
         "{commands:?}"
     );
+
     // The replay assigns a zxid to each change.
     let mut creations = Vec::new();
     let mut last = Zxid::ZERO;
@@ -233,6 +249,7 @@ async fn offline_tools_describe_log_and_state() {
     assert_eq!((last, end.unwrap()), (zxid, log.committed));
     let expected = (0..3).map(|number| (Zxid::new(zxid.get() - 2 + number), format!("/filled-{number}")));
     assert_eq!(creations[creations.len() - 3..], expected.collect::<Vec<_>>());
+
     let state = offline::inspect_state(&host.path("state")).unwrap();
     assert_eq!((state.zxid, state.digest, state.cluster), (zxid, digest, cluster_id));
     assert_eq!((state.stats.sessions, state.applied), (1, log.last));
@@ -244,10 +261,12 @@ async fn replay_rejects_a_compacted_log() {
     host.config.retention = LogRetention { snapshot_every: 20, keep: 5, bytes_max: u64::MAX };
     let mut member = host.start_leader().await;
     member.create_znodes("filled", 60).await;
+
     let log = host.path("log");
     let is_compacted = || offline::inspect_log(&log, |_| {}).is_ok_and(|log| log.purged.is_some());
     wait_until("the log is compacted", is_compacted).await;
     member.stop().await;
+
     let error = offline::replay_log(&log, |_, _, _| {}).unwrap_err().to_string();
     assert!(error.contains("so the zxids cannot be computed"), "{error}");
 }

@@ -7,7 +7,8 @@ use harness::manual::{self, Block};
 use super::assert_none;
 use super::source::{files, read, root};
 
-/// The shell blocks of a page that a test runs. The test also runs a new one, or fails.
+/// The shell blocks of a page that a test runs. If a block is added, that test runs it too, or
+/// fails.
 enum Scope {
     All,
     Language(&'static str),

@@ -1,4 +1,7 @@
-//! Checks what makes the build quick and harmless: shared features, few compilers, no surprises.
+//! Checks what keeps the build fast and safe.
+//!
+//! Packages share their features, the number of compiler jobs is bounded, and nothing is installed
+//! without consent.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -27,23 +30,27 @@ fn no_selection_of_packages_compiles_a_dependency_again() {
     let packages = crates().map(|(name, _)| name).into_iter().chain(["checkers", "harness", "tests"]);
     // `cargo run` has no dev-dependencies.
     let selections = packages.map(|name| ["--package", name]).chain([["--edges", "no-dev"]]);
+
     let mut violations = Vec::new();
     for selection in selections {
         for found in dependencies(&selection).difference(&all) {
             let package = found.split('[').next().unwrap();
-            let wanted = Vec::from_iter(all.iter().filter(|it| it.starts_with(package)));
+            let wanted = Vec::from_iter(all.iter().filter(|dependency| dependency.starts_with(package)));
             violations.push(format!(
                 "{selection:?} has {found}: the workspace has {wanted:?}; run `make workspace-hack`"
             ));
         }
     }
+
     assert_none(&violations);
 }
 
 #[test]
 fn release_has_no_feature_for_tests() {
     let has_any = |selection: &[&str]| {
-        dependencies(selection).iter().any(|it| it.contains("test-util") || it.contains("[simulation]"))
+        dependencies(selection)
+            .iter()
+            .any(|dependency| dependency.contains("test-util") || dependency.contains("[simulation]"))
     };
     assert!(!has_any(&["--package", "corral", "--edges", "no-dev"]));
     assert!(has_any(&["--package", "corral"]));
@@ -60,7 +67,7 @@ fn compilers_follow_the_wish_as_far_as_the_memory_holds_them() {
     assert_eq!(jobs(&["default", "1"]), run_successfully(&mut Command::new("nproc")));
 }
 
-/// A directory for the `PATH` in which libssl-dev seems to be missing, and `apt-get` is this
+/// A directory for the `PATH` in which libssl-dev appears to be missing, and `apt-get` runs this
 /// script.
 fn host_without_openssl(apt_get: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
@@ -72,7 +79,7 @@ fn host_without_openssl(apt_get: &str) -> TempDir {
     directory
 }
 
-/// Runs the installation of the build's prerequisites at a terminal, and answers its question.
+/// Runs the script that installs the build's prerequisites at a terminal, and answers its prompt.
 fn install_prerequisites(host: &TempDir, answer: &str) -> (bool, String) {
     let at_terminal =
         r#"echo "$0" | PATH=$1:$PATH script -qec 'deploy/build/prerequisites.sh build' /dev/null"#;

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-/// The sections of the protocol that comments cite: the document, a comma, and quoted headings.
+/// The protocol sections that comments cite. A citation is the document, a comma, and quoted
+/// headings.
 pub(crate) fn sections(text: &str) -> Vec<String> {
     let comments = text.lines().map(str::trim).filter(|line| line.starts_with("//"));
     let comments = comments.map(|line| line.trim_start_matches(['/', '!']).trim());
     let text = comments.collect::<Vec<_>>().join(" ");
+
     let named = text.split("`docs/protocol.md`, ").skip(1).filter(|rest| rest.starts_with('"'));
     let until_end = named.map(|rest| rest.split([')', ':', '.']).next().unwrap_or_default().to_owned());
     until_end
@@ -21,6 +23,7 @@ pub(crate) fn make_targets(makefile: &str) -> BTreeSet<String> {
         let plain = !name.is_empty() && name.chars().all(|c| c.is_ascii_lowercase() || c == '-');
         (plain && !rest.starts_with('=')).then(|| name.to_owned())
     };
+
     makefile.lines().filter_map(target).collect()
 }
 

@@ -1,11 +1,13 @@
-//! Checks that the gates run the tests which the manual and their own lists name.
+//! Checks that the release checklist runs each test that the guarantees cite.
+//!
+//! Also checks that nextest's filters match existing tests.
 
 use std::fs;
 
 use super::assert_none;
 use super::source::{read, root, rust_files};
 
-/// What decides which `make` target runs a test.
+/// The properties of a test that decide which `make` target runs it.
 struct Test {
     name: String,
     /// Its directory or file in `tests/suite`.
@@ -52,7 +54,9 @@ fn is_selected(test: &Test, checklist: &str) -> bool {
     let manifest = read("tests/Cargo.toml");
     let is_opt_in = |suite: &String| {
         let mut targets = manifest.split("\n\n");
-        targets.any(|it| it.contains(&format!("name = \"{suite}\"")) && it.contains("\ntest = false"))
+        targets.any(|target| {
+            target.contains(&format!("name = \"{suite}\"")) && target.contains("\ntest = false")
+        })
     };
     if !test.is_ignored && !test.suite.as_ref().is_some_and(is_opt_in) {
         return steps.contains(&"test");
@@ -60,11 +64,11 @@ fn is_selected(test: &Test, checklist: &str) -> bool {
 
     // A command with a filter after `--` runs only a part of its suite.
     commands.any(|command| {
-        let names_it = match command.split_once(" -- ") {
+        let names_test = match command.split_once(" -- ") {
             Some((_, filters)) => filters.split_whitespace().any(|filter| test.name.contains(filter)),
             None => command.split([' ', ',', ')']).any(|word| Some(word) == test.suite.as_deref()),
         };
-        names_it && (!test.is_ignored || command.contains("-ignored"))
+        names_test && (!test.is_ignored || command.contains("-ignored"))
     })
 }
 
@@ -91,12 +95,13 @@ fn missing_step_of_the_checklist_is_found() {
     assert!(cited_tests_without_a_gate(&checklist).concat().contains("after_any_faults"));
 }
 
-/// nextest is silent about a filter that matches nothing, so a renamed test would leave CI.
+/// nextest silently accepts a filter that matches nothing, so a renamed test would drop out of CI.
 #[test]
 fn tests_that_nextest_selects_by_name_exist() {
     let suites = rust_files(&root().join("tests/suite"));
     let sources: String = suites.iter().map(|file| fs::read_to_string(file).unwrap()).collect();
     let configuration = read(".config/nextest.toml");
+
     let filters = configuration.split("test(").skip(1).filter_map(|rest| rest.split(')').next());
     let names = filters.filter(|filter| !filter.contains(['/', ':']));
     assert_none(&Vec::from_iter(names.filter(|name| !sources.contains(name)).map(str::to_owned)));

@@ -13,6 +13,7 @@ pub(crate) fn parse_layers(markdown: &str) -> Result<BTreeMap<String, Layers>, S
     let (_, section) =
         markdown.split_once("\n## Layers\n").ok_or("ARCHITECTURE.md has no heading \"Layers\"")?;
     let block = section.split("\n```").nth(1).ok_or("no code block below \"Layers\"")?;
+
     let mut crates = BTreeMap::new();
     // The first line is the language of the code block.
     for line in block.lines().skip(1).filter(|line| !line.trim().is_empty()) {
@@ -85,6 +86,7 @@ pub(crate) fn upward_imports(
     if is_root(&own) {
         return Vec::new();
     }
+
     let layer_index = |module: &str| layers.iter().position(|layer| layer.iter().any(|name| name == module));
     let Some(own_layer_index) = layer_index(&own) else { return Vec::new() };
     let mut targets = first_names(&only_code(code), "crate::");
@@ -93,6 +95,7 @@ pub(crate) fn upward_imports(
         file.components().count() == 1 || (file.components().count() == 2 && file.ends_with("mod.rs"));
     let up = if is_top { "super::" } else { "super::super::" };
     targets.extend(first_names(&only_code(code), up));
+
     let mut violations = BTreeSet::new();
     for target in targets {
         let module = re_exports.get(&target).unwrap_or(&target);

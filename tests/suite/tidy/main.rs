@@ -61,10 +61,12 @@ fn modules_import_only_from_lower_layers() {
             }
             continue;
         };
+
         let src = root().join(directory).join("src");
         let re_exports = re_exports(&fs::read_to_string(src.join("lib.rs")).unwrap_or_default());
         violations
             .extend(unlisted(layers, &modules(&src)).into_iter().map(|line| format!("{directory}: {line}")));
+
         for file in rust_files(&src) {
             let inner = file.strip_prefix(&src).unwrap().to_path_buf();
             let code = without_tests(&fs::read_to_string(&file).unwrap()).to_owned();
@@ -73,6 +75,7 @@ fn modules_import_only_from_lower_layers() {
                 .extend(found.into_iter().map(|line| format!("{directory}/src/{}: {line}", inner.display())));
         }
     }
+
     assert_none(&violations);
 }
 
@@ -84,6 +87,7 @@ fn crates_use_only_allowed_crates() {
             FORBIDDEN.iter().find(|(krate, _)| *krate == name).map_or(&[][..], |(_, names)| names);
         let forbidden =
             [forbidden, if name == "consensus" { &[] } else { &["openraft", "rocksdb"] }].concat();
+
         let manifest = read(&format!("{directory}/Cargo.toml"));
         for file in rust_files(&root().join(directory).join("src")) {
             let code = fs::read_to_string(&file).unwrap();
@@ -91,11 +95,13 @@ fn crates_use_only_allowed_crates() {
             let impure = IMPURE.iter().filter(|path| name == "machine" && code.contains(*path));
             let used = forbidden.iter().filter(|krate| names_crate(&code, krate));
             let path = file.strip_prefix(root()).unwrap().display();
-            violations.extend(used.chain(impure).map(|it| format!("{path} uses {it}")));
+            violations.extend(used.chain(impure).map(|item| format!("{path} uses {item}")));
         }
+
         let depends = forbidden.iter().filter(|krate| dependencies(&manifest).contains(**krate));
         violations.extend(depends.map(|krate| format!("{directory}/Cargo.toml depends on {krate}")));
     }
+
     assert_none(&violations);
 }
 
@@ -107,11 +113,13 @@ fn files_say_their_purpose() {
         let text = fs::read_to_string(&file).unwrap();
         let found = check_head(&text).into_iter().chain(wide_comments(&text));
         violations.extend(found.map(|line| format!("{name}: {line}")));
+
         let stem = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
         if MEANINGLESS.contains(&stem) {
             violations.push(format!("{name}: the name does not say what the file contains"));
         }
     }
+
     assert_none(&violations);
 }
 
@@ -123,6 +131,7 @@ fn sections_cited_in_comments_exist() {
         .filter(|line| line.starts_with('#'))
         .map(|line| line.trim_start_matches(|c: char| "#. ".contains(c) || c.is_ascii_digit()))
         .collect();
+
     let mut cited = 0;
     let mut violations = Vec::new();
     for file in rust_files(&root()) {
@@ -134,6 +143,7 @@ fn sections_cited_in_comments_exist() {
             }
         }
     }
+
     assert_none(&violations);
     assert!(cited > 20, "only {cited} citations found");
 }
@@ -147,6 +157,7 @@ fn no_file_contains_leftovers() {
         let name = file.strip_prefix(root()).unwrap().display().to_string();
         violations.extend(leftovers(&text).into_iter().map(|line| format!("{name}: {line}")));
     }
+
     assert_none(&violations);
 }
 
@@ -154,6 +165,7 @@ fn no_file_contains_leftovers() {
 fn make_commands_in_documents_exist() {
     let targets = make_targets(&read("Makefile"));
     let markdown = files(&root(), &|path| path.extension().is_some_and(|extension| extension == "md"));
+
     let mut violations = Vec::new();
     for file in
         markdown.into_iter().chain([root().join(".ci/run")]).chain(files(&root().join(".github"), &|_| true))
@@ -162,6 +174,7 @@ fn make_commands_in_documents_exist() {
         let name = file.strip_prefix(root()).unwrap().display().to_string();
         violations.extend(named.difference(&targets).map(|target| format!("{name}: no `make {target}`")));
     }
+
     assert!(!make_commands(&read("README.md")).is_empty(), "README.md names no command");
     assert_none(&violations);
 }
@@ -181,6 +194,7 @@ fn links_lead_to_files_and_headings() {
             checked += 1;
         }
     }
+
     assert_none(&violations);
     assert!(checked > 200, "only {checked} links found");
 }
@@ -190,13 +204,15 @@ fn pages_that_comments_and_messages_name_exist() {
     let mut violations = Vec::new();
     for file in files(&root(), &|path| !path.starts_with(root().join("tests/suite/tidy"))) {
         for (page, heading) in citations(&fs::read_to_string(&file).unwrap_or_default()) {
-            let has_heading = |text: String| heading.iter().all(|it| anchors(&text).contains(&anchor(it)));
+            let has_heading =
+                |text: String| heading.iter().all(|title| anchors(&text).contains(&anchor(title)));
             if !fs::read_to_string(root().join(&page)).is_ok_and(has_heading) {
                 violations
                     .push(format!("{}: {page} {heading:?}", file.strip_prefix(root()).unwrap().display()));
             }
         }
     }
+
     assert_none(&violations);
 }
 
@@ -204,6 +220,7 @@ fn pages_that_comments_and_messages_name_exist() {
 fn code_on_the_page_for_clients_comes_from_the_tested_examples() {
     let examples = files(&root().join("docs/examples"), &|_| true);
     let examples: String = examples.iter().map(|file| fs::read_to_string(file).unwrap()).collect();
+
     let page = read("docs/clients.md");
     let blocks =
         page.split("```").filter_map(|block| block.strip_prefix("python").or(block.strip_prefix("java")));

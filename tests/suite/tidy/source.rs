@@ -40,6 +40,7 @@ pub(crate) fn files(directory: &Path, wanted: &dyn Fn(&Path) -> bool) -> Vec<Pat
             }
         }
     }
+
     found.sort();
     found
 }
@@ -47,7 +48,7 @@ pub(crate) fn files(directory: &Path, wanted: &dyn Fn(&Path) -> bool) -> Vec<Pat
 /// The file without its inline tests.
 pub(crate) fn without_tests(text: &str) -> &str {
     match text.find("\n#[cfg(test)]\nmod ") {
-        // A module of tests that stands in a file of its own is one line.
+        // Cut only at an inline module. A test module in its own file is declared in one line.
         Some(start) if text[start..].lines().nth(2).is_some_and(|line| line.ends_with('{')) => {
             &text[..=start]
         }
@@ -63,6 +64,7 @@ pub(crate) fn only_code(text: &str) -> String {
         if line.starts_with("//") {
             continue;
         }
+
         let mut quoted = false;
         let mut previous = ' ';
         for (index, c) in line.char_indices() {

@@ -1,4 +1,4 @@
-//! Checks the head, the comments and the leftovers of a file.
+//! Checks a file's first line, the width of its comments, and leftovers from unfinished work.
 
 /// Longest line of a comment.
 pub(crate) const COMMENT_WIDTH: usize = 100;
@@ -22,7 +22,7 @@ pub(crate) fn wide_comments(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Marks of unfinished work, and paths of one machine.
+/// Finds marks of unfinished work, and paths that belong to one developer's machine.
 pub(crate) fn leftovers(text: &str) -> Vec<String> {
     // In pieces, so that this file does not contain them.
     let marks = [
@@ -38,6 +38,7 @@ pub(crate) fn leftovers(text: &str) -> Vec<String> {
         ["/ro", "ot/"],
         ["/Us", "ers/"],
     ];
+
     let mut found = Vec::new();
     for (number, line) in text.lines().enumerate() {
         for mark in marks.iter().map(|parts| parts.concat()) {

@@ -73,7 +73,7 @@ impl Client {
         self.received.push(Received::Reply { zxid: None, text });
     }
 
-    /// Records that nothing was received, if so.
+    /// Records [`Received::Nothing`] if nothing was received.
     pub(crate) fn record_if_nothing(&mut self) {
         if self.received.is_empty() {
             self.received.push(Received::Nothing);

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! > members                       starts three members; `wired` allows partitions, and with
-//!                                 `lagging` a short absence already requires a snapshot
+//!                                 `lagging` a short downtime already requires a snapshot
 //! > home leads                    names the leader `home` and the others `second` and `third`
 //! > home follows                  names a follower `home`, the other `third`, the leader `leader`
 //! > ann opens home set-watches-2  opens a client on `home`; after a reconnect it sends
@@ -48,8 +48,7 @@
 //! No command waits for a fixed time. Events that are due precede the reply to a sync, so an event
 //! that has not arrived by then is missing.
 //!
-//! `make bless` writes the actual output into the
-//! scripts. Review the diff afterwards.
+//! `make bless` writes the actual output into the scripts. Review the diff afterwards.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 mod client;
@@ -72,6 +71,7 @@ fn main() -> ExitCode {
     let scripts: BTreeSet<PathBuf> =
         std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(!scripts.is_empty(), "there are no traces");
+
     let trials = scripts.into_iter().map(|script| {
         let name = script.file_name().unwrap().to_string_lossy().into_owned();
         let trial = Trial::test(name, move || {

@@ -22,13 +22,13 @@ pub(crate) struct TraceRunner {
     writes: Vec<i64>,
     /// Number of snapshots that `home` has received so far.
     snapshots: usize,
-    /// Whether the log is compacted so early that a short absence requires a snapshot.
+    /// Whether the log is compacted so early that even a short downtime requires a snapshot.
     lagging: bool,
     /// Zxid of the last write before a member was disconnected.
     disconnect_zxid: i64,
 }
 
-/// Upper bound in a script for log entries that are not client writes.
+/// Upper bound on a script's log entries that are not client writes.
 const OTHER_ENTRIES_MAX: i64 = 100;
 
 impl goldenscript::Runner for TraceRunner {
@@ -46,6 +46,7 @@ impl goldenscript::Runner for TraceRunner {
             }
             names => self.run_clients(names, &mut words),
         }?;
+
         words.end()?;
         Ok(self.print_received(&actors))
     }
@@ -70,6 +71,7 @@ impl TraceRunner {
             options =
                 options.with_config_line("corral.snapshotEvery=50").with_config_line("corral.logKeep=10");
         }
+
         self.ensemble = Some(Ensemble::start(&options));
         Ok(())
     }
@@ -83,6 +85,7 @@ impl TraceRunner {
             "follows" => vec![("leader", Some(leader)), ("home", others.next()), ("third", others.next())],
             other => return Err(format!("unknown role of home: {other}").into()),
         };
+
         let roles =
             roles.into_iter().map(|(name, id)| Ok((name.to_owned(), id.ok_or("fewer than three members")?)));
         self.roles = roles.collect::<Fallible<_>>()?;
@@ -95,6 +98,7 @@ impl TraceRunner {
             "all" => self.roles.values().copied().collect(),
             role => vec![self.member(role)?],
         };
+
         if fault == "disconnect" {
             self.disconnect_zxid = self.writes.last().copied().unwrap_or_default();
         }
@@ -109,6 +113,7 @@ impl TraceRunner {
                 (purged > compacted_to).then_some(())
             });
         }
+
         for member in members {
             match fault {
                 "kill" => ensemble.kill(member),
@@ -128,6 +133,7 @@ impl TraceRunner {
         for word in ["has", "it", "from", "a", "snapshot"] {
             words.expect(word)?;
         }
+
         let home = self.member("home")?;
         let previous = self.snapshots;
         let ensemble = self.ensemble()?;
@@ -143,6 +149,7 @@ impl TraceRunner {
         let verb = words.next()?;
         let arguments = std::mem::take(&mut words.0);
         let actors: Vec<String> = names.split(',').map(str::to_owned).collect();
+
         for name in &actors {
             words.0.clone_from(&arguments);
             if verb == "opens" {
@@ -162,6 +169,7 @@ impl TraceRunner {
         if verb == "reads" {
             return self.reads_while_another_sets(name, words);
         }
+
         let of = words.value("of");
         let mut of: Option<Vec<String>> = of.map(|paths| paths.split(',').map(str::to_owned).collect());
         let full = words.flag("full");
@@ -170,6 +178,7 @@ impl TraceRunner {
         if full {
             of.get_or_insert_default().extend(client.fill_watch_list());
         }
+
         match verb {
             "get" | "exists" | "ls" => {
                 let path = words.next()?;
@@ -290,6 +299,7 @@ impl TraceRunner {
         let writer = words.next()?;
         words.expect("sets")?;
         let times: i32 = words.number("times")?.ok_or("`times` is missing")?;
+
         let mut writing = self.clients.remove(&writer).ok_or("unknown writer")?;
         let client = self.clients.get_mut(name).ok_or("unknown reader")?;
         let read = Op::get_data(&path, true);
@@ -297,6 +307,7 @@ impl TraceRunner {
         let mut version = client.call(&read)?.data().1.version;
         client.watches.insert((Watch::Data, path.clone()));
         let last = version + times;
+
         let written = std::thread::spawn(move || {
             for _ in 0..times {
                 let reply = writing.call(&set).map_err(|error| error.to_string())?;
@@ -315,6 +326,7 @@ impl TraceRunner {
             }
             let (read, ping) = in_flight.pop_front().ok_or("no request is in flight")?;
             let new_version = client.reply_to(read)?.data().1.version;
+
             let events = client.take_received();
             let late = events.iter().any(|event| matches!(event, Received::Event { late: true, .. }));
             if late || events.len() != usize::from(new_version != version) {
@@ -323,14 +335,18 @@ impl TraceRunner {
                 )
                 .into());
             }
+
             client.watches.insert((Watch::Data, path.clone()));
             version = new_version;
-            (replies, changes) = (replies + 1, changes + events.len());
+            replies += 1;
+            changes += events.len();
             client.reply_to(ping)?;
         }
+
         if changes < 10 {
             return Err(format!("{replies} replies showed only {changes} of {times} changes").into());
         }
+
         client.record_reply(format!("version {version}, each change told in front of what showed it"));
         let writing = written.join().map_err(|_| "the writer failed")??;
         self.clients.insert(writer, writing);
@@ -351,6 +367,7 @@ impl TraceRunner {
                 None => groups.push((vec![name], packets)),
             }
         }
+
         let mut out = String::new();
         for (names, packets) in groups {
             let names = names.join(",");

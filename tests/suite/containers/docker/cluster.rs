@@ -1,5 +1,4 @@
-//! Runs `docker-compose.yml` as a separate compose project, with the image under test and free
-//! ports.
+//! Runs `docker-compose.yml` as a separate project, with the image under test and free ports.
 
 use std::ffi::OsStr;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,5 +1,4 @@
-//! Starts the images with the mounts of existing compose files, and checks users and file
-//! ownership.
+//! Starts the images with the mounts of existing compose files, and checks users and ownership.
 
 use std::process::Command;
 

@@ -1,5 +1,4 @@
-//! Tests the three containers of `docker-compose.yml` under load, with every fault that Docker can
-//! inject.
+//! Tests the three containers of `docker-compose.yml` under load, with faults injected by Docker.
 
 mod cluster;
 mod drop_in;

@@ -1,5 +1,6 @@
-//! Compares the output formats of four-letter words and AdminServer commands with ZooKeeper's,
-//! because tools parse them.
+//! Compares the output of four-letter words and AdminServer commands with ZooKeeper's.
+//!
+//! The formats must match, because tools parse them.
 //!
 //! The expected output, `forms.txt`, is generated: `make apache` records it from members of Apache
 //! ZooKeeper 3.9. Review the diff afterwards. Numbers, ids, addresses and dates are left out.

@@ -1,5 +1,4 @@
-//! Tests the memory that the state takes after quiet hours, snapshots, deletions, and a member's
-//! long downtime.
+//! Tests the state's memory use after quiet hours, snapshots, deletions and a long downtime.
 
 use std::time::Duration;
 

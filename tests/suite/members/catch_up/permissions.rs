@@ -1,5 +1,4 @@
-//! Tests that ACLs filter missed events like live ones, whether the login or the watch list comes
-//! first.
+//! Tests that ACLs filter missed events like live ones, in any order of login and watch list.
 
 use harness::watches::Watch;
 use harness::{Ensemble, Op};

@@ -1,5 +1,4 @@
-//! Tests that the commands judge a client across its sessions, as real applications use them, and
-//! that the commands agree with each other.
+//! Tests that the commands judge a client across its sessions, and agree with each other.
 use std::time::Duration;
 
 use harness::op::flags::EPHEMERAL;

@@ -1,5 +1,7 @@
-//! Tests explanations long after an incident, when the recorder's ring buffers and the history have
-//! wrapped and the members have restarted.
+//! Tests explanations long after an incident.
+//!
+//! By then, the recorder's ring buffers and the history have wrapped, and the members have
+//! restarted.
 use std::path::PathBuf;
 
 use harness::connection::ConnectRequest;

@@ -1,5 +1,6 @@
-//! Tests the contents of the console's tree and search. `third_party/console` tests them in a
-//! browser.
+//! Tests the contents of the console's tree and search.
+//!
+//! `third_party/console` tests them in a browser.
 use harness::{Ensemble, Op};
 use serde_json::Value;
 

@@ -1,5 +1,4 @@
-//! Tests that the client which fills the memory is stopped first, while others can use the memory
-//! reserve.
+//! Tests that the client which fills the memory is stopped, while others can use the reserve.
 use std::net::Ipv4Addr;
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tests that large writes wait for each other, and that their clients are only slowed.
+//! Tests that large writes queue behind each other, which slows their clients but fails no request.
 use std::io::Write;
 use std::net::Shutdown;
 
@@ -27,7 +27,7 @@ fn large_write_gets_its_turn_beside_a_client_that_has_written_alone() {
         bulk.shutdown(Shutdown::Both).unwrap();
         reply.stat().version
     });
-    assert!((version as usize) < WRITES - 1_000, "it has waited for {version} writes");
+    assert!((version as usize) < WRITES - 1_000, "the large write waited for {version} writes");
 }
 
 #[test]
@@ -37,13 +37,16 @@ fn small_write_overtakes_large_ones_which_all_succeed_in_their_order() {
     let mut probe_client = ensemble.open(1);
     let mut writers = Vec::from_iter((0..WRITERS).map(|_| ensemble.open(1)));
     succeed(&mut probe_client, [create("/a")]);
+
     let multi = Op::multi(&vec![Op::set_data("/a", b"", -1); 5_000]);
     writers.iter_mut().for_each(|writer| drop(writer.send(&multi)));
     let own = probe_client.call(&Op::set_data("/", b"", -1)).zxid;
-    let replies = Vec::from_iter(writers.iter_mut().map(harness::Connection::expect_reply));
-    assert!(replies.iter().all(|it| it.err == 0));
-    assert!(replies.iter().filter(|it| it.zxid > own).count() > WRITERS / 5);
 
+    let replies = Vec::from_iter(writers.iter_mut().map(harness::Connection::expect_reply));
+    assert!(replies.iter().all(|reply| reply.err == 0));
+    assert!(replies.iter().filter(|reply| reply.zxid > own).count() > WRITERS / 5);
+
+    // Writes of mixed sizes keep their order within a session, or their version checks would fail.
     std::thread::scope(|scope| {
         for (number, writer) in writers.iter_mut().take(8).enumerate() {
             let path = format!("/{number}");
@@ -51,7 +54,9 @@ fn small_write_overtakes_large_ones_which_all_succeed_in_their_order() {
                 (0..12).map(|version| Op::set_data(&path, &vec![7; version as usize % 3 * 400_000], version));
             let requests =
                 Vec::from_iter([create(&path)].into_iter().chain(writes).chain([Op::close_session()]));
-            scope.spawn(move || assert!(pipeline(writer, &requests).unwrap().iter().all(|it| it.err == 0)));
+            scope.spawn(move || {
+                assert!(pipeline(writer, &requests).unwrap().iter().all(|reply| reply.err == 0))
+            });
         }
     });
 }

@@ -1,4 +1,4 @@
-//! Starts members with data directories that are foreign, exchanged, missing or not writable.
+//! Tests members whose data directories are foreign, swapped, missing or not writable.
 
 use std::fs;
 use std::io::Write as _;
@@ -35,6 +35,7 @@ fn data_of_zookeeper_is_not_served_as_an_empty_tree() {
         let file = ensemble.directory(1).join(name);
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, "").unwrap();
+
         assert_refuses(
             &mut ensemble,
             1,
@@ -54,9 +55,11 @@ fn single_server_starts_only_with_the_log_that_has_its_last_writes() {
     let path = |ensemble: &Ensemble, name: &str| ensemble.directory(1).join(name);
     create(&ensemble, 1, "/first");
     ensemble.kill(1);
+
     set_log_dir(&ensemble, "moved");
     let old = path(&ensemble, "data/log");
     assert_refuses(&mut ensemble, 1, &format!("The log was in {}", old.display()));
+
     fs::create_dir(path(&ensemble, "moved")).unwrap();
     fs::rename(old, path(&ensemble, "moved/log")).unwrap();
     start_and_find(&mut ensemble, "/first");
@@ -67,8 +70,10 @@ fn single_server_starts_only_with_the_log_that_has_its_last_writes() {
     start_and_find(&mut ensemble, "/first");
     create(&ensemble, 1, "/second");
     ensemble.kill(1);
+
     set_log_dir(&ensemble, "moved");
     assert_refuses(&mut ensemble, 1, "is not the one that the state was last used with");
+
     set_log_dir(&ensemble, "new");
     start_and_find(&mut ensemble, "/second");
 
@@ -78,7 +83,8 @@ fn single_server_starts_only_with_the_log_that_has_its_last_writes() {
     start_and_find(&mut ensemble, "/first");
 }
 
-/// A stopped member with `/first`, whose recovery has died just before it moves the old log aside.
+/// Returns a stopped member with `/first`, as if a recovery had died just before moving the old log
+/// aside.
 fn member_with_a_ready_log() -> Ensemble {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(1));
     create(&ensemble, 1, "/first");
@@ -130,8 +136,8 @@ fn command_reports_the_installation_that_it_finishes_and_stops() {
 fn start_names_a_command_that_is_still_writing() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
     shell(&ensemble, "mkdir -p data/state.new");
-    let draft = fs::File::open(ensemble.directory(1).join("data/state.new")).unwrap();
-    draft.lock().unwrap();
+    let staging = fs::File::open(ensemble.directory(1).join("data/state.new")).unwrap();
+    staging.lock().unwrap();
 
     assert_refuses(&mut ensemble, 1, "another process is writing");
 }
@@ -190,7 +196,7 @@ fn restore_across_a_start(mut ensemble: Ensemble, arguments: &[&str]) -> String 
     let mut command = corral_command(arguments);
     let restore = command.arg(&pipe).arg(config).stderr(Stdio::piped()).spawn().unwrap();
 
-    // This returns when the command has found the disks empty, and opens the backup.
+    // Opening the pipe blocks until the command has found the disks empty and opens the backup.
     let mut writer = fs::File::create(&pipe).unwrap();
     ensemble.start_all();
     create(&ensemble, 1, "/first");
@@ -263,23 +269,26 @@ fn command_that_dies_at_any_rename_leaves_whole_data() {
         assert_eq!(run.status.code(), None, "{}", output_text(&run));
 
         // An operator who undoes the command relies on these names.
-        shell(&ensemble, "for it in $(find data -name '*.aside-*'); do test -e $it/old; done");
+        shell(&ensemble, "for dir in $(find data -name '*.aside-*'); do test -e $dir/old; done");
 
+        // After the crash, the member starts with its data.
         shell(&ensemble, "cp -a data crashed");
         start_and_find(&mut ensemble, "/first");
         ensemble.kill(1);
 
+        // It can also be emptied.
         shell(&ensemble, "rm -r data; cp -a crashed data; rm -rf data/log data/state data/state.new");
         ensemble.start_member(1);
         ensemble.wait_until_serving();
         assert!(!exists(&ensemble, 1, "/first"), "an emptied member has data after rename {rename}");
         ensemble.kill(1);
 
+        // The command can also be repeated.
         shell(&ensemble, "rm -r data; mv crashed data");
         let repeat = recovery.output().unwrap();
         let text = output_text(&repeat);
         assert!(repeat.status.success() || text.contains(FINISHED), "{text}");
-        shell(&ensemble, "for it in data/log.aside-* data/state.aside-*; do test -e $it/old; done");
+        shell(&ensemble, "for dir in data/log.aside-* data/state.aside-*; do test -e $dir/old; done");
         start_and_find(&mut ensemble, "/first");
         ensemble.kill(1);
     }
@@ -294,6 +303,7 @@ fn shell(ensemble: &Ensemble, script: &str) {
 fn ensemble_continues_without_its_logs_only_after_a_clean_stop() {
     let mut ensemble = Ensemble::start_three();
     create(&ensemble, 1, "/first");
+
     ensemble.stop_all();
     ensemble.ids().for_each(|id| remove_log(&ensemble, id));
     start_and_find(&mut ensemble, "/first");
@@ -306,11 +316,13 @@ fn ensemble_continues_without_its_logs_only_after_a_clean_stop() {
     remove_log(&ensemble, 1);
     start_and_find(&mut ensemble, "/second");
 
+    // After a crash and the loss of all logs, only a forced recovery helps.
     ensemble.kill_all();
     ensemble.ids().for_each(|id| remove_log(&ensemble, id));
     ensemble.ids().for_each(|id| ensemble.start_member(id));
     ensemble.ids().for_each(|id| ensemble.wait_for_line(id, &["a majority of the voters has lost its logs"]));
     assert_eq!(ensemble.leader(), None);
+
     ensemble.stop_all();
     force_new_ensemble(&ensemble, 2);
     for id in [1, 3] {
@@ -325,11 +337,13 @@ fn logs_that_all_voters_had_lost_can_be_restored() {
     let mut ensemble = Ensemble::start_three();
     create(&ensemble, 1, "/only-in-the-logs");
     ensemble.kill_all();
+
     let directories: Vec<_> = ensemble.ids().map(|id| ensemble.directory(id)).collect();
     directories.iter().for_each(|dir| fs::rename(dir.join("data/log"), dir.join("unmounted")).unwrap());
     ensemble.ids().for_each(|id| ensemble.start_member(id));
     ensemble.ids().for_each(|id| ensemble.wait_for_line(id, &["delete each `state/LOG_ID`"]));
     ensemble.stop_all();
+
     for (id, dir) in (1..).zip(directories) {
         remove_log(&ensemble, id);
         fs::rename(dir.join("unmounted"), dir.join("data/log")).unwrap();
@@ -343,6 +357,7 @@ fn unwritable_directory_is_reported_with_the_command_that_helps() {
     let ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
     let data = ensemble.directory(1).join("data");
     fs::set_permissions(&data, fs::Permissions::from_mode(0o555)).unwrap();
+
     let mut command = Command::new("setpriv");
     if rustix::process::getuid().is_root() {
         command.args(["--bounding-set=-dac_override", "--inh-caps=-dac_override"]);
@@ -350,6 +365,7 @@ fn unwritable_directory_is_reported_with_the_command_that_helps() {
     command.arg(corral_binary().unwrap()).arg("serve").arg(ensemble.directory(1).join("zoo.cfg"));
     let error = String::from_utf8(command.output().unwrap().stderr).unwrap();
     fs::set_permissions(&data, fs::Permissions::from_mode(0o755)).unwrap();
+
     assert!(
         error.contains(&format!("may not write to {}", data.display())) && error.contains("chown"),
         "{error}"

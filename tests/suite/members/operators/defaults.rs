@@ -1,4 +1,4 @@
-//! Checks how commands find their servers: by `--server`, a variable, or the file of defaults.
+//! Tests how commands find their servers: by `--server`, a variable, or the file of defaults.
 
 use std::fs;
 

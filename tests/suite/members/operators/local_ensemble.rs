@@ -1,4 +1,4 @@
-//! Uses `corral ensemble` as a developer does who tests an application.
+//! Uses `corral ensemble` as a developer would to test an application.
 
 use std::fs;
 use std::net::{TcpListener, TcpStream};
@@ -25,15 +25,18 @@ fn advised_commands_work_beside_a_web_application_and_ctrl_c_stops_restarted_mem
         output_text(&shell(&status).output().unwrap()).contains(" leads").then_some(())
     });
 
+    // Kill each member, and restart it with the advised command.
     let restarted = [1, 2, 3].map(|id| {
         let file = ensemble.directory.path().join(format!("corral-data/{id}/data/zookeeper_server.pid"));
         let pid = || Pid::from_raw(fs::read_to_string(&file).ok()?.parse().ok()?);
-        kill_process(wait::until("it had a pid file", pid), Signal::KILL).unwrap();
+        kill_process(wait::until("the member had a pid file", pid), Signal::KILL).unwrap();
 
         let advice = ensemble.wait_for_line(&format!("/{id}/zoo.cfg")).replace("restart it with:", "");
         let mut restart = shell(&format!("{advice} --until-stdin-ends"));
         let member = restart.stdin(Stdio::piped()).spawn().unwrap();
-        wait::until("it had started", || pid().filter(|it| *it == Pid::from_child(&member)));
+        wait::until("the member had started", || {
+            pid().filter(|current| *current == Pid::from_child(&member))
+        });
         member
     });
 

@@ -1,5 +1,4 @@
-//! Tests what operators of ZooKeeper do with their files and directories, and what their tools
-//! expect.
+//! Tests what ZooKeeper operators do with their files and directories, and what their tools expect.
 
 mod data_directories;
 mod defaults;
@@ -28,7 +27,7 @@ fn exists(ensemble: &Ensemble, id: usize, path: &str) -> bool {
     ensemble.open(id).call(&Op::exists(path, false)).err == 0
 }
 
-/// Starts a member, which must end with this text in its last line.
+/// Starts a member that must refuse to serve, with this text in its last log line.
 #[track_caller]
 fn assert_refuses(ensemble: &mut Ensemble, id: usize, text: &str) {
     ensemble.start_member(id);

@@ -24,6 +24,7 @@ fn offline_commands_of_root_leave_only_files_of_the_service_user() {
     let backup = directory.join("backup").display().to_string();
     assert!(run_corral(&["backup", "--server", &ensemble.address(1).to_string(), &backup]).status.success());
     ensemble.stop_all();
+
     let data = directory.join("data");
     let log_dir = directory.join("new-log-disk");
     let tester = fs::metadata(&directory).unwrap().uid();
@@ -31,6 +32,7 @@ fn offline_commands_of_root_leave_only_files_of_the_service_user() {
         run_successfully(as_root("chown").args(["-R", &format!("{user}:{user}")]).arg(path))
     };
     give_to(SERVICE_USER, &data);
+
     let run = |arguments: &[&str], target| {
         run_successfully(as_root(corral_binary().unwrap().to_str().unwrap()).args(arguments).arg(target));
         let directories = [&data, &log_dir].into_iter().filter(|directory| directory.exists());
@@ -41,6 +43,7 @@ fn offline_commands_of_root_leave_only_files_of_the_service_user() {
         ]));
         assert_eq!(foreign.trim(), "", "after {arguments:?}");
     };
+
     let zoo_cfg = directory.join("zoo.cfg");
     run(&["inspect", "state", "--summary"], &data);
     run(&["inspect", "log", "--summary"], &data);

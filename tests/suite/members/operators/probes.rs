@@ -1,4 +1,4 @@
-//! Checks what scripts, probes, monitors and alerts for ZooKeeper look for.
+//! Tests the output that scripts, probes, monitors and alerts written for ZooKeeper rely on.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -15,11 +15,13 @@ use super::TIMEOUT_MS;
 fn scripts_find_the_start_line_and_the_process_id() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(1));
     ensemble.wait_for_line(1, &[&format!("binding to port 127.0.0.1/{}", ensemble.address(1))]);
+
     let file = ensemble.directory(1).join("data/zookeeper_server.pid");
     let pid = ensemble.pid(1).unwrap();
     wait::until("the file had the process id", || {
         (fs::read_to_string(&file).ok()? == pid.to_string()).then_some(())
     });
+
     ensemble.stop(1);
     assert!(!file.exists());
 }
@@ -31,10 +33,12 @@ fn script_beside_the_file_places_the_audit_log_and_the_process_id() {
     fs::create_dir(dir.join("logs")).unwrap();
     let script = format!("export ZOO_LOG_DIR={}/logs\nZOOPIDFILE=\"$ZOO_LOG_DIR/zk.pid\"\n", dir.display());
     fs::write(dir.join("zookeeper-env.sh"), script).unwrap();
+
     ensemble.start_member(1);
     let read = |name| fs::read_to_string(dir.join("logs").join(name)).ok();
     let pid = ensemble.pid(1).unwrap();
     wait::until("the file had the process id", || (read("zk.pid")? == pid.to_string()).then_some(()));
+
     ensemble.stop(1);
     assert!(read("zookeeper_audit.log").unwrap().contains("serverStop"));
     assert_eq!(read("zk.pid"), None);
@@ -62,12 +66,14 @@ fn misspelt_log_variable_is_named_whatever_the_level() {
 fn monitors_find_the_forms_of_zookeeper() {
     let provider = "metricsProvider.className=PrometheusMetricsProvider\nmetricsProvider.httpPort=0";
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_config_line(provider));
+
     let srvr = ensemble.four_letter(1, "srvr").unwrap();
     assert!(
         srvr.replace(|c: char| c.is_ascii_digit(), "0").contains(", built on 0000-00-00 00:00 UTC\n"),
         "{srvr}"
     );
     assert!(srvr.contains("Node count: 5\n"), "{srvr}");
+
     for (name, expected) in
         [("znode_count", 5), ("diff_count", 0), ("cnt_startup_snap_load_time", 1), ("dbinittime_count", 1)]
     {
@@ -79,11 +85,13 @@ fn monitors_find_the_forms_of_zookeeper() {
 #[test]
 fn refusals_are_logged_with_the_words_of_zookeeper() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_config_line("maxClientCnxns=10"));
+
     ensemble.open(1).write(&50_000_000_i32.to_be_bytes()).unwrap();
     ensemble.open(1).call(&Op::auth("no-such-scheme", b""));
     let ahead = ConnectRequest { last_zxid: 1 << 40, ..ConnectRequest::new(TIMEOUT_MS) };
     Connection::dial(ensemble.address(1)).unwrap().handshake(&ahead).unwrap();
     let _held: Vec<_> = (0..11).map(|_| Connection::dial(ensemble.address(1))).collect();
+
     for text in [
         "Len error",
         "Authentication failed",
@@ -104,6 +112,7 @@ fn member_says_the_version_of_its_build_everywhere() {
 
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin());
     ensemble.wait_for_line(1, &["Corral starts", version]);
+
     let admin = ensemble.admin_address(1).unwrap().to_string();
     for (text, expected) in [
         (ensemble.four_letter(1, "srvr").unwrap(), format!("3.9.5-corral-{version}, built on ")),
@@ -163,6 +172,7 @@ fn readiness_waits_while_another_member_recovers() {
             (output_text(&output).contains(answer) && output.status.code() == Some(code)).then_some(())
         });
     };
+
     wait_for_answer(&ensemble, 1, "in sync", 0);
     // From level 1 on, a member with a new log needs all other voters.
     let mut raise =
@@ -174,6 +184,7 @@ fn readiness_waits_while_another_member_recovers() {
             .all(|id| ensemble.metric_if_serving(id, "corral_feature_level") >= Some(1))
             .then_some(())
     });
+
     ensemble.stop(4);
     ensemble.stop(5);
     wait_for_answer(&ensemble, 1, "in sync", 0);
@@ -195,6 +206,7 @@ fn readiness_of_a_rollout_needs_all_voters_to_reach_each_other() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_relays().with_slow_elections());
     let leader = ensemble.wait_for_leader();
     let followers = ensemble.others(leader);
+
     let expect = |ensemble: &Ensemble, scope: &str, code, answer: &str| {
         let mut health = corral_command(&["health", scope, &ensemble.address(leader).to_string()]);
         wait::until(&format!("{scope} answered `{answer}`"), || {
@@ -202,6 +214,7 @@ fn readiness_of_a_rollout_needs_all_voters_to_reach_each_other() {
             (output_text(&output).contains(answer) && output.status.code() == Some(code)).then_some(())
         });
     };
+
     expect(&ensemble, "--in-sync=all", 0, "in sync");
     ensemble.relay(followers[0], followers[1]).unwrap().disconnect();
     expect(&ensemble, "--in-sync=all", 1, "not in sync: member");
@@ -212,9 +225,10 @@ fn readiness_of_a_rollout_needs_all_voters_to_reach_each_other() {
     ensemble.kill(followers[0]);
     expect(&ensemble, "--in-sync=all", 1, &format!("member {} is not responding", followers[0]));
     expect(&ensemble, "--in-sync=own", 0, "in sync");
+
     let of_all = corral_command(&["health", &ensemble.connect_string()]).output().unwrap();
-    let names_it = output_text(&of_all).contains(&ensemble.address(followers[0]).to_string());
-    assert!(of_all.status.code() == Some(1) && names_it, "{of_all:?}");
+    let names_member = output_text(&of_all).contains(&ensemble.address(followers[0]).to_string());
+    assert!(of_all.status.code() == Some(1) && names_member, "{of_all:?}");
 }
 
 #[test]
@@ -228,6 +242,7 @@ fn check_of_a_configuration_starts_nothing_and_rejects_what_would_be_ignored() {
     let logs = ensemble.directory(1).join("audit");
     let audit =
         |dir: &std::path::Path| format!("audit.enable=true\ncorral.auditFile={}/a.log", dir.display());
+
     for (line, code, text) in [
         ("autopurge.purgeInterval=1", 0, "the configuration is valid"),
         (&audit(&logs), 0, "the configuration is valid"),
@@ -243,6 +258,7 @@ fn check_of_a_configuration_starts_nothing_and_rejects_what_would_be_ignored() {
             "{line}: {output:?}"
         );
     }
+
     assert!(!ensemble.directory(1).join("data/state").exists() && !logs.exists());
 }
 

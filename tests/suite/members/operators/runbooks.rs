@@ -1,4 +1,4 @@
-//! Runs the shell blocks of the pages for operators against real members, and checks their effect.
+//! Runs the shell blocks of the operator manual against real members, and checks their effect.
 
 use harness::manual::{self, Block, Shell, runnable_blocks};
 use harness::{Ensemble, EnsembleOptions, Op, Session, wait};
@@ -9,7 +9,7 @@ fn start(members: usize) -> Ensemble {
     Ensemble::start(&EnsembleOptions::members(members).with_admin())
 }
 
-/// A shell on a member's host. A directory that all members share stands for `/backups`.
+/// A shell on a member's host. A directory that all members share stands in for `/backups`.
 fn shell_on(ensemble: &Ensemble, id: usize) -> Shell {
     let backups = ensemble.directory(1).join("backups");
     std::fs::create_dir_all(&backups).unwrap();
@@ -28,13 +28,13 @@ fn assert_has(printed: &str, part: &str) {
     assert!(printed.contains(part), "`{part}` is not in\n{printed}");
 }
 
-/// The line by which the page on security creates the user `super`.
+/// The configuration line with which the security page creates the user `super`.
 fn super_user_line() -> String {
     let mut blocks = manual::blocks("docs/security.md").into_iter();
     blocks.find(|block| block.text.contains("superDigest")).unwrap().text
 }
 
-/// Starts a member whose file has only the server lines of these members.
+/// Starts a member whose configuration has only the server lines of these members.
 fn start_with_lines_of(ensemble: &mut Ensemble, id: usize, members: &[usize]) {
     let is_kept = |line: &&str| {
         let is_listed = members.iter().any(|member| line.starts_with(&format!("server.{member}=")));
@@ -45,7 +45,7 @@ fn start_with_lines_of(ensemble: &mut Ensemble, id: usize, members: &[usize]) {
     ensemble.start_member(id);
 }
 
-/// Runs the block for a restart on one member. The test takes the part of systemd.
+/// Runs the restart block on one member. The test stands in for systemd.
 fn restart(ensemble: &mut Ensemble, id: usize, block: &Block) {
     let [check_and_restart, wait_for_member] = &block.steps()[..] else { panic!("{block:?}") };
     let shell = shell_on(ensemble, id)
@@ -114,6 +114,7 @@ fn member_commands_add_promote_remove_and_replace() {
     let [log_in, add, promote, remove, replace] = &change_members.steps()[..] else {
         panic!("{change_members:?}")
     };
+
     let options = EnsembleOptions::members(7).with_admin().with_config_line("reconfigEnabled=true");
     let mut ensemble = Ensemble::prepare(&options.with_config_line(&super_user_line()));
     for id in 1..=3 {
@@ -121,6 +122,7 @@ fn member_commands_add_promote_remove_and_replace() {
     }
     ensemble.wait_until_serving();
     create(&ensemble, 1, "/kept");
+
     let shell = shell_on(&ensemble, 2)
         .replacing("server.4=zoo4:2888:3888:observer;2181", &ensemble.server_line(4, "observer"))
         .replacing("server.7=zoo7:2888:3888;2181", &ensemble.server_line(7, "participant"));

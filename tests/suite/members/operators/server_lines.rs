@@ -1,4 +1,4 @@
-//! Changes the members by edited server lines and rolling restarts.
+//! Tests membership changes made by editing the server lines, with rolling restarts or reloads.
 
 use std::fs;
 use std::process::Command;
@@ -15,7 +15,7 @@ use crate::starts::{set_members, start_with};
 /// Writes that every session must complete before and after a change.
 const WRITES_PER_PHASE: u64 = 5;
 
-/// Prepares `all` members, starts `members`, and waits until they may vote.
+/// Prepares `all` members, starts those in `members`, and waits until they may vote.
 fn start_some(all: usize, members: &[usize]) -> Ensemble {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(all));
     members.iter().for_each(|id| start_with(&mut ensemble, *id, members));
@@ -48,7 +48,7 @@ fn published(ensemble: &Ensemble, id: usize) -> Option<Vec<usize>> {
     )
 }
 
-/// Waits until each of these members may vote, and publishes exactly them.
+/// Waits until each of these members may vote and publishes exactly this membership.
 #[track_caller]
 fn wait_for_members(ensemble: &mut Ensemble, members: &[usize]) {
     for id in members {
@@ -60,16 +60,20 @@ fn wait_for_members(ensemble: &mut Ensemble, members: &[usize]) {
     }
 }
 
-/// Changes the members under load. `quorum` is a majority of the new members, and none of the old.
+/// Changes the membership under load. `quorum` is a majority of the new members, but not of the old
+/// ones.
 fn change_members(old: &[usize], new: &[usize], quorum: &[usize]) {
     let mut ensemble = start_some(5, old);
     let addresses: Vec<_> = quorum.iter().map(|id| ensemble.address(*id)).collect();
     let load = Load::start(&addresses, 3);
     load.wait_for_progress(WRITES_PER_PHASE);
+
     let (staying, added): (Vec<usize>, Vec<usize>) = new.iter().partition(|id| old.contains(id));
     added.iter().for_each(|id| start_with(&mut ensemble, *id, new));
     staying.iter().for_each(|id| restart_with(&mut ensemble, *id, new));
     wait_for_members(&mut ensemble, new);
+
+    // The new quorum suffices on its own.
     old.iter().chain(&added).filter(|id| !quorum.contains(id)).for_each(|id| ensemble.kill(*id));
     load.wait_for_progress(WRITES_PER_PHASE);
     ensemble.wait_until_serving();
@@ -91,6 +95,7 @@ fn five_members_become_three_by_way_of_observers() {
     let all = [1, 2, 3, 4, 5];
     let kept = [1, 2, 3];
     let mut ensemble = start_some(5, &all);
+
     for id in all.into_iter().rev() {
         let file = ensemble.directory(id).join("zoo.cfg");
         let with_role = |line: &str| {
@@ -101,9 +106,11 @@ fn five_members_become_three_by_way_of_observers() {
         fs::write(file, text).unwrap();
         restart_with(&mut ensemble, id, &all);
     }
+
     wait::until("the observers were published", || {
         (read_config(&ensemble, 1)?.matches(":observer").count() == 2).then_some(())
     });
+
     [4, 5].into_iter().for_each(|id| ensemble.kill(id));
     for id in kept.into_iter().rev() {
         ensemble.stop(id);
@@ -124,6 +131,7 @@ fn edited_lines_change_the_members_without_a_restart_if_they_are_reloaded() {
     let addresses = [ensemble.address(1)];
     let mut running = 1;
     let load = Load::start(&addresses, 3);
+
     for members in [&[1, 2, 3][..], &[1, 2, 3, 4, 5], &[1, 2, 3]] {
         (running + 1..=members.len()).for_each(|id| start_with(&mut ensemble, id, members));
         (1..=running).for_each(|id| set_members(&ensemble, id, members));
@@ -131,6 +139,7 @@ fn edited_lines_change_the_members_without_a_restart_if_they_are_reloaded() {
         load.wait_for_progress(WRITES_PER_PHASE);
         running = members.len();
     }
+
     [3, 4, 5].into_iter().for_each(|id| ensemble.kill(id));
     ensemble.append_config_line(1, "server.x=mistyped");
     ensemble.wait_for_line(1, &["the server lines stay as they were"]);
@@ -143,12 +152,14 @@ fn dead_host_is_replaced_by_a_reload_without_a_disconnect() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(4).with_admin());
     (1..=3).for_each(|id| start_with(&mut ensemble, id, &[1, 2, 3]));
     wait_for_members(&mut ensemble, &[1, 2, 3]);
+
     ensemble.kill(3);
     ensemble.wait_until_serving();
     let addresses = [1, 2].map(|id| ensemble.address(id));
     let mut clients = addresses.map(|address| Connection::open(address, TIMEOUT_MS).0);
     let load = Load::start(&addresses, 3);
 
+    // A reload ignores an invalid server line, and one with a misspelt key.
     ensemble.append_config_line(1, "server.x=mistyped");
     ensemble.reload(1);
     ensemble.wait_for_line(1, &["the server lines stay as they were", "server.x"]);
@@ -201,13 +212,16 @@ fn single_server_becomes_three_members_and_keeps_its_sessions() {
         let mut ensemble = start_single(has_id);
         let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
         let zxid = client.call(&Op::create("/lock", b"", EPHEMERAL)).zxid;
+
         [2, 3].into_iter().for_each(|id| ensemble.start_member(id));
         if has_id {
             ensemble.wait_for_line(2, &["all voters must be up for the first start"]);
             assert!(!accepts_sessions(ensemble.address(2)), "the new members serve an empty tree");
         }
+
         restart_with(&mut ensemble, 1, &[1, 2, 3]);
         wait_for_members(&mut ensemble, &[1, 2, 3]);
+
         ensemble.kill(1);
         ensemble.wait_until_serving();
         let (mut client, _) =
@@ -221,6 +235,7 @@ fn copies_of_a_single_server_do_not_lead() {
     let mut ensemble = start_single(false);
     create(&ensemble, 1, "/old");
     ensemble.stop(1);
+
     let [original, copy] = [1, 2].map(|id| ensemble.directory(id).join("data"));
     let directories = ["log", "state"];
     assert!(
@@ -232,6 +247,7 @@ fn copies_of_a_single_server_do_not_lead() {
             .unwrap()
             .success()
     );
+
     ensemble.ids().for_each(|id| start_with(&mut ensemble, id, &[1, 2, 3]));
     [1, 2].into_iter().for_each(|id| ensemble.wait_for_line(id, &["not with a copy"]));
     ensemble.wait_for_line(3, &["all voters must be up for the first start"]);
@@ -249,8 +265,10 @@ fn member_becomes_a_single_server_only_by_force() {
     let mut ensemble = Ensemble::start_three();
     create(&ensemble, 1, "/old");
     ensemble.stop_all();
+
     set_members(&ensemble, 1, &[]);
     assert_refuses(&mut ensemble, 1, "the voters [1, 2, 3]");
+
     force_new_ensemble(&ensemble, 1);
     ensemble.start_member(1);
     ensemble.wait_until_serving();
@@ -260,6 +278,7 @@ fn member_becomes_a_single_server_only_by_force() {
 #[test]
 fn minority_of_files_changes_nothing_and_is_logged() {
     let mut ensemble = start_some(4, &[1, 2, 3]);
+
     start_with(&mut ensemble, 4, &[1, 2, 3, 4]);
     restart_with(&mut ensemble, 1, &[1, 2, 3, 4]);
     ensemble.wait_for_line(4, &["add it to the other files"]);
@@ -279,11 +298,13 @@ fn minority_of_files_changes_nothing_and_is_logged() {
 fn observer_needs_a_line_in_its_own_file_only() {
     let mut ensemble = start_some(4, &[1, 2, 3]);
     create(&ensemble, 1, "/old");
-    // Its own server line is the last one.
+
+    // Member 4's own server line is the last one.
     ensemble.set_config(4, &format!("{}:observer\n", ensemble.config(4).trim_end()));
     ensemble.start_member(4);
     ensemble.wait_until_serving();
     wait_for_members(&mut ensemble, &[1, 2, 3]);
+
     ensemble.kill(ensemble.wait_for_leader());
     ensemble.wait_until_serving();
     assert_eq!(ensemble.open(4).call(&Op::delete("/old")).err, 0);
@@ -304,6 +325,7 @@ fn tls_admits_new_members_and_a_leader_that_joined_during_an_absence() {
     ensemble.wait_for_line(1, &["no server line has a member 4"]);
     [1, 2].iter().for_each(|id| restart_with(&mut ensemble, *id, &new));
     wait::until("the members changed", || (published(&ensemble, 4)? == new).then_some(()));
+
     wait::until("a new member led", || match ensemble.wait_for_leader() {
         4 | 5 => Some(()),
         leader => {
@@ -320,6 +342,7 @@ fn tls_admits_new_members_and_a_leader_that_joined_during_an_absence() {
 fn member_ids_may_be_as_large_as_in_zookeeper() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3));
     let large = [256, 1_001, i64::MAX];
+
     for (id, own) in ensemble.ids().zip(large) {
         let renamed =
             |text: String, (old, new)| text.replace(&format!("server.{old}="), &format!("server.{new}="));
@@ -328,11 +351,13 @@ fn member_ids_may_be_as_large_as_in_zookeeper() {
     }
     ensemble.start_all();
     ensemble.wait_until_recovered();
+
     for id in ensemble.ids() {
         create(&ensemble, id, &format!("/{id}"));
         ensemble.restart_with(id, "");
         ensemble.wait_until_serving();
     }
+
     let lines = ensemble.open(1).call(&Op::get_data("/zookeeper/config", false)).data().0.unwrap();
     assert!(large.iter().all(|id| String::from_utf8_lossy(&lines).contains(&format!("server.{id}="))));
     assert!(exists(&ensemble, 3, "/3"));

@@ -1,4 +1,4 @@
-//! Checks that `corral status`, or the error at the start, names the cause of ordinary mistakes.
+//! Tests that `corral status`, or the startup error, names the cause of common operator mistakes.
 
 use std::fs;
 use std::net::TcpListener;
@@ -48,8 +48,10 @@ fn tls_on_one_member_is_named_on_both_sides() {
 #[test]
 fn stopped_members_and_lost_quorum_are_named() {
     let mut ensemble = Ensemble::start(&options());
+
     ensemble.kill(3);
     wait_for_cause(&ensemble, 1, "member 3 is unreachable: its peer port refuses connections");
+
     ensemble.kill(2);
     wait_for_cause(&ensemble, 1, "No quorum at this member: 1 of 3 voters reachable");
 }

@@ -30,6 +30,7 @@ fn writes_share_fsyncs_whatever_stands_between_them() {
     let options = EnsembleOptions { has_keeper_port: true, ..three_members() };
     let ensemble = Ensemble::start(&options.with_config_line("corral.syncDelayMs=20"));
     let follower = ensemble.follower();
+
     let with_root = |opcode| Op { opcode, ..Op::get_acl("/") };
     let multi_read =
         Op { opcode: 22, ..Op::multi(&[Op::get_data("/", false), Op::get_children("/", false)]) };
@@ -54,12 +55,14 @@ fn writes_share_fsyncs_whatever_stands_between_them() {
         ("Keeper's list", vec![Op::raw(500, |out| out.extend_from_slice(b"\0\0\0\x01/\0\x01"))]),
         ("Keeper's flags", vec![Op::get_data("/keeper/feature_flags", false)]),
     ];
+
     let counts = rows.map(|(name, between)| {
         let is_keeper = name.starts_with("Keeper");
         let address = if is_keeper { ensemble.keeper_address(follower) } else { ensemble.address(follower) };
         let (mut client, _) = Connection::open(address, TIMEOUT_MS);
         let round = [vec![Op::set_data("/", b"", -1)], between].concat();
         let ops = round.iter().cycle().take(WRITES * round.len());
+
         let before = ensemble.metric(follower, FSYNCS);
         for (xid, op) in send_at_once(&mut client, ops.clone().cloned()).zip(ops) {
             let reply = client.expect_reply();
@@ -68,6 +71,7 @@ fn writes_share_fsyncs_whatever_stands_between_them() {
         }
         (name, ensemble.metric(follower, FSYNCS) - before)
     });
+
     println!("{counts:?}");
     assert!(counts.iter().all(|(_, fsyncs)| *fsyncs <= 50), "fsyncs for {WRITES} writes: {counts:?}");
 }
@@ -76,9 +80,11 @@ fn writes_share_fsyncs_whatever_stands_between_them() {
 fn watch_between_writes_fires_for_exactly_those_before_its_removal() {
     let ensemble = Ensemble::start(&three_members().with_config_line("corral.syncDelayMs=20"));
     let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+
     let set = Op::set_data("/", b"", -1);
     let round = [set.clone(), Op::add_watch("/", 0), set.clone(), Op::remove_watches("/", 3), set.clone()];
     let mut xids = send_at_once(&mut client, round.iter().cycle().take(100).cloned());
+
     let mut last_zxid = 0;
     for place in (0..5).cycle().take(99) {
         if place == 2 {
@@ -86,6 +92,7 @@ fn watch_between_writes_fires_for_exactly_those_before_its_removal() {
         }
         last_zxid = next_reply(&mut client, &mut xids).zxid;
     }
+
     let (mut client, _) =
         Connection::connect(ensemble.address(2), &ConnectRequest::resume(&session, last_zxid));
     assert_eq!(client.call_with_events(&set).0, [], "the watch has returned");
@@ -96,6 +103,7 @@ fn new_watches_of_many_sessions_share_fsyncs() {
     let ensemble = Ensemble::start(&three_members());
     let follower = ensemble.follower();
     let mut clients: Vec<_> = (0..50).map(|_| ensemble.open(follower)).collect();
+
     let began = Instant::now();
     let before = ensemble.metric(follower, FSYNCS);
     for number in 0..600 {
@@ -103,6 +111,7 @@ fn new_watches_of_many_sessions_share_fsyncs() {
         std::thread::sleep(Duration::from_millis(2));
     }
     ensemble.wait_for_metric(follower, "corral_watch_notes_waiting", 0);
+
     let fsyncs = ensemble.metric(follower, FSYNCS) - before;
     let millis = began.elapsed().as_millis();
     println!("{fsyncs} fsyncs in {millis} ms");
@@ -130,6 +139,7 @@ fn watches_of_consecutive_reads_share_fsyncs_and_are_replicated_without_a_write(
 
     let is_replicated = || (ensemble.metric(follower, "corral_watch_notes_waiting") == 0).then_some(());
     assert!(wait::within(Duration::from_secs(3), is_replicated).is_some(), "watches are not replicated");
+
     // The client lists no watches, so the leader knows only those that were replicated.
     let leader = ensemble.wait_for_leader();
     ensemble.kill(follower);
@@ -206,6 +216,7 @@ fn fsyncs_for_pairs_of_set_and_get(pairs: i32, watch: bool) -> i64 {
 
     let pair = |number: i32| [Op::set_data("/a", &number.to_be_bytes(), -1), Op::get_data("/a", watch)];
     let mut xids = send_at_once(&mut client, (1..=pairs).flat_map(pair));
+
     for number in 1..=pairs {
         if watch && number > 1 {
             assert_eq!(client.expect_event(), (DATA_CHANGED, "/a".to_owned()));
@@ -215,10 +226,11 @@ fn fsyncs_for_pairs_of_set_and_get(pairs: i32, watch: bool) -> i64 {
         assert_eq!(data.as_deref(), Some(&number.to_be_bytes()[..]));
         assert_eq!(stat, write.stat(), "the read after write {number}");
     }
+
     ensemble.metric(follower, FSYNCS) - fsyncs_before
 }
 
-/// The leader must stay, because an election costs fsyncs.
+/// The leader must not change, because an election costs fsyncs.
 fn three_members() -> EnsembleOptions {
     EnsembleOptions::members(3).with_slow_elections()
 }

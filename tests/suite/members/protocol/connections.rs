@@ -46,6 +46,7 @@ fn requests_sent_with_the_connect_request_are_answered_after_it() {
     let mut early = encode_connect_request(&ConnectRequest::new(TIMEOUT_MS));
     Op::exists("/", false).put(&mut early, 77);
     connection.write(&early).unwrap();
+
     // The connect response reads like a reply whose xid is the protocol version.
     let response = connection.expect_reply();
     assert_eq!(response.xid, 0);
@@ -57,6 +58,7 @@ fn unknown_operation_ends_the_connection_after_earlier_replies() {
     if is_apache() {
         return; // ZooKeeper does not wait for the earlier request.
     }
+
     let ensemble = start_standalone();
     // Operations of other servers, and a check outside of a multi.
     for opcode in [71, 500, 507, 13, 9_999] {
@@ -74,17 +76,20 @@ fn unknown_operation_ends_the_connection_after_earlier_replies() {
 fn malformed_request_is_rejected_without_disconnecting() {
     let ensemble = start_standalone();
     let mut connection = ensemble.open(1);
+
     let bodies: [(&str, Bytes); 3] = [
         ("nothing", Bytes::new()),
         ("a length beyond the frame", Bytes::from_static(&[0, 0, 1, 0, b'/'])),
         ("a null path", Bytes::from_static(&[0xff; 4])),
     ];
+
     for opcode in [1, 2, 3, 4, 5, 6, 7, 8, 12, 15] {
         for (what, body) in &bodies {
             let reply = connection.call(&Op { opcode, body: body.clone() });
             assert_eq!((reply.err, reply.body.len()), (-5, 0), "operation {opcode} with {what}");
         }
     }
+
     let wrong_mode = connection.call(&Op::add_watch("/", 7));
     assert_eq!(wrong_mode.err, -5);
     create(&mut connection, "/still-open", "");
@@ -99,6 +104,7 @@ fn invalid_frame_closes_the_connection() {
         ("longer than jute.maxbuffer", &[0, 0x10, 0, 0, 0, 0, 0, 0]),
         ("absurdly long", &[0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0]),
     ];
+
     for (what, bytes) in frames {
         let mut connection = ensemble.open(1);
         connection.write(bytes).unwrap_or_else(|error| panic!("cannot send a frame {what}: {error}"));
@@ -115,6 +121,7 @@ fn pipelined_requests_are_answered_in_order_on_every_member() {
         create(&mut connection, &root, "");
         let counter = format!("{root}/counter");
         create(&mut connection, &counter, "");
+
         // The xid of each request, with the error code that its reply must have.
         let mut expected: Vec<(i32, i32)> = Vec::new();
         let rounds = 60;
@@ -132,6 +139,7 @@ fn pipelined_requests_are_answered_in_order_on_every_member() {
                 expected.push((connection.send(&op).unwrap(), err));
             }
         }
+
         let mut zxid = 0;
         let mut reads_done = 0;
         let mut created = Vec::new();
@@ -155,6 +163,7 @@ fn pipelined_requests_are_answered_in_order_on_every_member() {
                 _ => {}
             }
         }
+
         assert!(created.is_sorted(), "{created:?}");
         assert_eq!(created.len(), usize::try_from(rounds).unwrap());
     }

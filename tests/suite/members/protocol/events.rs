@@ -12,15 +12,18 @@ fn watch_event_precedes_any_reply_that_shows_the_change() {
     let ensemble = Ensemble::start_three();
     let mut writer = ensemble.open(1);
     create(&mut writer, "/watched", "0");
+
     for (member, round) in (1..=3).flat_map(|member| (0..30).map(move |round| (member, round))) {
         let mut watcher = ensemble.open(member);
         watcher.call(&Op::sync("/"));
         let before = watcher.call(&Op::get_data("/watched", true)).data().1.version;
+
         // Keep reads in flight while the change happens.
         for _ in 0..20 {
             watcher.send(&Op::get_data("/watched", false)).unwrap();
         }
         writer.send(&Op::set_data("/watched", b"x", -1)).unwrap();
+
         let mut notified = false;
         let mut showed_change = false;
         while !showed_change {
@@ -40,6 +43,7 @@ fn watch_event_precedes_any_reply_that_shows_the_change() {
                 }
             }
         }
+
         assert_eq!(writer.expect_reply().err, 0);
         watcher.send(&Op::close_session()).unwrap();
     }
@@ -51,10 +55,12 @@ fn event_of_own_write_precedes_its_reply_and_comes_once() {
     let mut connection = ensemble.open(1);
     assert_eq!(connection.call(&Op::exists("/a", true)).err, -101);
     connection.call(&Op::get_children("/", true));
+
     let xid = connection.send(&Op::create("/a", b"", PERSISTENT)).unwrap();
     assert_eq!(connection.expect_event(), (CREATED, "/a".into()));
     assert_eq!(connection.expect_event(), (CHILDREN_CHANGED, "/".into()));
     assert_eq!(connection.expect_reply().xid, xid);
+
     // Both one-shot watches have fired, so further changes send no event.
     assert_eq!(connection.call(&Op::set_data("/a", b"1", -1)).err, 0);
     create(&mut connection, "/a/b", "");
@@ -71,10 +77,12 @@ fn event_of_own_write_precedes_its_reply_and_comes_once() {
 fn new_watch_is_found_by_the_next_pipelined_request() {
     const CHECK_WATCHES: i32 = 17;
     const ANY_KIND: i32 = 3;
+
     let ensemble = start_standalone();
     let mut connection = ensemble.open(1);
     let remove = Op::remove_watches("/a", ANY_KIND);
     let check = Op { opcode: CHECK_WATCHES, ..remove.clone() };
+
     // One write, so that the member answers all of them together.
     let ops = [Op::exists("/a", true), check.clone(), remove, check];
     let requests: Vec<u8> = (1..).zip(&ops).flat_map(|(xid, op)| encode_request(xid, op)).collect();
@@ -95,6 +103,7 @@ fn persistent_watch_reports_every_change() {
             "the body of an addWatch reply is an error record"
         );
     }
+
     for root in ["/p", "/r"] {
         create(&mut writer, root, "");
         create(&mut writer, &format!("{root}/child"), "");
@@ -104,6 +113,7 @@ fn persistent_watch_reports_every_change() {
         writer.call(&Op::delete(&format!("{root}/child")));
         writer.call(&Op::delete(root));
     }
+
     let expected = [
         (CREATED, "/p"),
         (CHILDREN_CHANGED, "/p"),

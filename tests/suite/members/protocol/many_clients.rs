@@ -10,63 +10,69 @@ use proto::limits::{CHILDREN_PER_LOCK_MAX, ENDING_ITEMS_MAX};
 use super::bursts::send_at_once;
 use super::{TIMEOUT_MS, create, start_standalone};
 
-/// Four of them end in one turn.
+/// The number of large sessions. Four of them end in one time slice.
 const SESSIONS: usize = 32;
 
 /// Starts a member with a slow disk, and sessions that each have many watches and a znode below
-/// `/crowd`. Returns another client too.
-fn start_crowd(timeout_ms: i32) -> (Ensemble, Connection, Vec<Connection>) {
+/// `/sessions`. Also returns an unrelated client.
+fn start_large_sessions(timeout_ms: i32) -> (Ensemble, Connection, Vec<Connection>) {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_sync_delay(Duration::from_millis(100)));
     let (mut other, _) = Connection::open(ensemble.address(1), 2 * TIMEOUT_MS);
-    create(&mut other, "/crowd", "");
-    let mut crowd: Vec<_> =
+    create(&mut other, "/sessions", "");
+
+    let mut sessions: Vec<_> =
         (0..SESSIONS).map(|_| Connection::open(ensemble.address(1), timeout_ms).0).collect();
     for number in 0..SESSIONS {
-        crowd.iter_mut().chain([&mut other]).for_each(|client| drop(client.call(&Op::ping())));
-        let client = &mut crowd[number];
+        sessions.iter_mut().chain([&mut other]).for_each(|client| drop(client.call(&Op::ping())));
+        let client = &mut sessions[number];
         let watches = (1..ENDING_ITEMS_MAX / 4).map(|number| Op::exists(&format!("/{number}"), true));
         send_at_once(client, watches).for_each(|_| drop(client.expect_reply()));
     }
-    for (number, client) in crowd.iter_mut().enumerate() {
-        client.send(&Op::create(&format!("/crowd/{number}"), b"", EPHEMERAL)).unwrap();
+
+    for (number, client) in sessions.iter_mut().enumerate() {
+        client.send(&Op::create(&format!("/sessions/{number}"), b"", EPHEMERAL)).unwrap();
     }
-    crowd.iter_mut().for_each(|client| assert_eq!(client.expect_reply().err, 0));
-    (ensemble, other, crowd)
+    sessions.iter_mut().for_each(|client| assert_eq!(client.expect_reply().err, 0));
+    (ensemble, other, sessions)
 }
 
 #[track_caller]
-fn wait_until_crowd_is_gone(other: &mut Connection) {
+fn wait_until_sessions_are_gone(other: &mut Connection) {
     wait::until("all sessions had ended", || {
-        other.call(&Op::get_children("/crowd", false)).children().is_empty().then_some(())
+        other.call(&Op::get_children("/sessions", false)).children().is_empty().then_some(())
     });
 }
 
 #[test]
 fn write_does_not_wait_for_all_large_sessions_that_close_before_it() {
-    let (_ensemble, mut other, mut crowd) = start_crowd(2 * TIMEOUT_MS);
-    other.call(&Op::get_children("/crowd", true));
-    crowd.iter_mut().for_each(|client| drop(client.send(&Op::close_session())));
+    let (_ensemble, mut other, mut sessions) = start_large_sessions(2 * TIMEOUT_MS);
+    other.call(&Op::get_children("/sessions", true));
+
+    sessions.iter_mut().for_each(|client| drop(client.send(&Op::close_session())));
     other.expect_event();
     let written = other.call(&Op::create("/between", b"", PERSISTENT)).zxid;
-    let closed: Vec<i64> = crowd.iter_mut().map(|client| client.expect_reply().zxid).collect();
+
+    let closed: Vec<i64> = sessions.iter_mut().map(|client| client.expect_reply().zxid).collect();
     assert!(closed.iter().any(|zxid| *zxid > written), "written at {written}, closed at {closed:?}");
 }
 
 #[test]
 fn large_sessions_end_although_their_clients_do_not_wait_for_their_turn() {
-    let (_ensemble, mut other, crowd) = start_crowd(2 * TIMEOUT_MS);
-    for mut client in crowd {
+    let (_ensemble, mut other, sessions) = start_large_sessions(2 * TIMEOUT_MS);
+
+    for mut client in sessions {
         client.send(&Op::close_session()).unwrap();
     }
-    let is_gone = || other.call(&Op::get_children("/crowd", false)).children().is_empty().then_some(());
+
+    let is_gone = || other.call(&Op::get_children("/sessions", false)).children().is_empty().then_some(());
     assert!(wait::within(Duration::from_secs(30), is_gone).is_some(), "they were left to expire");
 }
 
 #[test]
 fn large_sessions_that_expire_together_all_end() {
-    let (_ensemble, mut other, crowd) = start_crowd(20_000);
-    drop(crowd);
-    wait_until_crowd_is_gone(&mut other);
+    let (_ensemble, mut other, sessions) = start_large_sessions(20_000);
+    drop(sessions);
+    wait_until_sessions_are_gone(&mut other);
 }
 
 #[test]
@@ -74,12 +80,15 @@ fn long_list_shows_exactly_the_writes_before_it() {
     let ensemble = start_standalone();
     let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     create(&mut client, "/queue", "");
+
     let create_child = |name: &str| Op::create(&format!("/queue/{name}"), b"", PERSISTENT);
-    let mut expected: BTreeSet<String> = (0..3 * CHILDREN_PER_LOCK_MAX).map(|it| it.to_string()).collect();
+    let mut expected: BTreeSet<String> =
+        (0..3 * CHILDREN_PER_LOCK_MAX).map(|number| number.to_string()).collect();
     for names in Vec::from_iter(&expected).chunks(1_000) {
         let creates: Vec<_> = names.iter().map(|name| create_child(name)).collect();
         assert_eq!(client.call(&Op::multi(&creates)).err, 0);
     }
+
     for round in 0..20 {
         let new = format!("{round}-new");
         let old = expected.pop_first().unwrap();

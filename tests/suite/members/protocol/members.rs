@@ -17,6 +17,7 @@ fn idle_members_use_little_cpu() {
     let ensemble = Ensemble::start_three();
     let processes: Vec<u32> = ensemble.ids().map(|id| ensemble.pid(id).unwrap()).collect();
     let before: Vec<Duration> = processes.iter().map(|process| cpu_time(*process)).collect();
+
     // Heartbeats use a few percent of this time. A busy machine can only lower that.
     let window = Duration::from_secs(3);
     std::thread::sleep(window);
@@ -31,6 +32,7 @@ fn four_letter_words_are_answered_without_affecting_sessions() {
     let ensemble = Ensemble::start_three();
     let mut client = ensemble.open(1);
     create(&mut client, "/words", "");
+
     for id in ensemble.ids() {
         assert_eq!(ensemble.four_letter(id, "ruok").unwrap(), "imok");
         assert_eq!(ensemble.four_letter(id, "isro").unwrap().trim(), "rw");
@@ -49,6 +51,7 @@ fn four_letter_words_are_answered_without_affecting_sessions() {
             );
         }
     }
+
     let count_mode = |mode: &str| {
         let has_mode =
             |id: &usize| ensemble.four_letter(*id, "srvr").unwrap().contains(&format!("Mode: {mode}"));
@@ -67,6 +70,7 @@ fn four_letter_words_are_answered_without_affecting_sessions() {
 #[test]
 fn config_znode_lists_the_members() {
     let ensemble = Ensemble::start_three();
+
     let configs: Vec<(String, i32)> = ensemble
         .ids()
         .map(|id| {
@@ -78,10 +82,12 @@ fn config_znode_lists_the_members() {
             })
         })
         .collect();
+
     assert!(
         configs.iter().all(|member| *member == configs[0]),
         "the members publish different lists: {configs:?}"
     );
+
     let (text, version) = &configs[0];
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines.len(), 4, "{text}");

@@ -104,6 +104,7 @@ fn set_watches_returns_the_missed_events() {
             next_change: Some((set("/more-children/one"), DATA_CHANGED, "/more-children/one")),
         },
     ];
+
     for (member, row) in rows.into_iter().enumerate().map(|(index, row)| (index % 3 + 1, row)) {
         let mut reconnected = ensemble.open(member);
         reconnected.call(&Op::sync("/"));
@@ -115,6 +116,7 @@ fn set_watches_returns_the_missed_events() {
         } else {
             Op::set_watches2(seen, lists)
         };
+
         // The C client sends its watches with this xid.
         reconnected.send_as(-8, &op).unwrap();
         for &(kind, path) in row.expected {
@@ -122,6 +124,7 @@ fn set_watches_returns_the_missed_events() {
         }
         let reply = reconnected.expect_reply();
         assert_eq!((reply.xid, reply.err, reply.body.len()), (-8, 0, 0), "{}", row.name);
+
         if let Some((change, kind, path)) = row.next_change {
             assert_eq!(writer.call(&change).err, 0, "{}", row.name);
             assert_eq!(reconnected.expect_event(), (kind, path.to_owned()), "{}", row.name);
@@ -145,11 +148,13 @@ fn check_reconnect(sends_watches: bool) {
     if is_apache() {
         return; // ZooKeeper compares znodes only, so it misses a znode that was created and deleted.
     }
+
     let mut ensemble = Ensemble::start_three();
     let mut writer = ensemble.open(1);
     for path in ["/remade", "/family", "/kept"] {
         create(&mut writer, path, "");
     }
+
     let (mut original, response) = Connection::connect(ensemble.address(2), &ConnectRequest::new(TIMEOUT_MS));
     original.call(&Op::sync("/"));
     if !sends_watches {
@@ -175,14 +180,16 @@ fn check_reconnect(sends_watches: bool) {
     let (mut reconnected, _) =
         Connection::connect(ensemble.address(3), &ConnectRequest::resume(&response, seen));
     let xid = if sends_watches {
-        let (data, exist, child): (&[&str], &[&str], &[&str]) =
-            (&["/remade", "/kept"], &["/came-and-went"], &["/remade"]);
+        let data: &[&str] = &["/remade", "/kept"];
+        let exist: &[&str] = &["/came-and-went"];
+        let child: &[&str] = &["/remade"];
         let lists = [data, exist, child, &["/family"], &["/family"]];
         reconnected.send_as(-8, &Op::set_watches2(seen, lists)).unwrap();
         -8
     } else {
         reconnected.send(&Op::exists("/", false)).unwrap()
     };
+
     let mut events = Vec::new();
     let reply = loop {
         match reconnected.receive().unwrap() {
@@ -190,6 +197,7 @@ fn check_reconnect(sends_watches: bool) {
             Packet::Reply(reply) => break reply,
         }
     };
+
     assert_eq!((reply.xid, reply.err), (xid, 0));
     let kinds: Vec<(i32, &str)> = events.iter().map(|(_, kind, path)| (*kind, path.as_str())).collect();
     let expected = [
@@ -208,6 +216,7 @@ fn check_reconnect(sends_watches: bool) {
         events.iter().all(|(zxid, ..)| (seen + 1..=last).contains(zxid)),
         "an event has the zxid of another change: {events:?}"
     );
+
     // One-shot watches that fired are gone. The others are still armed.
     assert_eq!(reconnected.call(&Op::set_data("/remade", b"", -1)).err, 0);
     reconnected.send(&Op::set_data("/kept", b"", -1)).unwrap();
@@ -220,18 +229,22 @@ fn client_that_only_pings_receives_missed_events() {
     if is_apache() {
         return; // ZooKeeper keeps watches only as long as the connection.
     }
+
     let mut ensemble = Ensemble::start_three();
     // A follower fails, because clients may lose their connections during a long election.
     let failing = ensemble.follower();
     let other = ensemble.ids().find(|id| *id != failing).unwrap();
     let mut writer = ensemble.open(other);
+
     let (mut original, response) =
         Connection::connect(ensemble.address(failing), &ConnectRequest::new(TIMEOUT_MS));
     assert_eq!(original.call(&Op::exists("/awaited", true)).err, NO_NODE);
     create(&mut original, "/mark", "");
     let seen = original.call(&Op::exists("/mark", false)).zxid;
+
     ensemble.kill(failing);
     create(&mut writer, "/awaited", "");
+
     let (mut reconnected, _) =
         Connection::connect(ensemble.address(other), &ConnectRequest::resume(&response, seen));
     assert_eq!(reconnected.call_with_events(&Op::ping()).0, [(CREATED, "/awaited".to_owned())]);
@@ -242,6 +255,7 @@ fn watch_of_a_partitioned_member_fires_after_the_partition_heals() {
     if is_apache() {
         return; // ZooKeeper keeps watches only as long as the connection.
     }
+
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_relays());
     let old = ensemble.follower();
     let new = ensemble.ids().find(|id| *id != old).unwrap();
@@ -249,6 +263,7 @@ fn watch_of_a_partitioned_member_fires_after_the_partition_heals() {
         Connection::connect(ensemble.address(old), &ConnectRequest::new(TIMEOUT_MS));
     create(&mut original, "/a", "");
     let mut writer = ensemble.open(new);
+
     ensemble.isolate(old);
     // A read needs no quorum, so it is answered.
     let armed = original.call(&Op::get_data("/a", true));
@@ -261,6 +276,7 @@ fn watch_of_a_partitioned_member_fires_after_the_partition_heals() {
         0,
         "an event came before the watch was replicated"
     );
+
     let changed = writer.call(&Op::set_data("/a", b"1", -1)).zxid;
     ensemble.reconnect(old);
     match reconnected.receive().unwrap() {

@@ -10,6 +10,7 @@ use super::{create, read_data, start_standalone};
 fn multi_is_atomic() {
     let ensemble = Ensemble::start_three();
     let mut connection = ensemble.open(1);
+
     let valid = [Op::create("/m", b"", PERSISTENT), Op::create("/m/a", b"", PERSISTENT), Op::delete("/m/a")];
     let reply = connection.call(&Op::multi(&valid));
     assert_eq!(reply.err, 0);
@@ -23,12 +24,14 @@ fn multi_is_atomic() {
     ];
     let reply = connection.call(&Op::multi(&invalid));
     assert_eq!((reply.err, reply.multi_errors()), (0, vec![0, 0, -101, -2]));
+
     for member in ensemble.ids() {
         let mut reader = ensemble.open(member);
         reader.call(&Op::sync("/"));
         assert_eq!(read_data(&mut reader, "/m"), Ok(String::new()));
         assert_eq!(reader.call(&Op::get_children("/m", false)).children(), Vec::<String>::new());
     }
+
     let empty = connection.call(&Op::multi(&[]));
     assert_eq!((empty.err, empty.multi_errors()), (0, vec![]));
 }
@@ -38,6 +41,7 @@ fn read_after_sync_shows_writes_of_other_members() {
     let ensemble = Ensemble::start_three();
     let mut clients: Vec<Connection> = ensemble.ids().map(|id| ensemble.open(id)).collect();
     create(&mut clients[0], "/synced", "");
+
     for round in 0..harness::size(30, 150) {
         let value = round.to_string();
         assert_eq!(clients[round % 3].call(&Op::set_data("/synced", value.as_bytes(), -1)).err, 0);
@@ -52,25 +56,27 @@ fn read_after_sync_shows_writes_of_other_members() {
 fn digest_credentials_and_acls_are_enforced() {
     let ensemble = start_standalone();
     let mut owner = ensemble.open(1);
-    let mut stranger = ensemble.open(1);
+    let mut anonymous = ensemble.open(1);
+
     let reply = owner.call(&Op::auth("digest", b"anna:secret"));
     assert_eq!((reply.xid, reply.zxid, reply.err), (-4, 0, 0));
     let secret = create_with_acl_entries("/secret", PERSISTENT, [(31, "auth", "")].into_iter());
     assert_eq!(owner.call(&secret).err, 0);
     // Null data is different from empty data.
     assert_eq!(owner.call(&Op::get_data("/secret", false)).data().0, None);
+
     for op in
         [Op::get_data("/secret", false), Op::set_data("/secret", b"", -1), Op::get_children("/secret", false)]
     {
-        assert_eq!(stranger.call(&op).err, -102, "{op:?}");
+        assert_eq!(anonymous.call(&op).err, -102, "{op:?}");
     }
     // This connection has no identity that `auth` could refer to.
-    assert_eq!(stranger.call(&secret).err, -114);
+    assert_eq!(anonymous.call(&secret).err, -114);
 
-    stranger.send(&Op::auth("no-such-scheme", b"x")).unwrap();
-    let reply = stranger.expect_reply();
+    anonymous.send(&Op::auth("no-such-scheme", b"x")).unwrap();
+    let reply = anonymous.expect_reply();
     assert_eq!((reply.xid, reply.err), (-4, -115));
-    stranger.expect_disconnect();
+    anonymous.expect_disconnect();
 }
 
 #[test]
@@ -85,6 +91,7 @@ fn empty_path_is_the_root_in_reads_only() {
             Op::get_acl(path),
         ]
     };
+
     for (empty, root) in reads("").iter().zip(reads("/")) {
         let reply = client.call(empty);
         assert_eq!((reply.err, reply.body), (0, client.call(&root).body), "{empty:?}");

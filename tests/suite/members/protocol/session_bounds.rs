@@ -1,6 +1,7 @@
 //! Tests that sessions and connections end neither early nor late, and that their ids are new.
 //!
-//! The simulation checks the exact bounds. Here, a fault recurs until the expected end has come.
+//! The simulation checks the exact bounds. These tests repeat a fault until the expected end
+//! occurs.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -28,6 +29,7 @@ fn lock_of_a_dead_client_ends_although_the_leader_keeps_changing() {
     let heard_at = Instant::now();
     assert_eq!(dead.call(&Op::create("/lock", b"", EPHEMERAL)).err, 0);
     drop(dead);
+
     let is_freed = (0..20).any(|_| {
         let leader = ensemble.wait_for_leader();
         ensemble.pause(leader);
@@ -37,6 +39,7 @@ fn lock_of_a_dead_client_ends_although_the_leader_keeps_changing() {
         living.call_until_answered(&Op::sync("/")).unwrap();
         living.call_until_answered(&Op::exists("/lock", false)).unwrap().err == NO_NODE
     });
+
     assert!(is_freed && heard_at.elapsed() >= Duration::from_secs(8), "{:?}", heard_at.elapsed());
 }
 
@@ -46,10 +49,12 @@ fn each_connection_closes_by_its_own_timeout() {
     let member = ensemble.follower();
     let (mut long, _) = Connection::open(ensemble.address(member), LONG_MS);
     let (mut short, _) = Connection::open(ensemble.address(member), 14_000);
+
     ensemble.isolate(member);
     // The gap outlasts the time limit of one attempt at a read index.
     long.send(&Op::sync("/")).unwrap();
     short.expect_disconnect();
+
     ensemble.heal_network();
     assert_eq!(long.expect_reply().err, 0);
 }
@@ -62,6 +67,7 @@ fn clients_keep_their_sessions_through_a_backlog_that_outlasts_their_timeout() {
     let address = server.address(1);
     // A session that writes alone is not held back.
     assert_eq!(server.open(1).call(&Op::set_data("/", b"", -1)).err, 0);
+
     thread::scope(|scope| {
         for between in [Op::ping(), Op::sync("/"), Op::exists("/", false), Op::who_am_i()] {
             scope.spawn(move || {

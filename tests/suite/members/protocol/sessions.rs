@@ -36,6 +36,7 @@ fn session_moves_between_members_with_its_ephemerals() {
         assert_eq!(read_data(&mut new, &stale), Err(-101));
         old = new;
     }
+
     // The session still owns its ephemeral znode, so closing it deletes the znode.
     assert_eq!(old.call(&Op::close_session()).err, 0);
     let mut other = ensemble.open(2);
@@ -47,6 +48,7 @@ fn session_moves_between_members_with_its_ephemerals() {
 fn wrong_session_password_is_rejected_without_affecting_the_owner() {
     let ensemble = Ensemble::start_three();
     let (mut owner, response) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+
     // ZooKeeper disconnects the owner before it checks the password, if both are on one member.
     let members: &[usize] = if is_apache() { &[2, 3] } else { &[1, 2, 3] };
     let wrong = [vec![7; 16], vec![0; 16], vec![], response.password[..15].to_vec()];
@@ -60,6 +62,7 @@ fn wrong_session_password_is_rejected_without_affecting_the_owner() {
             ConnectRequest { session: response.session + 1_000_000, ..ConnectRequest::resume(&response, 0) };
         check_refused(ensemble.address(*member), &unknown);
     }
+
     create(&mut owner, "/undisturbed", "");
 }
 
@@ -79,6 +82,7 @@ fn client_of_a_replaced_ensemble_learns_that_its_session_expired() {
     let ensemble = start_standalone();
     let (mut owner, response) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     let before = owner.call(&Op::ping()).zxid;
+
     for request in [ConnectRequest::new(TIMEOUT_MS), ConnectRequest::resume(&response, 0)] {
         let mut connection = Connection::dial(ensemble.address(1)).unwrap();
         let request = ConnectRequest { last_zxid: i64::MAX / 2, ..request };
@@ -86,6 +90,7 @@ fn client_of_a_replaced_ensemble_learns_that_its_session_expired() {
         let timeout_ms = connection.handshake(&request).ok().map(|response| response.timeout_ms);
         assert_eq!(timeout_ms, (!is_apache()).then_some(0));
     }
+
     // The session stays with its connection, and none was opened.
     assert_eq!(owner.call(&Op::ping()).zxid, before);
 }
@@ -98,6 +103,7 @@ fn expired_session_loses_its_ephemerals() {
     let (mut silent, response) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     let (mut pinging, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     let mut observer = ensemble.open(2);
+
     // Taken before the request, because the reply may be read any time later.
     let last_request = Instant::now();
     assert_eq!(silent.call(&Op::create("/silent", b"", EPHEMERAL)).err, 0);
@@ -116,6 +122,7 @@ fn expired_session_loses_its_ephemerals() {
             }
         }
     });
+
     assert!(matches!(event, Packet::Event { kind: DELETED, path, .. } if path == "/silent"));
     assert!(last_request.elapsed() >= timeout, "expired after {:?}", last_request.elapsed());
     silent.expect_disconnect();
@@ -135,11 +142,13 @@ fn close_session_deletes_ephemerals_replies_and_disconnects() {
     for path in ["/one", "/two"] {
         leaving.call(&Op::create(path, b"", EPHEMERAL));
     }
+
     let xid = leaving.send(&Op::close_session()).unwrap();
     let _too_late = leaving.send(&Op::create("/too-late", b"", PERSISTENT));
     let reply = leaving.expect_reply();
     assert_eq!((reply.xid, reply.err, reply.body.len()), (xid, 0, 0));
     leaving.expect_disconnect();
+
     for path in ["/one", "/two", "/too-late"] {
         assert_eq!(read_data(&mut staying, path), Err(-101), "{path}");
     }

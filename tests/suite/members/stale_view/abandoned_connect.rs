@@ -1,4 +1,4 @@
-//! Tests connect requests that a frozen follower finds on sockets that their clients have closed.
+//! Tests connect requests that a resumed follower finds on sockets that are already closed.
 
 use std::fs;
 use std::thread::sleep;
@@ -10,7 +10,7 @@ use harness::{Connection, Ensemble, Op};
 
 use super::{TIMEOUT_MS, connect, eventually, open, options, start, try_call};
 
-/// A wrong proposal races with the end of its connection, so each test has many of them.
+/// A wrongly made proposal races with the close of its connection, so each test provokes many.
 const ROUNDS: usize = 4;
 const CLIENTS: usize = 8;
 
@@ -48,7 +48,7 @@ impl FrozenFollower {
         ensemble.resume(self.id);
         // The member accepts connections in order, and it proposes in order.
         eventually("the member served", || {
-            ensemble.four_letter(self.id, "isro").ok().filter(|it| it == "rw")
+            ensemble.four_letter(self.id, "isro").ok().filter(|answer| answer == "rw")
         });
         sleep(READING_TIME);
         assert_eq!(self.client.call(&Op::create("/resumed-", b"", SEQUENTIAL)).err, 0);
@@ -63,6 +63,7 @@ fn abandoned_connect_request_takes_no_session() {
         let follower = ensemble.others(leader)[0];
         let resumes = [(); CLIENTS].map(|()| ConnectRequest::resume(&open(&ensemble, leader).1, 0));
         let (client, _) = open(&ensemble, follower);
+
         let frozen = FrozenFollower::freeze(&mut ensemble, follower, client);
         let mut working = resumes.map(|request| {
             frozen.abandon(&ensemble, &request);
@@ -85,8 +86,10 @@ fn abandoned_connect_request_opens_no_session() {
         let sessions = |ensemble: &Ensemble| {
             eventually("the member served", || ensemble.metric_if_serving(follower, "global_sessions"))
         };
+
         let (client, _) = open(&ensemble, follower);
         let before = sessions(&ensemble);
+
         let frozen = FrozenFollower::freeze(&mut ensemble, follower, client);
         for _ in 0..CLIENTS {
             frozen.abandon(&ensemble, &ConnectRequest::new(TIMEOUT_MS));

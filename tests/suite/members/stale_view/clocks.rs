@@ -18,6 +18,7 @@ fn start_ahead(members: usize, minutes: i64) -> Ensemble {
     for id in ensemble.ids() {
         ensemble.shift_clock(id, minutes * MINUTE_MS);
     }
+
     let ensemble = start(ensemble);
     let ahead_ms = time_error_ms(&mut open(&ensemble, 1).0);
     assert!(ahead_ms > (minutes - 1) * MINUTE_MS, "the clock is only {ahead_ms} ms ahead");
@@ -34,6 +35,7 @@ fn time_error_ms(client: &mut Connection) -> i64 {
 fn check_time_is_right(ensemble: &Ensemble) {
     let (mut client, _) = open(ensemble, 1);
     eventually("a new znode had the right time", || (time_error_ms(&mut client).abs() < 5_000).then_some(()));
+
     assert_eq!(client.call(&Op::create_ttl("/lease", b"", 500)).err, 0);
     eventually("the TTL znode expired", || {
         (client.call(&Op::exists("/lease", false)).err == NO_NODE).then_some(())

@@ -1,4 +1,4 @@
-//! Tests a leader that receives old acknowledgements after another leader has replaced it.
+//! Tests a leader that receives delayed acknowledgements after another leader has replaced it.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -50,7 +50,7 @@ impl<'a> DeposedLeader<'a> {
     }
 }
 
-/// Runs the rounds, each with its number and the leader at its beginning.
+/// Runs each round with its number and the member that leads at its start.
 fn for_each_round(options: EnsembleOptions, round: impl Fn(&Ensemble, usize, usize)) {
     let mut ensemble = start(Ensemble::prepare(&options.with_relays()));
     for number in 0..ROUNDS {
@@ -66,6 +66,7 @@ fn check_sync(members: usize) {
         let deposed = DeposedLeader::cut_off(ensemble, leader);
         let path = format!("/after-{round}");
         create(ensemble, deposed.successor, &path);
+
         let sent = reader.send(&Op::sync("/")).and_then(|_| reader.send(&Op::exists(&path, false)));
         deposed.deliver_old_replies();
         ensemble.heal_network();
@@ -85,18 +86,20 @@ fn sync_at_a_deposed_leader_of_five_members_misses_no_acknowledged_write() {
     check_sync(5);
 }
 
-/// Opens sessions at the majority, and moves them to the deposed leader. `last_zxid` turns the
-/// zxid that a client has seen into the one in its connect request.
+/// Opens sessions on the majority, and moves them to the deposed leader. `last_zxid` maps the zxid
+/// that a client has seen to the one in its connect request.
 fn check_living_sessions(options: EnsembleOptions, last_zxid: fn(i64) -> i64) {
     for_each_round(options, |ensemble, _, leader| {
         let mut moves = [(); 4].map(|()| PendingConnect::dial(ensemble.address(leader)).unwrap());
         let deposed = DeposedLeader::cut_off(ensemble, leader);
+
         for pending in &mut moves {
             let (mut client, session) = open(ensemble, deposed.successor);
             let seen = client.call(&Op::create("/lock-", b"", EPHEMERAL_SEQUENTIAL)).zxid;
             // The member may close the connection at any time.
             let _sent = pending.send(&ConnectRequest::resume(&session, last_zxid(seen)));
         }
+
         deposed.deliver_old_replies();
         ensemble.heal_network();
 
@@ -122,6 +125,7 @@ fn client_with_a_zxid_that_the_ensemble_never_had_is_told_that_its_session_expir
     let ensemble = start(Ensemble::prepare(&options(3)));
     let (mut client, session) = open(&ensemble, 1);
     let foreign = client.call(&Op::sync("/")).zxid + 1_000_000;
+
     for id in ensemble.ids() {
         let (_, response) = connect(ensemble.address(id), &ConnectRequest::resume(&session, foreign));
         assert_eq!((response.session, response.timeout_ms), (0, 0), "member {id}");
@@ -130,7 +134,7 @@ fn client_with_a_zxid_that_the_ensemble_never_had_is_told_that_its_session_expir
 }
 
 /// Options with which a leader notices the loss of its quorum only after its successor is elected.
-/// It refuses the commands of operators from then on, whatever replies it receives.
+/// From then on it refuses admin commands, whatever replies it receives.
 fn slow_to_notice() -> EnsembleOptions {
     options(3).with_config_line("corral.electionTimeoutMaxMs=750")
 }
@@ -141,6 +145,7 @@ fn backup_of_a_deposed_leader_fails_or_has_all_acknowledged_writes() {
     for_each_round(slow_to_notice().with_admin(), |ensemble, round, leader| {
         let deposed = DeposedLeader::cut_off(ensemble, leader);
         let acknowledged = create(ensemble, deposed.successor, &format!("/after-{round}"));
+
         let server = ensemble.admin_address(leader).unwrap().to_string();
         let file = directory.path().join(round.to_string());
         let backup = corral_command(&["backup", "--server", &server]).arg(file).spawn().unwrap();

@@ -20,7 +20,7 @@ const SESSION_TIMEOUT_MS: i32 = 4_000;
 /// Client libraries ping after a third of the session timeout.
 const PING_INTERVAL: Duration = Duration::from_millis(1_333);
 
-/// The clients ping at different times, so that the cut comes just before the ping of one of them.
+/// The clients ping at different times, so that the partition starts just before one of the pings.
 const CLIENTS: u32 = 12;
 
 /// The distant member.
@@ -47,10 +47,13 @@ fn start_ensemble(round_trip: Duration) -> Ensemble {
         EnsembleOptions { tick_ms: TICK_MS, config_lines: Vec::new(), ..options(3).with_quick_timers() };
     let options = options.with_config_line(&format!("minSessionTimeout={SESSION_TIMEOUT_MS}"));
     let ensemble = Ensemble::prepare(&options.with_relays());
-    // The distance comes first, because members remember their shortest round trip for a while.
+
+    // Set the latency before the start, because members remember their shortest round trip for a
+    // while.
     for other in ensemble.others(FOLLOWER) {
         ensemble.set_round_trip(FOLLOWER, other, round_trip);
     }
+
     let mut ensemble = start(ensemble);
     if ensemble.wait_for_leader() == FOLLOWER {
         ensemble.isolate(FOLLOWER);
@@ -66,17 +69,21 @@ fn follower_at_400_ms_disconnects_its_clients_before_their_ephemeral_znodes_go()
     let ensemble = start_ensemble(Duration::from_millis(400));
     let leader = ensemble.wait_for_leader();
     let holding = AtomicUsize::new(0);
+
     let client = |number: u32| {
         let path = format!("/lock-{number}");
         let (mut majority, _) = open(&ensemble, leader);
         sleep(PING_INTERVAL * number / CLIENTS);
         let (mut holder, _) = connect(ensemble.address(FOLLOWER), &ConnectRequest::new(SESSION_TIMEOUT_MS));
+
         // The sync makes sure that a missing znode is a deleted one.
-        let holds = try_call(&mut holder, &Op::create(&path, b"", EPHEMERAL)).is_some_and(|it| it.err == 0)
+        let holds = try_call(&mut holder, &Op::create(&path, b"", EPHEMERAL))
+            .is_some_and(|reply| reply.err == 0)
             && try_call(&mut majority, &Op::sync("/")).is_some();
         holding.fetch_add(1, Ordering::SeqCst);
         holds.then(|| outlives_its_znode(&mut holder, &mut majority, &path))
     };
+
     let are_late: Vec<bool> = thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS).map(|number| scope.spawn(move || client(number))).collect();
         eventually("all clients had their znodes", || {
@@ -86,6 +93,7 @@ fn follower_at_400_ms_disconnects_its_clients_before_their_ephemeral_znodes_go()
         ensemble.isolate(FOLLOWER);
         clients.into_iter().filter_map(|client| client.join().unwrap()).collect()
     });
+
     assert!(are_late.len() > CLIENTS as usize / 2, "only {} clients have held a znode", are_late.len());
     assert!(
         !are_late.contains(&true),

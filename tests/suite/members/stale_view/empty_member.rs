@@ -26,6 +26,7 @@ fn member_with_a_new_disk_serves_no_reads() {
     let mut ensemble = start_ensemble();
     ensemble.kill_all();
     ensemble.clear_data(MEMBER);
+
     let address = ensemble.address(MEMBER);
     for start in ["first", "second"] {
         ensemble.start_member(MEMBER);
@@ -47,6 +48,7 @@ fn check_serves_reads_alone(mut ensemble: Ensemble) {
     create(&ensemble, MEMBER, "/next");
     ensemble.kill_all();
     ensemble.start_member(MEMBER);
+
     let (mut client, response) = connect(ensemble.address(MEMBER), &read_only_request());
     assert_eq!(response.read_only, Some(true));
     assert_eq!(client.call(&Op::exists("/data", false)).err, 0);

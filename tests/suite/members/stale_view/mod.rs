@@ -1,7 +1,7 @@
 //! Tests members whose view of the leader, the log, the addresses or the time is outdated.
 //!
-//! The tests judge the order of events and never their speed. A pause of the machine may keep a
-//! round from provoking its fault, so tests with a narrow window repeat it.
+//! The tests check the order of events, never their speed. A pause of the machine may keep a round
+//! from provoking its fault, so tests with a narrow window run several rounds.
 
 mod abandoned_connect;
 mod clocks;

@@ -14,7 +14,7 @@ const TICK_MS: u64 = 300;
 
 fn start_ensemble(options: EnsembleOptions) -> Ensemble {
     let options = EnsembleOptions { tick_ms: TICK_MS, ..options };
-    // A member without service keeps a client for half of its timeout.
+    // A member that cannot serve keeps a client connected for half of its session timeout.
     let options = options.with_config_line("minSessionTimeout=12000\nmaxSessionTimeout=12000");
     start(Ensemble::prepare(&options.with_relays().with_slow_elections()))
 }
@@ -27,6 +27,7 @@ fn check(ensemble: &Ensemble, leader: usize, member: usize, synced: &str) {
             ensemble.metric_if_serving(leader, synced).filter(|now| *now == count)
         })
     };
+
     let (mut owner, _) = open(ensemble, leader);
     assert_eq!(owner.call(&Op::create("/lock", b"", EPHEMERAL)).err, 0);
     let (mut reader, _) = open(ensemble, member);

@@ -1,4 +1,4 @@
-//! Starts members after ordinary accidents with their disks and files.
+//! Tests how members start after common faults and mistakes with their disks and configurations.
 
 mod replay;
 
@@ -10,7 +10,8 @@ use crate::copies::{copy, create, data_dir, run_on, tree};
 
 const ALL: [usize; 3] = [1, 2, 3];
 
-/// Leaves only the server lines of `members` in a member's file. The others become comments.
+/// Keeps only the server lines of `members` in a member's configuration, and comments out the
+/// others.
 pub(crate) fn set_members(ensemble: &Ensemble, id: usize, members: &[usize]) {
     let mut text = ensemble.config(id).replace("#server.", "server.");
     for other in ensemble.ids().filter(|other| !members.contains(other)) {
@@ -33,7 +34,7 @@ fn run_alone(ensemble: &mut Ensemble, id: usize, path: Option<&str>) {
     set_members(ensemble, id, &ALL);
 }
 
-/// Waits until the log, `corral status` and `corral health` of a member say the same.
+/// Waits until a member's log, `corral status` and `corral health` all contain these parts.
 #[track_caller]
 fn wait_for_cause(ensemble: &Ensemble, id: usize, parts: &[&str]) {
     ensemble.wait_for_line(id, parts);
@@ -58,6 +59,7 @@ fn three_single_servers_without_writes_become_one_ensemble() {
             run_alone(&mut ensemble, id, None);
             fs::write(myid, id.to_string()).unwrap();
         }
+
         ensemble.ids().for_each(|id| ensemble.start_member(id));
         create(&ensemble, 1, "/lock");
         assert_eq!(ALL.map(|id| tree(&ensemble, id)), [["lock"]; 3]);
@@ -69,6 +71,7 @@ fn single_servers_with_writes_wait_until_the_operator_chooses() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3).with_admin());
     run_alone(&mut ensemble, 1, Some("/one"));
     run_alone(&mut ensemble, 2, Some("/two"));
+
     ensemble.start_member(1);
     wait_for_cause(&ensemble, 1, &["server.2 and server.3 have not responded", "Start the new voters"]);
     ensemble.start_member(2);
@@ -76,6 +79,8 @@ fn single_servers_with_writes_wait_until_the_operator_chooses() {
     ensemble.start_member(3);
     wait_for_cause(&ensemble, 3, &["another ensemble"]);
     assert!(!ALL.iter().any(|id| accepts_sessions(ensemble.address(*id))));
+
+    // The operator keeps member 2's data by emptying member 1.
     ensemble.stop(1);
     ensemble.clear_data(1);
     ensemble.start_member(1);
@@ -86,6 +91,7 @@ fn single_servers_with_writes_wait_until_the_operator_chooses() {
 fn emptied_ensemble_begins_again_although_a_new_member_has_met_an_old_one() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
     create(&ensemble, 1, "/old");
+
     let last = ensemble.wait_for_leader();
     let [first, second] = ensemble.others(last)[..] else { unreachable!() };
     for id in [first, second] {
@@ -94,6 +100,7 @@ fn emptied_ensemble_begins_again_although_a_new_member_has_met_an_old_one() {
     }
     ensemble.start_member(first);
     wait_for_cause(&ensemble, first, &["cannot vote until it has reached all voters"]);
+
     ensemble.kill(last);
     ensemble.clear_data(last);
     ensemble.start_all();
@@ -105,25 +112,28 @@ fn member_returns_to_its_own_volume_again_and_again() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
     let data = data_dir(&ensemble, 3);
     let volume = ensemble.directory(3).join("volume");
+
     for round in 1..=2 {
         ensemble.stop(3);
         copy(&data, &volume);
         ensemble.clear_data(3);
         ensemble.start_member(3);
         create(&ensemble, 3, &format!("/{round}"));
+
         ensemble.stop(3);
         copy(&volume, &data);
         ensemble.start_member(3);
         assert_eq!(tree(&ensemble, 3).len(), round);
         ensemble.wait_until_recovered();
     }
-    wait::until("both folders were moved aside", || {
+
+    wait::until("both directories were moved aside", || {
         (ensemble.log(3).matches("was moved aside").count() == 2).then_some(())
     });
     ensemble.wait_for_metric(3, "corral_histories_aside", 0);
-    wait::until("the status named the folders", || {
+    wait::until("the status named the directories", || {
         let status = ensemble.ask(1, &["status"]).to_string();
-        ["/3/data/log.aside-", "/3/data/state.aside-"].iter().all(|it| status.contains(it)).then_some(())
+        ["/3/data/log.aside-", "/3/data/state.aside-"].iter().all(|path| status.contains(path)).then_some(())
     });
 }
 
@@ -131,6 +141,7 @@ fn member_returns_to_its_own_volume_again_and_again() {
 fn majority_that_has_started_without_its_volumes_serves_again_with_them() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3));
     create(&ensemble, 1, "/kept");
+
     let volumes = [2, 3].map(|id| (id, ensemble.directory(id).join("volume")));
     for (id, volume) in &volumes {
         ensemble.stop(*id);
@@ -139,6 +150,7 @@ fn majority_that_has_started_without_its_volumes_serves_again_with_them() {
     }
     [2, 3].into_iter().for_each(|id| ensemble.start_member(id));
     [2, 3].into_iter().for_each(|id| ensemble.wait_for_line(id, &["has lost its logs"]));
+
     for (id, volume) in &volumes {
         ensemble.stop(*id);
         copy(volume, &data_dir(&ensemble, *id));
@@ -152,15 +164,18 @@ fn first_of_two_rebuilt_hosts_serves_without_its_vote() {
     let options = EnsembleOptions::members(5).with_admin().with_config_line("snapCount=10\ncorral.logKeep=1");
     let mut ensemble = Ensemble::start(&options);
     (0..15).for_each(|number| _ = create(&ensemble, 1, &format!("/{number}")));
+
     for id in [4, 5] {
         ensemble.kill(id);
         ensemble.clear_data(id);
     }
+
     ensemble.start_member(4);
     create(&ensemble, 4, "/new");
     assert_eq!(tree(&ensemble, 4).len(), 16);
     wait_for_cause(&ensemble, 4, &["server.5 has not responded"]);
     ensemble.wait_for_metric(ensemble.wait_for_leader(), "synced_followers", 2);
+
     ensemble.start_member(5);
     ensemble.wait_until_recovered();
 }
@@ -169,13 +184,16 @@ fn first_of_two_rebuilt_hosts_serves_without_its_vote() {
 fn observer_that_the_leader_cannot_call_says_so() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3).with_admin());
     for id in ALL {
-        // Its line is the last one. The others have an address at which it does not listen.
+        // Member 3's line is the last one. The others list it with an address on which it does not
+        // listen.
         let text = format!("{}:observer\n", ensemble.config(id).trim_end());
         let wrong = text.replace("server.3=127.0.0.1:", "server.3=127.0.0.2:");
         ensemble.set_config(id, if id == 3 { &text } else { &wrong });
     }
+
     [1, 2].into_iter().for_each(|id| ensemble.start_member(id));
     create(&ensemble, 1, "/kept");
+
     ensemble.start_member(3);
     wait_for_cause(&ensemble, 3, &["none of them has connected to it", "peer port of an observer"]);
 }
@@ -201,11 +219,13 @@ fn stray_single_server_and_an_empty_member_do_not_displace_the_last_real_one() {
 fn status_of_a_forced_ensemble_names_an_old_member_that_returns() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
     create(&ensemble, 3, "/kept");
+
     ensemble.stop_all();
     run_on(&ensemble, 1, &["recover", "--force-new-ensemble", "--accept-data-loss"]);
     ensemble.clear_data(2);
     [1, 2].into_iter().for_each(|id| start_with(&mut ensemble, id, &[1, 2]));
     tree(&ensemble, 2);
+
     ensemble.start_member(3);
     wait::until("the status named the caller", || {
         ensemble
@@ -220,6 +240,7 @@ fn status_of_a_forced_ensemble_names_an_old_member_that_returns() {
 fn status_says_that_a_member_with_its_second_new_disk_runs() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
     create(&ensemble, 1, "/real");
+
     for replaced in [&[2][..], &[2, 3]] {
         ensemble.wait_until_serving();
         ensemble.wait_until_recovered();

@@ -1,7 +1,8 @@
 //! Replays paths of the model in `consensus/src/recovery/model` on real members.
 //!
-//! A line of `paths.txt` has the first disks, what the operator does, and the ends that the model
-//! allows: the tree that all serve, or a cause that needs a command. `CORRAL_PATHS` selects lines.
+//! Each line of `paths.txt` lists the initial disks, the operator's actions, and the outcomes that
+//! the model allows: the tree that all members serve, or a cause that needs an operator's command.
+//! `CORRAL_PATHS` selects a range of lines.
 
 use std::path::PathBuf;
 use std::thread::sleep;
@@ -19,7 +20,7 @@ const CAUSES: [(&str, &str); 3] = [
     ("replaced", " has an outdated log"),
 ];
 
-/// How long the members must have said the same before the operator acts.
+/// How long the members' answers must have been stable before the operator acts.
 const STEADY_FOR: Duration = Duration::from_millis(1_500);
 
 fn volume(ensemble: &Ensemble, id: usize, name: &str) -> PathBuf {
@@ -30,17 +31,21 @@ fn save_volumes(ensemble: &Ensemble, name: &str) {
     ALL.into_iter().for_each(|id| copy(&data_dir(ensemble, id), &volume(ensemble, id, name)));
 }
 
-/// Gives each member one volume of each kind.
+/// Saves one volume of each kind for each member.
 fn prepare_volumes() -> Ensemble {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3));
     save_volumes(&ensemble, "empty");
+
     ALL.into_iter().for_each(|id| run_alone(&mut ensemble, id, None));
     save_volumes(&ensemble, "unused");
+
     ALL.into_iter().for_each(|id| run_alone(&mut ensemble, id, Some(&format!("/of-{id}"))));
     save_volumes(&ensemble, "single");
+
     ALL.into_iter()
         .for_each(|id| _ = run_on(&ensemble, id, &["recover", "--force-new-ensemble", "--accept-data-loss"]));
     save_volumes(&ensemble, "forced");
+
     for (name, path) in [("foreign", "/foreign"), ("outdated", "/main")] {
         ALL.into_iter().for_each(|id| ensemble.clear_data(id));
         ensemble.start_all();
@@ -50,6 +55,7 @@ fn prepare_volumes() -> Ensemble {
         ensemble.stop_all();
         save_volumes(&ensemble, name);
     }
+
     for id in ALL {
         ensemble.clear_data(id);
         ensemble.start_all();
@@ -64,8 +70,8 @@ fn says(ensemble: &Ensemble, id: usize) -> String {
     ensemble.four_letter(id, "iown").unwrap_or_default()
 }
 
-/// Waits until all members serve with their votes, or steadily name one of the allowed causes.
-/// Returns the tree, or the cause with a member that names it and the text before it.
+/// Waits until all members serve and can vote, or keep reporting one of the allowed causes. Returns
+/// the tree, or else the cause, a member that reports it, and the text that precedes it.
 fn wait_for_end(
     ensemble: &Ensemble,
     allows: impl Fn(&str) -> bool,
@@ -76,6 +82,7 @@ fn wait_for_end(
         if said != last.0 {
             last = (said.clone(), Instant::now());
         }
+
         let serving = Vec::from_iter(ALL.into_iter().filter(|id| said[id - 1].starts_with("in sync")));
         let names = |(cause, text), id: usize| Some((cause, id, said[id - 1].split_once(text)?.0.to_owned()));
         let mut causes = CAUSES.into_iter().filter(|(cause, _)| allows(cause));
@@ -83,8 +90,9 @@ fn wait_for_end(
         if serving.len() < ALL.len() && (cause.is_none() || last.1.elapsed() < STEADY_FOR) {
             return None;
         }
+
         let trees = Vec::from_iter(serving.iter().map(|id| tree(ensemble, *id)));
-        assert!(trees.iter().all(|it| *it == trees[0]), "the members {serving:?} serve {trees:?}");
+        assert!(trees.iter().all(|other| *other == trees[0]), "the members {serving:?} serve {trees:?}");
         Some(cause.map_or_else(|| Ok(format!("/{}", trees[0].concat())), Err))
     });
     end.unwrap_or_else(|| panic!("neither service nor an expected cause: {:#?}", last.0))
@@ -106,12 +114,13 @@ fn follow_advice(ensemble: &mut Ensemble, (cause, adviser, before): (&str, usize
         "replaced" => before[before.len() - 1..].parse().unwrap(),
         _ => {
             // An ensemble that serves is the one to keep.
-            let is_idle_stranger = |id: &usize| {
+            let is_foreign_and_idle = |id: &usize| {
                 said[adviser - 1].contains(&format!("server.{id}")) && !said[id - 1].starts_with("in sync")
             };
-            ALL.into_iter().find(is_idle_stranger).unwrap_or(adviser)
+            ALL.into_iter().find(is_foreign_and_idle).unwrap_or(adviser)
         }
     };
+
     ensemble.kill(id);
     match cause {
         "replaced" => _ = run_on(ensemble, id, &["recover", "--even-if-well"]),
@@ -123,9 +132,11 @@ fn follow_advice(ensemble: &mut Ensemble, (cause, adviser, before): (&str, usize
 fn replay(ensemble: &mut Ensemble, number: usize, path: &str) {
     let [volumes, events, ends] = Vec::from_iter(path.split(" | "))[..] else { panic!("{path}") };
     let mut rng = fastrand::Rng::with_seed(number as u64);
+
     for (id, name) in ALL.into_iter().zip(volumes.split(' ')) {
         copy(&volume(ensemble, id, name), &data_dir(ensemble, id));
     }
+
     for (event, id) in events.split(' ').filter_map(|event| event.split_once('-')) {
         let id = id.parse().unwrap();
         if event == "start" {
@@ -138,9 +149,11 @@ fn replay(ensemble: &mut Ensemble, number: usize, path: &str) {
         }
         sleep(Duration::from_millis(rng.choice([0, 50, 200, 1_000]).unwrap()));
     }
-    let allows = |end: &str| ends.split(' ').any(|it| it == end);
+
+    let allows = |end: &str| ends.split(' ').any(|allowed| allowed == end);
     let mut end = wait_for_end(ensemble, allows);
     assert!(end.as_ref().ok().is_none_or(|tree| allows(tree)), "all serve {end:?}");
+
     let mut commands = Vec::new();
     while let Err(advice) = end {
         commands.push(advice.0);
@@ -148,6 +161,7 @@ fn replay(ensemble: &mut Ensemble, number: usize, path: &str) {
         follow_advice(ensemble, advice);
         end = wait_for_end(ensemble, |_| true);
     }
+
     create(ensemble, 1, "/last");
     assert!(ALL.iter().all(|id| tree(ensemble, *id).contains(&"last".to_owned())));
     eprintln!("all serve {} after {commands:?}", end.unwrap());
@@ -160,6 +174,7 @@ fn real_members_end_as_the_model_says() {
     let (first, end) = range.split_once("..").unwrap();
     let paths = include_str!("paths.txt").lines().enumerate();
     let mut ensemble = prepare_volumes();
+
     for (number, path) in paths.take(end.parse().unwrap()).skip(first.parse().unwrap()) {
         eprintln!("path {number}: {path}");
         replay(&mut ensemble, number, path);

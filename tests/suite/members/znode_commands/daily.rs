@@ -10,6 +10,7 @@ use super::{ALICE_ID, AS_ALICE, AS_SUPER, command, create, create_for_alice, exp
 fn acls_are_set_and_printed() {
     let ensemble = start(1, "");
     let hers = format!("digest:{ALICE_ID}:cdrwa");
+
     for (line, code, text) in [
         ("acl digest alice:secret", 0, ALICE_ID),
         (
@@ -48,6 +49,7 @@ fn quotas_are_set_enforced_and_deleted() {
     let ensemble = start(1, "enforceQuota=true");
     succeed(&mut ensemble.open(1), ["/a", "/a/b", "/a/b/c", "/a/d"].map(create));
     let in_chroot = format!("-s {}/a", ensemble.connect_string());
+
     for (line, code, text) in [
         ("quota set /none -n 1", 1, "does not exist"),
         ("quota set /zookeeper -n 1", 1, "cannot have a quota"),
@@ -88,6 +90,7 @@ fn subtrees_are_searched_and_measured() {
     let znodes = [("/a", "1"), ("/a/x.cfg", "host=db1"), ("/a/x", ""), ("/a/x/y.cfg", "host=db2")];
     succeed(&mut client, znodes.map(|(path, data)| Op::create(path, data.as_bytes(), PERSISTENT)));
     succeed(&mut client, [Op::create("/a/x/owner", b"me", EPHEMERAL), create_for_alice("/hers")]);
+
     for (line, code, text) in [
         ("find /a --name *.cfg --json", 0, r#"["/a/x/y.cfg","/a/x.cfg"]"#),
         ("find /a --name *.cfg --depth 1 --json", 0, r#"["/a/x.cfg"]"#),
@@ -112,6 +115,7 @@ fn one_connect_string_serves_all_commands_over_tls() {
     let store = certificates.file("server.pem");
     let mut ports = PortRange::reserve().unwrap();
     let port = ports.take().unwrap();
+
     let own = format!(
         "secureClientPort={port}\nsecureClientPortAddress=127.0.0.1\nadmin.forceHttps=true\n\
          admin.needClientAuth=true\ncorral.adminLoginRequired=true\n\
@@ -120,6 +124,7 @@ fn one_connect_string_serves_all_commands_over_tls() {
     let lines = [own, certificates.config_lines(&store).join("\n"), certificates.quorum_lines(&store)];
     let ensemble = start(1, &lines.join("\n"));
     let server = format!("127.0.0.1:{port}");
+
     let run = |line: &str, unset: &str| {
         let mut command = command(&ensemble, line);
         command.envs([("CORRAL_SERVER", server.as_str()), ("CORRAL_TLS", "true"), ("CORRAL_AUTH", "x509")]);
@@ -129,6 +134,7 @@ fn one_connect_string_serves_all_commands_over_tls() {
         let output = command.env_remove(unset).output().unwrap();
         (output.status.success(), output_text(&output))
     };
+
     let health = format!("health --in-sync {server}");
     let word = format!("word ruok {server}");
     for line in ["sessions", "level", "digest", "backup file", "create /a", "copy /a /b", &health, &word] {

@@ -12,8 +12,10 @@ fn empty_variable_in_a_path_or_a_chroot_changes_nothing() {
     succeed(&mut client, ["/tenants", "/tenants/a", "/tenants/b", "/other", "/other/c"].map(create));
     let before = contents(&mut client, "/tenants");
     let server = ensemble.connect_string();
+
     expect(&ensemble, "rm -r /tenants/", 2, "is a variable empty?");
     expect(&ensemble, "dump /other dump", 0, "");
+
     for line in [
         "rm -r PATH",
         "rm PATH",
@@ -39,6 +41,7 @@ fn empty_variable_in_a_path_or_a_chroot_changes_nothing() {
             expect(&ensemble, &format!("{} -s {server}{chroot}", line.replace("PATH", path)), code, text);
         }
     }
+
     expect(&ensemble, "create /tenants/c/ data", 1, "is a variable empty?");
     expect(&ensemble, "copy /other/ /tenants/c", 2, "is a variable empty?");
     expect(&ensemble, "load dump /other/ --to /tenants/c", 2, "is a variable empty?");
@@ -54,6 +57,7 @@ fn empty_variable_in_a_path_or_a_chroot_changes_nothing() {
     ] {
         expect(&ensemble, line, 1, "is a variable empty?");
     }
+
     expect(&ensemble, "ls /tenants --server=", 0, "a\nb");
     expect(&ensemble, "rm -r /zookeeper/quota", 1, "nothing was deleted");
     assert_eq!(contents(&mut client, "/tenants"), before);
@@ -68,9 +72,11 @@ fn subtree_is_deleted_in_batches_that_the_server_takes() {
         let ensemble = start(1, &format!("jute.maxbuffer={limit}"));
         let mut client = open_as_super(&ensemble, 1);
         create_many(&mut client, "/a-parent-with-a-long-name", 2_500);
+
         let listed =
             expect(&ensemble, "rm -r /a-parent-with-a-long-name --dry-run", 0, "would be deleted: 2501");
         assert_eq!(listed.lines().count(), 2_502);
+
         let before = client.call(&Op::sync("/")).zxid;
         expect(&ensemble, "rm -r /a-parent-with-a-long-name", 0, "znodes deleted: 2501");
         let after = client.call(&Op::get_children("/", false));
@@ -85,6 +91,7 @@ fn recursive_change_is_refused_if_an_acl_hides_a_part() {
     let mut client = open_as_super(&ensemble, 1);
     succeed(&mut client, [create("/a"), create("/a/open"), create_for_alice("/a/hers")]);
     let before = contents(&mut client, "/a");
+
     expect(&ensemble, "rm -r /a", 1, "nothing was deleted, because the ACL of /a/hers");
     expect(&ensemble, "acl set -r /a world:anyone:r", 1, "nothing was changed, because the ACL of /a/hers");
     assert_eq!(contents(&mut client, "/a"), before);
@@ -95,6 +102,7 @@ fn hidden_hashes_of_one_user_are_not_taken_for_equal() {
     let ensemble = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
     succeed(&mut client, ["/t", "/t/a", "/t/a/1", "/t/b", "/t/b/1", "/t/c"].map(create));
+
     let give = |path, password| {
         let login = format!("--auth digest:alice:{password}");
         expect(&ensemble, &format!("acl set {path} auth::cdrw,world:anyone:r {login}"), 0, "");
@@ -102,6 +110,7 @@ fn hidden_hashes_of_one_user_are_not_taken_for_equal() {
     give("/t/a", "old");
     give("/t/b", "new");
     let before = contents(&mut client, "/t");
+
     for password in ["old", "new"] {
         expect(&ensemble, &format!("rm -r /t --auth digest:alice:{password}"), 1, "nothing was deleted");
     }
@@ -125,8 +134,10 @@ fn change_that_the_server_would_refuse_halfway_is_refused_before_it_begins() {
         &mut client,
         [create("/a"), create("/a/b"), read_only, create("/a/m/open"), create("/a/m/open/c"), create("/a/z")],
     );
+
     let before = contents(&mut client, "/a");
     expect(&ensemble, &format!("dump /a file {AS_SUPER}"), 0, "");
+
     for (line, text) in [
         ("rm -r /a", "nothing was deleted: /a/m/open: the ACL does not allow it"),
         ("rm -r /a/m/open", "nothing was deleted: /a/m/open: the ACL does not allow it"),
@@ -139,5 +150,6 @@ fn change_that_the_server_would_refuse_halfway_is_refused_before_it_begins() {
             expect(&ensemble, &line, 1, text);
         }
     }
+
     assert_eq!(contents(&mut client, "/a"), before);
 }

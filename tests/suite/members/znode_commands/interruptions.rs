@@ -1,4 +1,4 @@
-//! Interrupts a load and a deletion at each of their writes.
+//! Tests `corral load`, `copy` and `rm -r` when they are interrupted at one of their writes.
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Output};
@@ -21,8 +21,8 @@ pub(super) enum Fault {
     Killed,
 }
 
-/// Runs a command whose first server is a proxy to `member`. `at_write` is called before each
-/// write, with its number from 1.
+/// Runs a command whose first server is a proxy to `member`. `at_write` is called before each write
+/// with its number, starting at 1, and returns the fault to inject.
 fn run_with_faults(
     mut command: std::process::Command,
     (member, others): (SocketAddr, &str),
@@ -32,10 +32,11 @@ fn run_with_faults(
     proxy.set_nonblocking(true).unwrap();
     command.env("CORRAL_SERVER", format!("{},{others}", proxy.local_addr().unwrap()));
     let mut child = command.spawn().unwrap();
+
     let mut writes = 0;
     wait::until("the command ended", || {
         if let Ok((client, _)) = proxy.accept() {
-            // It ends with an error when either side closes its connection.
+            // The relay ends with an error when either side closes its connection.
             let _ = relay(client, member, &mut child, || {
                 writes += 1;
                 at_write(writes)
@@ -46,7 +47,7 @@ fn run_with_faults(
     child.wait_with_output().unwrap()
 }
 
-/// Passes on one request at a time, and its reply.
+/// Forwards one request at a time, and its reply.
 fn relay(
     mut client: TcpStream,
     member: SocketAddr,
@@ -61,10 +62,12 @@ fn relay(
         OpCode::Multi,
         OpCode::RaiseCounters,
     ];
+
     let mut server = TcpStream::connect(member)?;
     client.set_nodelay(true)?;
     server.write_all(&read_frame(&mut client)?)?;
     client.write_all(&read_frame(&mut server)?)?;
+
     loop {
         let request = read_frame(&mut client)?;
         let is_write = WRITES.iter().any(|opcode| request[8..12] == opcode.to_wire().to_be_bytes());
@@ -74,6 +77,7 @@ fn relay(
         if fault == Some(Fault::RequestLost) {
             return Ok(());
         }
+
         server.write_all(&request)?;
         let reply = read_frame(&mut server)?;
         match fault {
@@ -102,18 +106,21 @@ pub(super) fn run_through_proxy(
 
 #[test]
 fn load_is_completed_after_a_fault_at_any_write() {
-    // Overwriting, the creations, the counter, and the ACLs of three parents.
+    // The load's writes: the overwrite, the creations, the counter, and the ACLs of three parents.
     const WRITES: usize = 6;
+
     let ensemble = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
     create_application(&mut client);
     let original = contents(&mut client, "/app");
     expect(&ensemble, &format!("dump /app file {AS_SUPER}"), 0, "");
+
     for fault in [Fault::RequestLost, Fault::ReplyLost, Fault::Killed] {
         for number in 1..=WRITES {
             let root = format!("/{fault:?}-{number}");
             let mut has_happened = false;
             succeed(&mut client, [Op::create(&root, b"other", PERSISTENT)]);
+
             let line = format!("load file --to {root} --existing overwrite");
             let mut output = run_through_proxy(&ensemble, &line, |write| {
                 has_happened |= write == number;
@@ -122,6 +129,7 @@ fn load_is_completed_after_a_fault_at_any_write() {
             if fault == Fault::Killed {
                 output = command(&ensemble, &line).output().unwrap();
             }
+
             // Alice's znodes cannot be compared once they are finished.
             let codes = if fault == Fault::Killed { &[0, 3][..] } else { &[0] };
             assert!(has_happened && codes.contains(&output.status.code().unwrap()), "{root}: {output:?}");
@@ -136,6 +144,7 @@ fn unfinished_parent_is_open_only_to_its_loader() {
     let ensemble = start(1, "");
     create_application(&mut open_as_super(&ensemble, 1));
     expect(&ensemble, &format!("dump /app/hers file {AS_SUPER}"), 0, "");
+
     run_through_proxy(&ensemble, "load file --to /new --auth digest:bob:other", |_| Some(Fault::Killed));
     expect(&ensemble, "ls /new --auth digest:bob:other", 0, "inner");
     expect(&ensemble, "ls /new", 1, "NoAuth");
@@ -148,6 +157,7 @@ fn load_does_not_replace_what_another_client_writes_meanwhile() {
     succeed(&mut client, ["/a", "/a/x", "/b", "/c"].map(create));
     succeed(&mut client, [Op::create("/d", b"old", PERSISTENT)]);
     expect(&ensemble, "dump /a file", 0, "");
+
     for (root, path, write, fault) in [
         ("/b", "/b/x", Op::create("/b/x", b"theirs", PERSISTENT), None),
         ("/c", "/c/x", Op::create("/c/x", b"theirs", PERSISTENT), Some(Fault::RequestLost)),
@@ -168,6 +178,7 @@ fn deletion_passes_over_lost_replies_and_znodes_that_are_gone() {
     let ensemble = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
     create_many(&mut client, "/a", 1_100);
+
     let output = run_through_proxy(&ensemble, "rm -r /a", |number| {
         succeed(&mut client, (number == 1).then(|| Op::delete("/a/child-0")));
         (number == 1).then_some(Fault::ReplyLost)
@@ -182,6 +193,7 @@ fn copy_continues_when_the_leader_dies() {
     let leader = ensemble.wait_for_leader();
     let follower = ensemble.follower();
     create_many(&mut ensemble.open(leader), "/a", 3_500);
+
     let copy = command(&ensemble, "copy /a /b");
     let servers = ensemble.connect_string();
     let output = run_with_faults(copy, (ensemble.address(leader), &servers), |number| {
@@ -190,6 +202,7 @@ fn copy_continues_when_the_leader_dies() {
         }
         None
     });
+
     assert!(output.status.success() && ensemble.pid(leader).is_none(), "{output:?}");
     let mut client = open_as_super(&ensemble, follower);
     assert_eq!(contents(&mut client, "/b"), contents(&mut client, "/a"));

@@ -37,20 +37,21 @@ fn start(members: usize, lines: &str) -> Ensemble {
 fn command(ensemble: &Ensemble, line: &str) -> Command {
     let mut command = corral_command(&Vec::from_iter(line.split(' ')));
     command.env("CORRAL_SERVER", ensemble.connect_string()).current_dir(ensemble.directory(1));
-    // A login that no ACL names, which they need to fill protected parents.
+    // These commands need a login to fill protected parents. No ACL names this one.
     if line.starts_with("load ") || line.starts_with("copy ") {
         command.env("CORRAL_AUTH", "digest:restorer:password");
     }
     command
 }
 
-/// Runs a command, which must exit with `code` and print `text`. Returns all that it has printed,
-/// with one space for each run of spaces.
+/// Runs a command, which must exit with `code` and print `text`. Returns its whole output, with
+/// runs of whitespace collapsed to one space.
 #[track_caller]
 fn expect(ensemble: &Ensemble, line: &str, code: i32, text: &str) -> String {
     let output = command(ensemble, line).output().unwrap();
     let squeeze = |line: &str| Vec::from_iter(line.split_whitespace()).join(" ") + "\n";
     let printed: String = output_text(&output).lines().map(squeeze).collect();
+
     assert!(
         output.status.code() == Some(code) && printed.contains(text),
         "{line}: {}\n{printed}",
@@ -88,7 +89,7 @@ fn create_many(client: &mut Connection, parent: &str, count: usize) {
     succeed(client, [create(parent)].into_iter().chain(children.chunks(250).map(Op::multi)));
 }
 
-/// Creates `/app` with all that is hard to copy. The session owns `/app/ephemeral`.
+/// Creates `/app` with everything that is hard to copy. The session owns `/app/ephemeral`.
 fn create_application(client: &mut Connection) {
     let item = || Op::create("/app/queue/item-", b"job", SEQUENTIAL);
     succeed(
@@ -112,6 +113,7 @@ fn create_application(client: &mut Connection) {
 /// Data and ACL of each persistent znode, by its path below `root`.
 fn contents(client: &mut Connection, root: &str) -> BTreeMap<String, (Option<Bytes>, Vec<String>)> {
     succeed(client, [Op::sync("/")]);
+
     let mut found = BTreeMap::new();
     let mut open = vec![String::new()];
     while let Some(suffix) = open.pop() {
@@ -126,7 +128,8 @@ fn contents(client: &mut Connection, root: &str) -> BTreeMap<String, (Option<Byt
     found
 }
 
-/// Writes a dump for `load file --edited`. Each znode is open, and has a path and further fields.
+/// Writes a dump for `load file --edited`. Each znode is given by its path and further JSON fields,
+/// and gets an open ACL.
 fn write_dump(ensemble: &Ensemble, znodes: impl IntoIterator<Item = (String, String)>) {
     let mut file = BufWriter::new(File::create(ensemble.directory(1).join("file")).unwrap());
     for (path, fields) in znodes {

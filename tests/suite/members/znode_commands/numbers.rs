@@ -1,4 +1,4 @@
-//! Tests that versions and sequence counters return, at a cost that follows the data.
+//! Tests that versions and sequence counters are restored, at a cost proportional to the data.
 use harness::Op;
 use proto::request::ZnodeCounters;
 
@@ -15,11 +15,13 @@ fn old_queue_returns_with_two_changes_and_keeps_its_numbers_through_a_restart() 
     write_dump(&ensemble, old_queue());
     let mut watcher = ensemble.open(1);
     succeed(&mut watcher, [Op::add_watch("/", 1)]);
+
     expect(&ensemble, "load file", 1, "add --edited");
     expect(&ensemble, "load file --edited", 0, "version_raised 1");
     assert_eq!(watcher.call_with_events(&Op::sync("/")).0.len(), 2);
     expect(&ensemble, "copy /queue/item-0000549999 /item-0000549999", 1, "/ would give the number");
     expect(&ensemble, "copy /queue/item-0000549999 /queue/item-0000000007 --dry-run", 0, "");
+
     ensemble.kill_all();
     ensemble.start_all();
     assert_eq!(next_number(&mut ensemble.open(2), "/queue"), 550_000);
@@ -30,11 +32,12 @@ fn old_queue_returns_with_two_changes_and_keeps_its_numbers_through_a_restart() 
 fn server_without_the_operation_says_what_will_differ_before_it_writes() {
     let ensemble = start(1, "corral.featureLevelMax=2");
     write_dump(&ensemble, old_queue());
+
     expect(&ensemble, "load file --edited", 1, "takes 549999 creations and deletions");
     let report = expect(&ensemble, "load file --edited --counters none --dry-run", 0, "cannot set versions");
     assert!(report.contains("missing /queue\ncounter_behind /queue\nversion_behind /queue\n"), "{report}");
 
-    // An older member could not read it in the log.
+    // The operation must not enter the log, because an older member could not read it.
     let mut client = ensemble.open(1);
     let mut other = ensemble.open(1);
     let before = other.call(&Op::sync("/")).zxid;
@@ -53,8 +56,10 @@ fn versions_return_also_where_the_loader_has_no_permission() {
         succeed(&mut client, vec![Op::set_data(&format!("/app{suffix}"), b"x", -1); count + 1]);
         succeed(&mut client, vec![Op::set_acl(&format!("/app{suffix}"), 1, "ip", "10.0.0.1"); count + 2]);
     }
+
     expect(&ensemble, &format!("dump /app dump {AS_SUPER}"), 0, "");
     expect(&ensemble, "backup backup", 0, "");
+
     for source in ["dump", "backup"] {
         expect(&ensemble, &format!("load {source} /app --to /{source}"), 0, "version_raised 5");
         for (count, suffix) in (1..).zip(changed) {

@@ -11,6 +11,7 @@ use super::{command, create, create_for_alice, create_many, expect, start, succe
 fn full_disk_fails_a_command_and_a_closed_pipe_does_not() {
     let ensemble = start(1, "");
     succeed(&mut ensemble.open(1), [Op::create("/a", b"data", 0)]);
+
     let health = format!("health {}", ensemble.address(1));
     for line in [
         "get /a --json",
@@ -45,12 +46,15 @@ fn watch_ends_when_its_reader_leaves_or_its_disk_is_full() {
         let mut notes = BufReader::new(watch.stderr.as_mut().unwrap()).lines();
         assert!(notes.next().unwrap().unwrap().contains("watches /a"));
     }
-    // The tour pauses a watch for as long as its reader takes.
+
+    // The session timeout is long, because the tour pauses a watch for as long as its reader takes.
     assert_eq!(ensemble.four_letter(1, "cons").unwrap().matches("to=1800000").count(), 2);
+
     succeed(&mut client, [create("/a")]);
     let first = BufReader::new(piped.stdout.take().unwrap()).lines().next().unwrap().unwrap();
     assert!(first.ends_with("created  /a"), "{first}");
-    // No further event is needed.
+
+    // Both commands end without a further event.
     let codes =
         [piped, full].map(|mut watch| wait::until("the watch ended", || watch.try_wait().unwrap()).code());
     assert_eq!(codes, [Some(0), Some(1)]);
@@ -60,6 +64,7 @@ fn watch_ends_when_its_reader_leaves_or_its_disk_is_full() {
 fn errors_in_json_have_a_reason() {
     let ensemble = start(1, "");
     succeed(&mut ensemble.open(1), [create("/a"), create("/a/b"), create_for_alice("/hers")]);
+
     for (line, code, reason) in [
         ("get /none", 1, "no_node"),
         ("du /none", 1, "no_node"),
@@ -100,6 +105,7 @@ fn health_names_each_of_several_members() {
 fn writes_of_a_compacted_log_are_listed() {
     let ensemble = start(1, "corral.snapshotEvery=20\ncorral.logKeep=20");
     let mut client = ensemble.open(1);
+
     let mut number = 0;
     let listed = wait::until("the log was compacted", || {
         number += 1;

@@ -15,15 +15,20 @@ fn sum_of_the_writes_must_fit_into_memory_and_quotas() {
     let data = format!(r#""data":"{}""#, "x".repeat(5_000));
     write_dump(
         &ensemble,
-        (0..2_000).map(|it| format!("/a/{it}")).chain(["/a".to_owned()]).map(|path| (path, data.clone())),
+        (0..2_000)
+            .map(|number| format!("/a/{number}"))
+            .chain(["/a".to_owned()])
+            .map(|path| (path, data.clone())),
     );
     expect(&ensemble, "create /tenant", 0, "");
+
     let refused = |to: &str, cause| {
         for option in ["--dry-run", "--json"] {
             expect(&ensemble, &format!("load file --edited --to {to} {option}"), 1, cause);
         }
         expect(&ensemble, &format!("ls {to}"), 1, "NoNode");
     };
+
     expect(&ensemble, "quota set /tenant -N 2001", 0, "");
     refused("/tenant/a", "hard quota of /tenant for znodes");
     expect(&ensemble, "quota set /tenant -N 2002 -B 10004999", 0, "");
@@ -41,6 +46,7 @@ fn one_forbidden_write_refuses_the_whole_overwrite() {
     succeed(&mut client, ["/a", "/a/b", "/a/c"].map(create));
     expect(&ensemble, "dump /a file", 0, "");
     succeed(&mut client, ["/a/b", "/a/c"].map(|path| Op::set_data(path, b"new", -1)));
+
     for permissions in ["r", "rw", "ra"] {
         expect(&ensemble, &format!("acl set /a/c world:anyone:{permissions} {AS_SUPER}"), 0, "");
         let before = contents(&mut client, "/a");
@@ -55,11 +61,12 @@ fn load_killed_at_each_of_fifty_writes_shows_no_secret_and_ends_with_the_same_tr
     // The small limit makes many batches.
     let ensemble = start(1, "jute.maxbuffer=2000");
     let mut client = open_as_super(&ensemble, 1);
-    let mut stranger = ensemble.open(1);
+    let mut anonymous = ensemble.open(1);
     let mut alice = ensemble.open(1);
     succeed(&mut alice, [Op::auth("digest", b"alice:secret")]);
+
     let mut secrets = Vec::from(["/was-open", "/was-open/child", "/was-closed"].map(str::to_owned));
-    secrets.extend((0..14).flat_map(|it| [format!("/{it}"), format!("/{it}/leaf")]));
+    secrets.extend((0..14).flat_map(|number| [format!("/{number}"), format!("/{number}/leaf")]));
     succeed(&mut client, ["/app", "/app/opened"].map(create));
     for path in secrets.iter().map(|suffix| format!("/app{suffix}")) {
         succeed(
@@ -69,12 +76,15 @@ fn load_killed_at_each_of_fifty_writes_shows_no_secret_and_ends_with_the_same_tr
         next_number(&mut client, &path);
     }
     expect(&ensemble, &format!("dump /app file {AS_SUPER}"), 0, "");
+
     let tree = |root: &str| {
         let mut client = open_as_super(&ensemble, 1);
-        let stats =
-            secrets.iter().map(|it| client.call(&Op::get_data(&format!("{root}{it}"), false)).data().1);
-        (Vec::from_iter(stats.map(|it| (it.version, it.cversion))), contents(&mut client, root))
+        let stats = secrets
+            .iter()
+            .map(|suffix| client.call(&Op::get_data(&format!("{root}{suffix}"), false)).data().1);
+        (Vec::from_iter(stats.map(|stat| (stat.version, stat.cversion))), contents(&mut client, root))
     };
+
     let mut loader = ensemble.open(1);
     succeed(&mut loader, [Op::auth("digest", b"restorer:password")]);
     for number in (1..).step_by(harness::size(7, 1)) {
@@ -84,16 +94,21 @@ fn load_killed_at_each_of_fifty_writes_shows_no_secret_and_ends_with_the_same_tr
         for path in ["/was-closed", "/opened"].map(at) {
             succeed(&mut loader, [Op::create(&path, b"old", PERSISTENT), Op::set_acl(&path, 31, "auth", "")]);
         }
+
         let line = format!("load file --to {root} --existing overwrite");
         let first = run_through_proxy(&ensemble, &line, |write| (write == number).then_some(Fault::Killed));
+
+        // Wherever the load was killed, no client may read what it could not read before or after.
         let read = |client: &mut harness::Connection, suffix: &str| {
             Some(client.call(&Op::get_data(&at(suffix), false)))
-                .filter(|it| it.err == 0)
-                .and_then(|it| it.data().0)
+                .filter(|reply| reply.err == 0)
+                .and_then(|reply| reply.data().0)
                 .unwrap_or_default()
         };
-        assert!(secrets.iter().all(|it| read(&mut stranger, it).is_empty()), "{root}");
-        assert!(["/was-closed", "/opened"].iter().all(|it| read(&mut alice, it) != "old"), "{root}");
+        assert!(secrets.iter().all(|suffix| read(&mut anonymous, suffix).is_empty()), "{root}");
+        assert!(["/was-closed", "/opened"].iter().all(|suffix| read(&mut alice, suffix) != "old"), "{root}");
+
+        // A second run completes the load.
         let second = command(&ensemble, &line).output().unwrap();
         assert!(matches!(second.status.code(), Some(0 | 3)), "{root}: {second:?}");
         assert_eq!(tree(&root), tree("/app"), "{root}");
@@ -108,12 +123,14 @@ fn load_killed_at_each_of_fifty_writes_shows_no_secret_and_ends_with_the_same_tr
 fn acl_change_that_locks_its_command_out_is_finished_after_a_fault_at_any_write() {
     let ensemble = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
+
     for (kind, acl) in
-        ["", "world:anyone:r,"].map(|it| format!("{it}digest:{ALICE_ID}:cdrwa")).iter().enumerate()
+        ["", "world:anyone:r,"].map(|prefix| format!("{prefix}digest:{ALICE_ID}:cdrwa")).iter().enumerate()
     {
-        for (number, fault) in (1..=4).flat_map(|it| [(it, Fault::Killed), (it, Fault::ReplyLost)]) {
+        for (number, fault) in (1..=4).flat_map(|write| [(write, Fault::Killed), (write, Fault::ReplyLost)]) {
             let root = format!("/{kind}-{number}-{fault:?}");
             create_many(&mut client, &root, 3);
+
             let line = format!("acl set -r {root} {acl}");
             let first = run_through_proxy(&ensemble, &line, |write| (write == number).then_some(fault));
             assert_eq!(first.status.success(), fault == Fault::ReplyLost, "{first:?}");
@@ -127,9 +144,10 @@ fn acl_change_that_locks_its_command_out_is_finished_after_a_fault_at_any_write(
                 );
                 expect(&ensemble, &line, 0, "continues an interrupted run");
             }
+
             let listed = expect(&ensemble, &format!("acl get -r {root} {AS_ALICE}"), 0, "");
             assert_eq!(
-                listed.lines().filter(|it| it.starts_with(&format!("{acl} /"))).count(),
+                listed.lines().filter(|entry| entry.starts_with(&format!("{acl} /"))).count(),
                 4,
                 "{listed}"
             );

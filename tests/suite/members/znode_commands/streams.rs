@@ -1,4 +1,4 @@
-//! Tests that large subtrees and backups pass through pipes and files, and not through memory.
+//! Tests that large subtrees and backups are streamed through pipes and files, not held in memory.
 use std::fs::{self, File};
 use std::io;
 
@@ -6,7 +6,7 @@ use harness::{Ensemble, output_text, wait};
 
 use super::{command, expect, start, write_dump};
 
-/// Runs a command that must succeed, and returns the most MiB that it was seen to take.
+/// Runs a command that must succeed, and returns its highest sampled memory usage in MiB.
 fn peak_mib(ensemble: &Ensemble, line: &str) -> u64 {
     let mut child = command(ensemble, line).spawn().unwrap();
     let mut peak = 0;
@@ -25,8 +25,12 @@ fn commands_take_less_memory_than_their_data() {
     let data = format!(r#""data":"{}""#, "x".repeat(20_000));
     write_dump(
         &ensemble,
-        (0..4_000).map(|it| format!("/a/{it}")).chain(["/a".to_owned()]).map(|path| (path, data.clone())),
+        (0..4_000)
+            .map(|number| format!("/a/{number}"))
+            .chain(["/a".to_owned()])
+            .map(|path| (path, data.clone())),
     );
+
     for line in ["load file --edited", "copy /a /b", "dump /b second", "load second --to /a"] {
         let mib = peak_mib(&ensemble, line);
         assert!((1..50).contains(&mib), "{line}: {mib} MiB");
@@ -39,6 +43,7 @@ fn backup_passes_through_pipes_and_counts_only_when_it_is_saved() {
     let age = |ensemble: &Ensemble| ensemble.metric(1, "corral_backup_age_seconds");
     let record = ensemble.directory(1).join("data/state/last-backup");
     expect(&ensemble, "create /a data", 0, "");
+
     ensemble.kill(1);
     fs::write(&record, "1").unwrap();
     ensemble.start_all();
@@ -46,7 +51,7 @@ fn backup_passes_through_pipes_and_counts_only_when_it_is_saved() {
     let full = command(&ensemble, "backup -").stdout(File::create("/dev/full").unwrap()).output();
     let closed =
         command(&ensemble, "backup -").stdout(io::pipe().map(|(_, writer)| writer).unwrap()).output();
-    assert_eq!([full, closed].map(|it| it.unwrap().status.code()), [Some(1); 2]);
+    assert_eq!([full, closed].map(|output| output.unwrap().status.code()), [Some(1); 2]);
     expect(&ensemble, "backup - --keep 2", 1, "need a directory");
     assert!(age(&ensemble) > 86_400);
 

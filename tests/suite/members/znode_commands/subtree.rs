@@ -1,4 +1,4 @@
-//! Tests that a subtree returns from a backup or a dump, and what stops that before any write.
+//! Tests that a subtree is restored from a backup or a dump, or refused before any write.
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -23,6 +23,7 @@ fn deleted_subtree_returns_from_a_backup_whoever_loads_it() {
     succeed(&mut client, [create("/app2"), Op::create("/app/large", &[7; 1_000_000], PERSISTENT)]);
     let before = contents(&mut client, "/app");
     expect(&ensemble, "backup first", 0, "verified");
+
     for login in [AS_ALICE, "--auth digest:bob:other", AS_SUPER] {
         expect(&ensemble, &format!("rm -r /app {AS_SUPER}"), 0, "");
         let report = expect(&ensemble, &format!("load first /app {login}"), 0, "missing 1114 created");
@@ -30,6 +31,7 @@ fn deleted_subtree_returns_from_a_backup_whoever_loads_it() {
         assert_eq!(contents(&mut client, "/app"), before, "{login}");
         assert_eq!(next_number(&mut client, "/app/queue"), 12);
     }
+
     expect(&ensemble, "backup second", 0, "verified");
     let dump = expect(&ensemble, "dump /app - --backup second", 0, r#""kind":{"ttl_ms":3600000}"#);
     assert!(dump.lines().any(|line| line.contains("/app/box") && line.contains("container")));
@@ -53,6 +55,7 @@ fn files_of_format_1_are_loaded() {
     for name in ["backup-format-1", "dump-format-1"] {
         fs::copy(format!("{FIXTURES}/{name}"), ensemble.directory(1).join(name)).unwrap();
     }
+
     expect(&ensemble, "load backup-format-1 / --to /old", 0, "ephemeral 1");
     let old = contents(&mut client, "/old");
     assert_eq!(old["/filled-0"].0.as_ref().unwrap().len(), 300);
@@ -62,6 +65,7 @@ fn files_of_format_1_are_loaded() {
     let app = contents(&mut client, "/app");
     assert_eq!(["/null", "/empty"].map(|path| app[path].0.as_deref()), [None, Some(&b""[..])]);
     assert_eq!(next_number(&mut client, "/app/queue"), 43);
+
     let mut without_ttl = command(&ensemble, "load dump-format-1");
     let other = start(1, "extendedTypesEnabled=false");
     let output = without_ttl.env("CORRAL_SERVER", other.connect_string()).output().unwrap();
@@ -75,18 +79,22 @@ fn dump_and_copy_keep_data_and_acls() {
     let mut client = open_as_super(&ensemble, 1);
     create_application(&mut client);
     let before = contents(&mut client, "/app");
+
     expect(&ensemble, &format!("dump /app file {AS_ALICE}"), 0, "znodes saved: 11");
     assert_eq!(fs::metadata(ensemble.directory(1).join("file")).unwrap().permissions().mode() & 0o777, 0o600);
     expect(&ensemble, &format!("dump /app file {AS_ALICE}"), 1, "exists already");
+
     expect(&ensemble, "load file --to /loaded", 0, "Containers and TTL znodes become persistent");
     expect(&ensemble, &format!("copy /app /app2 {AS_ALICE}"), 0, "missing 10");
     let mut dump = command(&ensemble, &format!("dump /app - {AS_ALICE}")).spawn().unwrap();
     let piped = command(&ensemble, "load - --to /piped").stdin(dump.stdout.take().unwrap()).output().unwrap();
     assert!(dump.wait().unwrap().success() && piped.status.success(), "{}", output_text(&piped));
+
     for root in ["/loaded", "/app2", "/piped"] {
         assert_eq!(contents(&mut client, root), before, "{root}");
         assert_eq!(next_number(&mut client, &format!("{root}/queue")), 12);
     }
+
     expect(&ensemble, &format!("copy / /moved {AS_ALICE} --to-server {}", other.connect_string()), 0, "");
     assert_eq!(contents(&mut open_as_super(&other, 1), "/moved/app"), before);
 
@@ -106,6 +114,7 @@ fn unreadable_znodes_and_hidden_hashes_are_never_omitted_silently() {
     succeed(&mut client, [create("/a"), create("/a/open"), create_for_alice("/a/hers")]);
     succeed(&mut client, [create("/a/masked"), create("/a/masked/child")]);
     expect(&ensemble, &format!("acl set /a/masked world:anyone:r,digest:{ALICE_ID}:a"), 0, "");
+
     expect(&ensemble, "dump /a file", 1, "the ACL of /a/masked shows the hashes of its passwords only to");
     expect(&ensemble, "dump /a/hers file", 1, "the ACL of /a/hers hides it or its children");
     expect(&ensemble, "copy /a/masked /b --skip-unreadable", 1, "the ACL of /a/masked");
@@ -121,9 +130,11 @@ fn existing_znodes_change_only_by_choice() {
     succeed(&mut client, ["/a", "/a/acl", "/a/data", "/a/gone"].map(create));
     let original = contents(&mut client, "/a");
     expect(&ensemble, "dump /a file", 0, "");
+
     succeed(&mut client, [Op::delete("/a/gone"), create("/a/new"), Op::set_data("/a/data", b"newer", -1)]);
     succeed(&mut client, [Op::set_acl("/a/acl", 17, "world", "anyone")]);
     let changed = contents(&mut client, "/a");
+
     let difference = "differs /a/acl (acl)\ndiffers /a/data (data)\nmissing /a/gone\nextra /a/new\n";
     expect(&ensemble, "load file --dry-run", 1, difference);
     expect(&ensemble, "load file --dry-run --existing overwrite --json", 0, r#""differs":2"#);
@@ -152,6 +163,7 @@ fn check_choices_of_counters(line: &str) {
         succeed(&mut client, [Op::multi(&vec![step; 1_200].concat())]);
     }
     succeed(&mut client, [Op::create("/a/queue/item-", b"", SEQUENTIAL)]);
+
     for (copy, option, text, expected) in [
         ("/numbered", "--counters numbered", "counter_behind 2", [0, 1_201, 1]),
         ("/default", "--existing refuse", "counter_advanced 3", [1_200, 1_201, 1_201]),
@@ -172,6 +184,7 @@ fn damaged_file_and_oversized_value_are_refused_before_any_write() {
     succeed(&mut client, [Op::create("/a/large", &[b'x'; 5_000], PERSISTENT)]);
     expect(&ensemble, "backup backup", 0, "");
     expect(&ensemble, "dump /a dump", 0, "");
+
     for name in ["backup", "dump"] {
         let whole = fs::read(ensemble.directory(1).join(name)).unwrap();
         let mut changed = whole.clone();

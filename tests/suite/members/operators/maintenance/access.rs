@@ -1,4 +1,4 @@
-//! Tests who may order maintenance, and that each order is recorded.
+//! Tests who may run the admin commands for maintenance, and that each one is audited.
 
 use harness::{Ensemble, EnsembleOptions, Op, wait};
 
@@ -13,25 +13,26 @@ const NO_LOGIN: &str = "Authorization: ip";
 /// An address of the member that is not `localhost`.
 const REMOTE: &str = "127.0.0.2";
 
-const ORDERS: [&str; 4] =
+const ADMIN_COMMANDS: [&str; 4] =
     ["move_leader?member=9", "drain?member=9", "undo_drain?member=9", "end_session?session=9"];
 
-/// The status of an order that has passed the checks of the caller. Its target does not exist.
+/// The status of an authorized command. It fails only because its target does not exist.
 const ALLOWED: u16 = 409;
 
 #[track_caller]
 fn assert_status(ensemble: &Ensemble, method: &str, host: &str, headers: &[&str], status: u16) {
     let port = ensemble.admin_address(1).unwrap().port();
     let server = format!("{host}:{port}").parse().unwrap();
-    for order in ORDERS {
-        let (found, _) = harness::http::call(server, &format!("{method} /commands/{order}"), headers, "");
-        assert_eq!(found, status, "{method} {host} {order} {headers:?}");
+    for command in ADMIN_COMMANDS {
+        let (found, _) = harness::http::call(server, &format!("{method} /commands/{command}"), headers, "");
+        assert_eq!(found, status, "{method} {host} {command} {headers:?}");
     }
 }
 
 #[test]
-fn orders_need_localhost_or_a_configured_administrator() {
+fn admin_commands_need_localhost_or_a_configured_administrator() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin());
+
     for (method, host, headers, status) in [
         ("POST", "127.0.0.1", &[NO_LOGIN][..], ALLOWED),
         ("GET", "127.0.0.1", &[NO_LOGIN], 405),
@@ -60,12 +61,14 @@ fn orders_need_localhost_or_a_configured_administrator() {
 }
 
 #[test]
-fn orders_and_their_results_are_audited() {
+fn admin_commands_and_their_results_are_audited() {
     let ensemble = Ensemble::start(&options().with_config_line("audit.enable=true"));
+
     expect(&ensemble, 1, "drain 2 --auth digest:alice:secret", 0, "is drained");
     expect(&ensemble, 1, "leader 2", 1, "it is draining");
     expect(&ensemble, 1, "drain --undo 2", 0, "is not draining");
     expect(&ensemble, 1, "end-session 0x9", 1, "there is no session");
+
     let lines = [
         "user=127.0.0.1,alice\tip=127.0.0.1\toperation=drain\tmember=2\tresult=invoked",
         "operation=drain\tmember=2\tresult=success",
@@ -73,7 +76,7 @@ fn orders_and_their_results_are_audited() {
         "operation=undoDrain\tmember=2\tresult=success",
         "session=0x9\tuser=127.0.0.1\tip=127.0.0.1\toperation=endSession\tresult=failure",
     ];
-    wait::until("the audit log had all orders", || {
+    wait::until("the audit log had all commands", || {
         let audit = std::fs::read_to_string(ensemble.directory(1).join("data/zookeeper_audit.log")).unwrap();
         lines.iter().all(|line| audit.contains(line)).then_some(())
     });
@@ -82,7 +85,7 @@ fn orders_and_their_results_are_audited() {
 }
 
 #[test]
-fn refused_orders_are_audited_and_the_console_needs_the_same_rights() {
+fn refused_admin_commands_are_audited_and_the_console_needs_the_same_rights() {
     let lines = "audit.enable=true\ncorral.console=write\nadmin.serverAddress=0.0.0.0";
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin().with_config_line(lines));
     let port = ensemble.admin_address(1).unwrap().port();

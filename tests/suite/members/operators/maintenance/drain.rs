@@ -23,10 +23,12 @@ fn drained_leader_loses_no_write_session_or_event() {
     let ensemble = Ensemble::start(&options());
     let drained = ensemble.wait_for_leader();
     let asked = ensemble.follower();
+
     let records = under_load(&ensemble, |load| {
         expect(&ensemble, asked, &format!("drain {drained}"), 0, "is drained");
         assert_ne!(ensemble.wait_for_leader(), drained);
         load.wait_for_progress(10);
+
         let status = ensemble.wait_for_verdict(asked, &["status"], "degraded");
         let row = &status["members"][drained - 1];
         assert!(row["health"] == "draining" && row["connections"] == 0, "{status:#}");
@@ -35,8 +37,8 @@ fn drained_leader_loses_no_write_session_or_event() {
         expect(&ensemble, asked, &format!("leader {drained}"), 1, "it is draining");
 
         // Only the readiness probe fails.
-        let passes =
-            [None, Some("--in-sync=own"), Some("--in-sync=all")].map(|it| health(&ensemble, drained, it).0);
+        let passes = [None, Some("--in-sync=own"), Some("--in-sync=all")]
+            .map(|option| health(&ensemble, drained, option).0);
         assert_eq!(passes, [true, false, true]);
         assert!(health(&ensemble, drained, None).1.contains("but this member is draining"));
 
@@ -44,6 +46,7 @@ fn drained_leader_loses_no_write_session_or_event() {
         assert!(accepts_sessions(ensemble.address(drained)));
         ensemble.wait_for_metric(drained, "corral_draining", 0);
     });
+
     for record in records {
         let was_on_drained = record.number % 3 + 1 == drained;
         assert_eq!(record.connections_lost, u32::from(was_on_drained), "session {}", record.number);
@@ -61,7 +64,8 @@ fn drain_closes_few_connections_at_a_time_and_outlives_its_command() {
         ephemerals_parent: None,
         watches: 1,
     };
-    // A client that has waited a second for a CPU would be welcome at the drained member again.
+    // Reconnect only to the other members. A client that has waited a second for a CPU would be
+    // accepted by the drained member again.
     let others = Vec::from_iter(ensemble.others(drained).into_iter().map(|id| ensemble.address(id)));
     let sessions = IdleSessions::start(&idle, &[ensemble.address(drained)], &others);
     sessions.wait_until_connected();
@@ -74,6 +78,7 @@ fn drain_closes_few_connections_at_a_time_and_outlives_its_command() {
     wait::until("the drain began", || (sessions.connections_lost() > 0).then_some(()));
     command.kill().unwrap();
     command.wait().unwrap();
+
     let moved = sessions.connections_lost();
     wait::until("the drain went on", || (sessions.connections_lost() > moved).then_some(()));
     assert!(sessions.connections_lost() < SESSIONS);
@@ -82,6 +87,7 @@ fn drain_closes_few_connections_at_a_time_and_outlives_its_command() {
     sessions.wait_until_connected();
     assert_eq!((sessions.connections_lost(), sessions.expired()), (SESSIONS, 0));
 
+    // A restart ends the drain.
     ensemble.stop(drained);
     ensemble.start_member(drained);
     ensemble.wait_until_serving();
@@ -95,13 +101,14 @@ fn client_with_one_address_returns_with_its_session() {
     let leader = ensemble.wait_for_leader();
     let address = ensemble.address(drained);
     let watcher = Watcher::start(&[address], TIMEOUT_MS, "/", ReconnectBehavior::Nothing);
+
     expect(&ensemble, leader, &format!("drain {drained}"), 3, "have returned: 1.");
     create(&ensemble, leader, "/after");
     wait::until("the watcher received the event", || {
-        watcher.events().iter().any(|it| it.path == "/after").then_some(())
+        watcher.events().iter().any(|event| event.path == "/after").then_some(())
     });
 
-    // The client of a session that has ended must learn that here too.
+    // The drained member must also tell a client that its session has ended.
     let (mut client, response) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
     assert_eq!(client.call(&Op::close_session()).err, 0);
     let request = ConnectRequest::resume(&response, 0);
@@ -119,6 +126,7 @@ fn draining_member_is_ready_until_its_last_session_has_left() {
         let probe = || unless_stalled(|| health(&ensemble, drained, Some("--in-sync=own")).0);
         wait::until("the probe ran without a stall of the machine", probe)
     };
+
     let (mut client, response) = Connection::open(ensemble.address(drained), TIMEOUT_MS);
     let request = ConnectRequest::resume(&response, 0);
     let resume_at = |id| {
@@ -148,6 +156,7 @@ fn draining_member_is_ready_until_its_last_session_has_left() {
 #[test]
 fn drain_yields_while_no_other_member_accepts_clients() {
     let mut ensemble = Ensemble::start(&options());
+
     for (id, code) in [(1, 0), (2, 3)] {
         expect(&ensemble, id, &format!("drain {id}"), code, "is drained");
     }
@@ -171,6 +180,7 @@ fn drain_warns_if_the_quorum_needs_its_member() {
     let leader = ensemble.wait_for_leader();
     let followers = ensemble.others(leader);
     ensemble.kill(followers[0]);
+
     expect(&ensemble, leader, &format!("drain {}", followers[1]), 3, "do not stop it");
 }
 
@@ -179,6 +189,7 @@ fn drain_relies_on_no_voter_that_is_drained_or_has_a_hung_disk() {
     let ensemble = Ensemble::start(&options().with_disk_faults());
     let leader = ensemble.wait_for_leader();
     let [first, second] = ensemble.others(leader)[..] else { unreachable!() };
+
     expect(&ensemble, leader, &format!("drain {first}"), 0, "is drained");
     expect(&ensemble, leader, &format!("drain {second}"), 3, "do not stop it");
     expect(&ensemble, leader, &format!("drain --undo {first}"), 0, "is not draining");

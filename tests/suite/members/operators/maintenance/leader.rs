@@ -9,7 +9,7 @@ use super::{expect, options, under_load};
 fn leader_moves_through_any_member_and_no_client_is_disconnected() {
     let ensemble = Ensemble::start(&options());
     let records = under_load(&ensemble, |load| {
-        // The member that is asked is the leader, the successor, and the third one.
+        // Send the command to the leader, then to the successor, and then to the third member.
         for asked in 0..3 {
             let leader = ensemble.wait_for_leader();
             let roles = [leader, leader % 3 + 1, (leader + 1) % 3 + 1];
@@ -21,6 +21,7 @@ fn leader_moves_through_any_member_and_no_client_is_disconnected() {
             load.wait_for_progress(10);
         }
     });
+
     assert!(records.iter().all(|record| record.connections_lost == 0));
 }
 
@@ -41,6 +42,7 @@ fn member_that_cannot_take_over_is_refused_without_an_election() {
     expect(&ensemble, follower, &format!("leader {leader}"), 0, "leads already");
     expect(&ensemble, follower, "leader 9", 1, "there is no member 9; the members are 1, 2, 3, 4");
     expect(&ensemble, follower, "leader 4", 1, "it is not a voter");
+
     // No fsync is running yet, so the follower itself does not know of the fault.
     ensemble.set_disk_fault(follower, Some((DiskFault::Hang, "/data/log/")));
     expect(&ensemble, leader, &move_to_follower, 1, "disk");

@@ -11,7 +11,7 @@ use harness::{Ensemble, EnsembleOptions, Load, output_text, run_corral, unless_s
 
 use crate::watched_znode::{ZnodeWriter, check_events, start_watchers};
 
-/// Three members whose leader changes only when a test wants that.
+/// Three members whose leader changes only when a test moves it.
 fn options() -> EnsembleOptions {
     EnsembleOptions::members(3).with_admin().with_slow_elections()
 }
@@ -24,8 +24,8 @@ fn run(ensemble: &Ensemble, id: usize, command: &str) -> (i32, String) {
     (output.status.code().unwrap(), output_text(&output))
 }
 
-/// Runs a command that may be repeated, and checks its exit code and a part of its output. Members
-/// wait only briefly for each other, so a run that spans a stall of the machine does not count.
+/// Runs a command that is safe to repeat, and checks its exit code and a part of its output.
+/// Members wait only briefly for each other, so a run during a stall of the machine is repeated.
 #[track_caller]
 fn expect(ensemble: &Ensemble, id: usize, command: &str, code: i32, part: &str) {
     let found = wait::until("the command ran without a stall of the machine", || {
@@ -34,8 +34,8 @@ fn expect(ensemble: &Ensemble, id: usize, command: &str, code: i32, part: &str) 
     assert!(found.0 == code && found.1.contains(part), "`{command}` at member {id}: {found:?}");
 }
 
-/// Does some maintenance while clients of all members write and watch. Checks that no write, event
-/// or session is lost, and returns the records of the writers.
+/// Calls `maintain` while clients of all members write and watch. Checks that no write, event or
+/// session is lost, and returns the records of the writers.
 fn under_load(ensemble: &Ensemble, maintain: impl FnOnce(&Load)) -> Vec<WriteRecord> {
     let addresses = ensemble.addresses();
     let load = Load::start(&addresses, 9);
@@ -43,8 +43,10 @@ fn under_load(ensemble: &Ensemble, maintain: impl FnOnce(&Load)) -> Vec<WriteRec
     let watchers = start_watchers(&addresses);
     let version_at_start = writer.changes_so_far();
     load.wait_for_progress(10);
+
     maintain(&load);
     load.wait_for_progress(10);
+
     let records = load.pause();
     check_load(&addresses, &records);
     let history = writer.stop();
