@@ -1,4 +1,6 @@
-//! Carries the questions that members ask each other for an operator. Only the server reads them.
+//! Carries the questions that members ask each other on behalf of an operator.
+//!
+//! The payloads are opaque to this crate. The server interprets them in its [`Inspector`].
 
 use std::sync::{Arc, OnceLock};
 
@@ -21,21 +23,21 @@ pub trait Inspector: Send + Sync + 'static {
 /// Why a member has not answered a question. The text is for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InspectError {
-    /// It runs, but its build does not know the question.
+    /// The member is running, but its build does not know the question.
     #[error("it runs a different version")]
     OtherVersion,
-    /// It runs, but accepts no call of this member, for this reason.
+    /// The member is running, but rejects this member's requests, for this reason.
     #[error("{0}")]
     Rejected(String),
-    /// No connection to it works.
+    /// The member cannot be reached.
     #[error("{0}")]
     Unreachable(ConnectionFailure),
-    /// It has given no answer, for this reason.
+    /// The member gave no answer, for this reason.
     #[error("{0}")]
     Failed(String),
 }
 
-/// Both directions of the call `Inspect`.
+/// The client and the server side of the call `Inspect`.
 #[derive(Clone)]
 pub(crate) struct Inspections {
     pub(crate) peers: Peers,
@@ -50,13 +52,14 @@ impl Inspections {
         let mut peer = self.peers.bulk_client(member).ok_or_else(|| failed("it has no usable address"))?;
         let call = async {
             match peer.inspect(Inspection { payload: payload.clone() }).await {
-                // If a call gives up while it connects, tonic keeps that attempt, and fails the
-                // next call with it, however much later. Nothing was sent, so this one may try
-                // itself.
+                // If a call is cancelled while connecting, tonic keeps that attempt and fails the
+                // next call with its error, however much later. Nothing was sent, so it is safe to
+                // retry.
                 Err(status) if is_connect_error(&status) => peer.inspect(Inspection { payload }).await,
                 result => result,
             }
         };
+
         match tokio::time::timeout(INSPECT_TIMEOUT, call).await {
             Ok(Ok(reply)) => Ok(reply.into_inner().payload),
             Ok(Err(status)) if status.code() == Code::Unimplemented => Err(InspectError::OtherVersion),

@@ -1,9 +1,9 @@
 //! Ends a stream whose connection no longer leads to the peer.
 //!
-//! The streams of entries, proposals and snapshots have no short time limit, because a slow link or
-//! a slow disk may delay them for long. HTTP/2's keep-alive does not protect them either, because a
-//! proxy answers it. So each stream is accompanied by short calls on the same connection, which the
-//! peer answers without its disk.
+//! The streams of entries, proposals and snapshots have no short timeout, because a slow link or
+//! a slow disk may delay them for a long time. HTTP/2's keep-alive does not protect them either,
+//! because a proxy answers it. So each stream is accompanied by short calls on the same connection,
+//! which the peer answers without its disk.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! openraft keeps the entries that it is sending, but none for a member that receives a snapshot.
 //! Under a high write load these entries would be purged before the snapshot has arrived, and the
-//! member would receive one snapshot after another without end.
+//! member would receive one snapshot after another, forever.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -62,6 +62,7 @@ impl LogHolds {
         if is_injected(Bug::LogNotHeldForSnapshot) {
             return None;
         }
+
         let now = Instant::now();
         let mut holds = self.0.lock();
         holds.holds.retain(|_, hold| hold.expires_at.is_none_or(|until| now < until));
@@ -92,23 +93,29 @@ mod tests {
     async fn log_is_held_during_a_snapshot_and_shortly_after() {
         let holds = LogHolds::default();
         assert_eq!(holds.lowest_index(), None);
+
         let two = MemberId::new(2);
         let three = MemberId::new(3);
         let one = holds.add(two, 70);
         let other = holds.add(three, 50);
         assert_eq!(holds.lowest_index(), Some(50));
+
         tokio::time::advance(HOLD_AFTER_SNAPSHOT * 2).await;
         holds.replication_started(three);
         assert_eq!(holds.lowest_index(), Some(50), "the snapshot is still being sent");
+
         drop(other);
         assert_eq!(holds.lowest_index(), Some(50), "replication has not started yet");
+
         holds.replication_started(three);
         assert_eq!(holds.lowest_index(), Some(70));
+
         // The first snapshot failed, and a second one is being sent.
         let again = holds.add(two, 90);
         drop(one);
         tokio::time::advance(HOLD_AFTER_SNAPSHOT).await;
         assert_eq!(holds.lowest_index(), Some(90));
+
         drop(again);
         tokio::time::advance(HOLD_AFTER_SNAPSHOT).await;
         assert_eq!(holds.lowest_index(), None);

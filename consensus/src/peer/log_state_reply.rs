@@ -14,7 +14,7 @@ use crate::log::LogStore;
 use crate::raft::convert;
 use crate::recovery::had_leader;
 
-/// The answer of this member, whose `file` has these voters. `None` if Raft has stopped.
+/// Answers a log state query. `file` has the configured voters. `None` if Raft has stopped.
 pub(crate) async fn describe(
     raft: &Raft,
     log: &LogStore,
@@ -56,17 +56,17 @@ pub(crate) async fn describe(
     })
 }
 
-/// Answers a member of this ensemble. If both have commits that the other lacks, one side must lose
-/// them, and the majority decides.
+/// Answers a commit probe from a member of this ensemble. If each has commits that the other lacks,
+/// one side must lose them, and the majority decides which.
 pub(super) fn last_commit(peers: &Peers, request: LastCommitRequest) -> LastCommitReply {
     let lineage = &peers.divergence_check().lineage;
     let callers_commit = request.committed.and_then(HashedLogId::decode);
-    let continues_history = callers_commit.is_none_or(|commit| !lineage.lacks(commit));
-    // The caller would wait for ever for a member that cannot be elected.
+    let has_callers_commit = callers_commit.is_none_or(|commit| !lineage.lacks(commit));
+    // The caller would wait forever for a member that cannot be elected.
     let is_voter = peers.election().voters().ids().any(|voter| voter == peers.identity().member);
 
     match lineage.committed() {
-        Some(commit) if continues_history && is_voter => {
+        Some(commit) if has_callers_commit && is_voter => {
             LastCommitReply { committed: Some(convert::encode_log_id(&commit.at)) }
         }
         _ => LastCommitReply { committed: None },

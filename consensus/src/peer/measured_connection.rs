@@ -16,7 +16,7 @@ use crate::timeouts::AdaptiveTimeouts;
 /// Calls that a member answers at once, without waiting for a disk or for other members.
 const PROMPT_CALLS: [&str; 5] = ["/Heartbeat", "/PreVote", "/Recall", "/Standing", "/Touch"];
 
-/// The shortest time limit of a prompt call.
+/// The shortest timeout of a prompt call.
 const TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
 /// A connection that measures the round trip of each prompt call.

@@ -1,9 +1,10 @@
-//! Carries messages between members: connections, the client and server of the peer protocol.
+//! Carries messages between members: the connections, client and server of the peer protocol.
 //!
-//! Members call each other by gRPC. Each has three services of `proto/peer.proto`: `Raft` for
-//! openraft's messages, `Ensemble` for Corral's own, such as forwarded writes, and `Recollection`
-//! for callers that may not know the cluster id yet. [`Peers`] is the calling side, and [`server`]
-//! answers.
+//! Members talk to each other over gRPC. Each serves three services of `proto/peer.proto`: `Raft`
+//! for openraft's messages, `Ensemble` for Corral's own, such as forwarded writes, and
+//! `Recollection` for callers that may not know the cluster id yet. [`Peers`] is the client side,
+//! and [`server`] answers. The questions of a starting member are sent by
+//! [`bootstrap`](crate::bootstrap), and their answers are built in [`log_state_reply`].
 //!
 //! A member has up to four [`connections`] to each peer, so that a large message cannot delay an
 //! urgent one: for heartbeats, votes and queries, for log entries, for snapshots, and for
@@ -31,19 +32,21 @@
 //! # An address proves nothing
 //!
 //! A stale name may lead to another member, to another ensemble, or to a machine that was replaced.
-//! Its answers must not count towards a quorum. So [`identity`] checks member ids, cluster id,
+//! Its answers must not count toward a quorum. So [`identity`] checks member ids, cluster id,
 //! feature level, incarnations and processes. [`reopen`] replaces a connection that leads to the
 //! wrong party or to nobody, and [`keep_alive`] ends the streams on it. [`fence`] ends calls in
-//! flight when another machine takes the id of the peer.
+//! flight when another machine takes over the peer's id.
 //!
-//! The right member may still have been restored from a copy, which [`divergence_check`] finds.
-//! This member may be such a copy too, which [`bootstrap`](crate::bootstrap) finds out.
+//! Even the right member may have been restored from a copy, which [`divergence_check`] detects.
+//! This member may be such a copy too, which the commit probe in [`recovery`](crate::recovery)
+//! detects.
 //!
 //! # Signs of life
 //!
 //! [`heartbeats`] wait for no disk on either side. Most of them travel in a [`heartbeat_stream`],
 //! whose end tells a follower that the leader may have died. [`round_trip`] measures the distance
-//! to each peer, from which the election timeouts follow, and [`failed_calls`] finds one-way links.
+//! to each peer, from which the election timeouts are derived, and [`failed_calls`] finds one-way
+//! links.
 
 mod append_pipeline;
 mod client;

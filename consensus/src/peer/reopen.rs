@@ -76,7 +76,7 @@ struct ObservedConnection {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct CallOutcomes {
-    /// Whether the last response may have come from another party than the peer.
+    /// Whether the last response may have come from someone other than the peer.
     is_rejected: bool,
     /// When the first call since the last response began.
     unanswered_since: Option<Instant>,
@@ -90,7 +90,7 @@ impl ObservedConnection {
     /// Whether a new connection may do better.
     ///
     /// The timeout of a single call is not enough. The handshakes with a distant peer can outlast
-    /// it, and would begin again for ever.
+    /// it, and would restart forever.
     fn is_suspect(&self) -> bool {
         let calls = *self.calls.lock();
 
@@ -99,6 +99,7 @@ impl ObservedConnection {
             calls.unanswered_since.is_some_and(|since| since.elapsed() >= PEER_KEEP_ALIVE_TIMEOUT);
         #[cfg(any(test, feature = "simulation"))]
         let is_rejected = is_rejected && !is_injected(Bug::WrongPartyKept);
+        #[cfg(any(test, feature = "simulation"))]
         let is_silent = is_silent && !is_injected(Bug::SilentConnectionKept);
 
         is_rejected || is_silent
@@ -120,10 +121,10 @@ impl PeerConnection for ObservedConnection {
     }
 }
 
-/// Whether this response may come from another server than the one that was meant.
+/// Whether this response may come from a server other than the intended one.
 fn may_be_wrong_party(response: &Response) -> bool {
     let code = Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
-    // A member has these answers for a caller that it has admitted: it does not lead, its term has
+    // A member gives these answers to a caller that it has admitted: it does not lead, its term has
     // ended, or it was too slow.
     let is_admitted = matches!(
         code,
@@ -202,9 +203,11 @@ mod tests {
             (Status::failed_precondition("not the leader"), false),
             (Status::aborted("leadership has changed"), false),
         ];
+
         for (status, expected) in rows {
             assert_eq!(may_be_wrong_party(&status.clone().into_http()), expected, "{status}");
         }
+
         let mut response = Response::new(Body::empty());
         assert!(!may_be_wrong_party(&response));
         *response.status_mut() = StatusCode::NOT_FOUND;

@@ -1,5 +1,4 @@
-//! Tracks how far a follower's log is, and detects when it needs entries that are about to be
-//! purged.
+//! Tracks how far a follower's log matches, and whether it needs entries about to be purged.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -81,6 +80,7 @@ mod tests {
         let progress = ReplicationProgress::after(Some(log_id(6)));
         assert!(!needs_entries_below(&progress, 7));
         assert!(needs_entries_below(&progress, 8));
+
         progress.matched(Some(log_id(7)));
         assert!(!needs_entries_below(&progress, 8));
     }
@@ -91,6 +91,7 @@ mod tests {
         let (sender, receiver) = watch_channel::channel(0);
         let mut needs_purged = Box::pin(progress.needs_purged_entries(receiver));
         assert!(needs_purged.as_mut().now_or_never().is_none());
+
         sender.send_replace(1);
         assert!(needs_purged.now_or_never().is_some());
     }

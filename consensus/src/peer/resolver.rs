@@ -68,7 +68,7 @@ impl Resolver {
             return Ok(fresh.await);
         }
 
-        // The task goes on, so that a failure is still logged.
+        // The task keeps running, so that a failure is still logged.
         let fresh = timeout(NAME_LOOKUP_WAIT_AT_RECONNECT, runtime::spawn(fresh)).await;
         Ok(fresh.ok().and_then(Result::ok).unwrap_or(known))
     }
@@ -164,9 +164,11 @@ mod tests {
         let resolver = Resolver::default();
         resolve(&resolver, Duration::ZERO, Some(1)).await;
         let start = Instant::now();
+
         assert_eq!(resolve(&resolver, SLOW, Some(2)).await.unwrap(), "10.0.0.1");
         assert_eq!(resolve(&resolver, SLOW, Some(3)).await.unwrap(), "10.0.0.1");
         assert_eq!(start.elapsed(), NAME_LOOKUP_WAIT);
+
         sleep(SLOW).await;
         assert_eq!(resolve(&resolver, SLOW, None).await.unwrap(), "10.0.0.2");
     }

@@ -1,4 +1,4 @@
-//! Calls each idle peer once a second, so that its round trip is known when the leader fails.
+//! Pings each idle peer once a second, so that its round trip is known when the leader fails.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use crate::peer::connections::Peers;
 /// How often to look for members that have not answered lately.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Calls the members that have not answered lately, so that their round trips are known when
-/// the leader fails. Also calls those for which an unknown process has called.
+/// Pings the members that have not answered recently, so that their round trips are known when the
+/// leader fails. Also pings each member that an unknown process has claimed to be.
 pub(crate) async fn measure(own: MemberId, addresses: PeerAddresses, peers: Peers) {
     let processes = &peers.identity().processes;
     let mut ticks = peers.election().metronome.ticks(MEASURE_INTERVAL);
 
-    // Each member has at most one call, and a silent one delays no other.
+    // Each member has at most one call in flight, and a silent one delays no other.
     let mut calls = FuturesUnordered::new();
     let mut called = BTreeSet::new();
     loop {
@@ -47,7 +47,7 @@ pub(crate) async fn measure(own: MemberId, addresses: PeerAddresses, peers: Peer
     }
 }
 
-/// The connection measures the time of the call.
+/// Asks a member for its process id. The connection itself measures the round trip.
 async fn ask_for_process(peers: &Peers, member: MemberId) -> Option<()> {
     let mut peer = peers.ensemble_client(member)?;
     let asked_at = Instant::now();

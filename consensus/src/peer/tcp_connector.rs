@@ -19,10 +19,10 @@ use tonic::transport::Uri;
 
 use crate::peer::resolver::Resolver;
 
-/// Time limit for opening a connection. Linux repeats a lost request after a second.
+/// Timeout for opening a connection. Linux retransmits a lost SYN after a second.
 pub(super) const CONNECT_WAIT_MAX: Duration = Duration::from_millis(1_200);
 
-/// Tries each address of a host until one accepts. Its connections last while their bytes move,
+/// Tries each address of a host until one accepts. A connection stays open while it makes progress,
 /// however slowly.
 #[derive(Clone, Debug)]
 pub(crate) struct TcpConnector {

@@ -26,14 +26,14 @@ use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::socket;
 use crate::runtime::tasks::Tasks;
 
-/// Interval of the keep-alive requests on an outgoing connection. A member that has lost its power
+/// Interval of the keep-alive requests on an outgoing connection. A member that has lost power
 /// sends no reset, and the operating system notices that only while it has bytes to deliver.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// Flow control windows for one call and for one connection. HTTP/2 starts with 64 KiB, which would
 /// slow down a member that has to catch up.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-/// Largest frame. With HTTP/2's 16 KiB, a large entry takes a system call for each. Nothing can
+/// Largest frame. With HTTP/2's 16 KiB, a large entry takes one system call per frame. Nothing can
 /// overtake a frame, so it must cross the slowest link well within the keep-alive timeout.
 const FRAME_BYTES_MAX: u32 = 64 << 10;
 /// How long to wait at shutdown until the peers have closed their connections.
@@ -46,7 +46,7 @@ pub(crate) type Response = http::Response<Body>;
 /// The transport between members.
 pub(crate) trait Transport: fmt::Debug + Send + Sync + 'static {
     /// A connection to `peer` at `address` (`host:port`). It is opened on first use and reopened
-    /// after a failure, or when no bytes move any more. `None` if the address is invalid.
+    /// after a failure, or when it stops making progress. `None` if the address is invalid.
     fn connect(&self, peer: MemberId, address: &str) -> Option<PeerChannel>;
 
     /// Serves `routes` at the address `listen` until the tasks are shut down.
@@ -106,6 +106,7 @@ impl Transport for TcpTransport {
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+
         let tcp = TcpConnector::new(self.resolver.clone());
         let channel = match self.handshake.clone() {
             None => endpoint.connect_with_connector_lazy(tcp),
@@ -127,6 +128,7 @@ impl Transport for TcpTransport {
             let listener = socket::listen(listen, LISTEN_BACKLOG)
                 .await
                 .map_err(|error| Fault::Other(format!("cannot listen for peers on {listen}: {error}. Check `myid`, and this member's server line")))?;
+
             let server = Server::builder()
                 .http2_keepalive_interval(Some(PEER_KEEP_ALIVE_TIMEOUT))
                 .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE_TIMEOUT))
@@ -135,10 +137,12 @@ impl Transport for TcpTransport {
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                 .add_routes(routes);
+
             let (accepted, incoming) = mpsc::channel(1);
             tasks.spawn("accept peers", accept_all(listener, self.handshake.clone(), accepted));
             let incoming = ReceiverStream::new(incoming);
             let stopping = tasks.stopping();
+
             tasks.spawn_uncancelled("serve peers", async move {
                 // Connections outlive the listener until they are asked to close, and so does
                 // everything that a call holds.
@@ -180,11 +184,11 @@ mod tests {
 
     use super::*;
 
-    /// A little more than Linux waits until it repeats a request to open a connection.
+    /// A little more than Linux waits before it retransmits a SYN.
     const BUSY_TIME: Duration = Duration::from_millis(1_100);
 
-    /// The kernel drops such requests while the listener's queue is full. The clock is paused, so
-    /// that a stall of the machine does not end the connector's time limit.
+    /// The kernel drops SYNs while the listener's queue is full. The clock is paused, so
+    /// that a stall of the machine does not trigger the connector's timeout.
     #[tokio::test(start_paused = true)]
     async fn connection_survives_a_lost_request() {
         let socket = TcpSocket::new_v4().unwrap();
@@ -192,8 +196,10 @@ mod tests {
         let listener = socket.listen(1).unwrap().into_std().unwrap();
         listener.set_nonblocking(false).unwrap();
         let address = listener.local_addr().unwrap();
+
         // Linux queues one connection more than the backlog.
         let _queued = [address; 2].map(|address| std::net::TcpStream::connect(address).unwrap());
+
         let channel = TcpTransport::new(None).connect(MemberId::new(2), &address.to_string()).unwrap();
         let call =
             tokio::spawn(async move { EnsembleClient::new(channel).standing(StandingRequest {}).await });

@@ -8,10 +8,10 @@ use crate::apply::Raft;
 use crate::raft::types::{LogId, TypeConfig, vote_for_nobody};
 
 /// Promises not to vote in any term up to `term`, and neither to follow nor to be a leader of an
-/// older term. The promise is durable on return. Returns the term that this member is in then.
+/// older term. The promise is durable on return. Returns this member's resulting term.
 ///
-/// The member votes for a candidate that does not exist and claims the longest possible log. Relies
-/// on openraft saving that like any other vote. A leader of `term` itself is still followed.
+/// The member votes for a candidate that does not exist and claims the longest possible log. This
+/// relies on openraft saving that like any other vote. A leader of `term` itself is still followed.
 pub(crate) async fn close_terms(raft: &Raft, term: u64) -> Result<u64, RaftError<TypeConfig>> {
     let request = VoteRequest {
         vote: vote_for_nobody(term),
@@ -21,7 +21,7 @@ pub(crate) async fn close_terms(raft: &Raft, term: u64) -> Result<u64, RaftError
     Ok(vote_as_transferred(raft, request).await?.vote.leader_id.term)
 }
 
-/// Requests a vote of this member, despite its lease for a leader.
+/// Requests this member's vote, even if it holds a lease for a leader.
 ///
 /// openraft ignores its lease only for a transfer that names the voter's own current vote.
 pub(crate) async fn vote_as_transferred(

@@ -1,10 +1,11 @@
 //! Keeps a member that may have an old copy of its disk from outvoting the newest data.
 //!
-//! Raft elects no leader that lacks a committed entry, because each quorum has a member that has
-//! acknowledged that entry. A restored member has forgotten that, and cannot tell by its disk. But
-//! it has restarted. So from its start until it has caught up with a leader, each member asks the
-//! voters for their last commit. It supports no candidate or leader that lacks one of them, and is
-//! no such candidate itself.
+//! Raft never elects a leader that lacks a committed entry, because every quorum includes a member
+//! that has acknowledged that entry. A member restored from a copy has forgotten its
+//! acknowledgement, and cannot tell from its disk. But it must have restarted. So from its start
+//! until it has caught up with a leader, each member asks the voters for their last commit. It
+//! supports no candidate or leader that lacks one of those commits, and does not stand for election
+//! if it lacks one itself.
 //!
 //! With intact disks, such a member could not have won anyway. The only cost is a short wait for a
 //! voter that does not answer.
@@ -36,9 +37,9 @@ pub(crate) struct CommitProbe {
 
 #[derive(Debug, Default)]
 struct RecentPeers {
-    /// The first and the last time of the present contact with each peer.
+    /// The first and the last time of the current contact with each peer.
     contacts: BTreeMap<MemberId, Range<Instant>>,
-    /// When each peer has last answered, and its last commit in this member's history.
+    /// When each peer last answered, and its last commit, unless its log has diverged.
     answers: BTreeMap<MemberId, (Instant, Option<LogId>)>,
 }
 
@@ -88,8 +89,9 @@ impl CommitProbe {
         self.with_recent(allows).unwrap_or(true)
     }
 
-    /// Forgets the silent peers first, so that a voter that has died blocks nothing for long.
-    fn with_recent<T>(&self, use_it: impl FnOnce(&mut RecentPeers, Instant) -> T) -> Option<T> {
+    /// Runs `action` on the recent answers. Silent peers are dropped first, so that a dead voter
+    /// does not block anything for long.
+    fn with_recent<T>(&self, action: impl FnOnce(&mut RecentPeers, Instant) -> T) -> Option<T> {
         let mut recent = self.recent.lock();
         let recent = recent.as_mut()?;
 
@@ -99,12 +101,12 @@ impl CommitProbe {
         recent.contacts.retain(|_, contact| now - contact.end < silence_max);
         recent.answers.retain(|_, (at, _)| now - *at < silence_max);
 
-        Some(use_it(recent, now))
+        Some(action(recent, now))
     }
 }
 
 impl RecentPeers {
-    /// Returns for how long the contact has lasted.
+    /// Returns how long the contact has lasted.
     fn record_contact(&mut self, peer: MemberId, now: Instant) -> Duration {
         let contact = self.contacts.entry(peer).or_insert(now..now);
         contact.end = now;
@@ -134,7 +136,7 @@ mod tests {
 
     const SYNC_LIMIT: Duration = Duration::from_secs(10);
 
-    /// The survey of member 1 of three.
+    /// The commit probe of member 1 of three.
     fn probe() -> CommitProbe {
         CommitProbe::new(MemberId::new(1), AdaptiveTimeouts::new(ElectionTimeouts::default(), SYNC_LIMIT))
     }

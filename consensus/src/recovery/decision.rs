@@ -1,7 +1,10 @@
-//! Decides whether a member founds an ensemble, joins one, waits or refuses, as one pure function.
+//! Decides whether a member bootstraps an ensemble, joins one, waits or refuses to serve.
 //!
-//! [`decide`] derives the [`Findings`] from a [`Situation`], and then tries the [`RULES`] in order.
-//! `docs/internals/membership.md` explains them.
+//! The decision is one pure function. [`decide`] derives the [`Findings`] from a [`Situation`], and
+//! then tries the [`RULES`] in order. `docs/internals/membership.md` explains them.
+//!
+//! In this module, a member's *file* is its configuration file, a *single* server is one that has
+//! run without server lines, and a *foreign* member belongs to another ensemble.
 
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,14 +15,14 @@ use crate::NotReadyReason;
 use crate::membership::incarnations::Incarnation;
 use crate::recovery::{Disk, RecoveryAssessment, assess};
 
-/// All that the decision depends on.
+/// Everything that the decision depends on.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Situation {
     pub(crate) id: MemberId,
     /// The voters in this member's file, or in its log once the files no longer count.
     pub(crate) file: BTreeSet<MemberId>,
     pub(crate) disk: Disk,
-    /// Whether it has the data of a server that has run without server lines.
+    /// Whether this member has the data of a server that has run without server lines.
     pub(crate) is_single: bool,
     /// A voter that has committed more than this member's log contains.
     pub(crate) voter_ahead: Option<MemberId>,
@@ -27,10 +30,10 @@ pub(crate) struct Situation {
     pub(crate) is_written: bool,
     /// The answers of this round.
     pub(crate) answers: BTreeMap<MemberId, Disk>,
-    /// The members that have called this process lately, with their ensembles.
+    /// The members that have recently connected to this process, with their ensembles.
     pub(crate) callers: BTreeMap<MemberId, Option<ClusterId>>,
     pub(crate) has_leader: bool,
-    /// Whether it has refused in the last round, or has just started.
+    /// Whether this member refused in the last round, or has just started.
     pub(crate) is_excluded: bool,
     /// Whether its acknowledgements count.
     pub(crate) may_promise: bool,
@@ -45,7 +48,7 @@ pub(crate) enum Step {
     Bootstrap,
     /// Claim a higher incarnation than this one, so that the peers reject its earlier logs.
     Claim(Incarnation),
-    /// Follow a leader and serve, but count for no quorum.
+    /// Follow a leader and serve, but do not count toward a quorum.
     Learn,
     /// Acknowledge and vote as far as this assessment allows.
     Join(RecoveryAssessment),
@@ -53,9 +56,9 @@ pub(crate) enum Step {
     Wait,
     /// Neither stand for election nor serve.
     Refuse,
-    /// Start again with an empty disk, because this one has nothing of any client.
+    /// Restart with an empty disk, because this one holds no client data.
     BeginEmpty,
-    /// Set an outdated log aside, and start again to receive that of the others.
+    /// Move an outdated log aside, and restart to receive the others' log.
     Refill,
 }
 
@@ -70,7 +73,7 @@ const RULES: [Rule; 7] = [
     discard_unwritten_tree,
     refuse_beside_other_ensemble,
     await_new_voters,
-    found_ensemble,
+    bootstrap_ensemble,
     refuse_after_removal,
     refill_replaced_log,
     discard_foreign_incarnation,
@@ -94,7 +97,7 @@ struct Findings<'a> {
     /// It could do so because it has run without server lines.
     is_former_single: bool,
     /// The members that belong to another ensemble.
-    strangers: Vec<MemberId>,
+    foreign_members: Vec<MemberId>,
     /// A voter of its file belongs to an ensemble to which this member must yield.
     has_rival: bool,
     /// The disk of its ensemble with the newest membership.
@@ -111,20 +114,28 @@ impl<'a> Findings<'a> {
         let could_lead_alone = disk.is_alone(*id) && situation.must_ask_first() && !has_leader;
         let is_former_single = situation.is_single && could_lead_alone;
 
-        // The data of a single server may be an accident, so it yields to any other.
-        let strangers = situation.strangers();
-        let mut foreign_voters = strangers.iter().filter(|stranger| file.contains(stranger));
+        // The data of a single server may have been created by mistake, so it yields to any other.
+        let foreign_members = situation.foreign_members();
+        let mut foreign_voters = foreign_members.iter().filter(|member| file.contains(member));
         let has_rival = foreign_voters.any(|voter| is_former_single || situation.yields_to(&answers[voter]));
 
         let newest = situation.newest();
         let has_ensemble = situation.peers().any(|(_, disk)| disk.has_data());
         let is_unlisted = has_ensemble && !has_leader && !newest.members.contains(id);
 
-        Self { could_lead_alone, is_former_single, strangers, has_rival, newest, has_ensemble, is_unlisted }
+        Self {
+            could_lead_alone,
+            is_former_single,
+            foreign_members,
+            has_rival,
+            newest,
+            has_ensemble,
+            is_unlisted,
+        }
     }
 }
 
-/// A tree that no client has written to gives way to the ensemble of the file.
+/// A tree that no client has written to gives way to the ensemble in the configuration.
 fn discard_unwritten_tree(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
     let is_dispensable = findings.could_lead_alone && !situation.is_written;
     if is_dispensable && (findings.is_former_single || findings.has_rival) {
@@ -135,9 +146,9 @@ fn discard_unwritten_tree(situation: &Situation, findings: &Findings<'_>) -> Opt
 
 /// The voters of one file must not serve two trees.
 fn refuse_beside_other_ensemble(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
-    let cannot_choose = situation.ensemble().is_none() && !findings.strangers.is_empty();
+    let cannot_choose = situation.ensemble().is_none() && !findings.foreign_members.is_empty();
     if findings.has_rival || cannot_choose {
-        return Some((Step::Refuse, Some(NotReadyReason::OtherEnsemble(findings.strangers.clone()))));
+        return Some((Step::Refuse, Some(NotReadyReason::OtherEnsemble(findings.foreign_members.clone()))));
     }
     None
 }
@@ -151,15 +162,16 @@ fn await_new_voters(situation: &Situation, findings: &Findings<'_>) -> Option<De
     None
 }
 
-/// If no disk has data, the voters found an ensemble. A majority of them is not enough, because the
-/// missing voter may be the only one with data.
-fn found_ensemble(situation: &Situation, _: &Findings<'_>) -> Option<Decision> {
+/// If no disk has data, the voters bootstrap an ensemble. A majority of them is not enough, because
+/// the missing voter may be the only one with data.
+fn bootstrap_ensemble(situation: &Situation, _: &Findings<'_>) -> Option<Decision> {
     let Situation { id, disk: own, file, .. } = situation;
     let has_had_data =
-        |disk: &Disk| !situation.is_stranger(disk) && (disk.has_data() || disk.log.lost_entries);
+        |disk: &Disk| !situation.is_foreign(disk) && (disk.has_data() || disk.log.lost_entries);
     if situation.disks().any(|(_, disk)| has_had_data(disk)) {
         return None;
     }
+
     let is_initial_voter = own.log.last_log_id.is_none() && file.contains(id);
     if !is_initial_voter && own.cluster.is_none() {
         return None;
@@ -173,12 +185,12 @@ fn found_ensemble(situation: &Situation, _: &Findings<'_>) -> Option<Decision> {
         return Some((Step::Wait, Some(NotReadyReason::InitialVoters(silent))));
     }
 
-    // The member has promised something to an ensemble of which nothing is left.
+    // The member has promised something to an ensemble that no longer exists.
     if own.cluster.is_some() || own.log.term > 0 {
         return Some((Step::BeginEmpty, None));
     }
 
-    // All founders must write the same first entry.
+    // All initial voters must write the same first entry.
     for (peer, disk) in &situation.answers {
         if file.contains(peer) && disk.voters.iter().any(|voters| voters != file) {
             return Some((Step::Wait, Some(NotReadyReason::OtherVoters(*peer, disk.voter_ids().collect()))));
@@ -199,25 +211,26 @@ fn refuse_after_removal(situation: &Situation, findings: &Findings<'_>) -> Optio
     None
 }
 
-/// A member that has had a newer log than this one is refilled.
+/// A member whose log was replaced by a newer one is refilled from the others.
 fn refill_replaced_log(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
     if !situation.may_promise || !situation.is_replaced(situation.id, &situation.disk) {
         return None;
     }
 
-    // Of two machines with one id, only one is called by a quorum.
+    // Of two machines with one id, only one is contacted by a quorum.
     let is_intact = |id| situation.peers().any(|(peer, disk)| peer == id && disk.is_intact());
     let is_wanted = findings.newest.is_quorum(|id| is_intact(id) && situation.callers.contains_key(&id));
     let step = if is_wanted { Step::Refill } else { Step::Wait };
     Some((step, Some(NotReadyReason::Replaced(situation.id))))
 }
 
-/// An incarnation that no disk with data knows is that of an earlier ensemble.
+/// An incarnation that no disk with data knows comes from an earlier ensemble.
 fn discard_foreign_incarnation(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
     let own = &situation.disk;
     if own.has_data() || !situation.silent(findings.newest.voter_ids()).is_empty() {
         return None;
     }
+
     let rejects_intact_peer = situation
         .peers()
         .any(|(peer, disk)| disk.is_intact() && disk.incarnation(peer) < own.incarnation(peer));
@@ -260,12 +273,13 @@ fn why_no_leader(situation: &Situation, findings: &Findings<'_>) -> Option<NotRe
     situation.voter_ahead.map(NotReadyReason::NewerData)
 }
 
-/// The steps of a new log. `docs/internals/voter-recovery.md` has their proof.
+/// The steps of a member with a new log. `docs/internals/voter-recovery.md` has their proof.
 fn recover(situation: &Situation, newest: &Disk) -> Decision {
     let id = situation.id;
     let own = situation.disk.incarnation(id);
     let missing = situation.missing(newest, NotReadyReason::NoVote);
-    // What follows from all answers, and from those of the peers that accept this incarnation.
+
+    // Assess all answers, and separately those of the peers that accept this incarnation.
     let heard = situation.assess_peers(newest, |_| true);
     let confirmed = situation.assess_peers(newest, |disk| disk.incarnation(id) == own);
 
@@ -287,6 +301,7 @@ fn recover(situation: &Situation, newest: &Disk) -> Decision {
 
     let highest = situation.peers().map(|(_, disk)| disk.incarnation(id)).max().unwrap_or_default();
     let is_required = situation.peers().any(|(_, disk)| disk.requires_incarnation && disk.has_data());
+
     let must_claim = highest > own || (is_required && own == Incarnation::FIRST);
     // Without this wait, a machine with a wrong `myid` would lock out a healthy member.
     if !situation.is_called() && (must_claim || situation.ensemble() != situation.disk.cluster) {
@@ -308,7 +323,8 @@ fn recover(situation: &Situation, newest: &Disk) -> Decision {
 }
 
 impl Situation {
-    /// The ensemble of this member. An empty disk takes the only one, or that of a majority.
+    /// The ensemble of this member. With an empty disk, it is the only one among the answers, or
+    /// the majority's.
     pub(crate) fn ensemble(&self) -> Option<ClusterId> {
         if let Some(own) = self.disk.cluster {
             return Some(own);
@@ -326,18 +342,19 @@ impl Situation {
         clusters.all(|other| other == first).then_some(first)
     }
 
-    /// Whether the quorum of the log may not be a majority of the file, so that Raft protects
-    /// nothing.
+    /// Whether the file lists voters that the log lacks. A quorum of the log may then not be a
+    /// majority of the file, so Raft protects nothing, and the member must ask its peers first.
     pub(crate) fn must_ask_first(&self) -> bool {
         self.disk.log.last_log_id.is_some() && !self.file.iter().all(|id| self.disk.has_voter(*id))
     }
 
-    /// Whether the ensemble of a stranger may serve, while this member's is a minority of the file.
-    fn yields_to(&self, stranger: &Disk) -> bool {
+    /// Whether a foreign member's ensemble may serve, while this member's is a minority of the
+    /// file.
+    fn yields_to(&self, foreign: &Disk) -> bool {
         // A minority must not begin to serve because the other ensemble lacks its quorum just now.
         let is_about_to_serve = self.is_excluded && self.must_ask_first();
-        let may_serve = self.can_serve(stranger) || (stranger.has_data() && is_about_to_serve);
-        let is_own = |disk: &Disk| !self.is_stranger(disk) && (disk.has_data() || disk.cluster.is_some());
+        let may_serve = self.can_serve(foreign) || (foreign.has_data() && is_about_to_serve);
+        let is_own = |disk: &Disk| !self.is_foreign(disk) && (disk.has_data() || disk.cluster.is_some());
         may_serve && !self.is_majority(is_own)
     }
 
@@ -346,15 +363,17 @@ impl Situation {
         assess((self.id, self.disk.log), &newest.voters, &logs.collect())
     }
 
-    /// Says why not all voters count, if they do not. `silence` words that voters do not answer.
+    /// Why some voters do not count, if any. `silence` builds the reason for voters that are
+    /// silent.
     fn missing(&self, newest: &Disk, silence: fn(Vec<MemberId>) -> NotReadyReason) -> Option<NotReadyReason> {
         let ignored_voter = self.answers.keys().find(|id| !self.is_peer(**id) && newest.has_voter(**id));
         if let Some(ignored_voter) = ignored_voter {
-            let strangers = Vec::from_iter(self.strangers().into_iter().filter(|id| newest.has_voter(*id)));
-            if strangers.is_empty() {
+            let foreign_members =
+                Vec::from_iter(self.foreign_members().into_iter().filter(|id| newest.has_voter(*id)));
+            if foreign_members.is_empty() {
                 return Some(NotReadyReason::Replaced(*ignored_voter));
             }
-            return Some(NotReadyReason::OtherEnsemble(strangers));
+            return Some(NotReadyReason::OtherEnsemble(foreign_members));
         }
 
         let silent = self.silent(newest.voter_ids());
@@ -371,7 +390,7 @@ impl Situation {
     pub(crate) fn peers(&self) -> impl Iterator<Item = (MemberId, &Disk)> {
         let is_outdated = |id, disk: &Disk| disk.log.new_log.is_none() && self.is_replaced(id, disk);
         self.disks()
-            .filter(move |(id, disk)| *id != self.id && !self.is_stranger(disk) && !is_outdated(*id, disk))
+            .filter(move |(id, disk)| *id != self.id && !self.is_foreign(disk) && !is_outdated(*id, disk))
     }
 
     fn is_peer(&self, id: MemberId) -> bool {
@@ -383,12 +402,12 @@ impl Situation {
     fn is_replaced(&self, id: MemberId, disk: &Disk) -> bool {
         self.disks().any(|(_, witness)| {
             witness.incarnation(id) > disk.incarnation(id)
-                && !self.is_stranger(witness)
+                && !self.is_foreign(witness)
                 && (witness.has_data() || !disk.has_data())
         })
     }
 
-    /// Whether all addresses in the file seem wrong. A leader that calls has the right ones.
+    /// Whether all addresses in the file seem wrong. A leader that connects has the right ones.
     fn is_misled(&self) -> bool {
         self.answers.is_empty() && self.file.len() > 1 && self.is_called() && self.old_votes_expired
     }
@@ -397,15 +416,15 @@ impl Situation {
         self.callers.values().any(|cluster| self.ensemble().is_none_or(|own| *cluster == Some(own)))
     }
 
-    fn is_stranger(&self, disk: &Disk) -> bool {
+    fn is_foreign(&self, disk: &Disk) -> bool {
         disk.cluster.is_some() && disk.cluster != self.ensemble()
     }
 
-    fn strangers(&self) -> Vec<MemberId> {
-        self.disks().filter(|(_, disk)| self.is_stranger(disk)).map(|(id, _)| id).collect()
+    fn foreign_members(&self) -> Vec<MemberId> {
+        self.disks().filter(|(_, disk)| self.is_foreign(disk)).map(|(id, _)| id).collect()
     }
 
-    /// Whether the ensemble of a peer has its quorum. Voters outside the file are taken to run.
+    /// Whether the ensemble of a peer has its quorum. Voters outside the file are assumed to be up.
     fn can_serve(&self, peer: &Disk) -> bool {
         let is_with = |id| self.answers.get(&id).is_some_and(|disk| disk.cluster == peer.cluster);
         peer.has_data() && peer.is_quorum(|id| is_with(id) || !self.file.contains(&id))

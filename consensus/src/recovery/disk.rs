@@ -1,4 +1,4 @@
-//! Describes the disk of a member, as far as it decides who may found or join an ensemble.
+//! Describes the facts about a member's disk that decide who may bootstrap or join an ensemble.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +12,14 @@ use crate::recovery::PeerLogState;
 /// What a member says about its disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
-    /// Its ensemble. Older builds name it only to a member of another one.
+    /// Its ensemble. Older builds reveal it only to a member of another ensemble.
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) log: PeerLogState,
     /// The entry with its newest membership.
     pub(crate) members_at: Option<LogId>,
     pub(crate) members: BTreeSet<MemberId>,
     /// The sets of voters in its log, or in its file while the log is empty. There is none if an
-    /// older build does not tell.
+    /// older build does not report them.
     pub(crate) voters: Vec<BTreeSet<MemberId>>,
     pub(crate) incarnations: IncarnationTable,
     /// Whether a new log of its ensemble must claim an incarnation.
@@ -27,7 +27,7 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Whether it has more than the entry with which an ensemble is founded.
+    /// Whether it has more than the entry that bootstraps an ensemble.
     pub(crate) fn has_data(&self) -> bool {
         !is_bootstrap_log(self.log.last_log_id)
     }

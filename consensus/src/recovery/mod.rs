@@ -5,7 +5,7 @@
 //! their volumes. A member cannot tell any of that from its own disk, so it asks the others.
 //!
 //! This module has the rules and their state, and sends no message. The tasks that ask the peers
-//! are in [`bootstrap`](crate::bootstrap), and [`election`](crate::election) obeys the results.
+//! are in [`bootstrap`](crate::bootstrap), and [`election`](crate::election) enforces the results.
 //!
 //! | question | file |
 //! |---|---|
@@ -13,13 +13,13 @@
 //! | Does it bootstrap an ensemble, join one, wait or refuse? | [`decision`] |
 //! | May a member with an empty disk vote or acknowledge? | [`voter_recovery`], [`assessment`] |
 //! | May a restored member outvote the newest data? | [`commit_probe`] |
-//! | Which peers must not receive the leadership yet? | [`recovering_peers`] |
-//! | What does the operator read meanwhile? | [`readiness`] |
+//! | Which peers must not receive leadership yet? | [`recovering_peers`] |
+//! | What is the operator told meanwhile? | [`readiness`] |
 //!
 //! # A member returns with an empty disk
 //!
 //! 1. [`VoterRecovery`] starts with all restrictions: the member neither votes, nor stands for
-//!    election, nor counts for a quorum.
+//!    election, nor counts toward a quorum.
 //! 2. The member asks each peer for its [`Disk`]. [`decision::decide`] finds that the ensemble
 //!    exists, and lets the member claim a new incarnation, so that the peers reject its old log.
 //! 3. [`assess`] checks that the answers cover each term in which the member may have voted. The
@@ -27,7 +27,7 @@
 //! 4. When it has caught up with the leader, the restrictions end.
 //!
 //! `model` checks the decision in every state that three members can reach. A log that has diverged
-//! from the others is found later, on each request ([`lineage`](crate::lineage)).
+//! from the others is detected later, on each request ([`lineage`](crate::lineage)).
 
 mod assessment;
 pub(crate) mod close_terms;

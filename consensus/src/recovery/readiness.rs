@@ -1,4 +1,4 @@
-//! Words why a member does not serve or vote, for its log, `corral status` and `corral health`.
+//! Explains why a member does not serve or vote, in its log, `corral status` and `corral health`.
 
 use crate::Restart;
 use proto::MemberId;
@@ -16,22 +16,22 @@ impl Readiness {
         Self { excluded: true, not_ready_reason: Some(NotReadyReason::Asking), restart: None };
 }
 
-/// What keeps a member from its full part in the ensemble. The text is the cause, in which "it" is
-/// the member. The numbers are ids of members.
+/// What keeps a member from taking full part in the ensemble. The text is the cause, in which "it"
+/// is the member. The numbers are ids of members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum NotReadyReason {
-    /// Its file names voters that its log lacks, and its first questions are under way.
+    /// Its configuration lists voters that its log lacks, and it is still asking them.
     #[error("it is checking whether the new voters in its configuration have different data")]
     Asking,
     /// No member that answers has data, and these voters are silent.
     #[error("all voters must be up for the first start, and {} not responded", have(.0))]
     InitialVoters(Vec<MemberId>),
-    /// This voter would found an ensemble of these other voters.
+    /// This voter would bootstrap an ensemble with this different set of voters.
     #[error(
         "the server lines differ: server.{0} lists the voters {1:?}, and all must agree for the first start"
     )]
     OtherVoters(MemberId, Vec<MemberId>),
-    /// It has the data of a single server, and these voters of its file are silent.
+    /// It has the data of a single server, and these voters in its configuration are silent.
     #[error("it has the data of a standalone server, and is waiting for its new voters: {} not responded", have(.0))]
     NewVoters(Vec<MemberId>),
     /// These members belong to other ensembles.
@@ -52,7 +52,7 @@ pub enum NotReadyReason {
     /// The ensemble does not list it yet.
     #[error("it has not been added to the ensemble yet")]
     NotAdded,
-    /// Its calls arrive, but no call arrives here.
+    /// It can reach its peers, but no peer has connected to it.
     #[error("it can reach its peers, but none of them has connected to it")]
     NotCalled,
     /// It has a new log, and these voters are silent.
@@ -64,7 +64,7 @@ pub enum NotReadyReason {
 }
 
 impl NotReadyReason {
-    /// What the operator can do, in whole sentences.
+    /// What the operator can do, in complete sentences.
     pub const fn remedy(&self) -> &'static str {
         match self {
             Self::Asking => "Wait a few seconds.",

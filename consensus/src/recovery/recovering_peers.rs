@@ -17,12 +17,12 @@ const RECOVERING_FOR: Duration = Duration::from_secs(2);
 pub(crate) struct RecoveringPeers(Arc<Mutex<BTreeMap<MemberId, Instant>>>);
 
 impl RecoveringPeers {
-    /// Records a recovery request from this member.
+    /// Records a recovery request from this peer.
     pub(crate) fn record_request(&self, member: MemberId) {
         self.0.lock().insert(member, Instant::now());
     }
 
-    /// Whether this member has sent a recovery request recently.
+    /// Whether this peer has sent a recovery request recently.
     pub(crate) fn contains(&self, member: MemberId) -> bool {
         self.0.lock().get(&member).is_some_and(|requested_at| requested_at.elapsed() < RECOVERING_FOR)
     }
@@ -40,6 +40,7 @@ mod tests {
             (recovering_peers.contains(MemberId::new(2)), recovering_peers.contains(MemberId::new(3))),
             (true, false)
         );
+
         tokio::time::advance(RECOVERING_FOR).await;
         assert!(!recovering_peers.contains(MemberId::new(2)));
     }

@@ -4,7 +4,7 @@
 //! before and lost its disk. In the second case three things could lose acknowledged writes: its
 //! vote could elect a candidate that lacks such an entry, it could win an election itself, and its
 //! acknowledgements could complete a quorum for a deposed leader. So it first asks its peers for
-//! their terms and logs (`bootstrap::join_task`), as in Viewstamped Replication. Until it has
+//! their terms and logs (`bootstrap::join`), as in Viewstamped Replication. Until it has
 //! caught up with a leader, it may do only what follows from their answers.
 //! `docs/internals/voter-recovery.md` has the proof.
 
@@ -50,7 +50,7 @@ struct Restrictions {
     /// Whether enough peers have answered for this member to follow a leader.
     may_follow: bool,
     vote_policy: VotePolicy,
-    /// Whether this member may follow a leader before that, without counting for its quorum.
+    /// Whether this member may follow a leader before that, without counting toward its quorum.
     may_learn: bool,
 }
 
@@ -104,7 +104,7 @@ impl VoterRecovery {
     }
 
     /// Whether this member may vote for a candidate whose log ends at this position. Raft's own
-    /// conditions come on top.
+    /// conditions apply in addition.
     pub(crate) fn may_vote_for(&self, candidate: Option<LogId>) -> bool {
         let restrictions = *self.restrictions.lock();
         if !restrictions.is_recovering {
@@ -202,7 +202,8 @@ impl VoterRecovery {
             && (matches!(restrictions.vote_policy, VotePolicy::AtLeast(_)) || self.old_votes_expired())
     }
 
-    /// Waits until a member with a new log has caught up, and then ends the restrictions for good.
+    /// Waits until a member with a new log has caught up, and then ends the restrictions
+    /// permanently.
     ///
     /// The commit index that arrived with a snapshot can be older than an entry that was committed
     /// with an acknowledgement from before the data loss. `confirm_caught_up` therefore asks the
@@ -259,14 +260,18 @@ mod tests {
         let mut metrics = RaftMetrics::new_initial(MemberId::new(1));
         metrics.current_term = 3;
         assert!(!has_caught_up(&metrics));
+
         metrics.cluster_committed = id(10);
         metrics.last_applied = id(9);
         metrics.current_leader = Some(MemberId::new(2));
         assert!(!has_caught_up(&metrics));
+
         metrics.last_applied = id(10);
         assert!(has_caught_up(&metrics));
+
         metrics.current_term = 4;
         assert!(!has_caught_up(&metrics), "the leader of term 4 does not know its commit index yet");
+
         metrics.current_term = 3;
         metrics.current_leader = None;
         assert!(!has_caught_up(&metrics));

@@ -19,7 +19,7 @@ pub(super) enum Pace {
     Lagging,
 }
 
-/// Follows one position: what this member has applied, or what a follower has acknowledged.
+/// Tracks one position: what this member has applied, or what a follower has acknowledged.
 ///
 /// The position must reach each target within the sync limit, and the next target is the commit
 /// index of that moment. Progress alone is not enough, because a slow link would let a member fall
@@ -120,12 +120,14 @@ mod tests {
         let mut lag = CommitLag::default();
         lag.update_without_commit_index(limit);
         assert_eq!(lag.pace(), CatchingUp);
+
         lag.update(Some(5), 5, limit);
         for (seconds, expected) in [(60, InSync), (10, InSync), (1, Lagging), (1, Lagging)] {
             tokio::time::advance(Duration::from_secs(seconds)).await;
             lag.update_without_commit_index(limit);
             assert_eq!(lag.pace(), expected);
         }
+
         lag.update(Some(5), 7, limit);
         assert_eq!(lag.pace(), Lagging);
     }

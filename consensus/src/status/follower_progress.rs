@@ -1,4 +1,4 @@
-//! Follows one follower from the leader's side, and logs when it drops out or returns.
+//! Tracks one follower on the leader, and logs when it falls out of sync or recovers.
 
 use proto::MemberId;
 use std::time::Duration;

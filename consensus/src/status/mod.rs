@@ -1,11 +1,11 @@
-//! Publishes this member's view of the ensemble, on which it serves clients or refuses them.
+//! Publishes this member's view of the ensemble, which decides whether it serves clients.
 //!
-//! Raft's own state is not enough for that. It names a leader that has long been silent, and it
-//! does not mind a follower that receives heartbeats but no entries. So [`reporter`] combines it
-//! with the time of the last contact, several times a second and at each change of leader.
-//! [`commit_lag`] tells whether a log keeps up with the commit index, and [`leader_log`] writes
-//! each change of leader into the log. On the leader, [`follower_progress`] judges each follower
-//! alike.
+//! Raft's own state is not enough for that. It keeps naming a leader that has long been silent, and
+//! sees nothing wrong with a follower that receives heartbeats but no entries. So [`reporter`]
+//! combines it with the time of the last contact, several times a second and at each change of
+//! leader. [`commit_lag`] tells whether a log keeps up with the commit index, and [`leader_log`]
+//! logs each change of leader. On the leader, [`follower_progress`] applies the same test to each
+//! follower.
 
 mod commit_lag;
 mod follower_progress;
@@ -55,14 +55,14 @@ pub struct Status {
     /// The cluster id, once it is known.
     pub cluster_id: Option<ClusterId>,
     /// Whether this member has applied everything that had been acknowledged when it last found a
-    /// leader, and keeps up since. It must not serve clients otherwise.
+    /// leader, and has kept up since. It must not serve clients otherwise.
     pub recovered: bool,
     /// Whether this member has lacked a committed entry for longer than the sync limit.
     pub lagging: bool,
     /// Whether this member's oldest proposal has waited for its leader for longer than the sync
     /// limit.
     pub has_stuck_proposal: bool,
-    /// The work that keeps this member from serving, because it does not end.
+    /// The work that keeps this member from serving, because it is stalled.
     pub stall: Option<Work>,
     /// Whether this member has recovered its vote. Until then it votes only under the restrictions
     /// for a member with a new log.
@@ -72,15 +72,15 @@ pub struct Status {
     /// The server lines in the log. Empty until the first reconfiguration through the ensemble;
     /// until then the members' configuration files have them.
     pub server_lines: BTreeMap<MemberId, ServerLine>,
-    /// Whether this member neither serves nor stands for election, for its `hindrance`.
+    /// Whether this member neither serves nor stands for election, because of `not_ready_reason`.
     pub excluded: bool,
-    /// What keeps this member from serving or voting, by the answers of its peers.
+    /// What keeps this member from serving or voting, according to its peers' answers.
     pub not_ready_reason: Option<NotReadyReason>,
-    /// The peers in which this member has found another history than its own.
+    /// The peers whose logs have diverged from this member's.
     pub diverged_peers: BTreeSet<MemberId>,
-    /// The members whose digest was not that of the majority at the last comparison.
+    /// The members whose digest differed from the majority's at the last comparison.
     pub other_data: BTreeSet<MemberId>,
-    /// Why this member must start again without its data.
+    /// Why this member must restart without its data.
     pub restart: Option<Restart>,
     /// On the leader: number of followers and observers that respond.
     pub responding: usize,
@@ -126,7 +126,7 @@ impl Status {
         self.excluded || is_disk_stalled || self.lagging || self.has_stuck_proposal
     }
 
-    /// The hindrance with its effect, which follows "this member". `None` if it has no effect.
+    /// The not-ready reason and its effect, phrased to follow "this member". `None` without effect.
     pub fn not_ready(&self) -> Option<(&'static str, &NotReadyReason)> {
         let effect = match self {
             Self { excluded: true, .. } => "cannot join the ensemble",
@@ -142,7 +142,7 @@ impl Status {
         self.not_ready_reason == Some(NotReadyReason::MajorityLost)
     }
 
-    /// Whether this member still catches up or recovers its vote.
+    /// Whether this member is still catching up or recovering its vote.
     pub(crate) fn is_recovering(&self) -> bool {
         !self.recovered || !self.vote_recovered || self.excluded
     }

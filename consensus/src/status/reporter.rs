@@ -43,7 +43,7 @@ pub(crate) struct StatusReporter {
     pub(crate) period: Duration,
     /// How long a member may lack a committed entry, or wait for its oldest proposal.
     pub(crate) sync_limit: Duration,
-    /// Tells for how long the oldest pending proposal has been the oldest.
+    /// Returns how long the oldest pending proposal has been the oldest.
     pub(crate) oldest_proposal_age: Box<dyn Fn() -> Duration + Send + Sync>,
     pub(crate) election: Election,
     pub(crate) log: LogStore,
@@ -62,7 +62,7 @@ struct Observations {
     own_lag: CommitLag,
     /// The term in which `own_lag` was measured.
     term: u64,
-    /// Since when this member has been in sync with its present leader.
+    /// Since when this member has been in sync with its current leader.
     in_sync_since: Instant,
     /// Empty unless this member leads.
     followers: BTreeMap<MemberId, FollowerProgress>,
@@ -159,7 +159,7 @@ impl StatusReporter {
         let explained = view.map_err(|cause| if was_paused { NoLeader::Paused } else { cause });
         observations.leader_log.update(explained, quorum.and_then(|quorum| quorum.heard_at()));
 
-        // This member must catch up in each term, because a new leader may have another history.
+        // This member must catch up in each term, because a new leader may have a diverged log.
         if observations.term != metrics.current_term {
             observations.term = metrics.current_term;
             observations.own_lag = CommitLag::default();
@@ -196,7 +196,7 @@ impl StatusReporter {
             Some(_) => None,
             None => Some(published_since.unwrap_or_else(|| Instant::now().into_std())),
         };
-        let is_member = |id: &MemberId| metrics.membership_config.membership().get_node(&id).is_some();
+        let is_member = |id: &MemberId| metrics.membership_config.membership().get_node(id).is_some();
 
         Status {
             role: leader.map_or(Role::Looking, |known| known.role),
@@ -314,7 +314,7 @@ impl StatusReporter {
         followers: &mut BTreeMap<MemberId, FollowerProgress>,
         metrics: &Metrics,
     ) {
-        // Followers do not answer a leader that has handed over.
+        // Followers do not answer a leader that has handed over leadership.
         let leads = metrics.state == ServerState::Leader
             && !self.election.leader_contact.is_transferred(metrics.current_term);
         let matched = match &metrics.replication {

@@ -1,8 +1,9 @@
-//! Lets a voter with a new log follow a leader, without counting for its quorum.
+//! Lets a voter with a new log follow a leader without counting toward its quorum.
 //!
 //! openraft sends further entries only to a follower that acknowledges, and counts every
-//! acknowledgement of a voter. But that of a committed entry decides nothing. So this member holds
-//! each one back until the others have committed the entry.
+//! acknowledgement from a voter. But acknowledging an entry that is already committed decides
+//! nothing. So this member *abstains*: it holds back each acknowledgement until the others have
+//! committed the entry.
 
 use std::time::Duration;
 

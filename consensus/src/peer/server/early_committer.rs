@@ -69,7 +69,7 @@ impl EarlyCommitter {
         }
     }
 
-    /// Returns the leader's request, unless an announcement is all that it brings.
+    /// Returns the leader's request, unless it carries nothing but an announcement.
     fn filter(&mut self, (request, announced): Announcing) -> Option<Append> {
         let only_announces = announced > self.announced
             && request.entries.is_empty()

@@ -1,4 +1,4 @@
-//! Serves the calls around Raft: forwarded writes, sessions, membership and digests.
+//! Serves the calls outside Raft: forwarded writes, sessions, membership and digests.
 
 use proto::MemberId;
 use std::num::NonZeroU64;
@@ -24,7 +24,7 @@ impl Ensemble for PeerService {
         &self,
         request: Request<Streaming<peer::Proposals>>,
     ) -> Result<Response<peer::ForwardEnded>, Status> {
-        // Followers call a new leader at the moment at which its first heartbeats are answered. A
+        // Followers connect to a new leader just as its first heartbeats are answered. A
         // refusal would make them pause. The wait is short, because proposals that their member
         // has withdrawn meanwhile must not enter the log much later.
         let wait = self.parts.node.election.timeouts.near().heartbeat;
@@ -58,14 +58,8 @@ impl Ensemble for PeerService {
         let answer = self.parts.leader.session_tracker.report(from, &report);
         let answer = answer.ok_or_else(|| Status::failed_precondition("not the leader"))?;
 
-        let committed = self
-            .parts
-            .node
-            .raft
-            .metrics()
-            .borrow_watched()
-            .cluster_committed
-            .map_or(0, |log_id| log_id.index());
+        let raft = &self.parts.node.raft;
+        let committed = raft.metrics().borrow_watched().cluster_committed.map_or(0, |log_id| log_id.index());
         Ok(Response::new(peer::TouchesNoted { committed, ..answer }))
     }
 
@@ -79,6 +73,7 @@ impl Ensemble for PeerService {
         }
     }
 
+    /// Reports this member's readiness. Peers also use this call as a ping.
     async fn standing(
         &self,
         request: Request<peer::StandingRequest>,
@@ -88,7 +83,8 @@ impl Ensemble for PeerService {
             return Err(Status::resource_exhausted("this member is waiting for disk space"));
         }
 
-        // From the metrics: Raft may wait for the disk, and a silent member counts as stopped.
+        // Read the metrics, because Raft may be waiting for the disk, and a silent member counts as
+        // stopped.
         let metrics = self.parts.node.raft.metrics().borrow_watched().clone();
         metrics.running_state.map_err(raft_stopped)?;
         let decided = metrics.committed_membership_config;

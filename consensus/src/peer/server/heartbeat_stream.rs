@@ -71,11 +71,8 @@ impl HeartbeatCall {
 impl Drop for HeartbeatCall {
     fn drop(&mut self) {
         if !*self.has_ended_on_purpose.get_mut() {
-            self.service
-                .parts
-                .node
-                .election
-                .heartbeat_stream_broke(self.fence.peer, *self.heard_at.get_mut());
+            let election = &self.service.parts.node.election;
+            election.heartbeat_stream_broke(self.fence.peer, *self.heard_at.get_mut());
         }
     }
 }

@@ -41,7 +41,7 @@ impl PeerService {
         &self,
         request: Request<Streaming<AppendRequest>>,
     ) -> Result<BoxStream<'static, Result<AppendReply, Status>>, Status> {
-        // Only the requests show whether the leader knows abstention, so they are checked again.
+        // Only the requests show whether the leader supports abstention, so they are checked again.
         self.check_may_follow(true)?;
         let abstains = self.parts.node.election.voter_recovery.abstains();
         let leader = caller_id(&request)?;
@@ -135,15 +135,15 @@ impl PeerService {
     }
 }
 
-fn encode_reply(history: &DivergenceCheck, result: &AppendResult<TypeConfig>) -> AppendReply {
+fn encode_reply(divergence_check: &DivergenceCheck, result: &AppendResult<TypeConfig>) -> AppendReply {
     match result {
         #[cfg(any(test, feature = "simulation"))]
         Err(AppendError::Conflict { log_id: gap, .. }) if is_injected(Bug::GapAcknowledged) => {
             message::encode_append_reply(&Ok(Some(*gap)))
         }
-        // The leader must not step down for a member with another history, which the commit shows.
+        // The leader must not step down for a member with a diverged log. The commit reveals that.
         Err(AppendError::HigherVote(_)) => {
-            AppendReply { committed: history.committed(), ..message::encode_append_reply(result) }
+            AppendReply { committed: divergence_check.committed(), ..message::encode_append_reply(result) }
         }
         _ => message::encode_append_reply(result),
     }

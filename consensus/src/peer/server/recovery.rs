@@ -1,4 +1,7 @@
 //! Serves the calls that are also open to members with an empty log.
+//!
+//! This is the gRPC service `Recollection`: log state queries (`Recall`), commit probes and
+//! announcements of server lines.
 
 use prost::Message;
 use proto::peer::recollection_server::Recollection;
@@ -69,20 +72,19 @@ impl Recollection for PeerService {
 
 impl PeerService {
     /// Records what an admitted caller says about its own log.
-    fn record_claim(&self, from: MemberId, claim: &peer::RecallRequest) {
+    fn record_claim(&self, caller: MemberId, claim: &peer::RecallRequest) {
         let peers = &self.parts.peers;
         let election = &self.parts.node.election;
         let identity = peers.identity();
-        let caller = from;
         if claim.is_intact {
             peers.record_call_from(caller);
             return;
         }
 
-        election.recovering_peers.record_request(from);
+        election.recovering_peers.record_request(caller);
         let is_for_this_ensemble = identity.cluster_id.get().is_none_or(|own| own.get() == claim.cluster);
         if is_for_this_ensemble && identity.incarnations.raise(caller, Incarnation(claim.incarnation)) {
-            info!(peer = from.get(), "a member has started with a new log: its earlier logs are rejected");
+            info!(peer = caller.get(), "a member has started with a new log: its earlier logs are rejected");
         }
     }
 }

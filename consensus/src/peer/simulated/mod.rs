@@ -1,9 +1,11 @@
-//! Simulates the network between members, with delays, losses, duplicates, partitions in one or
-//! both directions, closed ports, limited bandwidth, and links that carry only small messages.
+//! Simulates the network between members.
 //!
-//! The messages are encoded by the same code as between real members; only HTTP/2 and TCP are left
-//! out. As with these, the messages of one call arrive in order or the call fails, and a silent
-//! peer is given up after a time limit. As with tonic, caller and receiver both end a call at the
+//! It has delays, losses, duplicates, one-way and two-way partitions, closed ports, limited
+//! bandwidth, and links that carry only small messages.
+//!
+//! Messages are encoded by the same code as between real members; only HTTP/2 and TCP are left out.
+//! As with those, the messages of one call arrive in order or the call fails, and a connection to a
+//! silent peer times out. As with tonic, both the caller and the receiver end a call at the
 //! deadline in its header.
 
 mod name_service;
@@ -62,7 +64,7 @@ struct NetworkState {
     listening: BTreeMap<u64, (Arc<SimProcess>, Routes)>,
     /// Directions in which no message gets through, as (from, to).
     partitions: BTreeSet<(u64, u64)>,
-    /// Time that each message between two members takes in addition, by their ids in order.
+    /// The extra latency between two members, keyed by their ids in ascending order.
     distances: BTreeMap<(u64, u64), Duration>,
     /// Partitioned directions in which replies get through nevertheless.
     open_for_replies: BTreeSet<(u64, u64)>,
@@ -73,11 +75,11 @@ struct NetworkState {
     /// The members that can send only so many bytes per second in streams, and when each will have
     /// sent what is queued.
     bandwidths: BTreeMap<u64, (u64, Instant)>,
-    /// The machines that have lost their power, and neither close nor refuse a connection.
+    /// The machines that have lost power, and neither close nor refuse a connection.
     powerless: BTreeSet<u64>,
     /// Whether a proxy answers the keep-alive requests, so that silence closes no connection.
     has_proxies: bool,
-    /// The messages of a stream of entries, proposals or snapshot parts that travel at a time.
+    /// How many messages of a stream of entries, proposals or snapshot parts can be in flight.
     bulk_in_flight: usize,
     /// How often the connections between two members were closed.
     times_closed: BTreeMap<(u64, u64), u64>,
@@ -186,6 +188,7 @@ impl SimNetwork {
             state.partitions = directions.clone();
             state.open_for_replies.clear();
         }
+
         // A connection that has been silent for this long is closed.
         let network = self.clone();
         spawn_unowned(async move {
@@ -277,6 +280,7 @@ impl OneWayConnection {
         let direction = (self.from, self.to);
         let is_released = self.carries_replies && state.open_for_replies.contains(&direction);
         let call = if self.carries_replies { (self.to, self.from) } else { direction };
+
         (state.partitions.contains(&direction) && !is_released)
             || state.powerless.contains(&self.to)
             || state.closed_ports.contains(&call)
@@ -292,6 +296,7 @@ impl OneWayConnection {
         else {
             return Duration::ZERO;
         };
+
         let now = Instant::now();
         *free_at = now.max(*free_at) + Duration::from_micros(size as u64 * 1_000_000 / *bytes_per_second);
         *free_at - now
@@ -325,6 +330,7 @@ impl OneWayConnection {
             let pair = (self.from.min(self.to), self.from.max(self.to));
             (state.faults.clone(), state.distances.get(&pair).copied().unwrap_or_default())
         };
+
         let rng = &self.network.0.rng;
         let mut time = distance + rng.millis(delay) + self.queue_time(size);
         if rng.chance(late_per_mille) {
@@ -332,11 +338,13 @@ impl OneWayConnection {
         }
         let is_lost = rng.chance(lost_per_mille);
         sleep_unless_zero(time).await;
+
         let checker = &self.network.0.checker;
         if is_lost {
             checker.record("messages lost", &[self.from, self.to]);
             self.network.close_connections(self.from, self.to);
         }
+
         let since = Instant::now();
         while self.is_open() {
             if !self.is_blocked(size) {
@@ -390,6 +398,7 @@ impl OneWayConnection {
                 tokio::join!(sender.closed(), reset.cancelled());
                 self.notice_end().await;
             };
+
             tokio::select! {
                 biased;
                 () = self.wait_until_closed() => {}

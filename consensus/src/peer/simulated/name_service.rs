@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-/// The time after which glibc gives up a name server.
+/// The time after which glibc gives up on a name server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time that a slow name server takes.
@@ -45,7 +45,7 @@ impl NameService {
         self.0.lock().machines.insert((caller, member), machine);
     }
 
-    /// Leads each name to the machine with the member's number again.
+    /// Points each name back to the machine with the member's number.
     pub(crate) fn reset_records(&self) {
         self.0.lock().machines.clear();
     }

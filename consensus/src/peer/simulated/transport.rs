@@ -91,12 +91,14 @@ impl SimConnection {
         if let Some(open) = self.open.lock().clone().filter(OneWayConnection::is_open) {
             return Ok(open);
         }
+
         let SimTransport { network, member, resolver } = &self.transport;
         // The port of an address is the number of the machine.
         let address = |machine| vec![SocketAddr::from(([0; 4], u16::try_from(machine).unwrap_or(0)))];
         let look_up = network.names().look_up(*member, self.host).map_ok(address);
         let is_reconnect = self.was_answered.swap(false, Ordering::Relaxed);
         let addresses = resolver.resolve(&format!("member{}", self.host), is_reconnect, look_up).await?;
+
         let machine = addresses[0].port().into();
         Ok(self.open.lock().insert(network.connection(*member, machine)).clone())
     }
@@ -126,6 +128,7 @@ fn stream_kind(call: &http::Uri) -> Option<StreamKind> {
 
 async fn call(connection: OneWayConnection, request: Request) -> Result<Response, StdError> {
     let (head, body) = request.into_parts();
+
     // As in HTTP/2, a caller that drops the replies resets the call only when its requests end.
     let requests_ended = CancellationToken::new();
     let body = if let Some(kind) = stream_kind(&head.uri) {
@@ -155,9 +158,11 @@ async fn call(connection: OneWayConnection, request: Request) -> Result<Response
         }
         Body::new(Full::new(bytes))
     };
+
     let kind = invariant_checker::hash_bytes(head.uri.path().as_bytes());
     let request = Request::from_parts(head, body);
     connection.network.0.checker.record("calls", &[connection.from, connection.to, kind]);
+
     let back = connection.reverse();
     let answer = tokio::select! {
         biased;
@@ -177,6 +182,7 @@ async fn deliver(
     connection.transmit(0).await.map_err(|ConnectionClosed| "the connection broke")?;
     let listening = connection.network.0.state.lock().listening.get(&connection.to).cloned();
     let Some((process, mut routes)) = listening else { return Err("no member listens there".into()) };
+
     let back = connection.reverse();
     let process_of_body = process.clone();
     let kind = stream_kind(request.uri());
@@ -199,7 +205,7 @@ async fn deliver(
     answered.await.unwrap_or_else(|_| Err("the other member crashed".into()))
 }
 
-/// The time limit in the header of a call.
+/// The timeout in the header of a call.
 fn time_limit(request: &Request) -> Duration {
     let header = request.headers().get("grpc-timeout").and_then(|limit| limit.to_str().ok());
     header.and_then(parse_timeout).unwrap_or(Duration::MAX)

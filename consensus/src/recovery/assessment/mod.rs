@@ -1,4 +1,8 @@
-//! Concludes from the answers of the peers what a member with a new log may do.
+//! Concludes from the peers' answers what a member with a new log may do.
+//!
+//! The member may have voted and acknowledged entries before it lost its disk. It may acknowledge
+//! again once the answers cover every term in which it can have done so, and vote once it knows the
+//! most complete log. `docs/internals/voter-recovery.md` has the proof.
 
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +39,8 @@ pub(crate) struct RecoveryAssessment {
     pub(crate) covers_terms: bool,
     /// Whether a majority of the voters has lost its logs, and perhaps acknowledged writes.
     pub(crate) is_majority_lost: bool,
-    /// Whether it cannot have acknowledged a write: it has no vote, or the ensemble is new.
+    /// Whether this member cannot have acknowledged a write: it is not a voter, or the ensemble is
+    /// new.
     pub(crate) lacks_nothing: bool,
     /// The last position of the most complete log, if all peers have answered. That log has every
     /// committed entry that this member has ever acknowledged.
@@ -90,14 +95,15 @@ struct KnownLogs<'a> {
 }
 
 impl KnownLogs<'_> {
-    /// Whether any log shows that the ensemble has had a leader.
+    /// Whether any log shows that the ensemble has ever had a leader.
     fn has_ensemble_begun(&self) -> bool {
         let logs = || self.answers.values().chain([&self.own_log]);
         let has_entries = logs().any(|log| !log.is_origin && !is_bootstrap_log(log.last_log_id));
         let has_lost_entries = logs().any(|log| log.lost_entries);
         let has_origin = logs().any(|log| log.is_origin);
 
-        // Beside an origin, a member that knows its ensemble but has no entries has only joined it.
+        // If there is a restored or imported log, a member that knows its ensemble but has no
+        // entries has merely joined it.
         has_entries || (has_lost_entries && !has_origin)
     }
 
@@ -107,8 +113,8 @@ impl KnownLogs<'_> {
         intact > config.len() - quorum_size(config)
     }
 
-    /// A new log beside a complete state adds to the lost logs, because that state has the writes
-    /// that its member has answered, but not all that it has stored.
+    /// A new log next to a complete state counts among the lost logs. That state has the writes
+    /// that its member answered to clients, but not all the entries that it had stored.
     fn has_lost_quorum(&self, config: &BTreeSet<MemberId>) -> bool {
         let lost = self.count(config, Some(NewLog::Lost));
         let beside_state = self.count(config, Some(NewLog::BesideState));

@@ -49,6 +49,7 @@ fn assess_answers(size: u64, answers: impl IntoIterator<Item = (u64, PeerLogStat
 fn member_of_three_needs_both_peers() {
     let assessment = assess_answers(3, [(2, peer_with_log(7, log_id(7, 90)))]);
     assert_eq!((assessment.covers_terms, assessment.required_log), (false, None));
+
     let assessment =
         assess_answers(3, [(2, peer_with_log(7, log_id(7, 90))), (3, peer_with_log(9, log_id(6, 80)))]);
     assert!(assessment.covers_terms);
@@ -63,9 +64,11 @@ fn member_of_five_needs_three_peers_to_follow_and_all_to_vote() {
     // The leader may be the fourth peer. It may still count an acknowledgement from before the data
     // loss.
     assert_eq!((assessment.covers_terms, assessment.required_log), (true, None));
+
     // A peer whose own log is new may have lost the same terms.
     answers.insert(4, bootstrapping_peer(3));
     assert!(!assess_answers(5, answers.clone()).covers_terms);
+
     answers.insert(5, peer_with_log(4, log_id(2, 99)));
     let assessment = assess_answers(5, answers);
     assert_eq!(
@@ -78,6 +81,7 @@ fn member_of_five_needs_three_peers_to_follow_and_all_to_vote() {
 fn member_of_a_new_ensemble_needs_all_peers() {
     let assessment = assess_answers(3, [(2, bootstrapping_peer(1))]);
     assert_eq!((assessment.covers_terms, assessment.required_log), (false, None));
+
     let assessment = assess_answers(3, [(2, bootstrapping_peer(1)), (3, bootstrapping_peer(2))]);
     assert_eq!((assessment.term, assessment.required_log), (2, Some(log_id(0, 0))));
 }
@@ -98,6 +102,7 @@ fn majority_of_new_logs_continues_only_if_no_write_can_be_lost() {
         (&[Some(Lost), Some(Lost), None, None, None], false),
         (&[Some(Lost), Some(Lost), Some(Lost), None, None], true),
     ];
+
     for (logs, is_lost) in rows {
         let state = |new_log: &Option<NewLog>| {
             let last = log_id(3, 9).filter(|_| *new_log != Some(Lost));
@@ -125,6 +130,7 @@ fn member_that_voted_before_does_not_bootstrap() {
     let answers = by_member([(2, bootstrapping_peer(1)), (3, bootstrapping_peer(1))]);
     let assessment = assess(own, &[member_ids(1..=3)], &answers);
     assert_eq!((assessment.covers_terms, assessment.required_log), (false, None));
+
     let answers = by_member([(2, peer_with_log(1, log_id(0, 0))), (3, peer_with_log(1, log_id(1, 4)))]);
     let assessment = assess(own, &[member_ids(1..=3)], &answers);
     assert_eq!((assessment.covers_terms, assessment.required_log), (true, Some(log_id(1, 4))));
@@ -134,6 +140,7 @@ fn member_that_voted_before_does_not_bootstrap() {
 fn single_member_recovers_without_peers() {
     let assessment = assess_answers(1, []);
     assert_eq!((assessment.covers_terms, assessment.term, assessment.required_log), (true, 0, Some(None)));
+
     // A member that does not know the voters cannot conclude anything.
     let assessment = assess(EMPTY, &[], &BTreeMap::new());
     assert_eq!((assessment.covers_terms, assessment.required_log), (false, None));
@@ -145,9 +152,11 @@ fn joint_membership_needs_both_voter_sets() {
     let mut answers =
         by_member([(2, peer_with_log(1, None)), (3, peer_with_log(1, None)), (4, peer_with_log(5, None))]);
     assert!(!assess(EMPTY, &configs, &answers).covers_terms);
+
     answers.insert(MemberId::new(5), peer_with_log(2, None));
     assert_eq!(assess(EMPTY, &configs, &answers).term, 5);
     assert!(assess(EMPTY, &configs, &answers).covers_terms);
+
     // Answers of members that do not vote are ignored.
     answers.insert(MemberId::new(6), peer_with_log(9, log_id(9, 9)));
     assert_eq!(assess(EMPTY, &configs, &answers).term, 5);

@@ -1,4 +1,8 @@
-//! Checks the real decision in every state of a model. `make check-starts` runs the large scope.
+//! Model-checks the real [`decide`] function for small ensembles.
+//!
+//! `state` models the members, `steps` what they do by themselves, and `search` visits every state
+//! that injected faults can lead to. `paths` draws scenarios for a replay on real members. `make
+//! check-starts` runs the large scopes.
 
 mod paths;
 mod search;
@@ -20,22 +24,27 @@ fn any_three() -> Vec<ModelState> {
 
 /// One voter with the newest writes, beside each combination of restored and empty disks.
 fn restored(voters: usize) -> Vec<ModelState> {
-    let mut worlds = vec![ModelState::new(&vec![Volume::Current; voters])];
+    let mut states = vec![ModelState::new(&vec![Volume::Current; voters])];
+
     for id in 1..voters {
-        let with_disk = |world: ModelState, volume| {
-            let mounted = world.mount(id, volume, 1);
-            world.set(id, Member { is_behind: mounted.has_data(), ..mounted })
+        let with_disk = |state: ModelState, volume| {
+            let mounted = state.mount(id, volume, 1);
+            state.set(id, Member { is_behind: mounted.has_data(), ..mounted })
         };
         let with_each_disk =
-            |world| [Volume::Current, Volume::Outdated, Volume::Empty].map(|it| with_disk(world, it));
-        worlds = worlds.into_iter().flat_map(with_each_disk).collect();
+            |state| [Volume::Current, Volume::Outdated, Volume::Empty].map(|volume| with_disk(state, volume));
+        states = states.into_iter().flat_map(with_each_disk).collect();
     }
-    worlds
+
+    states
 }
 
 #[track_caller]
-fn check(first: &[ModelState], accidents: Option<u8>) {
-    println!("{} states", search(first, accidents, decide).unwrap_or_else(|fault| panic!("{fault}")));
+fn check(first: &[ModelState], faults_max: Option<u8>) {
+    println!(
+        "{} states",
+        search(first, faults_max, decide).unwrap_or_else(|violation| panic!("{violation}"))
+    );
 }
 
 #[test]
@@ -69,34 +78,44 @@ fn no_order_of_starts_outvotes_the_newest_data() {
 
 #[test]
 fn search_finds_lost_writes_if_a_started_member_trusts_its_disk() {
-    let mut worlds = restored(3);
-    worlds.iter_mut().for_each(|world| world.trusts_disks = true);
-    let fault = search(&worlds[..1], Some(0), decide).unwrap_err();
-    assert!(fault.starts_with("the newest data is outvoted"), "{fault}");
+    let mut states = restored(3);
+    states.iter_mut().for_each(|state| state.trusts_disks = true);
+
+    let violation = search(&states[..1], Some(0), decide).unwrap_err();
+    assert!(violation.starts_with("the newest data is outvoted"), "{violation}");
 }
 
 #[test]
 fn search_finds_two_trees_if_a_single_voter_asks_nobody() {
-    fn old_rules(it: &Situation) -> Decision {
-        if it.disk.has_data() && it.disk.is_alone(it.id) { (Step::Wait, decide(it).1) } else { decide(it) }
+    fn old_rules(situation: &Situation) -> Decision {
+        if situation.disk.has_data() && situation.disk.is_alone(situation.id) {
+            (Step::Wait, decide(situation).1)
+        } else {
+            decide(situation)
+        }
     }
-    let fault = search(&[ModelState::new(&[Volume::Forced; 3])], Some(0), old_rules).unwrap_err();
-    assert!(fault.starts_with("two trees are served"), "{fault}");
+
+    let violation = search(&[ModelState::new(&[Volume::Forced; 3])], Some(0), old_rules).unwrap_err();
+    assert!(violation.starts_with("two trees are served"), "{violation}");
 }
 
 #[test]
 fn search_finds_a_standstill_if_an_incarnation_outlives_its_ensemble() {
-    fn old_rules(it: &Situation) -> Decision {
-        let is_required = it.answers.values().any(|peer| peer.requires_incarnation);
-        if !is_required || it.may_promise || it.disk.incarnation(it.id) > Incarnation::FIRST {
-            return decide(it);
+    fn old_rules(situation: &Situation) -> Decision {
+        let is_required = situation.answers.values().any(|peer| peer.requires_incarnation);
+        if !is_required
+            || situation.may_promise
+            || situation.disk.incarnation(situation.id) > Incarnation::FIRST
+        {
+            return decide(situation);
         }
-        let is_called = it.callers.values().any(Option::is_some);
+        let is_called = situation.callers.values().any(Option::is_some);
         if is_called { (Step::Claim(Incarnation::FIRST), None) } else { (Step::Wait, None) }
     }
+
     let last_old_member = ModelState::new(&[Volume::Current, Volume::Empty, Volume::Empty]);
-    let fault = search(&[last_old_member], Some(1), old_rules).unwrap_err();
-    assert!(fault.starts_with("neither service nor a command"), "{fault}");
+    let violation = search(&[last_old_member], Some(1), old_rules).unwrap_err();
+    assert!(violation.starts_with("neither service nor a command"), "{violation}");
 }
 
 #[test]

@@ -1,4 +1,11 @@
-//! Visits every world that accidents can lead to, and checks safety and liveness in each.
+//! Visits every reachable state of the model, and checks safety and liveness in each.
+//!
+//! The search is breadth-first, and runs in rounds. Each round explores everything that the members
+//! do by themselves. Then one more fault is injected into every visited state, such as a stop or a
+//! replaced disk, which gives the initial states of the next round.
+//!
+//! * Safety: no member drops data, the newest data is never outvoted, and only one tree is served.
+//! * Liveness: the ensemble reaches full service if the operator follows the reported remedies.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt::Write;
@@ -9,181 +16,258 @@ use super::steps::Rules;
 use crate::NotReadyReason;
 use crate::recovery::decision::Step;
 
-/// Searches from these worlds. Stopped members may start at any time.
-/// Returns the number of worlds, or the broken promise with the way there.
-pub(super) fn search(first: &[ModelState], accidents: Option<u8>, rules: Rules) -> Result<usize, String> {
-    let mut origins: HashMap<ModelState, Option<ModelState>> =
-        first.iter().map(|it| (it.normalized(), None)).collect();
-    let mut queue: VecDeque<ModelState> = first.iter().map(|it| it.normalized()).collect();
-    let mut cured = HashMap::new();
-    for round in 0..=accidents.unwrap_or(u8::MAX) {
+/// The state from which each state was first reached; `None` for an initial state.
+type Origins = HashMap<ModelState, Option<ModelState>>;
+
+/// Searches from the `initial` states, injecting up to `faults_max` faults (`None` for no limit).
+/// Stopped members may start at any time.
+///
+/// Returns the number of states, or the violation with the path that leads to it.
+pub(super) fn search(initial: &[ModelState], faults_max: Option<u8>, rules: Rules) -> Result<usize, String> {
+    let mut origins: Origins = initial.iter().map(|state| (state.normalized(), None)).collect();
+    let mut queue: VecDeque<ModelState> = initial.iter().map(|state| state.normalized()).collect();
+    let mut proven_live = HashMap::new();
+
+    for faults in 0..=faults_max.unwrap_or(u8::MAX) {
+        // Explore all states that need no further fault.
         let mut visited = Vec::new();
-        while let Some(world) = queue.pop_front() {
-            let all_run = world.ids().all(|id| world.members[id].file == Some(File::AllLines));
-            let mut next = check_safety(world, rules)
-                .and_then(|next| {
-                    if all_run { check_liveness(world, rules, &mut cured).map(|()| next) } else { Ok(next) }
-                })
-                .map_err(|fault| describe(fault, world, &origins))?;
-            for (id, it) in world.ids().zip(world.members) {
-                next.extend(it.file.is_none().then(|| world.set(id, it.with(Some(File::AllLines)))));
-                next.extend(world.lead(id));
-            }
-            discover(world, next, &mut origins, &mut queue);
-            visited.push(world);
+        while let Some(state) = queue.pop_front() {
+            let mut successors = check_state(state, rules, &mut proven_live)
+                .map_err(|violation| describe(violation, state, &origins))?;
+            successors.extend(starts_and_leader_steps(state));
+
+            discover(state, successors, &mut origins, &mut queue);
+            visited.push(state);
         }
         if visited.is_empty() {
             break;
         }
-        println!("{} states with up to {round} accidents", origins.len());
-        for world in visited.into_iter().filter(|_| Some(round) != accidents) {
-            discover(world, accidents_of(world), &mut origins, &mut queue);
+        println!("{} states with up to {faults} faults", origins.len());
+
+        // Inject one more fault into each of them, unless this was the last round.
+        if Some(faults) != faults_max {
+            for state in visited {
+                discover(state, inject_faults(state), &mut origins, &mut queue);
+            }
         }
     }
+
     assert!(queue.is_empty(), "the search has not ended");
     Ok(origins.len())
 }
 
+/// Queues the successors of `from` that have not been seen before.
 fn discover(
     from: ModelState,
-    next: Vec<ModelState>,
-    origins: &mut HashMap<ModelState, Option<ModelState>>,
+    successors: Vec<ModelState>,
+    origins: &mut Origins,
     queue: &mut VecDeque<ModelState>,
 ) {
-    for world in next.into_iter().filter(|it| *it != from).map(|it| it.after_calls().normalized()) {
-        origins.entry(world).or_insert_with(|| {
-            queue.push_back(world);
+    for successor in successors.into_iter().filter(|successor| *successor != from) {
+        let state = successor.after_calls().normalized();
+        origins.entry(state).or_insert_with(|| {
+            queue.push_back(state);
             Some(from)
         });
     }
 }
 
-/// A member stops. With that, it may get another disk, or a file without the others.
-fn accidents_of(world: ModelState) -> Vec<ModelState> {
-    let mut worlds = Vec::new();
-    for (id, it) in world.ids().zip(world.members.map(|it| it.with(None))) {
-        worlds.push(world.set(id, it));
-        let volumes = [Volume::Empty, Volume::Foreign, Volume::Unused, Volume::Single, Volume::Forced];
-        worlds.extend(volumes.map(|volume| world.set(id, world.mount(id, volume, world.new_cluster()))));
-        worlds.push(world.set(id, it.with(Some(File::OwnLine))));
-        // An older log of a member cannot have the only copy of the newest writes.
-        let has_old_copies = world.members.iter().any(|other| other.is_behind);
-        if it.log == Log::Full && it.trust == Trust::Intact && !has_old_copies {
-            let mut outdated = it;
-            outdated.incarnations[id] = 0;
-            worlds.push(world.set(id, outdated));
+/// The states after a stopped member has started, or after a member has taken a step as the leader.
+fn starts_and_leader_steps(state: ModelState) -> Vec<ModelState> {
+    let mut successors = Vec::new();
+    for (id, member) in state.ids().zip(state.members) {
+        if member.file.is_none() {
+            successors.push(state.set(id, member.with(Some(File::AllLines))));
         }
+        successors.extend(state.lead(id));
     }
-    worlds
+    successors
 }
 
-/// Returns the worlds after a round of each member.
-fn check_safety(world: ModelState, rules: Rules) -> Result<Vec<ModelState>, String> {
-    let mut worlds = Vec::new();
-    let mut trees = BTreeSet::new();
-    for id in world.running() {
-        let (it, (next, (step, not_ready_reason))) = (world.members[id], world.round(id, rules));
-        let is_named = it.file == Some(File::AllLines);
-        // A member that serves learns of a newcomer in its next round.
-        trees.extend((is_named && world.serves(id) && next.serves(id)).then_some(it.cluster));
-        let is_last_copy = |id: usize| {
-            let own = world.members[id];
-            let has_all = |it: &&Member| it.cluster == own.cluster && it.last_write() >= own.last_write();
-            own.is_written && world.members.iter().filter(has_all).count() == 1
-        };
+/// The states after each possible fault. A member stops, and may also get another disk, or restart
+/// with a file that does not list the others.
+fn inject_faults(state: ModelState) -> Vec<ModelState> {
+    let mut successors = Vec::new();
+    for (id, stopped) in state.ids().zip(state.members.map(|member| member.with(None))) {
+        successors.push(state.set(id, stopped));
+
+        let volumes = [Volume::Empty, Volume::Foreign, Volume::Unused, Volume::Single, Volume::Forced];
+        successors.extend(volumes.map(|volume| state.set(id, state.mount(id, volume, state.new_cluster()))));
+
+        successors.push(state.set(id, stopped.with(Some(File::OwnLine))));
+
+        // The member returns with a log of an earlier incarnation. Such a log cannot have the only
+        // copy of the newest writes.
+        let has_old_copies = state.members.iter().any(|other| other.is_behind);
+        if stopped.log == Log::Full && stopped.trust == Trust::Intact && !has_old_copies {
+            let mut outdated = stopped;
+            outdated.incarnations[id] = 0;
+            successors.push(state.set(id, outdated));
+        }
+    }
+    successors
+}
+
+/// Checks safety, and also liveness if all members run with all server lines. Returns the states
+/// after one round of each member.
+fn check_state(
+    state: ModelState,
+    rules: Rules,
+    proven_live: &mut HashMap<ModelState, bool>,
+) -> Result<Vec<ModelState>, String> {
+    let successors = check_safety(state, rules)?;
+
+    let are_all_running = state.ids().all(|id| state.members[id].file == Some(File::AllLines));
+    if are_all_running {
+        check_liveness(state, rules, proven_live)?;
+    }
+    Ok(successors)
+}
+
+/// Checks one round of each running member, and returns the resulting states.
+fn check_safety(state: ModelState, rules: Rules) -> Result<Vec<ModelState>, String> {
+    let mut successors = Vec::new();
+    let mut served_trees = BTreeSet::new();
+
+    for id in state.running() {
+        let member = state.members[id];
+        let (next, (step, not_ready_reason)) = state.round(id, rules);
+        let has_all_lines = member.file == Some(File::AllLines);
+
+        // A serving member learns of a newcomer only in its next round, so its tree counts only if
+        // it still serves after that round.
+        if has_all_lines && state.serves(id) && next.serves(id) {
+            served_trees.insert(member.cluster);
+        }
+
+        // Neither the step nor the advice to the operator may destroy data.
         let drops_data = match step {
-            Step::Bootstrap => is_named && world.members.iter().any(|other| other.is_written),
-            Step::BeginEmpty => it.is_written,
-            Step::Refill => is_last_copy(id),
-            _ => matches!(not_ready_reason, Some(NotReadyReason::Replaced(id)) if is_last_copy(index_of(id))),
+            Step::Bootstrap => has_all_lines && state.members.iter().any(|other| other.is_written),
+            Step::BeginEmpty => member.is_written,
+            Step::Refill => state.has_last_copy(id),
+            _ => {
+                matches!(not_ready_reason, Some(NotReadyReason::Replaced(replaced)) if state.has_last_copy(index_of(replaced)))
+            }
         };
-        let is_other = |other: Member| other.has_data() && other.cluster != it.cluster;
-        let has_rival = is_named && world.ids().any(|other| is_other(world.members[other]));
+        let is_rival = |other: Member| other.has_data() && other.cluster != member.cluster;
+        let has_rival = has_all_lines && state.ids().any(|other| is_rival(state.members[other]));
         let displaces_data = has_rival && next.members[id].log == Log::Single && !next.members[id].refuses;
         if drops_data || displaces_data {
             return Err(format!("member {id} drops data by {step:?} or its advice for {not_ready_reason:?}"));
         }
 
-        let is_newer = |other: Member| other.cluster == it.cluster && other.last_write() > it.last_write();
-        let lacks_writes = it.has_data() && world.running().any(|other| is_newer(world.members[other]));
-        if lacks_writes && world.electors(id).is_some() {
+        // A member must not be electable while a running member has newer writes.
+        let is_newer =
+            |other: Member| other.cluster == member.cluster && other.last_write() > member.last_write();
+        let lacks_writes = member.has_data() && state.running().any(|other| is_newer(state.members[other]));
+        if lacks_writes && state.electors(id).is_some() {
             return Err(format!("the newest data is outvoted by member {id}"));
         }
-        worlds.push(next);
+
+        successors.push(next);
     }
-    if trees.len() > 1 { Err("two trees are served".to_owned()) } else { Ok(worlds) }
+
+    if served_trees.len() > 1 {
+        return Err("two trees are served".to_owned());
+    }
+    Ok(successors)
 }
 
-/// Checks that every way ends in full service, if the operator follows the advice whenever nothing
-/// else moves. `cured` is `false` for the worlds on the present way.
+/// Checks that every path ends in full service, if the operator follows the advice whenever the
+/// members make no progress by themselves.
+///
+/// `proven_live` is `true` for the states that have passed, and `false` for those on the current
+/// path, so meeting one of the latter again is a livelock.
 fn check_liveness(
-    world: ModelState,
+    state: ModelState,
     rules: Rules,
-    cured: &mut HashMap<ModelState, bool>,
+    proven_live: &mut HashMap<ModelState, bool>,
 ) -> Result<(), String> {
-    match cured.get(&world) {
+    match proven_live.get(&state) {
         Some(true) => return Ok(()),
-        Some(false) => return Err(format!("the members go round in a circle:\n{}", lines(world))),
-        None => cured.insert(world, false),
+        Some(false) => return Err(format!("the members go round in a circle:\n{}", lines(state))),
+        None => proven_live.insert(state, false),
     };
-    let mut next = world.steps(rules);
-    if next.is_empty() && !world.is_in_full_service() {
-        next.extend(
-            world.ids().filter_map(|id| world.round(id, rules).1.1).flat_map(|it| remedies(world, &it)),
-        );
-        if next.is_empty() {
-            return Err(format!("neither service nor a command:\n{}", lines(world)));
+
+    let mut successors = state.steps(rules);
+    let is_stuck = successors.is_empty() && !state.is_in_full_service();
+    if is_stuck {
+        for id in state.ids() {
+            let (_, (_, not_ready_reason)) = state.round(id, rules);
+            if let Some(not_ready_reason) = not_ready_reason {
+                successors.extend(remedies(state, &not_ready_reason));
+            }
+        }
+        if successors.is_empty() {
+            return Err(format!("neither service nor a command:\n{}", lines(state)));
         }
     }
-    for next in next {
-        check_liveness(next.after_calls().normalized(), rules, cured)
-            .map_err(|fault| format!("{fault}after\n{}", lines(world)))?;
+
+    for successor in successors {
+        check_liveness(successor.after_calls().normalized(), rules, proven_live)
+            .map_err(|violation| format!("{violation}after\n{}", lines(state)))?;
     }
-    cured.insert(world, true);
+
+    proven_live.insert(state, true);
     Ok(())
 }
 
-/// The worlds after each way of following an advice.
-fn remedies(world: ModelState, not_ready_reason: &NotReadyReason) -> Vec<ModelState> {
+/// The states after each way in which the operator can follow the remedy for this reason.
+fn remedies(state: ModelState, not_ready_reason: &NotReadyReason) -> Vec<ModelState> {
     let empty_unless = |keeps: &dyn Fn(Member) -> bool| {
-        world
+        state
             .ids()
-            .filter(|id| !keeps(world.members[*id]))
-            .fold(world, |it, id| it.set(id, it.members[id].emptied()))
+            .filter(|id| !keeps(state.members[*id]))
+            .fold(state, |result, id| result.set(id, result.members[id].emptied()))
     };
+
     match *not_ready_reason {
+        // The operator keeps any one ensemble, and empties the disks of the others.
         NotReadyReason::OtherEnsemble(_) => {
-            let choices = world.members.iter().filter(|it| it.cluster != 0);
-            choices.map(|kept| empty_unless(&|it| [0, kept.cluster].contains(&it.cluster))).collect()
+            let choices = state.members.iter().filter(|member| member.cluster != 0);
+            choices.map(|kept| empty_unless(&|member| [0, kept.cluster].contains(&member.cluster))).collect()
         }
+        // The operator forces a new ensemble on a survivor, if any, and empties all other disks.
         NotReadyReason::MajorityLost => {
-            let (emptied, survivor) =
-                (empty_unless(&|_| false), world.ids().find(|id| world.members[*id].has_data()));
-            let forced = |id| world.mount(id, Volume::Forced, world.new_cluster()).with(Some(File::AllLines));
+            let emptied = empty_unless(&|_| false);
+            let survivor = state.ids().find(|id| state.members[*id].has_data());
+            let forced = |id| state.mount(id, Volume::Forced, state.new_cluster()).with(Some(File::AllLines));
             vec![survivor.map_or(emptied, |id| emptied.set(id, forced(id)))]
         }
+        // The operator runs `corral recover` on the member with the outdated log.
         NotReadyReason::Replaced(id) => {
-            vec![world.set(index_of(id), world.members[index_of(id)].recovered())]
+            vec![state.set(index_of(id), state.members[index_of(id)].recovered())]
         }
         _ => Vec::new(),
     }
 }
 
 impl ModelState {
+    /// Whether every member serves and votes.
     pub(super) fn is_in_full_service(&self) -> bool {
-        let votes = |it: Member| (it.log, it.trust) == (Log::Full, Trust::Intact);
+        let votes = |member: Member| (member.log, member.trust) == (Log::Full, Trust::Intact);
         self.ids().all(|id| self.serves(id) && votes(self.members[id]))
+    }
+
+    /// Whether no other member has all the writes that this member has.
+    fn has_last_copy(&self, id: usize) -> bool {
+        let own = self.members[id];
+        let has_all =
+            |member: &&Member| member.cluster == own.cluster && member.last_write() >= own.last_write();
+        own.is_written && self.members.iter().filter(has_all).count() == 1
     }
 }
 
-/// Lists the way to a fault, backwards. Each world has its members in an order of its own.
-fn describe(fault: String, last: ModelState, origins: &HashMap<ModelState, Option<ModelState>>) -> String {
-    std::iter::successors(Some(last), |it| origins[it])
-        .fold(fault, |text, it| format!("{text}\n{}", lines(it)))
+/// Appends the path to a violation, from the last state back to the first. States are normalized,
+/// so the order of the members may differ between them.
+fn describe(violation: String, last: ModelState, origins: &Origins) -> String {
+    std::iter::successors(Some(last), |state| origins[state])
+        .fold(violation, |text, state| format!("{text}\n{}", lines(state)))
 }
 
-fn lines(world: ModelState) -> String {
+/// Prints a state, with one line for each member.
+fn lines(state: ModelState) -> String {
     let mut text = String::new();
-    world.ids().for_each(|id| writeln!(text, "{id}: {:?}", world.members[id]).unwrap());
+    state.ids().for_each(|id| writeln!(text, "{id}: {:?}", state.members[id]).unwrap());
     text
 }

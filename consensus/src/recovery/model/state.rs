@@ -11,16 +11,16 @@ use crate::recovery::{Disk, PeerLogState};
 
 pub(super) const MEMBERS_MAX: usize = 5;
 
-/// How far a log is. The logs of one ensemble grow in this order.
+/// How far a log has grown. The logs of one ensemble grow in this order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Log {
     #[default]
     Empty,
     /// Only the first entry.
     Bootstrapped,
-    /// Of a server that has run without server lines.
+    /// The log of a server that has run without server lines.
     Single,
-    /// Of the only member, for example after a forced new ensemble.
+    /// The log of the only member, for example after a forced new ensemble.
     Alone,
     /// The only voter has added the others as learners.
     Growing,
@@ -32,10 +32,13 @@ pub(super) enum Log {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Trust {
     #[default]
+    /// It counts toward no quorum.
     New,
+    /// It acknowledges entries.
     Promises,
-    /// It promises, and lacks no acknowledged write.
+    /// It acknowledges entries, and lacks no acknowledged write.
     Cleared,
+    /// It has recovered its vote, or has never lost it.
     Intact,
 }
 
@@ -58,11 +61,11 @@ pub(super) struct Member {
     pub(super) is_behind: bool,
     pub(super) refuses: bool,
     pub(super) learns: bool,
-    /// It votes for such a log, although its own is new.
+    /// It votes for a candidate with at least this log, although its own log is new.
     pub(super) votes_for: Option<Log>,
     /// `None` if all members vote, or the log is empty.
     pub(super) only_voter: Option<u8>,
-    /// 0 for none.
+    /// The cluster id, or 0 for none.
     pub(super) cluster: u8,
     pub(super) incarnations: [u8; MEMBERS_MAX],
 }
@@ -71,17 +74,17 @@ pub(super) struct Member {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Volume {
     Empty,
-    /// Of the main ensemble, whose members have all been refilled once.
+    /// From the main ensemble, whose members have all been refilled once.
     Current,
-    /// Of the main ensemble, from before that.
+    /// From the main ensemble, from before that.
     Outdated,
-    /// Of a second ensemble with the same lines.
+    /// From a second ensemble with the same lines.
     Foreign,
-    /// Of a server without server lines, to which no client has written.
+    /// From a server without server lines, to which no client has written.
     Unused,
-    /// The same with data.
+    /// From a server without server lines, with client data.
     Single,
-    /// Of a forced new ensemble.
+    /// From a forced new ensemble.
     Forced,
 }
 
@@ -90,10 +93,11 @@ impl Volume {
         [Self::Empty, Self::Current, Self::Outdated, Self::Foreign, Self::Unused, Self::Single, Self::Forced];
 }
 
+/// One state of the model: all members of the ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct ModelState {
     size: u8,
-    /// An old rule: a member asks nobody for newer data.
+    /// Turns the commit probe off, to show that the search then finds lost writes.
     pub(super) trusts_disks: bool,
     pub(super) members: [Member; MEMBERS_MAX],
 }
@@ -136,22 +140,24 @@ impl Member {
 impl ModelState {
     /// Stopped members with these disks. The main ensemble has the cluster id 1, and the second 2.
     pub(super) fn new(volumes: &[Volume]) -> Self {
-        let mut world = Self { size: volumes.len() as u8, trusts_disks: false, members: Default::default() };
+        let mut state = Self { size: volumes.len() as u8, trusts_disks: false, members: Default::default() };
         for (id, volume) in volumes.iter().enumerate() {
             let cluster = match volume {
                 Volume::Current | Volume::Outdated => 1,
                 Volume::Foreign => 2,
                 _ => 3 + id as u8,
             };
-            world.members[id] = world.mount(id, *volume, cluster);
+            state.members[id] = state.mount(id, *volume, cluster);
         }
-        world
+        state
     }
 
+    /// A stopped member with this disk.
     pub(super) fn mount(&self, id: usize, volume: Volume, cluster: u8) -> Member {
         let full =
             Member { log: Log::Full, trust: Trust::Intact, is_written: true, cluster, ..Member::default() };
         let alone = Member { only_voter: Some(id as u8), ..full };
+
         match volume {
             Volume::Empty => Member::default(),
             Volume::Current => {
@@ -175,7 +181,7 @@ impl ModelState {
 
     /// A cluster id that no disk has, and that no volume had at the beginning.
     pub(super) fn new_cluster(&self) -> u8 {
-        (8..=u8::MAX).find(|cluster| self.members.iter().all(|it| it.cluster != *cluster)).unwrap()
+        (8..=u8::MAX).find(|cluster| self.members.iter().all(|member| member.cluster != *cluster)).unwrap()
     }
 
     pub(super) fn file_voters(&self, id: usize) -> BTreeSet<MemberId> {
@@ -185,65 +191,80 @@ impl ModelState {
 
     /// What a member answers.
     pub(super) fn disk(&self, id: usize) -> Disk {
-        let it = self.members[id];
+        let member = self.members[id];
         let ids = |counts: fn(Member, usize) -> bool| {
-            self.ids().filter(|id| counts(it, *id)).map(member_id).collect()
+            self.ids().filter(|id| counts(member, *id)).map(member_id).collect()
         };
-        let new_log = match it.trust {
+
+        let new_log = match member.trust {
             Trust::Intact => None,
             Trust::Cleared => Some(NewLog::Cleared),
             _ => Some(NewLog::Lost),
         };
-        let claimed = self.ids().filter(|id| it.incarnations[*id] > 0);
+        let claimed = self.ids().filter(|id| member.incarnations[*id] > 0);
+
         Disk {
-            cluster: ClusterId::new(it.cluster.into()),
+            cluster: ClusterId::new(member.cluster.into()),
             log: PeerLogState {
-                term: (it.log > Log::Empty || it.trust > Trust::New).into(),
-                last_log_id: it.log.end(),
-                lost_entries: it.has_lost_entries,
+                term: (member.log > Log::Empty || member.trust > Trust::New).into(),
+                last_log_id: member.log.end(),
+                lost_entries: member.has_lost_entries,
                 new_log,
                 is_origin: false,
             },
-            members_at: it.log.end(),
+            members_at: member.log.end(),
             members: ids(Member::lists),
-            voters: vec![if it.log == Log::Empty { self.file_voters(id) } else { ids(Member::has_voter) }],
+            voters: vec![if member.log == Log::Empty {
+                self.file_voters(id)
+            } else {
+                ids(Member::has_voter)
+            }],
             incarnations: claimed
-                .map(|id| (member_id(id), Incarnation(it.incarnations[id].into())))
+                .map(|id| (member_id(id), Incarnation(member.incarnations[id].into())))
                 .collect(),
-            requires_incarnation: it.has_data() || it.incarnations != [0; MEMBERS_MAX],
+            requires_incarnation: member.has_data() || member.incarnations != [0; MEMBERS_MAX],
         }
     }
 
-    /// The world with its members sorted, and with the lowest cluster ids. Of an incarnation it
-    /// keeps only how it compares with that of its member. This makes the number of worlds finite.
+    /// The canonical form of this state: members are sorted, and cluster ids are as low as
+    /// possible. Of an incarnation, only its order relative to the member's own is kept. This makes
+    /// the number of states finite.
     pub(super) fn normalized(mut self) -> Self {
         for id in self.ids() {
             let own = self.members[id].incarnations[id];
-            for known in self.members.iter_mut().map(|it| &mut it.incarnations[id]) {
+            for known in self.members.iter_mut().map(|member| &mut member.incarnations[id]) {
                 *known = u8::from(own > 0 && *known >= own) + u8::from(*known > own);
             }
         }
+
         let mut order = Vec::from_iter(self.ids());
         order.sort_by_cached_key(|id| {
-            let it = self.members[*id];
-            let cluster = self.members.iter().filter(|other| other.cluster == it.cluster).count() as u8;
+            let member = self.members[*id];
+            let cluster = self.members.iter().filter(|other| other.cluster == member.cluster).count() as u8;
             let known = self.members.iter().map(|other| other.incarnations[*id]).sum();
-            let incarnations = [it.incarnations[*id], it.incarnations.iter().sum(), known, 0, 0];
+            let incarnations = [member.incarnations[*id], member.incarnations.iter().sum(), known, 0, 0];
             Member {
-                only_voter: it.only_voter.map(|_| it.has_voter(*id).into()),
+                only_voter: member.only_voter.map(|_| member.has_voter(*id).into()),
                 cluster,
                 incarnations,
-                ..it
+                ..member
             }
         });
+
         let old = self.members;
-        let place = |is_it: &dyn Fn(usize) -> bool| order.iter().position(|id| is_it(*id)).unwrap() as u8;
-        for (new, it) in self.members.iter_mut().zip(order.iter().map(|id| old[*id])) {
+        let place = |matches: &dyn Fn(usize) -> bool| order.iter().position(|id| matches(*id)).unwrap() as u8;
+        for (new, member) in self.members.iter_mut().zip(order.iter().map(|id| old[*id])) {
             *new = Member {
-                only_voter: it.only_voter.map(|_| place(&|id| it.has_voter(id))),
-                cluster: if it.cluster == 0 { 0 } else { 1 + place(&|id| old[id].cluster == it.cluster) },
-                incarnations: std::array::from_fn(|at| order.get(at).map_or(0, |id| it.incarnations[*id])),
-                ..it
+                only_voter: member.only_voter.map(|_| place(&|id| member.has_voter(id))),
+                cluster: if member.cluster == 0 {
+                    0
+                } else {
+                    1 + place(&|id| old[id].cluster == member.cluster)
+                },
+                incarnations: std::array::from_fn(|at| {
+                    order.get(at).map_or(0, |id| member.incarnations[*id])
+                }),
+                ..member
             };
         }
         self

@@ -1,6 +1,6 @@
 //! Models what running members do by themselves: a round of the real decision, or a step of Raft.
 //!
-//! All running members reach each other. The simulation has the faults of the network.
+//! All running members reach each other. Network faults are left to the simulation.
 
 use proto::ClusterId;
 use proto::MemberId;
@@ -10,7 +10,7 @@ use super::state::{index_of, member_id};
 use crate::recovery::commit_probe::voter_ahead_of;
 use crate::recovery::decision::{Decision, Situation, Step};
 
-/// The real decision, or one with an old rule.
+/// The real decision, or a flawed one that the search must catch.
 pub(super) type Rules = fn(&Situation) -> Decision;
 
 impl ModelState {
@@ -23,28 +23,29 @@ impl ModelState {
         from != to && (caller.file == Some(File::AllLines) || caller.lists(to))
     }
 
-    /// The result of a member's survey of the last commits.
+    /// The result of a member's commit probe.
     fn voter_ahead(&self, id: usize) -> Option<MemberId> {
-        let it = self.members[id];
-        let answers = |peer: &usize| self.calls(id, *peer) && self.members[*peer].cluster == it.cluster;
+        let member = self.members[id];
+        let answers = |peer: &usize| self.calls(id, *peer) && self.members[*peer].cluster == member.cluster;
         let commits =
             self.running().filter(answers).map(|peer| (member_id(peer), self.members[peer].last_write()));
-        voter_ahead_of(it.last_write(), commits).filter(|_| !self.trusts_disks)
+        voter_ahead_of(member.last_write(), commits).filter(|_| !self.trusts_disks)
     }
 
     pub(super) fn situation(&self, id: usize) -> Situation {
-        let it = self.members[id];
+        let member = self.members[id];
         let cluster = |id: usize| self.members[id].cluster;
-        let is_admitted = |from| it.cluster == 0 || [0, it.cluster].contains(&cluster(from));
+        let is_admitted = |from| member.cluster == 0 || [0, member.cluster].contains(&cluster(from));
         let callers = self.running().filter(|from| self.calls(*from, id) && is_admitted(*from));
         let file = self.file_voters(id);
+
         Situation {
             id: member_id(id),
-            is_single: it.log <= Log::Single,
+            is_single: member.log <= Log::Single,
             voter_ahead: self.voter_ahead(id),
             file,
             disk: self.disk(id),
-            is_written: it.is_written,
+            is_written: member.is_written,
             answers: self
                 .running()
                 .filter(|to| self.calls(id, *to))
@@ -52,72 +53,84 @@ impl ModelState {
                 .collect(),
             callers: callers.map(|from| (member_id(from), ClusterId::new(cluster(from).into()))).collect(),
             has_leader: self.has_leader(id),
-            is_excluded: it.refuses,
-            may_promise: it.trust > Trust::New,
+            is_excluded: member.refuses,
+            may_promise: member.trust > Trust::New,
             old_votes_expired: true,
         }
     }
 
-    /// The world after one round of a member.
+    /// The state after one round of a member.
     pub(super) fn round(mut self, id: usize, rules: Rules) -> (Self, Decision) {
         let situation = self.situation(id);
-        let mut it = self.members[id];
-        if it.trust == Trust::Intact && situation.has_leader && !situation.must_ask_first() {
-            return (self.set(id, Member { refuses: false, ..it }), (Step::Wait, None));
+        let mut member = self.members[id];
+        if member.trust == Trust::Intact && situation.has_leader && !situation.must_ask_first() {
+            return (self.set(id, Member { refuses: false, ..member }), (Step::Wait, None));
         }
+
         let (step, not_ready_reason) = rules(&situation);
-        let ensemble = situation.ensemble().map_or(0, |it| it.get() as u8);
+        let ensemble = situation.ensemble().map_or(0, |cluster| cluster.get() as u8);
         // A member without its vote cannot stand, and a leader ends its refusal.
-        it.refuses = step == Step::Refuse && (it.trust == Trust::Intact || it.only_voter.is_some());
-        if it.trust != Trust::Intact && it.incarnations[id] > 0 {
-            for peer in situation
-                .peers()
-                .filter(|(_, it)| it.has_data())
-                .map(|(peer, _)| self.members[index_of(peer)].incarnations)
-            {
-                if peer[id] == it.incarnations[id] {
-                    it.incarnations = std::array::from_fn(|at| peer[at].max(it.incarnations[at]));
+        member.refuses =
+            step == Step::Refuse && (member.trust == Trust::Intact || member.only_voter.is_some());
+
+        // A new log learns the incarnations from each peer that has accepted its claim.
+        if member.trust != Trust::Intact && member.incarnations[id] > 0 {
+            for (peer, _) in situation.peers().filter(|(_, disk)| disk.has_data()) {
+                let known = self.members[index_of(peer)].incarnations;
+                if known[id] == member.incarnations[id] {
+                    member.incarnations = std::array::from_fn(|at| known[at].max(member.incarnations[at]));
                 }
             }
         }
+
         match step {
             Step::Bootstrap => {
-                (it.log, it.only_voter) =
-                    (Log::Bootstrapped, (it.file == Some(File::OwnLine)).then_some(id as u8));
+                member.log = Log::Bootstrapped;
+                member.only_voter = (member.file == Some(File::OwnLine)).then_some(id as u8);
             }
             // The clock makes a claim higher than all earlier ones.
             Step::Claim(_) => {
-                it.incarnations[id] = 1 + self.members.iter().map(|it| it.incarnations[id]).max().unwrap();
+                member.incarnations[id] =
+                    1 + self.members.iter().map(|other| other.incarnations[id]).max().unwrap();
             }
-            Step::Learn => (it.learns, it.cluster) = (true, ensemble),
+            Step::Learn => {
+                member.learns = true;
+                member.cluster = ensemble;
+            }
             Step::Join(found) => {
-                let logs = self.members.iter().map(|it| it.log).chain([Log::Empty]);
+                let logs = self.members.iter().map(|other| other.log).chain([Log::Empty]);
                 let required = logs.filter(|log| Some(log.end()) == found.required_log);
-                (it.votes_for, it.cluster, it.learns) = (required.chain(it.votes_for).min(), ensemble, false);
-                if it.trust == Trust::New {
-                    it.trust = if found.lacks_nothing { Trust::Cleared } else { Trust::Promises };
+                member.votes_for = required.chain(member.votes_for).min();
+                member.cluster = ensemble;
+                member.learns = false;
+
+                if member.trust == Trust::New {
+                    member.trust = if found.lacks_nothing { Trust::Cleared } else { Trust::Promises };
                 }
-                if it.votes_for.is_some_and(|required| it.log >= required) {
-                    it = it.with_vote();
+                if member.votes_for.is_some_and(|required| member.log >= required) {
+                    member = member.with_vote();
                 }
             }
-            Step::BeginEmpty => it = it.emptied(),
-            Step::Refill => it = it.recovered(),
+            Step::BeginEmpty => member = member.emptied(),
+            Step::Refill => member = member.recovered(),
             Step::Wait | Step::Refuse => {}
         }
-        // The next questions carry its claim, and the calls within an ensemble its incarnation.
+
+        // Its next queries carry its claim, and requests within an ensemble carry its incarnation.
         let is_called = situation.callers.values().any(|cluster| *cluster == situation.ensemble());
         for peer in situation.answers.keys() {
             let peer = &mut self.members[index_of(*peer)];
-            if peer.cluster == 0 || peer.cluster == it.cluster || (peer.cluster == ensemble && is_called) {
-                peer.incarnations[id] = peer.incarnations[id].max(it.incarnations[id]);
+            if peer.cluster == 0 || peer.cluster == member.cluster || (peer.cluster == ensemble && is_called)
+            {
+                peer.incarnations[id] = peer.incarnations[id].max(member.incarnations[id]);
             }
         }
-        (self.set(id, it), (step, not_ready_reason))
+
+        (self.set(id, member), (step, not_ready_reason))
     }
 
-    /// The world after each member has called its peers, which store its incarnation. Calls never
-    /// pause, so the search does not tell their orders apart.
+    /// The state after each member has contacted its peers, which store its incarnation. Members do
+    /// so all the time, so the search does not distinguish the orders of these requests.
     pub(super) fn after_calls(self) -> Self {
         let mut next = self;
         for (from, to) in self.running().flat_map(|from| self.running().map(move |to| (from, to))) {
@@ -145,16 +158,23 @@ impl ModelState {
 
     /// The voters that elect a member, if they are a quorum.
     pub(super) fn electors(&self, id: usize) -> Option<Vec<usize>> {
-        let it = self.members[id];
-        let voters = || self.ids().filter(|voter| it.has_voter(*voter));
-        let votes =
-            |voter: Member| voter.trust == Trust::Intact || voter.votes_for.is_some_and(|log| it.log >= log);
-        if it.trust != Trust::Intact || it.refuses || !it.has_voter(id) || it.file.is_none() {
+        let candidate = self.members[id];
+        let voters = || self.ids().filter(|voter| candidate.has_voter(*voter));
+        let votes = |voter: Member| {
+            voter.trust == Trust::Intact || voter.votes_for.is_some_and(|log| candidate.log >= log)
+        };
+
+        if candidate.trust != Trust::Intact
+            || candidate.refuses
+            || !candidate.has_voter(id)
+            || candidate.file.is_none()
+        {
             return None;
         }
-        if it.is_behind && self.voter_ahead(id).is_some() {
+        if candidate.is_behind && self.voter_ahead(id).is_some() {
             return None;
         }
+
         let electors =
             Vec::from_iter(voters().filter(|to| self.accepts(id, *to) && votes(self.members[*to])));
         (2 * electors.len() > voters().count()).then_some(electors)
@@ -162,9 +182,10 @@ impl ModelState {
 
     /// Whether a member is elected, and a quorum has its log.
     fn has_committed(&self, id: usize) -> bool {
-        let it = self.members[id];
-        let holders = self.electors(id).into_iter().flatten().filter(|to| self.members[*to].log == it.log);
-        2 * holders.count() > self.ids().filter(|voter| it.has_voter(*voter)).count()
+        let leader = self.members[id];
+        let holders =
+            self.electors(id).into_iter().flatten().filter(|to| self.members[*to].log == leader.log);
+        2 * holders.count() > self.ids().filter(|voter| leader.has_voter(*voter)).count()
     }
 
     fn follows(&self, leader: usize, id: usize) -> bool {
@@ -181,39 +202,42 @@ impl ModelState {
         !self.members[id].refuses && self.has_leader(id)
     }
 
-    /// The worlds after each step that a member can take as the leader.
+    /// The states after each step that a member can take as the leader.
     pub(super) fn lead(self, id: usize) -> Vec<Self> {
-        let (Some(electors), it) = (self.electors(id), self.members[id]) else { return Vec::new() };
+        let (Some(electors), leader) = (self.electors(id), self.members[id]) else { return Vec::new() };
         let commit =
-            |next, to: &[usize]| to.iter().fold(self.set(id, next), |world, to| world.replicate(id, *to));
+            |next, to: &[usize]| to.iter().fold(self.set(id, next), |state, to| state.replicate(id, *to));
+
         let is_ready = |to: usize| self.follows(id, to) && self.members[to].trust == Trust::Intact;
-        let agreeing = self.members.iter().filter(|it| it.file == Some(File::AllLines)).count();
-        let grows = it.file == Some(File::AllLines);
-        let next = match it.log {
+        let agreeing = self.members.iter().filter(|member| member.file == Some(File::AllLines)).count();
+        let grows = leader.file == Some(File::AllLines);
+
+        let next = match leader.log {
             Log::Bootstrapped => {
-                let log = it.only_voter.map_or(Log::Full, |_| Log::Alone);
-                commit(Member { log, cluster: self.new_cluster(), ..it }, &electors)
+                let log = leader.only_voter.map_or(Log::Full, |_| Log::Alone);
+                commit(Member { log, cluster: self.new_cluster(), ..leader }, &electors)
             }
-            Log::Single => commit(Member { log: Log::Alone, ..it }, &[]),
-            Log::Alone if grows => commit(Member { log: Log::Growing, ..it }, &[]),
+            Log::Single => commit(Member { log: Log::Alone, ..leader }, &[]),
+            Log::Alone if grows => commit(Member { log: Log::Growing, ..leader }, &[]),
             Log::Growing if grows && self.ids().all(is_ready) && 2 * agreeing > self.ids().len() => {
-                commit(Member { log: Log::Full, only_voter: None, ..it }, &Vec::from_iter(self.ids()))
+                commit(Member { log: Log::Full, only_voter: None, ..leader }, &Vec::from_iter(self.ids()))
             }
             _ => self,
         };
-        let followers = self.ids().filter(|to| it.has_data() && self.follows(id, *to));
+
+        let followers = self.ids().filter(|to| leader.has_data() && self.follows(id, *to));
         followers.map(|to| self.replicate(id, to)).chain([next]).collect()
     }
 
     fn replicate(self, leader: usize, id: usize) -> Self {
         let Member { log, only_voter, cluster, is_written, is_behind, .. } = self.members[leader];
-        // The decision must take the data of several voters for written.
+        // The decision must treat the data of several voters as written.
         let is_written = is_written || log == Log::Full;
-        let it = Member { log, only_voter, cluster, is_written, is_behind, ..self.members[id] };
-        self.set(id, if it.trust > Trust::New { it.with_vote() } else { it })
+        let follower = Member { log, only_voter, cluster, is_written, is_behind, ..self.members[id] };
+        self.set(id, if follower.trust > Trust::New { follower.with_vote() } else { follower })
     }
 
-    /// The worlds after each step of any member that changes something.
+    /// The states after each step of any member that changes something.
     pub(super) fn steps(self, rules: Rules) -> Vec<Self> {
         let steps = self.running().flat_map(|id| self.lead(id).into_iter().chain([self.round(id, rules).0]));
         steps.filter(|next| *next != self).collect()
