@@ -1,4 +1,7 @@
-//! Reaches the facts for one answer, on this member and on the others.
+//! Gathers the facts for one answer, from this member and from its peers.
+//!
+//! Every request gets an [`Inquiry`]. It reads the local replica, sends questions to the other
+//! members, and tracks whether the result is current and complete.
 use std::collections::BTreeMap;
 
 use consensus::InspectError;
@@ -12,16 +15,17 @@ use serde::de::DeserializeOwned;
 use super::answer::{Answer, OldState, Source};
 use super::inspect::{Question, respond};
 
-/// Who asks, and what they may do.
+/// The caller, and what they are allowed to do.
 #[derive(Clone, Debug)]
 pub struct Viewer {
-    /// The address for ACLs of the scheme `ip`; empty if the caller has named another scheme.
+    /// The address for `ip` ACLs; empty if the caller has specified another scheme.
     pub address: Text,
     /// The identities against which ACLs are checked.
     pub identities: Vec<Id>,
     /// Whether they may see paths, sessions and client addresses.
     pub is_operator: bool,
-    /// Whether the overview has more than the list of members, which is all that a terminal shows.
+    /// Whether the overview includes more than the member table, which is all that a terminal
+    /// shows.
     pub wants_details: bool,
     /// Whether they may change znodes and end sessions.
     pub is_writer: bool,
@@ -34,23 +38,23 @@ impl Viewer {
     }
 }
 
-/// The search for one answer. Its methods block, so it must not run on a thread of the runtime.
+/// The context of one request. Its methods block, so it must not be used on an async worker thread.
 pub struct Inquiry<'a> {
     pub(super) context: &'a ServerContext,
     pub(super) viewer: &'a Viewer,
-    /// When it began.
+    /// When the inquiry began.
     pub(super) now: Millis,
     /// The members that have not answered.
     pub(super) missing: BTreeMap<MemberId, InspectError>,
-    /// Whether a limit has ended a search early.
+    /// Whether a search stopped early because it reached a limit.
     pub(super) is_partial: bool,
     /// Whether this member has applied everything that was committed when the question arrived.
     pub(super) is_current: bool,
 }
 
-/// The replicated state, from which facts are collected. Tests have it without a member.
+/// Read access to the replicated state. Tests implement it without a running member.
 pub(super) trait Replica {
-    /// Reads it. `read` must be short, because it blocks apply.
+    /// Reads the state. `read` must be short, because it blocks apply.
     fn with_state<T>(&self, read: impl FnOnce(&Machine) -> T) -> T;
 }
 
@@ -73,8 +77,8 @@ impl<'a> Inquiry<'a> {
         }
     }
 
-    /// Lets the leader confirm that this member's state is not old. No view of the member itself
-    /// can tell that: it learns only later that it is cut off or behind.
+    /// Asks the leader to confirm that this member's state is current. The member cannot tell on
+    /// its own, because it notices only later that it is partitioned or behind.
     pub(super) fn confirm_state(&mut self) {
         let consensus = &self.context.consensus;
         let leaderless_since = consensus.status().borrow().leaderless_since;
@@ -98,8 +102,8 @@ impl<'a> Inquiry<'a> {
         self.context.consensus.read(read)
     }
 
-    /// All members, each with its peer address and whether it votes. Before a member has joined its
-    /// ensemble, they are those of its configuration.
+    /// All members, each with its peer address and whether it votes. Until this member has joined
+    /// its ensemble, the list comes from its configuration.
     pub(super) fn members(&self) -> BTreeMap<MemberId, (String, bool)> {
         let config = &self.context.config.consensus;
         let mut members = self.context.consensus.status().borrow().members.clone();
@@ -107,26 +111,31 @@ impl<'a> Inquiry<'a> {
             members.extend(config.members.iter().map(|(id, address)| (*id, (address.clone(), true))));
             members.extend(config.observers.iter().map(|(id, address)| (*id, (address.clone(), false))));
         }
+
         members.entry(config.member).or_default();
         members
     }
 
-    /// Asks all members at once, and returns the answers of those that give one.
+    /// Sends a question to all members concurrently, and returns the answers that arrive.
     pub(super) fn gather<T: DeserializeOwned>(&mut self, question: &Question) -> BTreeMap<MemberId, T> {
         let context = self.context;
         let own = self.context.config.member;
         let request = question.encode();
-        // A member of another release may know this question, although it did not know the last
+
+        // Skip members that have already failed to answer. A member of another release is asked
+        // again, because it may understand this question even though it did not understand the last
         // one.
         let is_silent =
-            |id: &MemberId| self.missing.get(id).is_some_and(|it| *it != InspectError::OtherVersion);
+            |id: &MemberId| self.missing.get(id).is_some_and(|error| *error != InspectError::OtherVersion);
         let peers = self.members().into_keys().filter(|id| *id != own && !is_silent(id));
         let calls = peers.map(|peer| {
             let request = request.clone();
             async move { (peer, context.consensus.inspect(peer, request).await) }
         });
+
         let own_reply = (own, Ok(respond(context, question)));
         let replies = tokio::runtime::Handle::current().block_on(join_all(calls));
+
         let mut answers = BTreeMap::new();
         for (member, reply) in replies.into_iter().chain([own_reply]) {
             let decode =
@@ -139,12 +148,13 @@ impl<'a> Inquiry<'a> {
         answers
     }
 
-    /// Adds to an answer what it rests on.
+    /// Completes an answer with its [`Source`].
     pub fn finish(self, answer: Answer) -> Answer {
         let zxid: Zxid = self.read(Machine::last_zxid);
         let old_state = self.old_state();
         let records = self.context.recorder.applied_records();
         let records_since = records.complete_after(records.authors.cut_at()).map(|start| start.time);
+
         let source = Source {
             member: self.context.config.member,
             zxid,

@@ -1,8 +1,7 @@
-//! Answers the questions that members ask each other for an explanation.
+//! Defines the questions that members ask each other for an explanation, and answers them.
 //!
 //! Questions and answers are JSON, which `consensus` carries as opaque bytes. A member that cannot
-//! decode one counts the other member as running another version. So add fields only with a
-//! default.
+//! decode one assumes that the peer runs another version. New fields must therefore have a default.
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -18,12 +17,12 @@ use tokio::sync::Semaphore;
 
 use super::{ensemble, event, session, top, tree};
 
-/// What one member asks another.
+/// A request from one member to another. Each variant describes what the receiver returns.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Question {
-    /// Its role, its health and its last seconds.
+    /// Its role, its health and its current metrics.
     State,
-    /// Its figures since a time, summed up in steps of this many milliseconds.
+    /// Its metrics from `since` on, summarized in steps of `step` milliseconds.
     Series { since: Millis, step: Millis },
     /// The authors of these transactions, and the deletions and ACL changes at and around the path.
     Authors { zxids: Vec<Zxid>, path: Option<ZnodePath> },
@@ -33,9 +32,9 @@ pub(super) enum Question {
     ZxidAt(Millis),
     /// The sessions that have recently set a watch at a path or above it.
     Watchers(ZnodePath),
-    /// The newest ends of sessions that it remembers.
+    /// The most recently ended sessions that it remembers.
     EndedSessions(session::EndFilter),
-    /// The clients that it has found without their watches, and that still lack them.
+    /// The clients that lost their watches in an expiry, and still have not set them again.
     StaleClients,
     /// Its starts and its changes of leader before a time, newest first.
     Elections { before: Millis, count: usize },
@@ -43,7 +42,7 @@ pub(super) enum Question {
     Connections { sessions: Vec<SessionId>, user: Option<String> },
     /// The load of its clients since a time.
     Load { since: Millis, by: String, depth: usize },
-    /// Why it finds that not all voters are in sync, if it does.
+    /// The reason why it considers some voter out of sync, if it does.
     InSync,
 }
 
@@ -61,7 +60,7 @@ pub(super) fn respond(context: &ServerContext, question: &Question) -> Bytes {
         Question::Authors { zxids, path } => {
             encode(&tree::KnownAuthors::of(&context.recorder, zxids, path.as_ref()))
         }
-        Question::Session { id, path } => encode(&session::testify(context, *id, path.as_ref())),
+        Question::Session { id, path } => encode(&session::report_session(context, *id, path.as_ref())),
         Question::ZxidAt(time) => encode(&event::zxid_at(context, *time)),
         Question::Watchers(path) => encode(&event::recent_watchers(&context.recorder, path)),
         Question::EndedSessions(filter) => encode(&filter.search(&context.recorder)),
@@ -78,14 +77,17 @@ pub(super) fn respond(context: &ServerContext, question: &Question) -> Bytes {
     }
 }
 
-/// Checks that the members of a scope are in sync. All voters must also reach each other: a
-/// restarted pod has a new address, which some learn later than others, and the next restart
-/// would leave two followers that cannot replace the leader.
+/// Checks that the members in `scope` are in sync.
+///
+/// All voters must also be able to reach each other. A restarted pod has a new address, which some
+/// members learn later than others. Restarting the next member too early would leave two followers
+/// that cannot replace the leader.
 ///
 /// # Errors
 /// The reason why a rolling restart must wait.
 pub async fn check_in_sync(context: &ServerContext, scope: SyncScope) -> Result<(), String> {
     context.consensus.check_in_sync(scope).await.map_err(|reason| reason.to_string())?;
+
     let members = context.consensus.status().borrow().members.clone();
     let voters = members.into_iter().filter(|(id, (_, votes))| *votes && *id != context.config.member);
     let checks = voters.filter(|_| scope == SyncScope::AllVoters).map(|(id, _)| async move {
@@ -101,16 +103,16 @@ pub async fn check_in_sync(context: &ServerContext, scope: SyncScope) -> Result<
     join_all(checks).await.into_iter().collect()
 }
 
-/// Serves the questions of the other members, on blocking threads of the runtime for clients.
+/// Answers questions from other members, on the blocking threads of the client runtime.
 pub struct Inspector {
-    /// Weak, because the context owns `consensus`, which owns this.
+    /// Weak to avoid a cycle: the context owns `consensus`, which owns this inspector.
     context: Weak<ServerContext>,
     runtime: Handle,
     permits: Arc<Semaphore>,
 }
 
 impl Inspector {
-    /// Creates the inspector on the present runtime.
+    /// Creates the inspector on the current runtime.
     pub fn new(context: &Arc<ServerContext>) -> Self {
         let permits = Arc::new(Semaphore::new(INSPECTIONS_MAX));
         Self { context: Arc::downgrade(context), runtime: Handle::current(), permits }
@@ -123,6 +125,7 @@ impl consensus::Inspector for Inspector {
             let stopping = || InspectError::Failed("it is stopping".to_owned());
             let permit = self.permits.clone().acquire_owned().await.map_err(|_| stopping())?;
             let context = self.context.upgrade().ok_or_else(stopping)?;
+
             let answer = self.runtime.spawn_blocking(move || {
                 let _permit = permit;
                 let question = serde_json::from_slice(&request).or(Err(InspectError::OtherVersion))?;

@@ -1,8 +1,8 @@
 //! Answers an operator's questions: who leads, why a client got no event, who holds a lock.
 //!
-//! Every member has all sessions, all watches and the recent changes, and its `recorder`
-//! adds times, authors and what its own connections have sent. This module joins these facts from
-//! all members. It changes nothing, and it needs no leader.
+//! Every member has all sessions, all watches and the recent changes. Its `recorder` adds times,
+//! authors and the events that its own connections have sent. This crate combines these facts from
+//! all members. It is read-only, and works without a leader.
 //!
 //! | question | file |
 //! |---|---|
@@ -10,35 +10,38 @@
 //! | Why did this client not get that event? | `event` |
 //! | Why did this session expire? | `session` |
 //! | What is in this znode, who changed it, who holds this lock? | `tree` |
-//! | Which client or path makes the load? | `top` |
-//! | What has this name? | `search` |
+//! | Which client or path causes the load? | `top` |
+//! | Which znode, session or client matches this text? | `search` |
 //!
 //! # A missing record proves nothing
 //!
-//! Rings wrap, members restart or are cut off, and the member that was asked may be behind. So each
-//! question has three parts:
+//! Ring buffers wrap around, members restart or are partitioned, and the queried member may be
+//! behind. Each question is therefore answered in three stages:
 //!
-//! * *Facts* say what range they cover: "all watch requests after this zxid".
-//! * A pure function judges them, and returns a *verdict*, which is an enum. It concludes from the
-//!   absence of a record only within a range that is covered. Otherwise the verdict is unknown.
-//! * The *wording* makes a sentence, evidence and advice of the verdict, and decides nothing.
+//! * The *facts* state the range that they cover, such as "all watch requests after this zxid".
+//! * A pure function judges the facts and returns a *verdict*, which is an enum. It draws a
+//!   conclusion from a missing record only within a covered range. Otherwise the verdict is
+//!   unknown.
+//! * The *wording* turns the verdict into a sentence, evidence and advice. It makes no decisions.
 //!
-//! So fewer facts give the same verdict or none, never another one. `tests` checks that with
-//! random histories.
+//! So losing facts can turn a verdict into "unknown", but never into a different verdict. `tests`
+//! checks this with random scenarios.
 //!
-//! # One question
+//! # The path of a question
 //!
-//! 1. `corral explain session 0x1…` calls the AdminServer of one member. `admin/console` checks the
-//!    caller, and passes route and `Parameters` to `answer` on a blocking thread.
-//! 2. `Inquiry::confirm_state` waits for a read index. Without one, the state of this member may
-//!    be old. The answer then begins with its age, and has no verdict about the present.
-//! 3. `Inquiry::gather` sends a question to all members, which `inspect` answers there. A
-//!    member that does not answer within a second is named in the answer, and is not asked again.
-//! 4. The `Answer` holds the worded verdict and tables. The JSON, the text for a terminal and the
-//!    page of the console are all made from this one value.
+//! 1. `corral explain session 0x1…` sends a request to the AdminServer of one member.
+//!    `admin/console` checks the caller, and passes the route and the `Parameters` to `answer` on a
+//!    blocking thread.
+//! 2. `Inquiry::confirm_state` waits for a read index. Without one, this member's state may be
+//!    stale. The answer then starts with the age of that state, and has no verdict about the
+//!    present.
+//! 3. `Inquiry::gather` sends a question to all members, where `inspect` answers it. A member that
+//!    does not reply within a second is named in the answer, and is not asked again.
+//! 4. The `Answer` holds the conclusion and the tables. The JSON, the terminal text and the console
+//!    page are all rendered from this one value.
 //!
-//! Long searches take the replica's lock many times, for a bounded portion each, so writes
-//! continue. Their answers may mix two states.
+//! A long search works in bounded batches and releases the replica's lock between them, so that
+//! writes continue. Its answer may therefore mix two states.
 
 pub mod answer;
 pub mod archiver;
@@ -61,8 +64,8 @@ pub use answer::format;
 pub use inquiry::{Inquiry, Viewer};
 pub use parameters::{Parameters, Rejection, session_id};
 
-/// Whether the answers of a route have no paths, sessions or client addresses, unless the viewer is
-/// an operator.
+/// Whether a route is an overview, which shows paths, sessions and client addresses only to
+/// operators.
 pub fn is_overview(route: &str) -> bool {
     matches!(route, "ensemble" | "series" | "explain/writes" | "explain/elections")
 }
@@ -71,11 +74,11 @@ pub fn is_overview(route: &str) -> bool {
 ///
 /// # Errors
 /// An unknown route or an invalid parameter.
-pub fn answer(mut inquiry: Inquiry<'_>, route: &str, given: &Parameters) -> Result<Answer, Rejection> {
+pub fn answer(mut inquiry: Inquiry<'_>, route: &str, parameters: &Parameters) -> Result<Answer, Rejection> {
     inquiry.confirm_state();
-    match (route_to(&mut inquiry, route, given), inquiry.old_state()) {
+    match (route_to(&mut inquiry, route, parameters), inquiry.old_state()) {
         (Ok(answer), _) => Ok(inquiry.finish(answer)),
-        // What an old state lacks may exist.
+        // Something that is missing from a stale state may still exist, so do not answer 404.
         (Err(Rejection { status: 404, text, .. }), Some(old)) => {
             Err(Rejection::new(503, format!("{old} {text}")))
         }
@@ -83,27 +86,29 @@ pub fn answer(mut inquiry: Inquiry<'_>, route: &str, given: &Parameters) -> Resu
     }
 }
 
-fn route_to(ask: &mut Inquiry<'_>, route: &str, given: &Parameters) -> Result<Answer, Rejection> {
+fn route_to(inquiry: &mut Inquiry<'_>, route: &str, parameters: &Parameters) -> Result<Answer, Rejection> {
     let session_route = route.strip_prefix("sessions/").or(route.strip_prefix("explain/session/"));
     Ok(match route {
-        "ensemble" => ensemble::status(ask),
-        "series" => ensemble::plots(ask, given)?,
-        "explain/writes" => ensemble::writes(ask),
-        "explain/elections" => ensemble::elections(ask, given)?,
-        "znode" => tree::znode(ask, &given.path()?, given)?,
-        "tree" => tree::outline(ask, given)?,
-        "children" | "usage" | "watchers" | "changes" => tree::part(ask, route, &given.path()?, given)?,
-        "explain/znode" => tree::explain_znode(ask, &given.path()?, given)?,
-        "locks" => tree::locks(ask, given)?,
-        "explain/lock" => tree::explain_lock(ask, &given.path()?, given)?,
-        "sessions" => session::list(ask, given)?,
-        "explain/event" => event::explain(ask, given)?,
-        "top" => top::top(ask, given)?,
-        "preview/deletion" => preview::deletion(ask, &given.path()?)?,
-        "preview/end" => preview::session_end(ask, session_id(given.required("session")?)?)?,
-        "search" => search::search(ask, given.get("q").unwrap_or_default().trim())?,
+        "ensemble" => ensemble::status(inquiry),
+        "series" => ensemble::plots(inquiry, parameters)?,
+        "explain/writes" => ensemble::writes(inquiry),
+        "explain/elections" => ensemble::elections(inquiry, parameters)?,
+        "znode" => tree::znode(inquiry, &parameters.path()?, parameters)?,
+        "tree" => tree::outline(inquiry, parameters)?,
+        "children" | "usage" | "watchers" | "changes" => {
+            tree::part(inquiry, route, &parameters.path()?, parameters)?
+        }
+        "explain/znode" => tree::explain_znode(inquiry, &parameters.path()?, parameters)?,
+        "locks" => tree::locks(inquiry, parameters)?,
+        "explain/lock" => tree::explain_lock(inquiry, &parameters.path()?, parameters)?,
+        "sessions" => session::list(inquiry, parameters)?,
+        "explain/event" => event::explain(inquiry, parameters)?,
+        "top" => top::top(inquiry, parameters)?,
+        "preview/deletion" => preview::deletion(inquiry, &parameters.path()?)?,
+        "preview/end" => preview::session_end(inquiry, session_id(parameters.required("session")?)?)?,
+        "search" => search::search(inquiry, parameters.get("q").unwrap_or_default().trim())?,
         _ => match session_route {
-            Some(id) => session::explain(ask, session_id(id)?),
+            Some(id) => session::explain(inquiry, session_id(id)?),
             None => return Err(Rejection::not_found("There is no such route.")),
         },
     })

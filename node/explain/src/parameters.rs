@@ -1,4 +1,4 @@
-//! Reads the parameters of a question, and says what is wrong with them.
+//! Parses and validates the query parameters of a request.
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 
@@ -12,11 +12,11 @@ pub struct Parameters(Vec<(String, String)>);
 /// Why a request gets no answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
-    /// The status code of HTTP.
+    /// The HTTP status code.
     pub status: u16,
     /// A sentence that says what to change.
     pub text: String,
-    /// Whether another login is the remedy.
+    /// Whether logging in as another user would help.
     pub needs_login: bool,
 }
 
@@ -52,7 +52,8 @@ impl Parameters {
         Self(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
     }
 
-    /// A parameter. An empty one counts as missing, because forms send their empty fields.
+    /// Looks up a parameter. An empty value counts as missing, because forms submit empty fields
+    /// too.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(key, value)| key == name && !value.is_empty()).map(|(_, value)| value.as_str())
     }
@@ -62,7 +63,7 @@ impl Parameters {
         self.get(name).ok_or_else(|| Rejection::invalid(format!("`{name}` is missing.")))
     }
 
-    /// The parameter `path`. A slash at its end is dropped, as a shell user would expect.
+    /// The parameter `path`. A trailing slash is ignored, as a shell user would expect.
     pub fn path(&self) -> Result<ZnodePath, Rejection> {
         let text = self.required("path")?;
         ZnodePath::parse(text.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(text)).map_err(
@@ -85,18 +86,18 @@ impl Parameters {
 
     /// One of several words. The first is the default.
     pub(super) fn choice(&self, name: &str, words: &[&'static str]) -> Result<&'static str, Rejection> {
-        let found = words.iter().find(|word| self.get(name).is_none_or(|given| given == **word));
+        let found = words.iter().find(|word| self.get(name).is_none_or(|value| value == **word));
         found
             .copied()
             .ok_or_else(|| Rejection::invalid(format!("`{name}` must be one of: {}.", words.join(", "))))
     }
 
-    /// A switch that is off by default.
+    /// A boolean parameter that defaults to false.
     pub(super) fn flag(&self, name: &str) -> Result<bool, Rejection> {
         Ok(self.choice(name, &["false", "true"])? == "true")
     }
 
-    /// The number of rows of a page.
+    /// The page size.
     pub(super) fn limit(&self) -> Result<usize, Rejection> {
         Ok(self.number("limit", 1..=PAGE_ROWS_MAX as i64)?.map_or(PAGE_ROWS, |rows| rows as usize))
     }
@@ -113,13 +114,14 @@ impl Parameters {
 pub fn session_id(text: &str) -> Result<SessionId, Rejection> {
     let invalid =
         || Rejection::invalid(format!("`{text}` is not a session id: one looks like 0x100000000000001."));
-    // Logs have a comma after an id, and some tools omit the prefix.
+
+    // An id copied from a log may end in a comma, and some tools omit the `0x`.
     let text = text.trim_end_matches("%2C").trim_end_matches(',');
     let bare = || u64::from_str_radix(text, 16).ok().filter(|_| text.len() >= 15).map(u64::cast_signed);
     parse_id(text).or_else(bare).map(SessionId::from_wire).ok_or_else(invalid)
 }
 
-/// Reads a client's address, with or without a port, in the form that sessions have.
+/// Parses a client address, with or without a port, into the form in which sessions store it.
 pub(super) fn client_address(text: &str) -> Result<String, Rejection> {
     let address = text.parse::<IpAddr>().or_else(|_| text.parse::<SocketAddr>().map(|socket| socket.ip()));
     let invalid = |_| {
@@ -143,13 +145,16 @@ mod tests {
 
     #[test]
     fn parameters_are_decoded_and_checked() {
-        let given = Parameters::parse("path=%2Fa+b%26c%2F&empty=&limit=1001&zxid=0x1f&by=bytes");
-        assert_eq!(given.path().map(|path| path.to_string()), Ok("/a b&c".to_owned()));
-        assert_eq!((given.get("empty"), given.zxid("zxid")), (None, Ok(Some(Zxid::new(31)))));
-        assert!(given.limit().is_err() && given.choice("by", &["requests"]).is_err());
-        assert_eq!(given.choice("other", &["first", "second"]), Ok("first"));
+        let parameters = Parameters::parse("path=%2Fa+b%26c%2F&empty=&limit=1001&zxid=0x1f&by=bytes");
+
+        assert_eq!(parameters.path().map(|path| path.to_string()), Ok("/a b&c".to_owned()));
+        assert_eq!((parameters.get("empty"), parameters.zxid("zxid")), (None, Ok(Some(Zxid::new(31)))));
+        assert!(parameters.limit().is_err() && parameters.choice("by", &["requests"]).is_err());
+        assert_eq!(parameters.choice("other", &["first", "second"]), Ok("first"));
         assert!(
-            ["path=a", "path=//a", "path=/%00", ""].iter().all(|it| Parameters::parse(it).path().is_err())
+            ["path=a", "path=//a", "path=/%00", ""]
+                .iter()
+                .all(|query| Parameters::parse(query).path().is_err())
         );
     }
 

@@ -1,4 +1,4 @@
-//! Shows what a deletion or the end of a session would cause, before an operator confirms it.
+//! Previews the effects of deleting a znode or ending a session, before an operator confirms.
 use std::collections::BTreeSet;
 
 use machine::WatchKind;
@@ -9,44 +9,50 @@ use super::answer::{Answer, Block, Conclusion, Form, Link, Tone, format};
 use super::{Inquiry, Rejection, tree};
 
 /// Previews the deletion of a znode.
-pub(super) fn deletion(ask: &mut Inquiry<'_>, path: &ZnodePath) -> Result<Answer, Rejection> {
-    let stat = ask.read(|machine| machine.stat_at(path));
+pub(super) fn deletion(inquiry: &mut Inquiry<'_>, path: &ZnodePath) -> Result<Answer, Rejection> {
+    let stat = inquiry.read(|machine| machine.stat_at(path));
     let stat = stat.ok_or_else(|| Rejection::not_found(format!("{path} does not exist.")))?;
     let target = Link::to("znode").with("path", path).with("version", stat.version);
-    Ok(preview(ask, &format!("Delete {path}"), std::slice::from_ref(path), target))
+    Ok(preview(inquiry, &format!("Delete {path}"), std::slice::from_ref(path), target))
 }
 
 /// Previews the end of a session.
-pub(super) fn session_end(ask: &mut Inquiry<'_>, id: SessionId) -> Result<Answer, Rejection> {
-    let paths =
-        ask.read(|it| it.session(id).map(|_| Vec::from_iter(it.ephemerals_of(id).take(PAGE_ROWS).cloned())));
+pub(super) fn session_end(inquiry: &mut Inquiry<'_>, id: SessionId) -> Result<Answer, Rejection> {
+    let paths = inquiry.read(|machine| {
+        machine.session(id).map(|_| Vec::from_iter(machine.ephemerals_of(id).take(PAGE_ROWS).cloned()))
+    });
     let paths = paths.ok_or_else(|| Rejection::not_found(format!("Session {id} has ended.")))?;
-    ask.is_partial |= paths.len() == PAGE_ROWS;
-    Ok(preview(ask, &format!("End session {id}"), &paths, Link::to(format!("sessions/{id}"))))
+    inquiry.is_partial |= paths.len() == PAGE_ROWS;
+    Ok(preview(inquiry, &format!("End session {id}"), &paths, Link::to(format!("sessions/{id}"))))
 }
 
-fn preview(ask: &mut Inquiry<'_>, title: &str, deleted: &[ZnodePath], target: Link) -> Answer {
+fn preview(inquiry: &mut Inquiry<'_>, title: &str, deleted: &[ZnodePath], target: Link) -> Answer {
     let mut answer = Answer::new(format!("{title}?"), &[]);
+
     let parents =
         BTreeSet::from_iter(deleted.iter().filter_map(|path| ZnodePath::parse(path.parent()?).ok()));
     let first = SessionId::from_wire(i64::MIN);
-    let own = deleted.iter().flat_map(|path| tree::watchers(ask, path, first, PAGE_ROWS));
-    let of_parents = parents.iter().flat_map(|path| tree::watchers(ask, path, first, PAGE_ROWS));
-    let of_parents = of_parents.filter(|(_, it)| matches!(it.kind, WatchKind::Child | WatchKind::Persistent));
+    let own = deleted.iter().flat_map(|path| tree::watchers(inquiry, path, first, PAGE_ROWS));
+    let of_parents = parents.iter().flat_map(|path| tree::watchers(inquiry, path, first, PAGE_ROWS));
+    let of_parents =
+        of_parents.filter(|(_, watch)| matches!(watch.kind, WatchKind::Child | WatchKind::Persistent));
     let watchers: Vec<_> = own.chain(of_parents).take(PAGE_ROWS).collect();
-    ask.is_partial |= watchers.len() == PAGE_ROWS;
+    inquiry.is_partial |= watchers.len() == PAGE_ROWS;
 
     let sessions = BTreeSet::from_iter(watchers.iter().map(|(id, _)| id)).len();
     let znodes = format::counted(deleted.len(), "znode");
     let sessions = format::counted(sessions, "session");
-    let holders =
-        parents.iter().flat_map(|parent| tree::next_holders(ask, parent, |path, _| deleted.contains(path)));
+    let holders = parents
+        .iter()
+        .flat_map(|parent| tree::next_holders(inquiry, parent, |path, _| deleted.contains(path)));
     let text = format!("This deletes {znodes}, and notifies {sessions}.");
     answer.conclusion = Some(Conclusion::new("preview", Tone::Warning, text).because(holders));
+
     if let Some(path) = deleted.first() {
-        tree::add_watcher_table(ask, &mut answer, path, &watchers);
+        tree::add_watcher_table(inquiry, &mut answer, path, &watchers);
     }
+
     let form = Form { method: "DELETE", target, fields: Vec::new(), button: title.to_owned() };
-    answer.blocks.extend(ask.viewer.is_writer.then_some(Block::Form(form)));
+    answer.blocks.extend(inquiry.viewer.is_writer.then_some(Block::Form(form)));
     answer
 }

@@ -1,4 +1,7 @@
-//! Takes the figures of each second, and records the events of this member.
+//! Runs the background tasks that feed this member's recorder.
+//!
+//! They sample the metrics once a second, record leader changes and unresponsive members, look for
+//! stale clients, and copy the metrics of the other voters.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,10 +19,10 @@ use super::ensemble::MemberSeries;
 use super::inspect::Question;
 use super::session::find_stale_clients;
 
-/// How often it looks for clients that have not set their watches again, in seconds.
+/// How often to look for clients that have not set their watches again, in seconds.
 const STALE_CLIENT_CHECK_SECONDS: u64 = 5;
 
-/// How often it copies the figures of the other voters.
+/// How often to copy the metrics of the other voters.
 const COPY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A copy reaches back at most this many milliseconds, which keeps the reply small.
@@ -49,11 +52,13 @@ async fn sample_seconds(context: &ServerContext) {
     let mut rejected_before = 0;
     let mut was_rejecting = false;
     let mut was_low = false;
+
     loop {
         let delay = ticks.tick().await.elapsed();
         let seconds = std::mem::replace(&mut last_sample, Instant::now()).elapsed().as_secs_f32();
         let rejected_total = context.metrics.writes_rejected.get();
         let rejected = rejected_total - std::mem::replace(&mut rejected_before, rejected_total);
+
         let second = Second {
             time: consensus::wall(),
             rejected: rejected as f32 / seconds,
@@ -74,13 +79,18 @@ async fn sample_seconds(context: &ServerContext) {
                 context.recorder.member_event(event);
             }
         }
-        (was_rejecting, was_low) = (is_rejecting, is_low);
-        // After the events, because a second without a stall before it proves that there was none.
+
+        was_rejecting = is_rejecting;
+        was_low = is_low;
+
+        // Push the sample after the events: a sample with no stall recorded before it proves that
+        // there was no stall.
         context.recorder.series().seconds.push(second);
     }
 }
 
-/// Copies the figures of the other voters, so that the console can still plot one that has died.
+/// Copies the metrics of the other voters, so that the console can still plot a voter that has
+/// died.
 async fn copy_peer_seconds(context: &ServerContext) {
     loop {
         tokio::time::sleep(COPY_INTERVAL).await;
@@ -134,11 +144,13 @@ async fn record_stale_clients(context: &Arc<ServerContext>) {
     let mut checked_until = due();
     loop {
         tokio::time::sleep(Duration::from_secs(STALE_CLIENT_CHECK_SECONDS)).await;
+
         let since = checked_until;
         let until = due();
         let context = context.clone();
         checked_until = until;
-        // It fails only while the runtime shuts down.
+
+        // This fails only during runtime shutdown.
         let _ = tokio::task::spawn_blocking(move || {
             let found = find_stale_clients(&context, since..until);
             let count = found.len() as u64;

@@ -1,7 +1,7 @@
-//! Lists the sessions, addresses and paths that make the load.
+//! Answers `corral top`, which lists the sessions, addresses and paths that cause the most load.
 //!
 //! Connections count their own requests. The paths of writes come from the history, and those of
-//! reads from a sample, so their rates are estimates.
+//! reads from a sample, so the rates per path are estimates.
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -22,7 +22,7 @@ const ORDERS: [&str; 6] = ["requests", "reads", "writes", "bytes", "errors", "ev
 const RATE_COLUMNS: [&str; 5] =
     ["reads_per_second", "writes_per_second", "errors_per_second", "events_per_second", "bytes_per_second"];
 
-/// The fields of a [`Load`] for each second.
+/// The fields of a [`Load`], as rates per second.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct Rates([f32; 5]);
 
@@ -36,44 +36,50 @@ pub(super) struct MemberLoad {
 }
 
 impl MemberLoad {
-    /// Sums up the records since a time. A ring that begins later gives the rates of its own span.
+    /// Aggregates the records from `since` on. If a ring buffer starts later than that, its rates
+    /// cover only the time that it has.
     pub(super) fn of(context: &ServerContext, since: Millis, by: &str, depth: usize) -> Self {
         let now = consensus::wall();
         let since = since.max(now - context.stats.uptime().as_millis() as i64);
         let seconds_since =
             |cut: Option<Millis>| (now - since.max(cut.unwrap_or(since))).max(100) as f32 / 1e3;
+
         let mut loads = context.stats.unrecorded_loads();
         let records = context.recorder.connections();
         loads.extend(records.loads.iter().copied());
-        let seconds = seconds_since(records.loads.cut_at(|it| it.time, now));
-        let per_sample = READS_PER_SAMPLE as f32 / seconds_since(records.reads.cut_at(|it| it.time, now));
-        let reads: Vec<_> = records.reads.iter_from(|it| it.time < since).map(|it| it.path.clone()).collect();
+        let seconds = seconds_since(records.loads.cut_at(|load| load.time, now));
+        let per_sample = READS_PER_SAMPLE as f32 / seconds_since(records.reads.cut_at(|read| read.time, now));
+        let reads: Vec<_> =
+            records.reads.iter_from(|read| read.time < since).map(|read| read.path.clone()).collect();
         drop(records);
 
-        let loads = loads.iter().filter(|it| it.time >= since).map(|it| (it, Rates::of(it.load, seconds)));
+        let loads = loads
+            .iter()
+            .filter(|entry| entry.time >= since)
+            .map(|entry| (entry, Rates::of(entry.load, seconds)));
         let reads = reads.iter().map(|path| (group(path, depth), Rates([per_sample, 0.0, 0.0, 0.0, 0.0])));
         Self {
             total: loads.clone().fold(Rates::default(), |sum, (_, rates)| sum.plus(rates)),
             sessions: ranked(
-                loads.clone().map(|(it, rates)| ((it.session, it.address), rates)),
+                loads.clone().map(|(entry, rates)| ((entry.session, entry.address), rates)),
                 by,
                 PAGE_ROWS_MAX,
             ),
-            addresses: ranked(loads.map(|(it, rates)| (it.address, rates)), by, PAGE_ROWS_MAX),
+            addresses: ranked(loads.map(|(entry, rates)| (entry.address, rates)), by, PAGE_ROWS_MAX),
             paths: ranked(reads, "reads", PAGE_ROWS_MAX),
         }
     }
 }
 
 /// Answers `corral top`.
-pub(super) fn top(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, Rejection> {
-    let by = given.choice("by", &ORDERS)?;
-    let window = given.number("window", 1..=600)?.unwrap_or(10);
-    let depth = given.number("depth", 1..=64)?.unwrap_or(2);
-    let rows = given.number("limit", 1..=PAGE_ROWS_MAX as i64)?.unwrap_or(10) as usize;
-    let since = ask.now - window * 1_000;
+pub(super) fn top(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<Answer, Rejection> {
+    let by = parameters.choice("by", &ORDERS)?;
+    let window = parameters.number("window", 1..=600)?.unwrap_or(10);
+    let depth = parameters.number("depth", 1..=64)?.unwrap_or(2);
+    let rows = parameters.number("limit", 1..=PAGE_ROWS_MAX as i64)?.unwrap_or(10) as usize;
+    let since = inquiry.now - window * 1_000;
     let members =
-        ask.gather::<MemberLoad>(&Question::Load { since, by: by.to_owned(), depth: depth as usize });
+        inquiry.gather::<MemberLoad>(&Question::Load { since, by: by.to_owned(), depth: depth as usize });
 
     let [window_text, depth_text] = [window, depth].map(|number| number.to_string());
     let mut answer =
@@ -87,7 +93,7 @@ pub(super) fn top(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, R
     ]
     .map(|choices| Block::Choices(choices, link.clone()))
     .into();
-    if !ask.context.recorder.is_on() {
+    if !inquiry.context.recorder.is_on() {
         return Ok(Answer { conclusion: Some(Conclusion::unknown("`corral.recorderMiB` is 0")), ..answer });
     }
 
@@ -97,18 +103,22 @@ pub(super) fn top(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, R
     let text = format!("{reads} reads, {writes} writes and {events} events a second in the last {span}.");
     answer.conclusion = Some(Conclusion::new("measured", Tone::Neutral, text));
 
-    let sessions = ranked(members.values().flat_map(|it| it.sessions.iter().copied()), by, rows);
+    let sessions = ranked(members.values().flat_map(|member| member.sessions.iter().copied()), by, rows);
     let sessions = sessions
         .into_iter()
         .map(|((id, address), rates)| rates.row(vec![Cell::Session(id), Cell::Address(address.to_string())]));
     answer.add_table("sessions", &[&["session", "address"][..], &RATE_COLUMNS].concat(), sessions.collect());
-    let addresses = ranked(members.values().flat_map(|it| it.addresses.iter().copied()), by, rows);
+
+    let addresses = ranked(members.values().flat_map(|member| member.addresses.iter().copied()), by, rows);
     let addresses =
         addresses.into_iter().map(|(address, rates)| rates.row(vec![Cell::Address(address.to_string())]));
     answer.add_table("addresses", &[&["address"][..], &RATE_COLUMNS].concat(), addresses.collect());
 
-    let paths =
-        members.into_values().flat_map(|it| it.paths).chain(changed_paths(ask, since, depth as usize));
+    let paths = members.into_values().flat_map(|member| member.paths).chain(changed_paths(
+        inquiry,
+        since,
+        depth as usize,
+    ));
     let paths = ranked(paths, if matches!(by, "reads" | "writes") { by } else { "requests" }, rows);
     let paths = paths.into_iter().map(|(group, Rates([reads, changes, ..]))| {
         let parent =
@@ -124,10 +134,10 @@ pub(super) fn top(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, R
     Ok(answer)
 }
 
-/// The session with the most writes in the last seconds.
-pub(super) fn busiest_writer(ask: &mut Inquiry<'_>) -> Option<Evidence> {
-    let question = Question::Load { since: ask.now - 10_000, by: "writes".to_owned(), depth: 1 };
-    let sessions = ask.gather::<MemberLoad>(&question).into_values().flat_map(|member| member.sessions);
+/// Evidence naming the session with the most writes in the last 10 seconds.
+pub(super) fn busiest_writer(inquiry: &mut Inquiry<'_>) -> Option<Evidence> {
+    let question = Question::Load { since: inquiry.now - 10_000, by: "writes".to_owned(), depth: 1 };
+    let sessions = inquiry.gather::<MemberLoad>(&question).into_values().flat_map(|member| member.sessions);
     let ((id, address), rates) = ranked(sessions, "writes", 1).pop()?;
     let rate = Cell::Rate(rates.by("writes"));
     Some(
@@ -140,13 +150,14 @@ pub(super) fn busiest_writer(ask: &mut Inquiry<'_>) -> Option<Evidence> {
 }
 
 /// The rate of changes for each group of paths, from the newest changes since a time.
-fn changed_paths(ask: &mut Inquiry<'_>, since: Millis, depth: usize) -> Vec<(String, Rates)> {
-    let Some(first) = ask.context.recorder.applied_records().authors.first_after(since) else {
+fn changed_paths(inquiry: &mut Inquiry<'_>, since: Millis, depth: usize) -> Vec<(String, Rates)> {
+    let Some(first) = inquiry.context.recorder.applied_records().authors.first_after(since) else {
         return Vec::new();
     };
+
     let mut paths = Vec::new();
     let mut oldest = Zxid::ZERO;
-    search_history(ask, "/", None, |change| {
+    search_history(inquiry, "/", None, |change| {
         let is_wanted = change.zxid >= first.zxid && paths.len() < TOP_CHANGES_MAX;
         if is_wanted {
             paths.push(change.path);
@@ -154,18 +165,20 @@ fn changed_paths(ask: &mut Inquiry<'_>, since: Millis, depth: usize) -> Vec<(Str
         }
         is_wanted
     });
-    let oldest = ask.context.recorder.applied_records().authors.get(oldest).map(|it| it.at.time);
+
+    let oldest =
+        inquiry.context.recorder.applied_records().authors.get(oldest).map(|transaction| transaction.at.time);
     let since = oldest.filter(|_| paths.len() == TOP_CHANGES_MAX).unwrap_or(since);
-    let since = since.max(ask.now - ask.context.stats.uptime().as_millis() as i64);
-    let each = Rates([0.0, 1e3 / (ask.now - since).max(100) as f32, 0.0, 0.0, 0.0]);
+    let since = since.max(inquiry.now - inquiry.context.stats.uptime().as_millis() as i64);
+    let each = Rates([0.0, 1e3 / (inquiry.now - since).max(100) as f32, 0.0, 0.0, 0.0]);
     paths.iter().map(|path| (group(path, depth), each)).collect()
 }
 
-/// The first `depth` names of a path. Sequence numbers, and the ids before them, become `*`.
+/// The first `depth` components of a path. A name that ends in a sequence number becomes `*`.
 fn group(path: &str, depth: usize) -> String {
     let names = path.split('/').skip(1).take(depth);
     let folded = names.map(|name| if super::tree::sequence_number(name).is_some() { "*" } else { name });
-    // The limit keeps a member's reply small, whatever paths its clients name.
+    // Truncate, so that a member's reply stays small however long its clients' paths are.
     folded.flat_map(|name| ['/'].into_iter().chain(name.chars())).take(200).collect()
 }
 
@@ -176,6 +189,7 @@ fn ranked<K: Ord>(items: impl Iterator<Item = (K, Rates)>, by: &str, rows: usize
         let sum = sums.entry(key).or_default();
         *sum = sum.plus(rates);
     }
+
     let mut ranked: Vec<_> = sums.into_iter().filter(|(_, rates)| rates.by(by) > 0.0).collect();
     ranked.sort_by(|(_, one), (_, other)| other.by(by).total_cmp(&one.by(by)));
     ranked.truncate(rows);

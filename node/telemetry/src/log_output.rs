@@ -1,8 +1,8 @@
-//! Writes log lines to standard error on a thread of its own.
+//! Writes log lines to standard error on a dedicated thread.
 //!
-//! The reader of that stream may hang, and then a write blocks for as long. No thread that serves
-//! clients or members may wait for that. So lines wait in a bounded queue, and further ones are
-//! dropped and counted.
+//! If the reader of that stream hangs, writes to it block, and no thread that serves clients or
+//! peers may wait for that. Lines therefore go through a bounded queue. When the queue is full, new
+//! lines are dropped and counted.
 
 use std::io::{self, Write};
 use std::sync::OnceLock;
@@ -29,7 +29,7 @@ struct Lines {
     dropped: u64,
 }
 
-/// Standard error, through the queue if that is started. Each write must have whole lines.
+/// Standard error, through the queue once it is started. Each write must consist of whole lines.
 #[derive(Clone, Copy, Debug)]
 pub struct LogOutput;
 
@@ -42,8 +42,8 @@ impl Write for LogOutput {
         Ok(line.len())
     }
 
-    /// Waits until the lines are written, but not for an output that is blocked. Call it before the
-    /// process ends.
+    /// Waits until the queued lines are written, but gives up if the output is blocked. Call this
+    /// before the process exits.
     fn flush(&mut self) -> io::Result<()> {
         if let Some(queue) = QUEUE.get() {
             queue.wait_until_written();
@@ -68,8 +68,10 @@ pub fn start() -> io::Result<()> {
             }
         }
     })?;
+
     QUEUE.get_or_init(LineQueue::default);
-    // A panic aborts the process, and the last lines often explain it.
+
+    // A panic aborts the process, so flush first: the last lines often explain it.
     let print_panic = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         if QUEUE.get().is_some_and(LineQueue::wait_until_written) {
@@ -79,7 +81,7 @@ pub fn start() -> io::Result<()> {
     Ok(())
 }
 
-/// For how long the running write has been blocked.
+/// How long the current write has been blocked.
 pub fn blocked_for() -> Duration {
     QUEUE.get().map_or(Duration::ZERO, |queue| queue.writes.age())
 }
@@ -107,12 +109,14 @@ impl LineQueue {
         let taken = std::mem::take(&mut lines.waiting);
         lines.is_writing = true;
         drop(lines);
-        // One line at a time, so that the lines of several processes in one pipe stay whole.
+
+        // Write one line at a time, so that lines stay whole when several processes share a pipe.
         for line in taken.split_inclusive(|byte| *byte == b'\n') {
             let _running = self.writes.begin();
-            // A failure, as on a full disk, cannot be reported anywhere.
+            // There is nowhere to report a failure, such as a full disk.
             let _ = output.write_all(line);
         }
+
         let mut lines = self.lines.lock();
         lines.is_writing = false;
         self.changed.notify_all();
@@ -136,9 +140,11 @@ mod tests {
         let line = [[b'x'; 1_023].as_slice(), b"\n"].concat();
         let capacity = LOG_OUTPUT_BYTES_MAX / line.len();
         (0..capacity + 3).for_each(|_| queue.push(&line));
+
         let mut output = Vec::new();
         assert_eq!(queue.write_waiting(&mut output), 3);
         assert!(output == line.repeat(capacity));
+
         queue.push(b"after\n");
         queue.write_waiting(&mut output);
         assert!(output.ends_with(b"\nafter\n") && queue.wait_until_written());

@@ -1,33 +1,33 @@
-//! Defines the verdict of an answer, with its evidence and advice.
+//! Defines the conclusion of an answer: a verdict with its evidence and advice.
 
 use machine::Millis;
 use proto::SessionId;
 
-/// One sentence, its evidence, and what to do.
+/// A one-sentence verdict, the evidence for it, and what the operator should do.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Conclusion {
-    /// A word for scripts, which stays the same in later releases.
+    /// A machine-readable keyword, which is stable across releases.
     pub verdict: &'static str,
-    /// How good the news is.
+    /// The severity of the verdict.
     pub tone: Tone,
-    /// The state of the ensemble in a few words. `text` begins with them, followed by a colon.
+    /// The state of the ensemble in a few words. `text` starts with this headline and a colon.
     pub headline: Option<&'static str>,
     /// The verdict in a sentence.
     pub text: String,
-    /// The facts on which it rests.
+    /// The facts that support the verdict.
     pub evidence: Vec<Evidence>,
     /// What the operator can do.
     pub advice: Vec<String>,
 }
 
-/// How good something is. Pages show it as a colour, beside the words.
+/// The severity of a verdict or a state. The console shows it as a colour next to the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tone {
     /// All is well.
     Good,
-    /// It is neither good nor bad.
+    /// Neither good nor bad.
     Neutral,
-    /// It needs attention.
+    /// Needs attention.
     Warning,
     /// Something is wrong.
     Bad,
@@ -38,11 +38,11 @@ pub enum Tone {
 pub struct Evidence {
     /// When it happened, if that is known.
     pub time: Option<Millis>,
-    /// Whether it follows from other facts. Otherwise a member has recorded it.
+    /// Whether the fact was inferred from other facts, rather than recorded by a member.
     pub(crate) is_inferred: bool,
     /// The fact in a sentence.
     pub text: String,
-    /// A session that the text names.
+    /// The session that the text mentions, if any.
     pub session: Option<SessionId>,
 }
 
@@ -52,12 +52,12 @@ impl Conclusion {
         Self { verdict, tone, headline: None, text: text.into(), evidence: Vec::new(), advice: Vec::new() }
     }
 
-    /// The records cannot decide, for this reason.
+    /// The conclusion when the records are not sufficient for a verdict.
     pub(crate) fn unknown(reason: impl std::fmt::Display) -> Self {
         Self::new("unknown", Tone::Neutral, format!("Unknown: {reason}."))
     }
 
-    /// The question is about the present, and this member's state may be old.
+    /// The conclusion when the question is about the present, but this member's state may be stale.
     pub(crate) fn old_state() -> Self {
         Self::unknown("the queried member has no current data").advise(
             "List all members in `--server`, so that a healthy one can answer. `corral status` shows their health.",
@@ -71,7 +71,7 @@ impl Conclusion {
         self
     }
 
-    /// Adds evidence, and orders all of it by time. Evidence without a time comes last.
+    /// Adds evidence, and sorts all evidence by time. Evidence without a time comes last.
     #[must_use]
     pub(crate) fn because(mut self, evidence: impl IntoIterator<Item = Evidence>) -> Self {
         self.evidence.extend(evidence);
@@ -91,7 +91,7 @@ impl Evidence {
         Self { is_inferred: true, ..Self::recorded(time, text) }
     }
 
-    /// Lets the evidence lead to a session.
+    /// Links the evidence to a session.
     #[must_use]
     pub(crate) fn about(self, session: impl Into<Option<SessionId>>) -> Self {
         Self { session: session.into(), ..self }

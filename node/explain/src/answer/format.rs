@@ -1,4 +1,4 @@
-//! Writes numbers, times and the text of users for people.
+//! Formats numbers, times and user-supplied text for human readers.
 use std::fmt::{self};
 
 use machine::Millis;
@@ -7,17 +7,17 @@ pub use node_remote::text::{visible, visible_json, visible_lines};
 
 use super::Cell;
 
-/// A time in a sentence, as in `2026-03-01 09:14:02 UTC`.
+/// Formats a time for use in a sentence, as in `2026-03-01 09:14:02 UTC`.
 pub fn time(time: Millis) -> String {
     format!("{} UTC", &Cell::Time(time).to_string()[..19])
 }
 
-/// A duration in milliseconds, with the unit that suits it.
+/// Formats a duration, given in milliseconds, in a suitable unit.
 pub(crate) fn millis(millis: Millis) -> String {
     Cell::millis(millis.max(0)).to_string()
 }
 
-/// A duration in microseconds, with the unit that suits it.
+/// Formats a duration, given in microseconds, in a suitable unit.
 pub(crate) fn micros(micros: f32) -> String {
     Cell::Micros(micros).to_string()
 }
@@ -28,9 +28,9 @@ pub(crate) fn counted(count: usize, noun: &str) -> String {
     format!("{} {noun}{}", Cell::count(count), if count == 1 { "" } else { ending })
 }
 
-/// The heading for a key of the JSON.
+/// The heading that is displayed for a JSON key.
 pub fn label(key: &str) -> String {
-    // These keys are released, and say less than a heading should.
+    // These keys are released and cannot change, but are too vague for a heading.
     let key = match key {
         "sync_ms" => "fsync",
         "log_sync_ms" => "log_fsync",
@@ -38,6 +38,7 @@ pub fn label(key: &str) -> String {
         "state_limit_bytes" => "data_size_limit",
         other => other,
     };
+
     key.trim_end_matches("_ms").trim_end_matches("_bytes").replace("_per_second", "/s").replace('_', " ")
 }
 
@@ -57,6 +58,7 @@ impl fmt::Display for Cell {
             let (size, unit) = units.iter().rfind(|(size, _)| value >= *size).unwrap_or(&units[0]);
             write!(f, "{} {unit}", rounded(value / size))
         };
+
         match self {
             Self::Bytes(bytes @ ..1_024) => write!(f, "{bytes} B"),
             Self::Bytes(bytes) => {

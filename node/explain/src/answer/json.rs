@@ -1,5 +1,6 @@
-//! Writes an answer as JSON. Zxids and session ids are hexadecimal text, because JavaScript rounds
-//! large numbers.
+//! Renders an answer as JSON.
+//!
+//! Zxids and session ids are hexadecimal strings, because JavaScript rounds large numbers.
 use serde_json::{Map, Value, json};
 
 use super::format::rfc3339;
@@ -19,16 +20,18 @@ impl Answer {
             "partial": self.source.is_partial,
             "next": cursor.map(|(_, after)| after),
         });
+
         if let Some(Conclusion { verdict, text, evidence, advice, .. }) = &self.conclusion {
-            let evidence = evidence.iter().map(|it| {
-                let session = it.session.map(|id| id.to_string());
-                json!({"time": it.time.map(rfc3339), "source": it.source(), "text": it.text, "session": session})
+            let evidence = evidence.iter().map(|fact| {
+                let session = fact.session.map(|id| id.to_string());
+                json!({"time": fact.time.map(rfc3339), "source": fact.source(), "text": fact.text, "session": session})
             });
             answer["verdict"] = json!(verdict);
             answer["text"] = json!(text);
             answer["evidence"] = evidence.collect();
             answer["advice"] = json!(advice);
         }
+
         for block in self.flat_blocks() {
             match block {
                 Block::Table(table) => {
@@ -39,7 +42,7 @@ impl Answer {
                     answer[table.name] = rows.collect();
                 }
                 Block::Fields { name, fields } => {
-                    answer[*name] = object(fields.iter().map(|(key, it)| (*key, it)));
+                    answer[*name] = object(fields.iter().map(|(key, cell)| (*key, cell)));
                 }
                 Block::Tiles(tiles) => {
                     answer["totals"] = object(tiles.iter().map(|tile| (tile.name, &tile.value)))
@@ -54,7 +57,7 @@ impl Answer {
 }
 
 fn object<'a>(fields: impl Iterator<Item = (&'a str, &'a Cell)>) -> Value {
-    // A column without a name has only links.
+    // An unnamed column contains only links, which the JSON omits.
     fields.filter(|(key, _)| !key.is_empty()).map(|(key, cell)| (key.to_owned(), value(cell))).collect()
 }
 
@@ -63,7 +66,7 @@ fn series(Plots { times, elections, plots }: &Plots) -> Value {
     let mut series = json!({"times": times_of(times), "elections": times_of(elections)});
     for plot in plots {
         let line =
-            |values: &[Option<f32>]| values.iter().map(|it| value(&it.map(plot.cell).into())).collect();
+            |values: &[Option<f32>]| values.iter().map(|point| value(&point.map(plot.cell).into())).collect();
         let lines = plot.lines.iter().map(|(name, values)| (name.clone(), line(values)));
         series[plot.name] = Value::Object(Map::from_iter(lines));
     }

@@ -1,6 +1,7 @@
-//! Defines an answer, from which the JSON, the text for a terminal and the page are made.
+//! Defines [`Answer`], the value that is rendered as JSON, as terminal text or as a console page.
 //!
-//! Texts hold what users wrote unchanged. Each of the three forms escapes them in its own way.
+//! An answer is an optional [`Conclusion`] followed by [`Block`]s, such as tables and plots. It
+//! holds user-supplied text unescaped, because each of the three renderers escapes it differently.
 
 mod conclusion;
 pub mod format;
@@ -17,45 +18,46 @@ pub use conclusion::{Conclusion, Evidence, Tone};
 pub struct Answer {
     /// The heading.
     pub title: String,
-    /// The znode that the heading names. A page links each of its ancestors.
+    /// The znode that the heading names. The console links to each of its ancestors.
     pub path: Option<ZnodePath>,
-    /// The words after `corral` that give the same answer in a terminal.
+    /// The arguments of the `corral` command that prints the same answer.
     pub command: Vec<String>,
-    /// Pages and forms that change the question. They stand before the conclusion.
+    /// Links and forms that modify the question. They are shown above the conclusion.
     pub controls: Vec<Block>,
     /// The verdict, if the question has one.
     pub conclusion: Option<Conclusion>,
-    /// What follows the verdict.
+    /// The content below the conclusion.
     pub blocks: Vec<Block>,
     /// The next page of a list. Its parameter `after` is the cursor.
     pub next: Option<Link>,
-    /// Whether it takes a long search, so that a page must not repeat it every second.
+    /// Whether the answer needs an expensive search, so that the console must not refresh it every
+    /// second.
     pub is_costly: bool,
-    /// The state on which the answer rests.
+    /// The state that the answer is based on.
     pub source: Source,
 }
 
-/// What an answer rests on.
+/// Where an answer comes from, and how current and complete it is.
 #[derive(Clone, Debug, Default)]
 pub struct Source {
-    /// The member that has answered.
+    /// The member that answered.
     pub member: MemberId,
     /// Its last zxid.
     pub zxid: Zxid,
     /// `None` if the leader has confirmed that the member's state is current.
     pub old_state: Option<OldState>,
-    /// Since when that member knows the authors of changes; `None` if its recorder is off.
+    /// The time since which that member knows who made each change; `None` if its recorder is off.
     pub records_since: Option<Millis>,
     /// The members that did not answer, each with the reason.
     pub(crate) missing: Vec<(MemberId, String)>,
-    /// Whether a limit has ended a search early.
+    /// Whether a search stopped early because it reached a limit.
     pub is_partial: bool,
 }
 
-/// The state of a member that is cut off, is behind or has no leader.
+/// Describes the possibly stale state of a member that is partitioned, lagging or leaderless.
 #[derive(Clone, Copy, Debug)]
 pub struct OldState {
-    /// The member that has answered.
+    /// The member that answered.
     pub member: MemberId,
     /// The time of the last command that it has applied; `None` if there is none.
     pub(crate) last_change: Option<Millis>,
@@ -63,7 +65,7 @@ pub struct OldState {
     pub now: Millis,
 }
 
-/// A part of an answer. Names are the keys of the JSON.
+/// A section of an answer. The name of a block is its key in the JSON.
 #[derive(Clone, Debug)]
 pub enum Block {
     /// Rows with the same columns.
@@ -75,7 +77,7 @@ pub enum Block {
         /// Each value with its name.
         fields: Vec<(&'static str, Cell)>,
     },
-    /// Text whose lines and blanks matter.
+    /// Preformatted text, in which whitespace matters.
     Code {
         /// The name of the block.
         name: &'static str,
@@ -84,15 +86,15 @@ pub enum Block {
     },
     /// The totals at the top of the overview.
     Tiles(Vec<Tile>),
-    /// Figures over time.
+    /// Metrics over time.
     Plots(Plots),
     /// A group of blocks.
     Panel(Panel),
-    /// Only pages have trees, links and forms.
+    /// The znode tree. Trees, links and forms appear only in the console.
     Tree(Vec<TreeRow>),
     /// Links to other answers, each with its text.
     Links(Vec<(String, Link)>),
-    /// Links of which one is the present page: the one that equals the second field.
+    /// A set of alternative links. The one that equals the second field is the current page.
     Choices(Vec<(String, Link)>, Link),
     /// Inputs with a button.
     Form(Form),
@@ -109,7 +111,8 @@ pub struct Tile {
     pub trend: Vec<Option<f32>>,
 }
 
-/// Blocks that a page shows under one heading. Fields in it are notes, shown without their keys.
+/// Blocks that the console shows under one heading. `Fields` inside a panel are shown as notes,
+/// without their keys.
 #[derive(Clone, Debug)]
 pub struct Panel {
     /// The name of the block.
@@ -141,7 +144,7 @@ pub enum TreeRowKind {
         /// Whether its children are listed below it.
         is_open: bool,
     },
-    /// This many children of the znode, which have no line of their own.
+    /// A placeholder for this many children of the znode that are not listed.
     Omitted(usize),
 }
 
@@ -150,11 +153,12 @@ pub enum TreeRowKind {
 pub struct Table {
     /// The name of the block.
     pub name: &'static str,
-    /// The keys of the JSON. Those of durations end in `_ms`.
+    /// The JSON key of each column. Keys of durations end in `_ms`.
     pub columns: Vec<String>,
     /// The cells of each row, in the order of the columns.
     pub rows: Vec<Vec<Cell>>,
-    /// Whether the list has further rows, which a page cannot include when it sorts.
+    /// Whether the rows are only part of a longer list, so that the console cannot sort the whole
+    /// list.
     pub is_excerpt: bool,
 }
 
@@ -169,7 +173,7 @@ pub enum Cell {
     State(&'static str, Tone),
     /// A whole number.
     Count(i64),
-    /// A count for each second.
+    /// A rate per second.
     Rate(f32),
     /// A size in bytes.
     Bytes(u64),
@@ -185,7 +189,7 @@ pub enum Cell {
     Path(String),
     /// The address of a client.
     Address(String),
-    /// A text that leads to another answer.
+    /// Text that links to another answer.
     Link(String, Link),
 }
 
@@ -197,7 +201,7 @@ pub struct Link {
     pub(crate) parameters: Vec<(&'static str, String)>,
 }
 
-/// Plots over the same times.
+/// Plots that share a time axis.
 #[derive(Clone, Debug)]
 pub struct Plots {
     /// The time of each point.
@@ -213,27 +217,27 @@ pub struct Plots {
 pub struct Plot {
     /// The name of the plotted figure.
     pub name: &'static str,
-    /// Gives a value its unit.
+    /// Converts a value to a cell with the right unit.
     pub cell: fn(f32) -> Cell,
     /// The name of each line, and its value at each time.
     pub lines: Vec<(String, Vec<Option<f32>>)>,
 }
 
-/// A form. With the method `GET` it leads to another page.
+/// An HTML form. With the method `GET`, it navigates to another page.
 #[derive(Clone, Debug)]
 pub struct Form {
     /// The HTTP method.
     pub method: &'static str,
     /// The route, and the parameters that the user cannot change.
     pub target: Link,
-    /// Name, label and first value of each field. The field `data` is the body of the request.
+    /// The name, label and initial value of each field. The field `data` becomes the request body.
     pub fields: Vec<(&'static str, &'static str, String)>,
     /// The text of the button.
     pub button: String,
 }
 
 impl Answer {
-    /// An empty answer with a title and the words of its command.
+    /// An empty answer with a title and the arguments of the equivalent command.
     pub fn new(title: impl Into<String>, command: &[&str]) -> Self {
         let command = command.iter().map(|word| (*word).to_owned()).collect();
         Self { title: title.into(), command, ..Self::default() }
@@ -263,7 +267,7 @@ impl Answer {
         }
     }
 
-    /// The blocks, with each panel replaced by its content.
+    /// The blocks, with each panel replaced by the blocks inside it.
     fn flat_blocks(&self) -> impl Iterator<Item = &Block> {
         self.blocks.iter().flat_map(|block| match block {
             Block::Panel(panel) => panel.blocks.as_slice(),
@@ -276,6 +280,7 @@ impl std::fmt::Display for OldState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let member = self.member;
         let Some(time) = self.last_change else { return write!(f, "Member {member} has no state yet.") };
+
         let age = format::millis(self.now - time);
         let time = format::time(time);
         write!(
@@ -301,17 +306,17 @@ impl Cell {
         Self::Micros(millis as f32 * 1_000.0)
     }
 
-    /// A cell with a measured duration, where 0 stands for no measurement.
+    /// A cell with a measured duration. It is empty for 0, which means that nothing was measured.
     pub(super) fn measured(micros: f32) -> Self {
         if micros > 0.0 { Self::Micros(micros) } else { Self::Empty }
     }
 
-    /// Whether its column is aligned to the right.
+    /// Whether the cell is numeric, so that its column is right-aligned.
     pub(crate) const fn is_number(&self) -> bool {
         matches!(self, Self::Count(_) | Self::Rate(_) | Self::Bytes(_) | Self::Micros(_))
     }
 
-    /// Where a click on it leads.
+    /// The page that the cell links to, if any.
     pub fn link(&self) -> Option<Link> {
         Some(match self {
             Self::Zxid(zxid) => Link::to("search").with("q", zxid),
@@ -354,10 +359,10 @@ impl Link {
         self
     }
 
-    /// Copies those of the named parameters that a question has.
+    /// Carries the named parameters over from the current request, if it has them.
     #[must_use]
-    pub(super) fn keeping(self, given: &super::Parameters, names: &[&'static str]) -> Self {
-        let present = names.iter().filter_map(|name| Some((*name, given.get(name)?)));
+    pub(super) fn keeping(self, parameters: &super::Parameters, names: &[&'static str]) -> Self {
+        let present = names.iter().filter_map(|name| Some((*name, parameters.get(name)?)));
         present.fold(self, |link, (name, value)| link.with(name, value))
     }
 

@@ -1,4 +1,4 @@
-//! Writes an answer as text for a terminal.
+//! Renders an answer as text for a terminal.
 use comfy_table::CellAlignment;
 use comfy_table::presets::NOTHING;
 
@@ -6,11 +6,12 @@ use super::format::{label, visible, visible_lines};
 use super::{Answer, Block, Cell, Conclusion, Table};
 
 impl Answer {
-    /// The answer as paragraphs and tables. No character in it controls a terminal.
+    /// The answer as paragraphs and tables. Terminal control characters are escaped.
     pub fn text(&self) -> String {
         let mut parts = Vec::from_iter(self.conclusion.iter().flat_map(conclusion));
         if let Some(old_state) = self.source.old_state {
-            // The status begins with the reason why the state is old.
+            // `corral status` prints its verdict first, because that explains why the state is
+            // stale.
             let position = usize::from(self.command == ["status"]).min(parts.len());
             parts.insert(position, old_state.to_string());
         }
@@ -30,32 +31,35 @@ impl Answer {
                 Block::Links(_) | Block::Choices(..) | Block::Form(_) => {}
             }
         }
+
         let cursor = self.next.iter().flat_map(|next| &next.parameters).find(|(name, _)| *name == "after");
         parts.extend(cursor.map(|(_, after)| format!("Next page: --after {}", visible(after))));
         parts.extend(self.caveats().iter().map(|caveat| visible(caveat)));
         parts.join("\n\n") + "\n"
     }
 
-    /// Sentences about what the answer lacks.
+    /// Sentences that say what is missing from the answer.
     pub fn caveats(&self) -> Vec<String> {
         let missing = self.source.missing.iter();
         let missing = missing.map(|(member, reason)| format!("Could not query member {member}: {reason}."));
+
         let partial = self
             .source
             .is_partial
             .then(|| "The search reached its limit, so the result is incomplete.".to_owned());
-        // The list of members says it in its own words.
+        // `corral status` already reports missing members in its table.
         missing.filter(|_| self.command != ["status"]).chain(partial).collect()
     }
 }
 
 fn conclusion(Conclusion { text, evidence, advice, .. }: &Conclusion) -> Vec<String> {
     let mut parts = vec![visible(text)];
+
     if !evidence.is_empty() {
-        let has_times = evidence.iter().any(|it| it.time.is_some());
-        let rows = evidence.iter().map(|it| {
-            let time = has_times.then(|| Cell::from(it.time.map(Cell::Time)).to_string());
-            time.into_iter().chain([it.source().to_owned(), it.text.clone()]).collect()
+        let has_times = evidence.iter().any(|fact| fact.time.is_some());
+        let rows = evidence.iter().map(|fact| {
+            let time = has_times.then(|| Cell::from(fact.time.map(Cell::Time)).to_string());
+            time.into_iter().chain([fact.source().to_owned(), fact.text.clone()]).collect()
         });
         parts.push(format!(
             "Evidence{}\n{}",
@@ -63,8 +67,12 @@ fn conclusion(Conclusion { text, evidence, advice, .. }: &Conclusion) -> Vec<Str
             aligned(rows, |_| false)
         ));
     }
+
     if !advice.is_empty() {
-        parts.push(format!("What to do\n{}", aligned(advice.iter().map(|it| vec![it.clone()]), |_| false)));
+        parts.push(format!(
+            "What to do\n{}",
+            aligned(advice.iter().map(|line| vec![line.clone()]), |_| false)
+        ));
     }
     parts
 }
@@ -78,7 +86,8 @@ fn columns(table: &Table) -> String {
     if table.rows.is_empty() {
         return "  none".to_owned();
     }
-    // A column without a name has only links.
+
+    // An unnamed column contains only links, which a terminal cannot show.
     let shown: Vec<usize> = (0..table.columns.len()).filter(|at| !table.columns[*at].is_empty()).collect();
     let header = shown.iter().map(|at| label(&table.columns[*at]).to_uppercase()).collect();
     let rows = table.rows.iter().map(|row| shown.iter().map(|at| row[*at].to_string()).collect());
@@ -88,6 +97,7 @@ fn columns(table: &Table) -> String {
 fn aligned(rows: impl Iterator<Item = Vec<String>>, is_number: impl Fn(usize) -> bool) -> String {
     let mut table = comfy_table::Table::new();
     table.load_style(NOTHING).add_rows(rows.map(|row| Vec::from_iter(row.iter().map(|text| visible(text)))));
+
     for (at, column) in table.column_iter_mut().enumerate() {
         column.set_padding((2, 0));
         column.set_cell_alignment(if is_number(at) { CellAlignment::Right } else { CellAlignment::Left });

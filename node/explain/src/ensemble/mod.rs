@@ -1,7 +1,8 @@
-//! Shows the members: who leads, what is wrong, their last hour, and where a write waits.
+//! Reports on the ensemble: who leads, what is wrong, recent metrics, and where writes wait.
 //!
-//! Each member reports its own [`MemberState`]. [`findings`] judges each state, [`verdict`] all
-//! together, and [`writes`] their figures. [`mod@elections`] looks back for a week.
+//! Each member reports its own [`MemberState`], and a [`Roster`] collects these reports.
+//! [`findings`] diagnoses each member, [`verdict`] judges the ensemble as a whole, and [`writes`]
+//! analyzes write latency. [`mod@elections`] lists the leader changes of the last week.
 
 mod elections;
 mod findings;
@@ -31,20 +32,25 @@ use super::inspect::Question;
 use super::tree::growth;
 use super::{Inquiry, session, top, tree};
 
-/// Troubles of one kind that the overview names, such as stuck locks.
+/// The most problems of one kind, such as stuck locks, that the overview lists.
 const TROUBLES_SHOWN: usize = 10;
 
-/// The members, and what each has reported.
+/// The members of the ensemble, and the state that each one reported.
 struct Roster {
     /// The peer address of each member, and whether it votes.
     members: BTreeMap<MemberId, (String, bool)>,
     states: BTreeMap<MemberId, MemberState>,
+    /// The members that did not answer, each with the error.
     missing: BTreeMap<MemberId, InspectError>,
 }
 
 impl Roster {
-    fn gather(ask: &mut Inquiry<'_>) -> Self {
-        Self { states: ask.gather(&Question::State), members: ask.members(), missing: ask.missing.clone() }
+    fn gather(inquiry: &mut Inquiry<'_>) -> Self {
+        Self {
+            states: inquiry.gather(&Question::State),
+            members: inquiry.members(),
+            missing: inquiry.missing.clone(),
+        }
     }
 
     fn voters(&self) -> Vec<MemberId> {
@@ -55,24 +61,24 @@ impl Roster {
         self.voters().len() / 2 + 1
     }
 
-    /// Whether the voters without a report are enough to have a leader of their own.
+    /// Whether the voters that did not report form a majority, and so could have elected a leader.
     fn may_hide_a_leader(&self) -> bool {
         self.voters().iter().filter(|id| !self.states.contains_key(id)).count() >= self.majority()
     }
 
-    /// Whether no leader is elected however many voters answer.
+    /// Whether no leader can be elected without an operator, however many voters are up.
     fn needs_operator(&self) -> bool {
         let is_blocked = |state: &MemberState| state.is_majority_lost || !state.diverged_peers.is_empty();
         self.leader().is_none() && self.states.values().any(is_blocked)
     }
 
-    /// The member that was asked, if it receives a snapshot and no other has answered it.
+    /// The queried member, if it is receiving a snapshot and no peer answered it.
     fn lone_snapshot_receiver(&self) -> Option<MemberId> {
         let (id, state) = self.states.first_key_value()?;
         (self.states.len() == 1 && state.receives_snapshot).then_some(*id)
     }
 
-    /// The member that was asked and its hindrance, if others reject it and none has answered it.
+    /// The queried member and its not-ready reason, if a peer rejected it and no peer answered it.
     fn lone_outsider(&self) -> Option<(MemberId, &str)> {
         let (id, state) = self.states.first_key_value().filter(|_| self.states.len() == 1)?;
         let is_rejected = self.missing.values().any(|error| matches!(error, InspectError::Rejected(_)));
@@ -86,10 +92,11 @@ impl Roster {
 }
 
 /// Answers `corral status`.
-pub(super) fn status(ask: &mut Inquiry<'_>) -> Answer {
-    let roster = Roster::gather(ask);
-    let conclusion = verdict::describe(&roster, verdict::judge(&roster), find_troubles(ask, &roster));
+pub(super) fn status(inquiry: &mut Inquiry<'_>) -> Answer {
+    let roster = Roster::gather(inquiry);
+    let conclusion = verdict::describe(&roster, verdict::judge(&roster), find_troubles(inquiry, &roster));
     let mut answer = Answer { conclusion: Some(conclusion), ..Answer::new("Overview", &["status"]) };
+
     let columns = [
         "member",
         "host",
@@ -111,17 +118,19 @@ pub(super) fn status(ask: &mut Inquiry<'_>) -> Answer {
         row.resize(columns.len(), Cell::Empty);
         row
     });
-    if ask.viewer.wants_details {
-        answer.blocks.push(totals::totals(ask, &roster));
+
+    if inquiry.viewer.wants_details {
+        answer.blocks.push(totals::totals(inquiry, &roster));
     }
     answer.add_table("members", &columns, rows.collect());
-    if ask.viewer.wants_details {
+    if inquiry.viewer.wants_details {
         add_details(&mut answer, &roster);
     }
     answer
 }
 
-fn find_troubles(ask: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
+/// Finds the problems that affect clients, such as slow writes and stuck locks.
+fn find_troubles(inquiry: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
     let mut troubles = Troubles::default();
     let mut add = |clause, evidence: Vec<Evidence>, advice| {
         if !evidence.is_empty() {
@@ -132,34 +141,37 @@ fn find_troubles(ask: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
             troubles.advice.push(advice);
         }
     };
+
     let of_writes = writes::judge(roster);
     let sentence = vec![Evidence::inferred(None, writes::describe(roster, &of_writes).text)];
     match of_writes {
         WritesVerdict::Rejected(_) => {
             add("writes are rejected", sentence, "`corral explain writes` says what to do.");
         }
-        // It is over, and the list of members shows what it has left.
+        // The election is over, and the member table shows any lasting effect.
         WritesVerdict::Slow(_, writes::Cause::Election) => {}
         WritesVerdict::Slow(..) => {
             add("writes are slow", sentence, "`corral explain writes` shows the stages of a write.");
         }
         _ => {}
     }
-    if ask.viewer.is_operator && ask.is_current {
-        let advice = match ask.context.config.consensus.entry_flags.contains(EntryFlags::QUOTA_ENFORCED) {
+
+    if inquiry.viewer.is_operator && inquiry.is_current {
+        let advice = match inquiry.context.config.consensus.entry_flags.contains(EntryFlags::QUOTA_ENFORCED) {
             true => growth::LEAK_ADVICE,
             false => growth::LEAK_ADVICE_WITHOUT_QUOTAS,
         };
         let lacks_memory = roster.states.values().any(MemberState::lacks_memory);
-        let grown = Vec::from_iter(lacks_memory.then(|| growth::grown_subtree(ask)).flatten());
+        let grown = Vec::from_iter(lacks_memory.then(|| growth::grown_subtree(inquiry)).flatten());
         add("a subtree is filling the memory", grown, advice);
-        let (sizes, counters) = growth::near_limits(ask);
+
+        let (sizes, counters) = growth::near_limits(inquiry);
         add("a znode is near or above a limit", sizes, growth::SIZE_ADVICE);
         add("a sequence counter is about to overflow, or has overflowed", counters, growth::COUNTER_ADVICE);
-        add("a lock is stuck", tree::stuck_locks(ask), "`corral explain lock PATH` shows a lock.");
+        add("a lock is stuck", tree::stuck_locks(inquiry), "`corral explain lock PATH` shows a lock.");
         add(
             "a client probably keeps stale data",
-            session::stale_clients(ask, TROUBLES_SHOWN + 1),
+            session::stale_clients(inquiry, TROUBLES_SHOWN + 1),
             session::STALE_CLIENT_ADVICE,
         );
     }
@@ -167,17 +179,19 @@ fn find_troubles(ask: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
 }
 
 /// Answers `corral explain writes`.
-pub(super) fn writes(ask: &mut Inquiry<'_>) -> Answer {
-    let roster = Roster::gather(ask);
-    // The rates of a session are wrong if its member does not record.
-    let shows_sessions = ask.viewer.is_operator && roster.states.values().all(|state| state.is_recording);
-    let busiest = shows_sessions.then(|| top::busiest_writer(ask)).flatten();
+pub(super) fn writes(inquiry: &mut Inquiry<'_>) -> Answer {
+    let roster = Roster::gather(inquiry);
+    // Per-session rates are wrong unless every member is recording.
+    let shows_sessions = inquiry.viewer.is_operator && roster.states.values().all(|state| state.is_recording);
+    let busiest = shows_sessions.then(|| top::busiest_writer(inquiry)).flatten();
+
     let conclusion = Some(writes::describe(&roster, &writes::judge(&roster)).because(busiest));
     let mut answer = Answer { conclusion, ..Answer::new("Writes", &["explain", "writes"]) };
     writes::add_stages(&mut answer, &roster);
     answer
 }
 
+/// The cells of a member's row in the status table, from the role on.
 fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
     let Some(state) = roster.states.get(&id) else {
         let role = Cell::text(if roster.leader() == Some(id) { "leader" } else { "" });
@@ -190,6 +204,7 @@ fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
             _ => vec![role, Cell::State("no answer", Tone::Bad)],
         };
     };
+
     let newest = roster.states.values().map(|state| state.zxid).max().unwrap_or_default();
     let (health, tone) = findings::health(state);
     vec![
@@ -208,20 +223,23 @@ fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
     ]
 }
 
-/// Adds the processes, the stages of a write, all round trips, and the events of the members.
+/// Adds the tables of process statistics, write stages, round trips and member events.
 fn add_details(answer: &mut Answer, roster: &Roster) {
     let rows = roster.states.iter().map(|(id, state)| {
-        let cpu_ms = state.process_cpu_seconds.map(|it| (it * 1_000.0) as i64);
-        let times = [state.uptime_ms, cpu_ms].map(|it| it.map(Cell::millis).into());
-        let sizes =
-            [state.process_bytes, Some(state.memory), state.memory_max].map(|it| it.map(Cell::Bytes).into());
+        let cpu_ms = state.process_cpu_seconds.map(|seconds| (seconds * 1_000.0) as i64);
+        let times = [state.uptime_ms, cpu_ms].map(|millis| millis.map(Cell::millis).into());
+        let sizes = [state.process_bytes, Some(state.memory), state.memory_max]
+            .map(|bytes| bytes.map(Cell::Bytes).into());
         [Cell::count(id.get())].into_iter().chain(times).chain(sizes).collect()
     });
+
     let columns =
         ["member", "uptime_ms", "cpu_time_ms", "process_memory_bytes", "state_bytes", "state_limit_bytes"];
     answer.add_table("processes", &columns, rows.collect());
+
     writes::add_stages(answer, roster);
     answer.blocks.push(Block::Links(vec![("Why are writes slow?".to_owned(), Link::to("explain/writes"))]));
+
     let targets: Vec<String> = roster.members.keys().map(|id| format!("to_{id}_ms")).collect();
     let columns = Vec::from_iter(["from"].into_iter().chain(targets.iter().map(String::as_str)));
     let rows = roster.states.iter().map(|(id, state)| {
@@ -229,11 +247,15 @@ fn add_details(answer: &mut Answer, roster: &Roster) {
             .members
             .keys()
             .map(|to| state.round_trip(*to).filter(|_| !roster.missing.contains_key(to)));
-        [Cell::count(id.get())].into_iter().chain(round_trips.map(|it| it.map(Cell::Micros).into())).collect()
+        [Cell::count(id.get())]
+            .into_iter()
+            .chain(round_trips.map(|micros| micros.map(Cell::Micros).into()))
+            .collect()
     });
     answer.add_table("round_trips", &columns, rows.collect());
 
-    let events = roster.states.iter().flat_map(|(id, state)| state.events.iter().map(move |it| (it, id)));
+    let events =
+        roster.states.iter().flat_map(|(id, state)| state.events.iter().map(move |event| (event, id)));
     let mut events: Vec<_> = events.collect();
     events.sort_by_key(|(event, _)| std::cmp::Reverse(event.time));
     let rows = events.into_iter().take(MEMBER_EVENTS_SHOWN).map(|(event, id)| {
@@ -245,7 +267,8 @@ fn add_details(answer: &mut Answer, roster: &Roster) {
     answer.blocks.push(Block::Links(vec![("Earlier elections".to_owned(), Link::to("explain/elections"))]));
 }
 
-/// Says what became of the previous leader, if this event is the first one without it.
+/// Says what happened to the previous leader, if `event` is the first leader change after its
+/// election.
 fn cause_of_leader_change(roster: &Roster, member: MemberId, event: &MemberEvent) -> Option<String> {
     let concerns_leader = |event: &&MemberEvent| {
         matches!(event.kind, MemberEventKind::Leader { .. } | MemberEventKind::LeaderLost)
@@ -260,13 +283,14 @@ fn cause_of_leader_change(roster: &Roster, member: MemberId, event: &MemberEvent
     if let Some(InspectError::Unreachable(failure)) = roster.missing.get(&leader) {
         return Some(format!("; the previous leader, member {leader}, is now unreachable: {failure}"));
     }
+
     let start =
         roster.states.get(&leader)?.events.iter().find(|other| other.kind == MemberEventKind::Started)?;
     (leader != member && start.time > event.time)
         .then(|| format!("; the previous leader, member {leader}, restarted at {}", format::time(start.time)))
 }
 
-/// Says what a member did, without a subject.
+/// Describes an event as a phrase without a subject, such as "lost its leader".
 pub(super) fn describe_event(member: MemberId, kind: MemberEventKind) -> String {
     match kind {
         MemberEventKind::Started => "started".to_owned(),

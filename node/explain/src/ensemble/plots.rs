@@ -1,4 +1,4 @@
-//! Plots the figures of the last hour, for each member or for all together.
+//! Plots the metrics of the last hour, per member or for the whole ensemble.
 use std::collections::BTreeMap;
 
 use machine::Millis;
@@ -12,46 +12,52 @@ use crate::answer::{Answer, Block, Cell, Conclusion, Link, Plot, Plots};
 use crate::inspect::Question;
 use crate::{Inquiry, Parameters, Rejection};
 
-/// How the values of several members become one.
+/// How the values of several members are combined into one.
 #[derive(Clone, Copy)]
-enum Together {
+enum Aggregation {
     Sum,
-    /// For durations, where 0 stands for no measurement, and for what all members share.
+    /// For durations, where 0 means no measurement, and for values that all members share.
     Max,
 }
 
-/// Name, value, unit and aggregation of a plot.
-type PlotKind = (&'static str, fn(&Second) -> f32, fn(f32) -> Cell, Together);
+/// The name of a plot, its metric, its unit and its aggregation.
+type PlotKind = (&'static str, fn(&Second) -> f32, fn(f32) -> Cell, Aggregation);
 
 const PLOTS: [PlotKind; 10] = [
-    ("reads_per_second", |it| it.reads, Cell::Rate, Together::Sum),
-    ("writes_per_second", |it| it.writes, Cell::Rate, Together::Sum),
-    ("read_median_ms", |it| it.read_median, Cell::Micros, Together::Max),
-    ("write_median_ms", |it| it.write_median, Cell::Micros, Together::Max),
-    ("read_p99_ms", |it| it.read_p99, Cell::Micros, Together::Max),
-    ("write_p99_ms", |it| it.write_p99, Cell::Micros, Together::Max),
-    ("events_per_second", |it| it.events, Cell::Rate, Together::Sum),
-    ("log_sync_ms", |it| it.stage(WriteStage::Sync), Cell::Micros, Together::Max),
-    ("connected_sessions", |it| it.connections, |it| Cell::Count(it.round() as i64), Together::Sum),
-    ("memory_bytes", |it| it.memory, |it| Cell::Bytes(it as u64), Together::Max),
+    ("reads_per_second", |second| second.reads, Cell::Rate, Aggregation::Sum),
+    ("writes_per_second", |second| second.writes, Cell::Rate, Aggregation::Sum),
+    ("read_median_ms", |second| second.read_median, Cell::Micros, Aggregation::Max),
+    ("write_median_ms", |second| second.write_median, Cell::Micros, Aggregation::Max),
+    ("read_p99_ms", |second| second.read_p99, Cell::Micros, Aggregation::Max),
+    ("write_p99_ms", |second| second.write_p99, Cell::Micros, Aggregation::Max),
+    ("events_per_second", |second| second.events, Cell::Rate, Aggregation::Sum),
+    ("log_sync_ms", |second| second.stage(WriteStage::Sync), Cell::Micros, Aggregation::Max),
+    (
+        "connected_sessions",
+        |second| second.connections,
+        |count| Cell::Count(count.round() as i64),
+        Aggregation::Sum,
+    ),
+    ("memory_bytes", |second| second.memory, |bytes| Cell::Bytes(bytes as u64), Aggregation::Max),
 ];
 
-/// The figures of one member.
+/// The metrics of one member over time.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct MemberSeries {
-    /// One summary for each step that has figures.
+    /// One summary for each time step that has data.
     pub(crate) steps: Vec<Second>,
-    /// When it became the leader.
+    /// The times at which the member became the leader.
     elections: Vec<Millis>,
 }
 
 impl MemberSeries {
-    /// Sums up this member's seconds since a time, in steps that begin at multiples of `step`.
+    /// Summarizes this member's metrics from `since` on, in steps aligned to multiples of `step`.
     pub(crate) fn of(context: &ServerContext, since: Millis, step: Millis) -> Self {
         Self::of_member(context, context.config.member, since, step).unwrap_or_default()
     }
 
-    /// The same for any member, as far as this one has copied its figures.
+    /// Like [`Self::of`], but for any member. For a peer, it uses this member's copy of the
+    /// metrics.
     fn of_member(context: &ServerContext, member: MemberId, since: Millis, step: Millis) -> Option<Self> {
         let series = context.recorder.series();
         let ring =
@@ -68,47 +74,51 @@ impl MemberSeries {
     }
 }
 
-/// The figures of all members. Those of an unreachable member come from this member's copy.
+/// The metrics of all members. For an unreachable member, they come from this member's copy.
 pub(super) fn gather_series(
-    ask: &mut Inquiry<'_>,
+    inquiry: &mut Inquiry<'_>,
     since: Millis,
     step: Millis,
 ) -> BTreeMap<MemberId, MemberSeries> {
-    let mut members = ask.gather(&Question::Series { since, step });
+    let mut members = inquiry.gather(&Question::Series { since, step });
 
-    let copy_of = |id: &MemberId| Some((*id, MemberSeries::of_member(ask.context, *id, since, step)?));
-    members.extend(ask.missing.keys().filter_map(copy_of));
+    let copy_of = |id: &MemberId| Some((*id, MemberSeries::of_member(inquiry.context, *id, since, step)?));
+    members.extend(inquiry.missing.keys().filter_map(copy_of));
     members
 }
 
-/// Answers the route `series`. Its parameter `since` counts seconds back from now.
-pub(crate) fn plots(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, Rejection> {
-    let seconds = given.number("since", 10..=SERIES_SECONDS_MAX as i64)?.unwrap_or(300);
-    let is_by_member = given.choice("by", &["member", "ensemble"])? == "member";
-    // Members take their figures at different moments, so a step has at least two of each.
-    let step = (seconds / PLOT_POINTS).max(2) * 1_000;
-    let steps = (ask.now - seconds * 1_000) / step..ask.now / step;
-    let members = gather_series(ask, steps.start * step, step);
+/// Answers the route `series`. The parameter `since` is a number of seconds before now.
+pub(crate) fn plots(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<Answer, Rejection> {
+    let seconds = parameters.number("since", 10..=SERIES_SECONDS_MAX as i64)?.unwrap_or(300);
+    let is_by_member = parameters.choice("by", &["member", "ensemble"])? == "member";
 
-    let plot = |&(name, value, cell, together): &PlotKind| {
+    // Members sample at different moments, so a step spans at least two samples of each.
+    let step = (seconds / PLOT_POINTS).max(2) * 1_000;
+    let steps = (inquiry.now - seconds * 1_000) / step..inquiry.now / step;
+    let members = gather_series(inquiry, steps.start * step, step);
+
+    let plot = |&(name, value, cell, aggregation): &PlotKind| {
         let line_of = |series: &MemberSeries| -> Vec<Option<f32>> {
-            let by_step: BTreeMap<_, _> = series.steps.iter().map(|it| (it.time / step, value(it))).collect();
-            let is_measured = |value: &f32| *value > 0.0 || matches!(together, Together::Sum);
+            let by_step: BTreeMap<_, _> =
+                series.steps.iter().map(|second| (second.time / step, value(second))).collect();
+            let is_measured = |value: &f32| *value > 0.0 || matches!(aggregation, Aggregation::Sum);
             steps.clone().map(|at| by_step.get(&at).copied().filter(is_measured)).collect()
         };
         let mut lines: Vec<_> =
-            members.iter().map(|(id, it)| (format!("member {id}"), line_of(it))).collect();
+            members.iter().map(|(id, series)| (format!("member {id}"), line_of(series))).collect();
+
         if !is_by_member {
-            let (name, join): (_, fn(f32, f32) -> f32) = match together {
-                Together::Sum => ("sum", |one, other| one + other),
-                Together::Max => ("highest", f32::max),
+            let (name, join): (_, fn(f32, f32) -> f32) = match aggregation {
+                Aggregation::Sum => ("sum", |one, other| one + other),
+                Aggregation::Max => ("highest", f32::max),
             };
-            let joined =
-                (0..steps.clone().count()).map(|at| lines.iter().filter_map(|(_, it)| it[at]).reduce(join));
+            let joined = (0..steps.clone().count())
+                .map(|at| lines.iter().filter_map(|(_, values)| values[at]).reduce(join));
             lines = vec![(name.to_owned(), joined.collect())];
         }
         Plot { name, cell, lines }
     };
+
     let plots = Plots {
         times: steps.clone().map(|at| at * step).collect(),
         elections: members.values().flat_map(|series| series.elections.iter().copied()).collect(),
@@ -122,9 +132,11 @@ pub(crate) fn plots(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer,
     let windows = windows.map(|(name, seconds)| (name.to_owned(), link.clone().with("since", seconds)));
     let groups = [("By member", "member"), ("Combined", "ensemble")];
     let groups = groups.map(|(name, by)| (name.to_owned(), link.clone().with("by", by)));
+
     Ok(Answer {
         controls: vec![Block::Choices(windows.into(), link.clone()), Block::Choices(groups.into(), link)],
-        conclusion: (!ask.context.recorder.is_on()).then(|| Conclusion::unknown("`corral.recorderMiB` is 0")),
+        conclusion: (!inquiry.context.recorder.is_on())
+            .then(|| Conclusion::unknown("`corral.recorderMiB` is 0")),
         blocks: vec![Block::Plots(plots)],
         ..Answer::new("Plots", &[])
     })

@@ -1,4 +1,7 @@
-//! Reports the state of this member to the one that answers an operator.
+//! Collects the state that a member reports about itself for `corral status`.
+//!
+//! The queried member requests a [`MemberState`] from every member as JSON. A field that an older
+//! build does not send takes its default.
 use consensus::Role;
 use machine::Millis;
 use node_config::version;
@@ -11,7 +14,7 @@ use proto::limits::MEMBER_EVENTS_SHOWN;
 use proto::{MemberId, Zxid};
 use serde::{Deserialize, Serialize};
 
-/// The number of seconds that count as now.
+/// The number of seconds over which the current metrics are averaged.
 pub(super) const RECENT_SECONDS: usize = 10;
 
 /// What a member knows about itself.
@@ -19,11 +22,11 @@ pub(super) const RECENT_SECONDS: usize = 10;
 #[serde(default)]
 pub(crate) struct MemberState {
     pub(super) role: String,
-    /// The plain port, or else that for TLS.
+    /// The plaintext client port, or else the TLS port.
     pub(super) client_port: Option<u16>,
     pub(super) leader: Option<MemberId>,
     pub(super) term: u64,
-    /// Whether its leader has replaced another one within [`RECENT_SECONDS`].
+    /// Whether the leader changed within the last [`RECENT_SECONDS`].
     pub(super) has_new_leader: bool,
     pub(super) uptime_ms: Option<i64>,
     pub(super) process_bytes: Option<u64>,
@@ -32,16 +35,16 @@ pub(crate) struct MemberState {
     pub(super) silent: Vec<MemberId>,
     pub(super) serves_writes: bool,
     pub(super) is_lagging: bool,
-    /// Work that hangs, with its age in milliseconds.
+    /// Blocked operations, each with its age in milliseconds.
     pub(super) overdue: Vec<(WorkKind, i64)>,
-    /// Whether a quorum can rely on it. Older builds do not report it.
+    /// Whether the member can count towards a quorum. Older builds do not report this.
     pub(super) is_fit: Option<bool>,
     pub(super) lacks_vote: bool,
     pub(super) is_excluded: bool,
-    /// What keeps it from serving or voting, and the remedy. Older builds do not report it.
+    /// Why the member cannot serve or vote, and the remedy. Older builds do not report this.
     #[serde(rename = "hindrance")]
     pub(super) not_ready_reason: Option<(String, String)>,
-    /// A member of another ensemble that calls it, and whose id its own ensemble lacks.
+    /// A member of another ensemble that sends requests to this one, and whose id is unknown here.
     pub(super) foreign_caller: Option<MemberId>,
     pub(super) receives_snapshot: bool,
     pub(super) is_draining: bool,
@@ -56,13 +59,14 @@ pub(crate) struct MemberState {
     pub(super) is_disk_full: bool,
     pub(super) rejects_watches: bool,
     pub(super) members_differ: bool,
-    /// The peers in which it has found another history.
+    /// The peers whose logs have diverged from this member's.
     #[serde(rename = "other_history")]
     pub(super) diverged_peers: Vec<MemberId>,
-    /// The members whose digest is not that of the majority.
+    /// The members whose digest differs from the majority's.
     pub(super) other_data: Vec<MemberId>,
+    /// Whether the member has moved a diverged log aside.
     pub(super) has_history_aside: bool,
-    /// The directories with data that it has given up. Older builds do not report them.
+    /// The data directories that the member has moved aside. Older builds do not report them.
     #[serde(rename = "folders_aside")]
     pub(super) directories_aside: Vec<String>,
     pub(super) is_majority_lost: bool,
@@ -70,15 +74,15 @@ pub(crate) struct MemberState {
     pub(super) zookeeper_serves: bool,
     pub(super) certificate_seconds_left: Option<i64>,
     pub(super) has_faulty_certificates: bool,
-    /// When a backup from it was last saved. Older builds do not report it.
+    /// When a backup was last taken from this member. Older builds do not report this.
     pub(super) last_backup: Option<Millis>,
-    /// In microseconds.
+    /// The round-trip time to each peer, in microseconds.
     pub(super) round_trips: Vec<(MemberId, f32)>,
-    /// Whether it has figures.
+    /// Whether the recorder is on. Otherwise there are no metrics.
     pub(super) is_recording: bool,
-    /// The last [`RECENT_SECONDS`].
+    /// A summary of the last [`RECENT_SECONDS`].
     pub(super) recent: Second,
-    /// The second with the median duration of a sync and of each other stage, in the hour before.
+    /// The baseline: the median duration of a write and of each stage in the hour before.
     pub(super) usual: Second,
     pub(super) events: Vec<MemberEvent>,
 }
@@ -90,18 +94,21 @@ impl MemberState {
         let status = consensus.status().borrow().clone();
         let disk = consensus.disk_status();
         let (zxid, memory, level) =
-            consensus.read(|it| (it.last_zxid(), it.state_bytes(), it.feature_level()));
+            consensus.read(|machine| (machine.last_zxid(), machine.state_bytes(), machine.feature_level()));
         let certificates: Vec<_> = metrics.certificates.lock().values().copied().collect();
+
         let series = context.recorder.series();
         let seconds: Vec<Second> = series.seconds.iter().copied().collect();
         let recently = consensus::wall() - 1_000 * (RECENT_SECONDS as i64 + 1);
-        let leaders = series.events.iter().filter(|it| matches!(it.kind, MemberEventKind::Leader { .. }));
-        let has_new_leader = leaders.skip(1).any(|it| it.time >= recently);
-        // An older release could not read a state with these.
+        let leaders =
+            series.events.iter().filter(|event| matches!(event.kind, MemberEventKind::Leader { .. }));
+        let has_new_leader = leaders.skip(1).any(|event| event.time >= recently);
+        // An older release could not decode a state that contains handover events.
         let events =
-            series.events.iter().rev().filter(|it| !matches!(it.kind, MemberEventKind::HandsOver(_)));
+            series.events.iter().rev().filter(|event| !matches!(event.kind, MemberEventKind::HandsOver(_)));
         let events = events.take(MEMBER_EVENTS_SHOWN).copied().collect();
         drop(series);
+
         let (earlier, recent) = seconds.split_at(seconds.len().saturating_sub(RECENT_SECONDS));
         let role = match status.role {
             _ if config.standalone => "standalone",
@@ -116,7 +123,7 @@ impl MemberState {
                 .client_listen
                 .as_ref()
                 .or(config.tls.as_ref().and_then(|tls| tls.listen.as_ref()))
-                .map(|it| it.port),
+                .map(|listen| listen.port),
             leader: status.leader,
             term: status.term,
             has_new_leader,
@@ -135,7 +142,7 @@ impl MemberState {
             is_excluded: status.excluded,
             not_ready_reason: status
                 .not_ready()
-                .map(|(effect, it)| (format!("{effect}: {it}"), it.remedy().to_owned())),
+                .map(|(effect, reason)| (format!("{effect}: {reason}"), reason.remedy().to_owned())),
             is_majority_lost: status.is_majority_lost(),
             foreign_caller: consensus.foreign_caller().filter(|id| !status.members.contains_key(id)),
             receives_snapshot: consensus.receives_snapshot(),
@@ -157,13 +164,13 @@ impl MemberState {
             directories_aside: metrics.directories_aside.lock().clone(),
             id: config.member,
             zookeeper_serves: metrics.zookeeper_serves.get() == 1,
-            certificate_seconds_left: certificates.iter().map(|it| it.seconds_left).min(),
-            has_faulty_certificates: certificates.iter().any(|it| it.is_faulty),
+            certificate_seconds_left: certificates.iter().map(|certificate| certificate.seconds_left).min(),
+            has_faulty_certificates: certificates.iter().any(|certificate| certificate.is_faulty),
             last_backup: *metrics.last_backup.lock(),
             round_trips: consensus
                 .round_trips()
                 .into_iter()
-                .map(|(id, it)| (id, it.as_micros() as f32))
+                .map(|(id, round_trip)| (id, round_trip.as_micros() as f32))
                 .collect(),
             is_recording: context.recorder.is_on(),
             recent: Second::summary(recent),
@@ -172,12 +179,13 @@ impl MemberState {
         }
     }
 
-    /// Whether it uses nine tenths of its memory limit.
+    /// Whether the member uses at least 90% of its memory limit.
     pub(super) fn lacks_memory(&self) -> bool {
         self.memory_max.is_some_and(|max| self.memory * 100 / max.max(1) >= 90)
     }
 
-    /// Whether its log hangs or its thread is blocked, so that no quorum can count on it.
+    /// Whether a log fsync or the Raft thread is blocked, so that the member cannot be part of a
+    /// quorum.
     pub(super) fn is_stuck(&self) -> bool {
         self.overdue.iter().any(|(kind, _)| matches!(kind, WorkKind::LogSync | WorkKind::RaftThread))
     }
@@ -193,13 +201,14 @@ impl MemberState {
     }
 }
 
-/// The medians of the durations of writes, over the seconds that have any.
+/// The median durations of writes and their stages, ignoring seconds without a measurement.
 fn medians(seconds: &[Second]) -> Second {
     let median = |value: &dyn Fn(&Second) -> f32| {
         let mut values: Vec<f32> = seconds.iter().map(value).filter(|micros| *micros > 0.0).collect();
         values.sort_unstable_by(f32::total_cmp);
         values.get(values.len() / 2).copied().unwrap_or_default()
     };
+
     let stages = std::array::from_fn(|stage| median(&|second| second.stages[stage]));
     Second { write_mean: median(&|second| second.write_mean), stages, ..Second::default() }
 }

@@ -1,4 +1,4 @@
-//! Tests the verdicts about the ensemble and its writes, also without the reports of some members.
+//! Tests the verdicts about the ensemble and its writes, including when reports are missing.
 use node_core::stuck_work::WorkKind;
 
 use super::*;
@@ -8,7 +8,7 @@ fn judge_writes(roster: &Roster) -> Conclusion {
     writes::describe(roster, &writes::judge(roster))
 }
 
-/// Three voters. Member 1 leads and has the only writers.
+/// Three voters. Member 1 leads, and only its clients write.
 fn roster(write_ms: f32, sync_ms: f32, paused: &[usize]) -> Roster {
     let ids = [1, 2, 3].map(MemberId::new);
     let mut states = ids.map(|_| MemberState {
@@ -17,11 +17,13 @@ fn roster(write_ms: f32, sync_ms: f32, paused: &[usize]) -> Roster {
         serves_writes: true,
         ..MemberState::default()
     });
+
     states[0].recent.write_mean = write_ms * 1e3;
     for (number, state) in (1..).zip(&mut states) {
         state.recent.stages[WriteStage::Sync as usize] = sync_ms * 1e3;
         state.recent.timer_delay = if paused.contains(&number) { 2e6 } else { 0.0 };
     }
+
     Roster {
         members: ids.map(|id| (id, (String::new(), true))).into(),
         states: ids.into_iter().zip(states).collect(),
@@ -43,7 +45,7 @@ fn pause_is_always_listed_and_blamed_only_if_writes_waited_for_it() {
     ] {
         let conclusion = judge_writes(&roster(write_ms, sync_ms, paused));
         assert_eq!(conclusion.verdict, verdict, "{case}");
-        let listed = conclusion.evidence.iter().filter(|it| it.text.contains("was paused"));
+        let listed = conclusion.evidence.iter().filter(|fact| fact.text.contains("was paused"));
         assert_eq!(listed.count(), paused.len(), "{case}");
     }
 }
@@ -70,6 +72,7 @@ fn empty_member_that_receives_its_snapshot_is_left_alone() {
     let mut roster = roster(0.0, 0.0, &[]);
     roster.missing =
         [1, 2].map(|id| (MemberId::new(id), InspectError::Rejected("no ensemble".into()))).into();
+
     for receives_snapshot in [true, false] {
         let state = MemberState { receives_snapshot, is_excluded: true, ..MemberState::default() };
         roster.states = [(MemberId::new(3), state)].into();
@@ -90,6 +93,7 @@ fn disabled_recorder_is_named() {
 fn member_that_is_cut_off_does_not_speak_for_the_others() {
     let mut roster = roster(0.0, 0.0, &[]);
     roster.states.values_mut().for_each(|state| state.leader = None);
+
     for (silent, expected) in [(3, ["unavailable", "no_leader"]), (2, ["unknown", "unknown"])] {
         silence(&mut roster, MemberId::new(silent));
         assert_eq!([verdict::judge(&roster).name(), writes::judge(&roster).name()], expected);
@@ -100,8 +104,10 @@ fn member_that_is_cut_off_does_not_speak_for_the_others() {
 fn troubles_of_clients_show_in_the_sentence_and_not_in_the_word() {
     let roster = roster(1.0, 1.0, &[]);
     let troubles = Troubles { clauses: vec!["a lock is stuck"], ..Troubles::default() };
+
     let Conclusion { verdict, tone, text, .. } =
         verdict::describe(&roster, verdict::judge(&roster), troubles);
+
     assert_eq!((verdict, tone), ("healthy", Tone::Warning));
     assert_eq!(
         text,
@@ -113,27 +119,36 @@ fn troubles_of_clients_show_in_the_sentence_and_not_in_the_word() {
 fn fewer_reports_give_the_same_verdict_about_writes_or_none() {
     let mut random = fastrand::Rng::with_seed(59);
     let mut verdicts = std::collections::BTreeSet::new();
+
     for _ in 0..5_000 {
         let mut roster = roster(0.0, 0.0, &[]);
         for state in roster.states.values_mut() {
             let mut micros = || random.choice([0.0, 500.0, 4_000.0, 40_000.0, 400_000.0]).unwrap();
             state.recent.stages = state.recent.stages.map(|_| micros());
-            (state.recent.write_mean, state.recent.timer_delay) = (micros(), micros());
+            state.recent.write_mean = micros();
+            state.recent.timer_delay = micros();
             state.round_trips = vec![(MemberId::new(1), micros())];
             state.recent.rejected = f32::from(random.u8(..20) == 0);
             state.is_disk_low = random.bool();
             state.overdue.extend((random.u8(..20) == 0).then_some((WorkKind::ClientWrite, 3_000)));
         }
+
         let whole = writes::judge(&roster).name();
         verdicts.insert(whole);
+
         let id = MemberId::new(random.u64(1..=3));
         match roster.states.get_mut(&id).filter(|_| random.bool()) {
-            Some(state) => (state.is_recording, state.recent) = (false, Default::default()),
+            Some(state) => {
+                state.is_recording = false;
+                state.recent = Default::default();
+            }
             None => silence(&mut roster, id),
         }
+
         let partial = writes::judge(&roster).name();
         assert!(partial == whole || partial == "unknown", "{whole} became {partial}");
     }
+
     assert!(verdicts.len() >= 10, "{verdicts:?}");
 }
 

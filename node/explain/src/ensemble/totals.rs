@@ -1,4 +1,4 @@
-//! Sums up the ensemble for the top of the overview: its size, its load and its last backup.
+//! Computes the tiles at the top of the overview: the ensemble's size, load and last backup.
 use std::collections::BTreeMap;
 
 use machine::{Machine, Millis};
@@ -9,19 +9,19 @@ use super::plots::gather_series;
 use crate::Inquiry;
 use crate::answer::{Block, Cell, Tile};
 
-/// The small plots show this many milliseconds.
+/// The time span of the sparklines, in milliseconds.
 const TREND_SPAN: Millis = 300_000;
 
-/// The milliseconds in each of their points.
+/// The time that one point of a sparkline covers, in milliseconds.
 const TREND_STEP: Millis = 5_000;
 
 /// The tiles of the overview.
-pub(super) fn totals(ask: &mut Inquiry<'_>, roster: &Roster) -> Block {
-    let stats = ask.read(Machine::stats);
+pub(super) fn totals(inquiry: &mut Inquiry<'_>, roster: &Roster) -> Block {
+    let stats = inquiry.read(Machine::stats);
     let tile = |name, value| Tile { name, value, trend: Vec::new() };
 
-    let steps = (ask.now - TREND_SPAN) / TREND_STEP..ask.now / TREND_STEP;
-    let series = gather_series(ask, steps.start * TREND_STEP, TREND_STEP);
+    let steps = (inquiry.now - TREND_SPAN) / TREND_STEP..inquiry.now / TREND_STEP;
+    let series = gather_series(inquiry, steps.start * TREND_STEP, TREND_STEP);
     let is_recording = roster.states.values().any(|state| state.is_recording);
     let rate = |name, value: fn(&Second) -> f32| {
         let mut sums = BTreeMap::<Millis, f32>::new();
@@ -35,7 +35,7 @@ pub(super) fn totals(ask: &mut Inquiry<'_>, roster: &Roster) -> Block {
     };
 
     let last_backup = roster.states.values().filter_map(|state| state.last_backup).max();
-    let backup_age = last_backup.map(|time| Cell::millis((ask.now - time).max(0)));
+    let backup_age = last_backup.map(|time| Cell::millis((inquiry.now - time).max(0)));
 
     Block::Tiles(vec![
         tile("znodes", Cell::count(stats.znodes)),

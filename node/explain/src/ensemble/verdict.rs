@@ -1,4 +1,4 @@
-//! Judges the ensemble as a whole, and says it in one sentence.
+//! Judges the health of the whole ensemble, and writes the summary of `corral status`.
 use consensus::InspectError;
 use proto::MemberId;
 
@@ -16,21 +16,21 @@ pub(super) enum EnsembleVerdict {
         leader: MemberId,
     },
     Unavailable,
-    /// Those that answer have no leader, but the others are a majority and may have one.
+    /// The reachable members have no leader, but the others are a majority and may have one.
     CutOff,
 }
 
-/// What troubles clients, although it need be no fault of a member.
+/// Problems that affect clients, even if every member is healthy.
 #[derive(Debug, Default)]
 pub(super) struct Troubles {
-    /// Each as a clause, such as "writes are slow".
+    /// One clause for each problem, such as "writes are slow".
     pub(super) clauses: Vec<&'static str>,
     pub(super) evidence: Vec<Evidence>,
     pub(super) advice: Vec<&'static str>,
 }
 
 impl EnsembleVerdict {
-    /// The word for scripts.
+    /// The machine-readable keyword.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Healthy { .. } => "healthy",
@@ -51,7 +51,8 @@ pub(super) fn judge(roster: &Roster) -> EnsembleVerdict {
     }
 }
 
-/// Words a verdict. Troubles show in the sentence and its colour, but scripts get the same word.
+/// Turns a verdict into a conclusion. Client problems change its text and tone, but not the keyword
+/// that scripts see.
 pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Troubles) -> Conclusion {
     let findings = findings::of_all(roster);
     let (headline, tone, details) = summarize(roster, verdict, &findings, &troubles.clauses.join(", and "));
@@ -68,7 +69,7 @@ pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Trou
     conclusion.evidence.extend(troubles.evidence);
     conclusion.advice.extend(troubles.advice.into_iter().map(str::to_owned));
 
-    // These are no fault, but they take space until the operator deletes them.
+    // These directories are harmless, but take up space until the operator deletes them.
     for (id, state) in roster.states.iter().filter(|(_, state)| !state.directories_aside.is_empty()) {
         let directories = state.directories_aside.join(", ");
         let text =
@@ -78,7 +79,7 @@ pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Trou
     conclusion
 }
 
-/// The state in a few words, its tone, and the sentences that give its cause.
+/// Returns the headline, its tone, and the sentences that explain it.
 fn summarize(
     roster: &Roster,
     verdict: EnsembleVerdict,
@@ -137,16 +138,18 @@ fn summarize(
     ("Degraded", Tone::Warning, details)
 }
 
-/// Says how many more voters can fail, after a blank.
+/// Says how many more voters can fail. The sentence starts with a space, ready to be appended.
 fn margin(roster: &Roster) -> String {
     let voters = roster.voters();
     let is_up = |id: &&MemberId| match roster.states.get(id) {
         Some(state) => state.is_fit.unwrap_or(state.serves_writes && !state.lacks_vote && !state.is_stuck()),
         None => roster.missing.get(id) == Some(&InspectError::OtherVersion),
     };
+
     let stuck = stuck_voters(roster);
     let majority = roster.majority();
     let working = voters.iter().filter(|id| is_up(id) || roster.states.contains_key(id)).count() - stuck;
+
     match voters.iter().filter(is_up).count().saturating_sub(majority) {
         _ if roster.members.len() == 1 => String::new(),
         // A removed member has an outdated list of voters.
@@ -161,14 +164,15 @@ fn margin(roster: &Roster) -> String {
     }
 }
 
-/// Says why the voters that answer elect no leader.
+/// Says why the reachable voters cannot elect a leader.
 fn lack_of_voters(roster: &Roster) -> String {
     let voters = roster.voters();
     let stuck = stuck_voters(roster);
     let majority = roster.majority();
     let all = voters.len();
     let answering = voters.iter().filter(|id| roster.states.contains_key(id)).count();
-    let but = match stuck {
+
+    let obstacle = match stuck {
         0 if roster.needs_operator() => ", but their logs are lost or differ".to_owned(),
         0 if voters.iter().filter_map(|id| roster.states.get(id)).any(|state| state.is_excluded) => {
             ", but some of them are excluded".to_owned()
@@ -176,8 +180,9 @@ fn lack_of_voters(roster: &Roster) -> String {
         0 => String::new(),
         _ => format!(", but {stuck} of them stalled on a disk or a thread"),
     };
+
     let has_new_log = roster.states.values().any(|state| state.lacks_vote);
-    let needed = match has_new_log && but.is_empty() && (majority..all).contains(&answering) {
+    let needed = match has_new_log && obstacle.is_empty() && (majority..all).contains(&answering) {
         true => "all of them, because members with a new log cannot vote yet".to_owned(),
         false => majority.to_string(),
     };
@@ -187,7 +192,7 @@ fn lack_of_voters(roster: &Roster) -> String {
         0 => String::new(),
         count => format!(" ({count} more rejected this member)"),
     };
-    format!("{answering} of {all} voters reachable{rejections}{but}, and an election needs {needed}")
+    format!("{answering} of {all} voters reachable{rejections}{obstacle}, and an election needs {needed}")
 }
 
 fn stuck_voters(roster: &Roster) -> usize {

@@ -1,4 +1,7 @@
-//! Collects what is known about a session and a path, and says what that covers.
+//! Collects the facts for `corral explain event`, and tracks how complete they are.
+//!
+//! [`PathHistory`] has the changes at the path, and [`Facts`] adds the session's timeline and
+//! watches. [`Coverage`] tells whether a missing record proves that an event was not sent.
 use machine::{ChangeKind, FoundChange, Identities, Machine, Millis};
 use node_telemetry::recorder::Moment;
 use node_telemetry::recorder::sessions::KnownWatch;
@@ -15,9 +18,9 @@ use crate::tree::search_history;
 pub(crate) struct Facts<'a> {
     pub(super) history: &'a PathHistory,
     pub(super) timeline: Timeline,
-    /// The known watches at the path and above it.
+    /// The known watches at the path and its ancestors.
     pub(super) spans: Vec<WatchSpan>,
-    /// Whether `spans` has each watch that the session has now, or had at its end.
+    /// Whether `spans` includes every watch that the session has now, or had when it ended.
     pub(super) knows_table: bool,
 }
 
@@ -26,36 +29,39 @@ pub(crate) struct PathHistory {
     pub(super) path: ZnodePath,
     /// The last zxid that the question includes; `None` for the present.
     pub(super) until: Option<Zxid>,
-    /// Newest first. If the history has none, it has the last change that the stat shows.
+    /// Newest first. If the history has no change of the path, this holds the last change that the
+    /// stat shows.
     pub(crate) changes: Vec<PathChange>,
-    /// `changes` has all after this zxid.
+    /// `changes` is complete after this zxid.
     pub(super) since: Zxid,
     /// The newest other change below the path.
     pub(super) deeper: Option<FoundChange>,
     /// The znode as it is now.
     pub(super) stat: Option<Stat>,
-    /// Whether it exists, and no ACL has ever kept its events from a client.
+    /// Whether the znode exists, and no ACL has ever hidden its events from a client.
     pub(super) was_always_public: bool,
 }
 
-/// A change as watches at one path see it.
+/// A change, as seen by the watches at one path.
 #[derive(Clone, Debug)]
 pub(crate) struct PathChange {
     pub(crate) zxid: Zxid,
     pub(crate) time: Option<Millis>,
     pub(super) event: EventKind,
-    /// For a change of the children: which one, unless only the stat shows the change.
+    /// The child that was created or deleted. `None` for other events, or if the change is known
+    /// only from the stat.
     pub(super) child: Option<ZnodePath>,
     /// Whether an ACL may keep the event from a client.
     pub(super) is_restricted: bool,
 }
 
-/// What the connections that could have sent an event say, if none has a record of it.
+/// The gaps in the records of the connections that could have sent an event, for an event of which
+/// there is no record.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Coverage {
-    /// A connection has sent later events, which have pushed this one out of its record.
+    /// A connection has sent later events, which would have evicted this one from its record.
     pub(super) has_sent_later: bool,
-    /// A connection has left no record. The time is that of the next attach after it, or
+    /// Set if the record of a connection is missing. Holds the time of the next attach, or
     /// `Millis::MIN` if none is known.
     pub(super) lost_until: Option<Millis>,
     /// A member may have forgotten that it withheld the event.
@@ -65,13 +71,14 @@ pub(super) struct Coverage {
 }
 
 impl PathHistory {
-    /// Searches the history. Do that before gathering a story, so that its records are no older
-    /// than any of these changes.
+    /// Searches the history. Call this before gathering the session's timeline, so that the
+    /// timeline is at least as recent as these changes.
     pub(crate) fn find(replica: &impl Replica, path: &ZnodePath, until: Option<Zxid>) -> Self {
         let stat = replica.with_state(|machine| machine.stat_at(path));
         let anybody = Identities { address: &proto::Text::new(), authenticated: &[] };
-        let was_always_public = stat.is_some_and(|it| it.aversion == 0)
+        let was_always_public = stat.is_some_and(|stat| stat.aversion == 0)
             && replica.with_state(|machine| machine.permits_all(path, anybody, Permissions::READ));
+
         let mut changes = Vec::new();
         let mut deeper = None;
         search_history(replica, path, until, |change| {
@@ -94,22 +101,29 @@ impl PathHistory {
             });
             changes.len() < LOCK_CHILDREN_MAX
         });
+
         let cut = changes.get(LOCK_CHILDREN_MAX - 1).map(|oldest| oldest.zxid);
         let since = cut.unwrap_or_else(|| replica.with_state(Machine::history_pruned_to));
         if let Some(stat) = stat.filter(|_| changes.is_empty()) {
-            changes.extend(last_changes(&stat).filter(|it| it.zxid <= since.min(until.unwrap_or(since))));
+            changes.extend(
+                last_changes(&stat).filter(|change| change.zxid <= since.min(until.unwrap_or(since))),
+            );
             for change in &mut changes {
                 change.is_restricted = !was_always_public;
-                change.time =
-                    change.time.or_else(|| replica.with_state(|it| creation_time(it, path, change.zxid)));
+                change.time = change
+                    .time
+                    .or_else(|| replica.with_state(|machine| creation_time(machine, path, change.zxid)));
             }
         }
+
         Self { path: path.clone(), until, changes, since, deeper, stat, was_always_public }
     }
 
-    /// Adds the deletion of a missing znode, which only the archive still has.
+    /// Adds the deletion of a znode that does not exist, if only the archive has a record of it.
     pub(super) fn add_deletion(&mut self, at: Moment) {
-        if self.stat.is_none() && self.changes.is_empty() && self.until.is_none_or(|until| at.zxid <= until) {
+        let is_unknown_path = self.stat.is_none() && self.changes.is_empty();
+        let is_in_range = self.until.is_none_or(|until| at.zxid <= until);
+        if is_unknown_path && is_in_range {
             let zxid = at.zxid;
             let time = Some(at.time);
             self.changes.push(PathChange {
@@ -124,15 +138,18 @@ impl PathHistory {
 
     /// The changes of one transaction.
     pub(super) fn at(&self, zxid: Zxid) -> impl Iterator<Item = &PathChange> + Clone {
-        self.changes.iter().skip_while(move |it| it.zxid > zxid).take_while(move |it| it.zxid == zxid)
+        self.changes
+            .iter()
+            .skip_while(move |change| change.zxid > zxid)
+            .take_while(move |change| change.zxid == zxid)
     }
 }
 
-/// The time of a transaction, if it has created one of the first children of a znode.
+/// The time of transaction `zxid`, if it created one of the first children of `parent`.
 fn creation_time(machine: &Machine, parent: &str, zxid: Zxid) -> Option<Millis> {
     let mut stats =
-        machine.children_from(parent, "").take(ITEMS_PER_LOCK_MAX).filter_map(|it| machine.stat_at(it));
-    stats.find(|it| it.czxid == zxid.to_wire()).map(|it| it.ctime)
+        machine.children_from(parent, "").take(ITEMS_PER_LOCK_MAX).filter_map(|child| machine.stat_at(child));
+    stats.find(|stat| stat.czxid == zxid.to_wire()).map(|stat| stat.ctime)
 }
 
 /// The changes of the last transaction that a stat shows. A built-in znode may have none.
@@ -143,6 +160,7 @@ fn last_changes(stat: &Stat) -> impl Iterator<Item = PathChange> + use<> {
         (EventKind::DataChanged, stat.mzxid == last && stat.version != 0),
         (EventKind::ChildrenChanged, stat.pzxid == last && stat.cversion != 0),
     ];
+
     let zxid = Zxid::from_wire(last);
     let time = Some(stat.mtime).filter(|_| stat.mzxid == last);
     let happened = events.into_iter().filter(move |(_, has_happened)| *has_happened && last > 0);
@@ -150,7 +168,7 @@ fn last_changes(stat: &Stat) -> impl Iterator<Item = PathChange> + use<> {
 }
 
 impl<'a> Facts<'a> {
-    /// Adds the session's watches to its story.
+    /// Combines the history of a path with the session's timeline and watches.
     pub(crate) fn new(replica: &impl Replica, history: &'a PathHistory, timeline: Timeline) -> Self {
         let path = &history.path;
         let id = timeline.id;
@@ -165,6 +183,7 @@ impl<'a> Facts<'a> {
                 (table, machine.session(id).is_some())
             }),
         };
+
         Self {
             history,
             spans: watches::rebuild(path, &timeline.watch_requests, &table),
@@ -179,24 +198,29 @@ impl<'a> Facts<'a> {
         timeline.opened().zip(timeline.watches_since).is_some_and(|(opened, since)| since < opened)
     }
 
-    /// Whether the records have every watch that was set after this one.
+    /// Whether the records include every watch that was set after `span`.
     pub(super) fn knows_watches_after(&self, span: &WatchSpan) -> bool {
         self.knows_all_watches() || self.timeline.watches_since.is_some_and(|since| since.zxid < span.set_at)
     }
 
-    /// The session's present or last attachment, and its timeout in milliseconds.
+    /// The session's current or last attachment, and its timeout in milliseconds.
     pub(super) fn last_attachment(&self) -> (Attachment, Millis) {
-        let live = self.timeline.live.as_ref().map(|it| (it.attachment, it.timeout_ms));
+        let live = self.timeline.live.as_ref().map(|live| (live.attachment, live.timeout_ms));
         let (attachment, timeout) =
-            live.or(self.timeline.end().map(|(_, it)| (it.attachment, it.timeout_ms))).unwrap_or_default();
+            live.or(self.timeline.end().map(|(_, end)| (end.attachment, end.timeout_ms))).unwrap_or_default();
         (attachment, timeout.into())
     }
 
     /// The newest attachment that is known to have begun before a transaction.
     pub(super) fn attachment_at(&self, zxid: Zxid) -> Attachment {
-        let attaches = self.timeline.attaches().filter(|(at, _)| at.zxid < zxid).map(|(_, it)| it.attachment);
-        let connections = self.timeline.connections.iter().filter(|(_, it)| it.attached_at < zxid);
-        attaches.chain(connections.map(|(_, it)| it.attachment)).max().unwrap_or(Attachment::new(1))
+        let attaches =
+            self.timeline.attaches().filter(|(at, _)| at.zxid < zxid).map(|(_, attach)| attach.attachment);
+        let connections =
+            self.timeline.connections.iter().filter(|(_, connection)| connection.attached_at < zxid);
+        attaches
+            .chain(connections.map(|(_, connection)| connection.attachment))
+            .max()
+            .unwrap_or(Attachment::new(1))
     }
 
     /// Whether the session is known not to have reconnected since a transaction.
@@ -205,7 +229,7 @@ impl<'a> Facts<'a> {
         self.attachment_at(zxid) == last
     }
 
-    /// Whether the session may have moved within a timeout before or after a change.
+    /// Whether the session may have reconnected within one session timeout of a change.
     pub(super) fn may_have_moved_near(&self, change: &PathChange) -> bool {
         let (last, timeout) = self.last_attachment();
         let is_near = |at: Moment| change.time.is_none_or(|time| (time - at.time).abs() <= timeout);
@@ -213,21 +237,24 @@ impl<'a> Facts<'a> {
             .any(|number| self.timeline.attach(Attachment::new(number)).is_none_or(|(at, _)| is_near(at)))
     }
 
-    /// Looks at the connection at the time of a change, and at all later ones.
+    /// Checks the records of the connection that was open at a change, and of all later
+    /// connections.
     pub(super) fn coverage(&self, zxid: Zxid, time: Option<Millis>) -> Coverage {
         let timeline = &self.timeline;
         let numbers = self.attachment_at(zxid).get()..=self.last_attachment().0.get();
         let mut coverage = Coverage::default();
-        // No member reports more connections, so one of these is lost if there are further ones.
+
+        // Members report at most this many connections in total. If there were more, the loop is
+        // certain to find a missing one within this bound.
         for number in
-            numbers.take(SESSION_REPORT_RECORDS_MAX * (2 * timeline.witnesses.len() + 1)).map(Attachment::new)
+            numbers.take(SESSION_REPORT_RECORDS_MAX * (2 * timeline.reports.len() + 1)).map(Attachment::new)
         {
             let is_lost = match (timeline.connection(number), timeline.attach(number)) {
                 (Some((member, record)), attach) => {
                     let since = timeline
                         .session_reports_of(member)
                         .next()
-                        .filter(|run| attach.is_some_and(|(_, it)| it.boot == run.boot));
+                        .filter(|run| attach.is_some_and(|(_, attach)| attach.boot == run.boot));
                     let since = since.and_then(|run| run.notices_since);
                     coverage.lacks_notices |=
                         since.is_none_or(|since| since > time.map_or(Millis::MIN, |time| time - 1));
@@ -235,17 +262,21 @@ impl<'a> Facts<'a> {
                     let is_dropped = record.dropped_until >= zxid;
                     coverage.has_sent_later |= is_dropped;
                     let mut unsent = record.events.iter().rev().take(record.unsent_events);
-                    // A dropped event may not have left yet, and the socket may have taken an
-                    // unsent one.
-                    is_dropped && record.unsent_events > record.events.len()
-                        || record.end.is_some() && unsent.any(|it| it.zxid == zxid)
+                    // The record is inconclusive if a dropped event may still be unsent, or if the
+                    // socket of a closed connection may have accepted an event that counts as
+                    // unsent.
+                    let may_be_unsent = is_dropped && record.unsent_events > record.events.len();
+                    let may_be_accepted = record.end.is_some() && unsent.any(|event| event.zxid == zxid);
+                    may_be_unsent || may_be_accepted
                 }
-                // If the member has all its connections, the client had left before it was served.
+                // If the member's connection records are complete, nothing is lost: the client left
+                // before it was served.
                 (None, Some((at, attach))) => !timeline.session_reports_of(attach.member).any(|run| {
                     run.boot == attach.boot && run.connections_since.is_none_or(|since| since < at.time)
                 }),
                 (None, None) => true,
             };
+
             if is_lost && coverage.lost_until.is_none() {
                 coverage.lost_until =
                     Some(timeline.attach(number.next()).map_or(Millis::MIN, |(at, _)| at.time));

@@ -1,10 +1,12 @@
-//! Says why a client did or did not get an event.
+//! Answers `corral explain event`: why a client did or did not get a watch event.
 //!
 //! The question is always about one path and one transaction: was this session sent an event that
-//! names this path? So a new child counts as a change at its parent's path. [`facts`] finds the
-//! changes, [`watches`] rebuilds the watches of that time, [`proofs`] says whether those are all,
-//! [`rules`] judges, and [`wording`] says it. If the question names an [`address`], each of its
-//! sessions is judged.
+//! names this path? Creating a child therefore counts as a change at the parent's path.
+//!
+//! [`facts`] finds the changes, and [`watches`] reconstructs the watches that the session had at
+//! the time. [`proofs`] checks that no watch is missing from the records, [`rules`] reaches a
+//! verdict, and [`wording`] turns it into text. If the question names a client [`address`], each
+//! session from that address is judged.
 
 mod address;
 mod expiry;
@@ -28,11 +30,11 @@ use super::session::{Timeline, successors};
 use super::tree::{KnownAuthors, describe_author};
 use super::{Inquiry, Parameters, Rejection, session_id};
 
-/// Transactions that the table of recent changes has.
+/// The number of transactions in the table of recent changes.
 const RECENT_CHANGES: usize = 8;
 
 /// Answers `corral explain event`. Without a path or a client, the answer is only the form.
-pub(super) fn explain(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, Rejection> {
+pub(super) fn explain(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<Answer, Rejection> {
     let labels = [
         ("path", "Path"),
         ("session", "Session id or client address"),
@@ -40,38 +42,41 @@ pub(super) fn explain(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answe
         ("time", "or time (UTC)"),
     ];
     let fields =
-        labels.map(|(name, label)| (name, label, given.get(name).unwrap_or_default().to_owned())).into();
+        labels.map(|(name, label)| (name, label, parameters.get(name).unwrap_or_default().to_owned())).into();
     let form =
         Form { method: "GET", target: Link::to("explain/event"), fields, button: "Explain".to_owned() };
     let mut answer = Answer {
         controls: vec![Block::Form(form)],
         ..Answer::new("Why did this client not get an event?", &[])
     };
-    let (Some(_), Some(client)) = (given.get("path"), given.get("session")) else {
+
+    let (Some(_), Some(client)) = (parameters.get("path"), parameters.get("session")) else {
         answer.blocks.push(other_questions());
         return Ok(answer);
     };
-    let path = given.path()?;
-    let until = last_zxid(ask, given)?;
+
+    let path = parameters.path()?;
+    let until = last_zxid(inquiry, parameters)?;
     let ids = match session_id(client) {
         Ok(id) => vec![id],
-        Err(_) => address::sessions_of(ask, &client_address(client)?, &path),
+        Err(_) => address::sessions_of(inquiry, &client_address(client)?, &path),
     };
 
-    let mut history = PathHistory::find(ask, &path, until);
+    let mut history = PathHistory::find(inquiry, &path, until);
     let authors = KnownAuthors::gather(
-        ask,
-        recent(&history).map(|it| it.zxid).collect(),
+        inquiry,
+        recent(&history).map(|change| change.zxid).collect(),
         history.changes.is_empty().then(|| path.clone()),
     );
     authors.last_deletion().into_iter().for_each(|at| history.add_deletion(at));
     for change in &mut history.changes {
-        change.time = authors.get(change.zxid).map(|it| it.at.time).or(change.time);
+        change.time = authors.get(change.zxid).map(|transaction| transaction.at.time).or(change.time);
     }
+
     let mut all = Vec::new();
     for id in ids {
-        let timeline = Timeline::gather(ask, id, Some(&path));
-        all.push(Facts::new(ask, &history, timeline));
+        let timeline = Timeline::gather(inquiry, id, Some(&path));
+        all.push(Facts::new(inquiry, &history, timeline));
     }
     let judged: Vec<_> = all.iter().map(|facts| (facts, rules::judge(facts))).collect();
     let Some((facts, verdict)) = judged.get(address::choose(&judged)) else {
@@ -83,7 +88,8 @@ pub(super) fn explain(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answe
     let id = facts.timeline.id;
     answer.command = ["explain", "event", &path, "--session", &id.to_string()].map(str::to_owned).into();
     answer.command.extend(until.into_iter().flat_map(|zxid| ["--zxid".to_owned(), zxid.to_string()]));
-    let mut conclusion = conclude(ask, facts, verdict, &authors);
+    let mut conclusion = conclude(inquiry, facts, verdict, &authors);
+
     if session_id(client).is_err() {
         if judged.iter().filter(|(facts, _)| !facts.spans.is_empty()).count() > 1 {
             conclusion.text +=
@@ -96,7 +102,7 @@ pub(super) fn explain(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answe
     Ok(answer)
 }
 
-/// Links to the pages at which the other questions are asked.
+/// Links to the pages for the other kinds of question.
 fn other_questions() -> Block {
     let links = [
         ("Why did a session expire?", Link::to("sessions").with("expired", true)),
@@ -111,16 +117,17 @@ fn other_questions() -> Block {
     Block::Links(links.map(|(text, link)| (text.to_owned(), link)).into())
 }
 
-/// Words a verdict, with the change and with what the client did after an expiry.
+/// Turns a verdict into a conclusion. Adds the change as evidence, and what the client did after an
+/// expiry.
 fn conclude(
-    ask: &mut Inquiry<'_>,
+    inquiry: &mut Inquiry<'_>,
     facts: &Facts<'_>,
     verdict: &EventVerdict<'_>,
     authors: &KnownAuthors,
 ) -> Conclusion {
     let path = &facts.history.path;
     let change = facts.history.changes.first().map(|PathChange { zxid, time, event, child, .. }| {
-        let by = authors.get(*zxid).and_then(|it| it.author.as_ref()).map(describe_author);
+        let by = authors.get(*zxid).and_then(|transaction| transaction.author.as_ref()).map(describe_author);
         let (by, session) = by.map_or((String::new(), None), |(by, session)| (format!(" {by}"), session));
         let what = match (event, child) {
             (EventKind::ChildrenChanged, Some(child)) => format!("The child {child} was created or deleted"),
@@ -131,10 +138,11 @@ fn conclude(
         };
         Evidence::recorded(*time, format!("{what} at zxid {zxid}{by}.")).about(session)
     });
+
     let has_lost_watch = matches!(verdict, EventVerdict::SessionEnded(_) | EventVerdict::Unheard(_))
         && !facts.spans.is_empty();
     let expiry = facts.timeline.end().filter(|(_, end)| end.is_expiry && has_lost_watch);
-    let later = expiry.and_then(|(at, end)| successors(ask, at, end, Some(path)));
+    let later = expiry.and_then(|(at, end)| successors(inquiry, at, end, Some(path)));
     wording::describe(facts, verdict).because(change.into_iter().chain(later))
 }
 
@@ -145,7 +153,8 @@ fn add_sessions(answer: &mut Answer, judged: &[(&Facts<'_>, EventVerdict<'_>)], 
         let link = Link::to("explain/event").with("path", &history.path).with("session", id);
         let link = history.until.into_iter().fold(link, |link, zxid| link.with("zxid", zxid));
         let yes = |is_so: bool| Cell::text(if is_so { "yes" } else { "no" });
-        let port = facts.timeline.connections.last().map(|(_, it)| Cell::text(it.peer.port()));
+        let port =
+            facts.timeline.connections.last().map(|(_, connection)| Cell::text(connection.peer.port()));
         let watched = yes(!facts.spans.is_empty());
         let is_explained = yes(id == explained.timeline.id);
         vec![Cell::Link(id.to_string(), link), port.into(), Cell::text(verdict.name()), watched, is_explained]
@@ -166,33 +175,36 @@ fn add_recent_changes(answer: &mut Answer, facts: &Facts<'_>) {
     answer.add_table("recent_changes", &["time", "zxid", "event", "verdict"], rows.collect());
 }
 
-/// One change of each of the last transactions.
+/// One change from each of the most recent transactions.
 fn recent(history: &PathHistory) -> impl Iterator<Item = &PathChange> {
     history.changes.chunk_by(|a, b| a.zxid == b.zxid).take(RECENT_CHANGES).map(|changes| &changes[0])
 }
 
 /// The last transaction that the parameter `zxid` or `time` includes.
-fn last_zxid(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Option<Zxid>, Rejection> {
-    let Some(text) = given.get("time") else {
-        let last = ask.read(Machine::last_zxid);
-        return match given.zxid("zxid")? {
+fn last_zxid(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<Option<Zxid>, Rejection> {
+    let Some(text) = parameters.get("time") else {
+        let last = inquiry.read(Machine::last_zxid);
+        return match parameters.zxid("zxid")? {
             Some(zxid) if zxid > last => {
                 Err(Rejection::not_found(format!("There is no zxid {zxid} yet: this member is at {last}.")))
             }
             zxid => Ok(zxid),
         };
     };
+
     let time = humantime::parse_rfc3339_weak(text.trim_end_matches(" UTC"))
         .ok()
-        .and_then(|it| it.duration_since(std::time::UNIX_EPOCH).ok());
+        .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
     let time =
         time.ok_or_else(|| Rejection::invalid("`time` must be in UTC, such as 2026-03-01 09:14:02."))?;
-    // A time without a fraction stands for its whole second.
+
+    // A time without a fraction covers that whole second.
     let time = time.as_millis() as Millis + if time.subsec_millis() == 0 { 999 } else { 0 };
-    let known = ask.gather::<Option<Zxid>>(&Question::ZxidAt(time)).into_values().flatten().max();
+
+    let known = inquiry.gather::<Option<Zxid>>(&Question::ZxidAt(time)).into_values().flatten().max();
     let zxid =
         known.ok_or_else(|| Rejection::not_found("No member has times that early. Name a zxid instead."))?;
-    Ok(Some(zxid.min(ask.read(Machine::last_zxid))))
+    Ok(Some(zxid.min(inquiry.read(Machine::last_zxid))))
 }
 
 /// The last transaction up to a time; `None` if this member's records begin later.

@@ -1,7 +1,7 @@
-//! Decides whether the records prove that a session had no other watches than the known ones.
+//! Decides whether the records prove that a session had no watches besides the known ones.
 //!
-//! A verdict such as "no watch was set" blames the application. It is wrong if the members have
-//! merely forgotten a watch, or never learnt of it.
+//! A verdict such as "no watch was set" blames the application. It would be wrong if the members
+//! had merely forgotten a watch, or had never learned of it.
 use machine::Millis;
 
 use super::facts::{Coverage, Facts, PathChange};
@@ -17,13 +17,13 @@ pub(super) struct WatchProofs {
     is_restricted: bool,
     /// The records of watch requests reach back to the opening of the session.
     reach_opening: bool,
-    /// They reach back to the last known watch before the change.
+    /// The records of watch requests reach back to the last known watch before the change.
     reach_last_watch: bool,
-    /// Each watch is known that the session has now, or had at its end.
+    /// Every watch that the session has now, or had when it ended, is known.
     knows_table: bool,
     /// The session has removed a watch since the change.
     has_later_removal: bool,
-    /// The session may have moved within a timeout of the change.
+    /// The session may have reconnected within one session timeout of the change.
     may_have_moved: bool,
 }
 
@@ -45,7 +45,7 @@ impl WatchProofs {
         }
     }
 
-    /// Whether it is proven that no unknown watch was active.
+    /// Whether the records prove that no unknown watch was active.
     pub(super) fn exclude_unknown_watch(&self) -> bool {
         !self.move_may_hide_watch() && (self.all_requests_are_known() || self.no_watch_has_left_a_trace())
     }
@@ -55,8 +55,8 @@ impl WatchProofs {
         self.coverage.is_complete()
     }
 
-    /// A member that fails takes its newest watches with it. But if the session lived on for two
-    /// timeouts, its member still reached the leader.
+    /// A member that fails loses the watches that it has not replicated yet. But if the session
+    /// survived for two more timeouts, its member was still reaching the leader.
     fn all_requests_are_known(&self) -> bool {
         let were_replicated = match (self.coverage.lost_until, self.change_time) {
             (None, _) => true,
@@ -66,16 +66,17 @@ impl WatchProofs {
         self.reach_opening && were_replicated
     }
 
-    /// A forgotten watch that was active would have left an event, an entry in the table or a
-    /// removal.
+    /// An active watch that the records have forgotten would have left a trace: an event, an entry
+    /// in the watch table or a removal.
     const fn no_watch_has_left_a_trace(&self) -> bool {
         let may_have_withheld = self.is_restricted && self.coverage.lacks_notices;
         let has_left_no_event = self.was_nothing_sent() && !may_have_withheld;
         self.reach_last_watch && has_left_no_event && self.knows_table && !self.has_later_removal
     }
 
-    /// Around a move, the client can have a watch that its old member has not replicated. If that
-    /// fires before the client has listed it, only the record of its event shows that it existed.
+    /// Around a reconnect, the client can have a watch that its old member never replicated. If
+    /// that watch fires before the client resends it, only the record of its event shows that it
+    /// existed.
     const fn move_may_hide_watch(&self) -> bool {
         let would_show_event =
             self.was_nothing_sent() && !self.is_restricted && !self.coverage.awaits_catch_up;
@@ -101,6 +102,7 @@ mod tests {
             reach_opening: true,
             ..WatchProofs::default()
         };
+
         assert!(base.exclude_unknown_watch());
         assert!(holds_after(base, |proofs| proofs.coverage.lost_until = None));
 
@@ -114,6 +116,7 @@ mod tests {
     fn forgotten_watch_is_excluded_only_if_each_trace_would_show() {
         let base = WatchProofs { reach_last_watch: true, knows_table: true, ..WatchProofs::default() };
         let restricted = WatchProofs { is_restricted: true, ..base };
+
         assert!(restricted.exclude_unknown_watch());
         assert!(holds_after(base, |proofs| proofs.coverage.lacks_notices = true));
 

@@ -1,11 +1,14 @@
 //! Judges whether a session was sent the event of one transaction, and if not, why.
 //!
-//! A record of the event decides. Otherwise the watches of that time say whether it was due. These
-//! are two questions with two proofs, and without its proof a verdict is unknown:
+//! If a member has recorded the event, that settles it. Otherwise the watches that the session had
+//! at the time say whether the event was *due*, that is, whether an active watch matched the
+//! change. A negative verdict makes two claims. Each needs its own proof, or the verdict is
+//! unknown:
 //!
-//! * That no event was sent follows from the connections, if each that could have sent it has
-//!   records of that time.
-//! * *Why* none was due follows only from the watch requests, if they reach back far enough.
+//! * No event was sent. This holds if every connection that could have sent it has records of
+//!   that time.
+//! * *Why* no event was due. This follows only from the watch requests, if their records reach back
+//!   far enough.
 //!
 //! The protocol has no acknowledgement, so no verdict claims that the application saw an event.
 use machine::{FoundChange, Millis, WatchKind};
@@ -19,22 +22,22 @@ use super::facts::{Coverage, Facts, PathChange};
 use super::proofs::WatchProofs;
 use super::watches::{TableEntry, WatchSpan, WatchState};
 
-/// A member removes a watch only when the removal is replicated. So it may still send events of
+/// A member drops a watch only once the removal is replicated, so it may keep sending events of
 /// that watch for this many milliseconds.
 const REMOVAL_DELAY_MAX: Millis = 2_000;
 
-/// What has become of an event.
+/// What happened to an event.
 #[derive(Debug)]
 pub(crate) enum EventVerdict<'a> {
     Sent(MemberId, &'a ConnectionRecord, &'a SentEvent),
-    /// No record is left, but the event was due and the client has what came after it.
+    /// The record is gone, but the event was due and the client has received later traffic.
     SentByInference(&'a WatchSpan),
-    /// With the member and the time, if that is recorded.
+    /// An ACL kept the event from the client. Holds the member and the time, if they are recorded.
     Withheld(Option<(MemberId, Millis)>),
     Waiting(&'a WatchSpan, WaitReason),
-    /// With the watch, if the session ended only after the change.
+    /// The session ended first. Holds the watch if the session ended only after the change.
     SessionEnded(Option<&'a WatchSpan>),
-    /// A socket took the event, but its client was silent from this time until the expiry.
+    /// The socket accepted the event, but the client was silent from this time until it expired.
     Unheard(Millis),
     OpenedLater(Moment),
     WatchTooLate(&'a WatchSpan),
@@ -47,9 +50,9 @@ pub(crate) enum EventVerdict<'a> {
     /// The event was due, but the client did not list the watch when it reconnected.
     WatchGivenUp(&'a WatchSpan),
     WrongWatch(&'a WatchSpan),
-    /// Only a znode below has changed, which this watch does not report.
+    /// Only a descendant changed, and this kind of watch does not report that.
     DeeperThanWatch(&'a WatchSpan, &'a FoundChange),
-    /// Only a znode below has changed, whose events name that znode.
+    /// Only a descendant changed, so the events name that znode instead of the queried path.
     OnlyDeeperChange(&'a FoundChange),
     NoWatch,
     NothingChanged,
@@ -57,7 +60,7 @@ pub(crate) enum EventVerdict<'a> {
     Unknown(Doubt<'a>),
 }
 
-/// Why an event has not left yet.
+/// Why an event has not been sent yet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WaitReason {
     Disconnected,
@@ -66,30 +69,30 @@ pub(crate) enum WaitReason {
     Queued,
 }
 
-/// What the facts lack.
+/// The missing information that prevents a verdict.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Doubt<'a> {
     CurrentState,
     Session,
-    /// A sign of life of the client after its event was sent.
+    /// A sign of life from the client after the event was sent.
     Arrival,
-    /// The changes before the history.
+    /// Changes that are older than the history.
     History,
     /// The earlier watches of the session.
     Watches {
         was_nothing_sent: bool,
     },
-    /// The watches that a member had not replicated when the session left it. With the transaction
-    /// that has used up the last known watch.
+    /// The watches that a member had not replicated when the session left it. Holds the transaction
+    /// that fired the last known watch.
     NewestWatches(Option<Zxid>),
-    /// Whether the client has ever learnt of this watch.
+    /// Whether the client ever learned that this watch was set.
     LateWatch(&'a WatchSpan),
     /// The record of a connection that could have sent the event of this watch.
     Connection(&'a WatchSpan),
 }
 
 impl EventVerdict<'_> {
-    /// The word for scripts.
+    /// The machine-readable keyword.
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Sent(..) | Self::SentByInference(_) => "sent",
@@ -112,7 +115,8 @@ impl EventVerdict<'_> {
 pub(crate) fn judge<'a>(facts: &'a Facts<'_>) -> EventVerdict<'a> {
     let Facts { history, timeline, .. } = facts;
 
-    // The record of an event shows its change, even if the history or an old state lacks that.
+    // The record of an event proves its change, even if the history or a stale state lacks that
+    // change.
     if let Some(recorded) = history.until.and_then(|zxid| recorded(facts, zxid)) {
         return recorded;
     }
@@ -179,7 +183,7 @@ fn judge_by_watches<'a>(facts: &'a Facts<'_>, change: &PathChange) -> EventVerdi
         return verdict;
     }
 
-    // The watch that was set last gives the reason, because the records lose it last.
+    // The most recently set watch gives the reason, because its record is the last to be dropped.
     let last = states.into_iter().max_by_key(|(span, _)| span.last_request);
     judge_not_due(facts, change, last, later.first().copied())
 }
@@ -193,7 +197,7 @@ fn states_at<'a>(facts: &Facts<'_>, zxid: Zxid, spans: &[&'a WatchSpan]) -> Vec<
     let mut states = Vec::new();
     for &span in spans {
         match span.state_at(zxid, facts.history) {
-            // A watch that was set again has the state of its last setting.
+            // A watch that was set again takes the state of the newer span.
             WatchState::Uncertain if was_set_again(span) => {}
             state => states.push((span, state)),
         }
@@ -210,7 +214,7 @@ fn judge_active_watches<'a>(
     let active = states.iter().filter(|(_, state)| *state == WatchState::Active);
     let verdicts = active.map(|(span, _)| (span, judge_due(facts, change, span)));
 
-    // One watch that has sent the event is enough, whatever has become of the others.
+    // It is enough that one watch sent the event, whatever happened to the others.
     let (_, best) = verdicts.min_by_key(|(span, verdict)| {
         let is_sent = matches!(verdict, EventVerdict::SentByInference(_));
         (!is_sent, span.is_late, span.removal.is_some())
@@ -218,8 +222,8 @@ fn judge_active_watches<'a>(
     Some(best)
 }
 
-/// A client cannot set a watch again before it has its event. So until then, later changes have the
-/// verdict of that event.
+/// A client cannot set a watch again before it has received the watch's event. Until then, later
+/// changes inherit the verdict of that event.
 fn inherited<'a>(
     facts: &'a Facts<'_>,
     change: &PathChange,
@@ -295,7 +299,7 @@ fn was_removed_long_before(span: &WatchSpan, change: &PathChange) -> bool {
     change.time.is_some_and(|time| time - removal.at.time > REMOVAL_DELAY_MAX)
 }
 
-/// An event that was due, with the facts that may have kept it from the client.
+/// An event that was due, with the facts that may explain why the client did not get it.
 struct DueEvent<'a> {
     span: &'a WatchSpan,
     coverage: Coverage,
@@ -305,7 +309,7 @@ struct DueEvent<'a> {
     was_given_up: bool,
 }
 
-/// Judges an event that was due, and of which no connection has a record.
+/// Judges an event that was due, but that no connection has recorded.
 fn judge_due<'a>(facts: &'a Facts<'_>, change: &PathChange, span: &'a WatchSpan) -> EventVerdict<'a> {
     let zxid = change.zxid;
     let has_stayed = facts.has_stayed_since(zxid);
@@ -318,7 +322,8 @@ fn judge_due<'a>(facts: &'a Facts<'_>, change: &PathChange, span: &'a WatchSpan)
         WatchTransfer::Unknown => return EventVerdict::Unknown(Doubt::Connection(span)),
         WatchTransfer::Kept => {}
     }
-    // A catch-up may have lacked a change that has left the history.
+    // If the change has been pruned from the history, the catch-up after a reconnect may have
+    // missed it.
     if zxid <= facts.history.since && !has_stayed {
         return EventVerdict::Unknown(Doubt::Connection(span));
     }
@@ -339,8 +344,8 @@ fn judge_due<'a>(facts: &'a Facts<'_>, change: &PathChange, span: &'a WatchSpan)
     }
 }
 
-/// A list at a reconnect gives up the watches that it lacks, together with their events. But if the
-/// watch was set again after the change, the removal concerns the new watch.
+/// When a client reconnects, the watches that it does not list are dropped, along with their
+/// events. But if the watch was set again after the change, the removal applies to the new watch.
 fn was_given_up(facts: &Facts<'_>, span: &WatchSpan, zxid: Zxid) -> bool {
     let Some(removal) = &span.removal else { return false };
     let (attachment, ..) = removal.order;
@@ -353,7 +358,7 @@ fn was_given_up(facts: &Facts<'_>, span: &WatchSpan, zxid: Zxid) -> bool {
 /// Judges an event whose record may have been lost.
 fn judge_unrecorded<'a>(facts: &'a Facts<'_>, change: &PathChange, event: &DueEvent<'a>) -> EventVerdict<'a> {
     let DueEvent { span, coverage, is_restricted, was_given_up } = *event;
-    // Events leave in order, so this one has left if later ones have.
+    // Events are sent in order, so this one was sent if later ones were.
     let is_overtaken = confirmation(facts, change.zxid).is_some() || coverage.lost_until.is_none();
 
     if is_overtaken && !is_restricted && !was_given_up {
@@ -388,14 +393,14 @@ fn judge_unsent<'a>(facts: &Facts<'_>, event: &DueEvent<'a>) -> EventVerdict<'a>
     if !connection.is_caught_up {
         return EventVerdict::Waiting(span, WaitReason::NoRequestYet);
     }
-    // The catch-up of an older release withholds events without a notice.
+    // In older releases, a catch-up withholds events without recording a notice.
     if connection.unsent_events == 0 && is_restricted {
         return EventVerdict::Withheld(None);
     }
     EventVerdict::Waiting(span, WaitReason::Queued)
 }
 
-/// Judges a change deeper in the subtree, which the question may have meant.
+/// Judges a change deeper in the subtree, which may be what the operator is asking about.
 fn judge_descendants<'a>(facts: &'a Facts<'_>) -> Option<EventVerdict<'a>> {
     let history = facts.history;
     let is_later = |deeper: &&FoundChange| history.changes.first().is_none_or(|last| last.zxid < deeper.zxid);
@@ -406,11 +411,11 @@ fn judge_descendants<'a>(facts: &'a Facts<'_>) -> Option<EventVerdict<'a>> {
     };
 
     let is_open =
-        |it: &&WatchSpan| it.path == history.path && it.set_at < deeper.zxid && it.removal.is_none();
-    let open = facts.spans.iter().filter(is_open).max_by_key(|it| it.kind == WatchKind::Recursive);
+        |span: &&WatchSpan| span.path == history.path && span.set_at < deeper.zxid && span.removal.is_none();
+    let open = facts.spans.iter().filter(is_open).max_by_key(|span| span.kind == WatchKind::Recursive);
     match open {
         Some(span) if span.kind == WatchKind::Recursive => Some(EventVerdict::OnlyDeeperChange(deeper)),
-        // The table would have a recursive watch.
+        // If there were a recursive watch, the records would show it.
         Some(span) if facts.knows_table || facts.knows_all_watches() => {
             Some(EventVerdict::DeeperThanWatch(span, deeper))
         }
@@ -442,14 +447,20 @@ fn recorded<'a>(facts: &'a Facts<'_>, zxid: Zxid) -> Option<EventVerdict<'a>> {
     Some(EventVerdict::Withheld(Some(record)))
 }
 
-/// The member that has recorded that it withheld the event, and the time.
+/// The member that recorded withholding the event, and the time.
 pub(super) fn withholding(facts: &Facts<'_>, zxid: Zxid) -> Option<(MemberId, Millis)> {
     let kind = NoticeKind::Withheld { zxid, path_hash: path_hash(&facts.history.path) };
-    facts.timeline.notices.iter().find(|(_, it)| it.kind == kind).map(|(member, it)| (*member, it.time))
+    facts
+        .timeline
+        .notices
+        .iter()
+        .find(|(_, notice)| notice.kind == kind)
+        .map(|(member, notice)| (*member, notice.time))
 }
 
 /// Whether a later connection may have sent a withheld event without leaving a record. A client
-/// that has not seen its zxid still lists the watch, or returns with other identities.
+/// that has not seen the event's zxid still lists the watch when it reconnects, and may have
+/// different identities by then.
 fn may_have_been_sent_later(facts: &Facts<'_>, zxid: Zxid) -> bool {
     let timeline = &facts.timeline;
     let next_attach = timeline.attach(facts.attachment_at(zxid).next());
@@ -464,16 +475,17 @@ fn may_have_been_sent_later(facts: &Facts<'_>, zxid: Zxid) -> bool {
     !facts.has_stayed_since(zxid) && !facts.coverage(zxid, None).is_complete()
 }
 
-/// The zxid up to which the client has received all events, if it includes this one. If a reconnect
-/// has shown that, also its time.
+/// The zxid up to which the client has received all events, if that includes `zxid`. If a reconnect
+/// confirmed this, the time of the reconnect is returned too.
 pub(super) fn confirmation(facts: &Facts<'_>, zxid: Zxid) -> Option<(Zxid, Option<Millis>)> {
     let timeline = &facts.timeline;
     let reconnects = timeline.attaches().map(|(at, attach)| (attach.seen, Some(at.time)));
-    let received = timeline.live.as_ref().map(|it| it.received).or(timeline.end().map(|(_, it)| it.received));
+    let received =
+        timeline.live.as_ref().map(|live| live.received).or(timeline.end().map(|(_, end)| end.received));
     reconnects.chain(received.map(|received| (received, None))).find(|(until, _)| *until >= zxid)
 }
 
-/// Whether a catch-up of the session has lacked this transaction, while it had a watch there.
+/// Whether a catch-up skipped this transaction while the session had a watch on the path.
 fn is_in_gap(facts: &Facts<'_>, zxid: Zxid) -> bool {
     let had_watch = facts.spans.iter().any(|span| span.set_at < zxid);
     let was_skipped = facts.timeline.notices.iter().any(|(_, notice)| match notice.kind {
@@ -483,10 +495,10 @@ fn is_in_gap(facts: &Facts<'_>, zxid: Zxid) -> bool {
     had_watch && was_skipped
 }
 
-/// Whether a watch has followed its session through all moves.
+/// Whether a watch survived all of its session's moves between members.
 enum WatchTransfer {
     Kept,
-    /// The session has moved after a limit had kept watches from being replicated.
+    /// The session moved after a limit had prevented some of its watches from being replicated.
     PossiblyLost,
     /// The records do not reach back to the watch.
     Unknown,
@@ -510,13 +522,13 @@ fn watch_transfer(facts: &Facts<'_>, span: &WatchSpan) -> WatchTransfer {
     if knows_all_rejections { WatchTransfer::Kept } else { WatchTransfer::Unknown }
 }
 
-/// Whether the session is still with the member that it had at a change, and that member had
-/// already fallen silent.
+/// Whether the session is still attached to the same member as at the change, and that member had
+/// already stopped responding by then.
 fn had_member_failed(facts: &Facts<'_>, change: &PathChange, coverage: Coverage) -> bool {
     let Some(live) = &facts.timeline.live else { return false };
     let Some(time) = change.time else { return false };
 
-    let mut silent = facts.timeline.witnesses.iter().flat_map(|(_, it)| &it.silent_members);
+    let mut silent = facts.timeline.reports.iter().flat_map(|(_, report)| &report.silent_members);
     !coverage.has_sent_later
         && facts.attachment_at(change.zxid) == live.attachment
         && silent.any(|(member, since)| *member == live.member && *since <= time)

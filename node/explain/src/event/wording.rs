@@ -1,4 +1,4 @@
-//! Words the verdict about an event.
+//! Turns the verdict about an event into a sentence, evidence and advice.
 use machine::WatchKind;
 use node_telemetry::recorder::connections::{ConnectionRecord, NoticeKind, SentEvent};
 use proto::{MemberId, Zxid};
@@ -21,10 +21,12 @@ const CHROOT: &str = "If the client has a chroot, add it to the path.";
 
 /// The sentence, the evidence and the advice for the verdict about the last change.
 pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclusion {
-    let (timeline, PathHistory { path, changes, .. }) = (&facts.timeline, facts.history);
+    let timeline = &facts.timeline;
+    let PathHistory { path, changes, .. } = facts.history;
     let zxid = changes.first().map_or(Zxid::ZERO, |last| last.zxid);
     let says = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
     let warns = |text| says(Tone::Warning, text);
+
     match *verdict {
         EventVerdict::Sent(member, connection, event) => {
 let kind = event.kind;
@@ -77,13 +79,13 @@ let time = format::time(event.time);
             warns(format!("The watch was set only after the change at zxid {zxid}.")).because([span.evidence()]).advise(TOO_LATE)
         }
         EventVerdict::WatchUsedUp { span, fired, again } => {
-            let since = again.map_or("never set again".to_owned(), |it| format!("set again only at zxid {}", it.set_at));
+            let since = again.map_or("never set again".to_owned(), |next| format!("set again only at zxid {}", next.set_at));
             warns(format!("No event was due for zxid {zxid}: the watch had fired by zxid {fired}, and was {since}."))
                 .because([span].into_iter().chain(again).map(WatchSpan::evidence).chain(denial(facts, fired)))
                 .advise("A one-shot watch fires once. Set it again with the read that follows each event, or use `addWatch`.")
         }
         EventVerdict::WatchRemoved(span) => {
-            let removed = span.removal.as_ref().map_or(zxid, |it| it.zxid);
+            let removed = span.removal.as_ref().map_or(zxid, |removal| removal.zxid);
             warns(format!("No event was due for zxid {zxid}: the watch was removed at zxid {removed}."))
                 .because(span.removal_evidence())
                 .advise(REMOVED)
@@ -120,17 +122,19 @@ let time = format::time(event.time);
     }
 }
 
-/// Says what is known in spite of a doubt.
+/// Describes an unknown verdict: what is missing, and what is known nevertheless.
 fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion {
-    let (timeline, PathHistory { path, since, stat, changes, deeper, .. }) = (&facts.timeline, facts.history);
-    let deeper = deeper.as_ref().filter(|it| it.zxid > zxid).map(|it| {
+    let timeline = &facts.timeline;
+    let PathHistory { path, since, stat, changes, deeper, .. } = facts.history;
+    let deeper = deeper.as_ref().filter(|change| change.zxid > zxid).map(|change| {
         let text = format!(
             "Below it, {} changed at zxid {}. Only a recursive watch at {path} reports that.",
-            it.path, it.zxid
+            change.path, change.zxid
         );
         Evidence::recorded(None, text)
     });
     let watches = facts.spans.iter().rev().take(3).map(WatchSpan::evidence).chain(deeper);
+
     match doubt {
         Doubt::CurrentState => Conclusion::old_state(),
         Doubt::Arrival if !timeline.is_current => Conclusion::old_state(),
@@ -162,8 +166,9 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
                 true => format!("no event was sent for zxid {zxid}"),
                 false => format!("no watch for the change at zxid {zxid} is known"),
             };
-            let begin =
-                timeline.watches_since.map(|it| Evidence::recorded(it.time, "No earlier watch is recorded."));
+            let begin = timeline
+                .watches_since
+                .map(|start| Evidence::recorded(start.time, "No earlier watch is recorded."));
             let found = Conclusion::unknown(format_args!(
                 "{known}, but the records do not have all watches that the session had"
             ));
@@ -201,11 +206,11 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
     }
 }
 
-/// Whether the client gets an event that was due, and that it may lack, at its next reconnect.
+/// Whether a due event that may not have arrived will be delivered at the client's next reconnect.
 fn awaits_reconnect(facts: &Facts<'_>, zxid: Zxid) -> bool {
     facts.timeline.live.as_ref().is_some_and(|live| live.attachment == facts.attachment_at(zxid))
         && confirmation(facts, zxid).is_none()
-        && !facts.history.at(zxid).any(|it| it.is_restricted)
+        && !facts.history.at(zxid).any(|change| change.is_restricted)
 }
 
 /// Evidence that an ACL has kept the event of an earlier change from the client.
@@ -217,15 +222,17 @@ fn denial(facts: &Facts<'_>, zxid: Zxid) -> Option<Evidence> {
     ))
 }
 
+/// Adds the usual reasons why a session has no watch.
 fn with_causes_of_no_watch(facts: &Facts<'_>, mut conclusion: Conclusion) -> Conclusion {
     if let Some((member, notice)) =
-        facts.timeline.notices.iter().find(|(_, it)| it.kind == NoticeKind::WatchRejected)
+        facts.timeline.notices.iter().find(|(_, notice)| notice.kind == NoticeKind::WatchRejected)
     {
         let text = format!("Member {member} began to reject the session's watches for lack of memory.");
         conclusion = conclusion.because([Evidence::recorded(notice.time, text)]).advise(
             "Raise `corral.memoryMaxMiB`, and restart the application, so that it sets its watches again.",
         );
     }
+
     conclusion
         .advise(format!("`getData` and `getChildren` set no watch if they fail. {CHROOT}"))
         .advise("A member that dies loses the watches of its last milliseconds, unless the client lists them when it reconnects.")
@@ -238,6 +245,7 @@ fn wrong_watch(verdict: &EventVerdict<'_>, span: &WatchSpan, event: &str) -> Con
         WatchKind::Persistent => "the changes of that znode and of its list of children",
         WatchKind::Recursive => "each changed znode at its own path, and no children-changed",
     };
+
     let kind = watch_name(span.kind);
     let path = &span.path;
     let text =
@@ -257,7 +265,8 @@ fn delivery(
     let how = if event.is_missed { "after a reconnect" } else { "live" };
     let sent =
         Evidence::recorded(event.time, format!("Member {member} sent it to {}, {how}.", connection.peer));
-    // A close by the client ends its connection in order.
+
+    // When the client closes its session, the connection shuts down cleanly.
     let was_closed = facts
         .timeline
         .end()
@@ -268,6 +277,7 @@ fn delivery(
             format!("That connection ended ({}), so the event may not have arrived.", end.reason),
         )
     });
+
     [sent].into_iter().chain(arrival(facts, event.zxid).or(broken)).collect()
 }
 

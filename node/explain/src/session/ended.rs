@@ -1,4 +1,6 @@
-//! Finds ended sessions in the records of all members, because any one may have restarted since.
+//! Finds ended sessions in the records of all members.
+//!
+//! All members are asked, because any one of them may have lost its records in a restart.
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
@@ -12,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::Inquiry;
 use crate::inspect::Question;
 
-/// Selects the newest ends of sessions.
+/// Selects the most recently ended sessions that match all of its fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EndFilter {
     pub(crate) address: Option<String>,
@@ -24,19 +26,21 @@ pub(crate) struct EndFilter {
 }
 
 impl EndFilter {
-    /// The ends that all members remember, newest first.
-    pub(crate) fn gather(self, ask: &mut Inquiry<'_>) -> Vec<SessionEvent> {
-        let answers = ask.gather::<Vec<SessionEvent>>(&Question::EndedSessions(self.clone()));
+    /// The matching session ends that any member remembers, newest first.
+    pub(crate) fn gather(self, inquiry: &mut Inquiry<'_>) -> Vec<SessionEvent> {
+        let answers = inquiry.gather::<Vec<SessionEvent>>(&Question::EndedSessions(self.clone()));
         self.newest(answers.into_values().flatten().collect())
     }
 
-    /// The ends that this member remembers, newest first.
+    /// The matching session ends that this member remembers, newest first.
     pub(crate) fn search(&self, recorder: &Recorder) -> Vec<SessionEvent> {
         let records = recorder.applied_records();
         let recent = records.sessions.events.iter().rev().filter(|event| self.matches(event));
         let mut ends: Vec<_> = recent.take(self.count).cloned().collect();
         drop(records);
-        // The archive has a session twice if its client returned late.
+
+        // Fetch twice the count, because a session is archived twice if its client returned too
+        // late.
         ends.extend(recorder.archive.search(self.count.saturating_mul(2), |record| match record {
             Record::Expiry(expiry) if self.matches(&expiry.end) => Some(expiry.end.clone()),
             _ => None,

@@ -1,4 +1,4 @@
-//! Lists live and ended sessions, and finds the open connections of sessions.
+//! Answers `corral sessions`, and finds the open connections of sessions across all members.
 use std::collections::BTreeSet;
 
 use machine::{Machine, Millis};
@@ -14,20 +14,21 @@ use crate::inspect::Question;
 use crate::parameters::client_address;
 use crate::{Inquiry, Parameters, Rejection, Viewer, session_id};
 
-/// Ended sessions of a page that get a cause and a user. Each costs a question to all members.
+/// The number of ended sessions per page that get a cause and a user. Each costs a request to all
+/// members.
 const EXPLAINED_ROWS: usize = 30;
 
-/// The ephemeral znodes of a session that are tried for its label, while the replica is locked.
+/// The most ephemeral znodes to try as a session's label, because the replica is locked meanwhile.
 const LABEL_CANDIDATES_MAX: usize = 16;
 
-/// Some open connections, and the time that their sessions have left.
+/// A selection of open connections, and the time until their sessions expire.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct OpenConnections {
-    /// Without their events.
+    /// The connection records, without their events.
     connections: Vec<ConnectionRecord>,
-    /// Only the leader knows these milliseconds.
+    /// The milliseconds until each session expires. Only the leader knows them.
     deadlines: Vec<(SessionId, Millis)>,
-    /// Whether its recorder is off, so that it lists no connection.
+    /// Whether the member's recorder is off, so that it cannot list its connections.
     #[serde(default)]
     is_off: bool,
     /// The members whose open connections are all known.
@@ -36,18 +37,20 @@ pub(crate) struct OpenConnections {
 }
 
 impl OpenConnections {
-    /// This member's connections of the sessions, or of users whose name contains `user`.
+    /// This member's connections of the given sessions, or of users whose name contains `user`.
     pub(crate) fn of(context: &ServerContext, sessions: &[SessionId], user: Option<&str>) -> Self {
         let sessions = BTreeSet::from_iter(sessions);
-        let is_wanted = |it: &ConnectionRecord| {
-            user.map_or(sessions.contains(&it.session), |user| it.users.contains(user))
+        let is_wanted = |record: &ConnectionRecord| {
+            user.map_or(sessions.contains(&record.session), |user| record.users.contains(user))
         };
         let mut connections = context.stats.open_records(is_wanted, PAGE_ROWS_MAX);
         connections.iter_mut().for_each(|connection| connection.events.clear());
+
         let deadlines = context.consensus.session_deadlines().unwrap_or_default().into_iter();
         let deadlines = deadlines
             .filter(|(_, id)| sessions.contains(id))
             .map(|(left, id)| (id, left.as_millis() as Millis));
+
         Self {
             connections,
             deadlines: deadlines.collect(),
@@ -56,30 +59,31 @@ impl OpenConnections {
         }
     }
 
-    /// The same from all members.
-    pub(crate) fn gather(ask: &mut Inquiry<'_>, sessions: Vec<SessionId>, user: Option<&str>) -> Self {
+    /// Like [`Self::of`], but from all members.
+    pub(crate) fn gather(inquiry: &mut Inquiry<'_>, sessions: Vec<SessionId>, user: Option<&str>) -> Self {
         let mut all = Self::default();
         for (member, open) in
-            ask.gather::<Self>(&Question::Connections { sessions, user: user.map(str::to_owned) })
+            inquiry.gather::<Self>(&Question::Connections { sessions, user: user.map(str::to_owned) })
         {
             all.members.extend((!open.is_off && open.connections.len() < PAGE_ROWS_MAX).then_some(member));
-            ask.is_partial |= user.is_some() && open.connections.len() == PAGE_ROWS_MAX;
+            inquiry.is_partial |= user.is_some() && open.connections.len() == PAGE_ROWS_MAX;
             all.connections.extend(open.connections);
             all.deadlines.extend(open.deadlines);
         }
-        all.connections.sort_by_key(|it| (it.session, std::cmp::Reverse(it.attachment)));
+
+        all.connections.sort_by_key(|record| (record.session, std::cmp::Reverse(record.attachment)));
         all
     }
 
     /// The newest open connection of a session.
     pub(crate) fn of_session(&self, id: SessionId) -> Option<&ConnectionRecord> {
         self.connections
-            .get(self.connections.partition_point(|it| it.session < id))
-            .filter(|it| it.session == id)
+            .get(self.connections.partition_point(|record| record.session < id))
+            .filter(|record| record.session == id)
     }
 
-    /// Whether a session that is attached to this member has a connection; `None` if that member
-    /// does not tell.
+    /// Whether a session attached to `member` has an open connection; `None` if that member's
+    /// connections are not fully known.
     pub(crate) fn is_connected(&self, id: SessionId, member: MemberId) -> Option<bool> {
         self.of_session(id).map(|_| true).or(self.members.contains(&member).then_some(false))
     }
@@ -91,27 +95,31 @@ impl OpenConnections {
 }
 
 /// Answers `corral sessions`.
-pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, Rejection> {
-    let address = given.get("address").map(client_address).transpose()?;
-    let member = given.number("member", 0..=i64::MAX)?.map(|id| MemberId::new(id.cast_unsigned()));
-    let only_expiries = given.flag("expired")?;
-    let is_ended = only_expiries || given.flag("ended")?;
-    let limit = given.limit()?;
+pub(crate) fn list(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<Answer, Rejection> {
+    let address = parameters.get("address").map(client_address).transpose()?;
+    let member = parameters.number("member", 0..=i64::MAX)?.map(|id| MemberId::new(id.cast_unsigned()));
+    let only_expiries = parameters.flag("expired")?;
+    let is_ended = only_expiries || parameters.flag("ended")?;
+    let limit = parameters.limit()?;
+
     let mut answer = Answer::new("Sessions", &["sessions"]);
     for name in ["address", "member", "user"] {
-        answer
-            .command
-            .extend(given.get(name).into_iter().flat_map(|value| [format!("--{name}"), value.to_owned()]));
+        answer.command.extend(
+            parameters.get(name).into_iter().flat_map(|value| [format!("--{name}"), value.to_owned()]),
+        );
     }
     answer.command.extend(is_ended.then(|| if only_expiries { "--expired" } else { "--ended" }.to_owned()));
+
+    // The controls: a choice between live, ended and expired sessions, and a filter form.
     let of_kind = |link: Link, ended: bool, expired: bool| {
         if expired { link.with("expired", true) } else { link.with("ended", ended) }
     };
-    let filtered = Link::to("sessions").keeping(given, &["address", "member", "user"]);
+    let filtered = Link::to("sessions").keeping(parameters, &["address", "member", "user"]);
     let kinds = [("Live", false, false), ("Ended", true, false), ("Expired", true, true)]
         .map(|(name, ended, expired)| (name.to_owned(), of_kind(filtered.clone(), ended, expired)));
     let link = of_kind(filtered, is_ended, only_expiries);
-    let field = |name, label| (name, label, given.get(name).unwrap_or_default().to_owned());
+
+    let field = |name, label| (name, label, parameters.get(name).unwrap_or_default().to_owned());
     let mut fields = vec![field("address", "Address"), field("member", "Member")];
     fields.extend((!is_ended).then(|| field("user", "User")));
     let filter = Form {
@@ -123,16 +131,18 @@ pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, 
     answer.controls = vec![Block::Choices(kinds.into(), link.clone()), Block::Form(filter)];
 
     if is_ended {
-        if given.get("user").is_some() {
+        if parameters.get("user").is_some() {
             return Err(Rejection::invalid("Ended sessions cannot be filtered by user: use their address."));
         }
-        let before = given.zxid("after")?;
-        let ends =
-            EndFilter { address, member, before, only_expiries, count: limit + 1, times: None }.gather(ask);
+
+        let before = parameters.zxid("after")?;
+        let ends = EndFilter { address, member, before, only_expiries, count: limit + 1, times: None }
+            .gather(inquiry);
         answer.next = (ends.len() > limit).then(|| link.with("after", ends[limit - 1].at.zxid));
-        let ends = ends.iter().take(limit).filter_map(|it| Some((it.at, it.session, it.end()?)));
+
+        let ends = ends.iter().take(limit).filter_map(|event| Some((event.at, event.session, event.end()?)));
         let rows = ends.enumerate().map(|(place, (at, id, end))| {
-            let timeline = (place < EXPLAINED_ROWS).then(|| Timeline::gather(ask, id, None));
+            let timeline = (place < EXPLAINED_ROWS).then(|| Timeline::gather(inquiry, id, None));
             let how = if end.is_expiry {
                 Cell::State("expired", Tone::Warning)
             } else {
@@ -151,15 +161,16 @@ pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, 
                 timeline
                     .as_ref()
                     .filter(|_| end.is_expiry)
-                    .map(|it| Cell::text(verdict::judge(it).name()))
+                    .map(|timeline| Cell::text(verdict::judge(timeline).name()))
                     .into(),
                 timeline
                     .as_ref()
-                    .and_then(|it| it.connections.last())
-                    .map(|(_, it)| Cell::text(&it.users))
+                    .and_then(|timeline| timeline.connections.last())
+                    .map(|(_, connection)| Cell::text(&connection.users))
                     .into(),
             ]
         });
+
         answer.add_table(
             "sessions",
             &["session", "state", "time", "address", "member", "watches", "ephemerals", "cause", "user"],
@@ -168,50 +179,68 @@ pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, 
         return Ok(answer);
     }
 
-    let matches = |its_address: &str, its_member| {
-        address.as_deref().is_none_or(|wanted| wanted == its_address)
-            && member.is_none_or(|wanted| wanted == its_member)
+    // Live sessions.
+    let matches = |session_address: &str, session_member| {
+        address.as_deref().is_none_or(|wanted| wanted == session_address)
+            && member.is_none_or(|wanted| wanted == session_member)
     };
-    let after = given.get("after").map(session_id).transpose()?;
-    let of_user = given.get("user").map(|user| OpenConnections::gather(ask, Vec::new(), Some(user)));
-    let mut ids: Vec<_> = ask.read(|machine| {
-        machine.sessions().filter(|it| matches(&it.address, it.connection.member)).map(|it| it.id).collect()
+
+    let after = parameters.get("after").map(session_id).transpose()?;
+    let of_user = parameters.get("user").map(|user| OpenConnections::gather(inquiry, Vec::new(), Some(user)));
+
+    let mut ids: Vec<_> = inquiry.read(|machine| {
+        machine
+            .sessions()
+            .filter(|session| matches(&session.address, session.connection.member))
+            .map(|session| session.id)
+            .collect()
     });
     ids.retain(|id| Some(*id) > after && of_user.as_ref().is_none_or(|open| open.of_session(*id).is_some()));
     ids.sort_unstable();
     answer.next = (ids.len() > limit).then(|| link.with("after", ids[limit - 1]));
     ids.truncate(limit);
-    let open = OpenConnections::gather(ask, ids.clone(), None);
+
+    let open = OpenConnections::gather(inquiry, ids.clone(), None);
     let row = |machine: &Machine, live: &machine::Session| {
         let connection = open.of_session(live.id);
         let member = live.connection.member;
-        let state = match open.is_connected(live.id, member).filter(|_| ask.is_current) {
+        let state = match open.is_connected(live.id, member).filter(|_| inquiry.is_current) {
             Some(true) => Cell::State("connected", Tone::Good),
             Some(false) => Cell::State("disconnected", Tone::Warning),
             None => Cell::State("unknown", Tone::Neutral),
         };
+
         let items = machine.items_of_session(live.id);
         let watches = machine.watch_count_of(live.id);
-        // The sum is cheap, but stops at a limit.
+        // `items` counts watches and ephemerals together. It is cheap to get, but capped at a
+        // limit.
         let ephemerals =
             if items < ENDING_ITEMS_MAX { items - watches } else { machine.ephemerals_of(live.id).count() };
+
         vec![
             Cell::Session(live.id),
             state,
             Cell::Address(live.address.to_string()),
-            connection.map(|it| Cell::text(it.peer.port())).into(),
-            connection.map(|it| Cell::text(&it.users)).into(),
+            connection.map(|record| Cell::text(record.peer.port())).into(),
+            connection.map(|record| Cell::text(&record.users)).into(),
             Cell::count(member.get()),
-            connection.and_then(|it| it.began).map(|began| Cell::millis((ask.now - began).max(0))).into(),
+            connection
+                .and_then(|record| record.began)
+                .map(|began| Cell::millis((inquiry.now - began).max(0)))
+                .into(),
             Cell::millis(live.timeout_ms.into()),
             open.expires_in(live.id).map(Cell::millis).into(),
             Cell::count(watches),
             Cell::count(ephemerals),
-            visible_ephemeral(machine, ask.viewer, live.id).map(|path| Cell::Path(path.to_string())).into(),
+            visible_ephemeral(machine, inquiry.viewer, live.id)
+                .map(|path| Cell::Path(path.to_string()))
+                .into(),
         ]
     };
-    let rows =
-        ids.iter().filter_map(|id| ask.read(|machine| machine.session(*id).map(|live| row(machine, live))));
+
+    let rows = ids
+        .iter()
+        .filter_map(|id| inquiry.read(|machine| machine.session(*id).map(|live| row(machine, live))));
     answer.add_table(
         "sessions",
         &[

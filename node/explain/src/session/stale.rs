@@ -1,12 +1,13 @@
-//! Finds clients that keep stale data, because their watches have ended with their session.
+//! Finds clients that keep stale data, because they lost their watches when their session expired.
 //!
-//! Programs share addresses, and a program may no longer need a watch. So a client counts as stale
-//! only if all of this holds:
+//! Several programs can share an address, and a program may not need a watch any more. So a client
+//! counts as stale only if all of the following hold:
 //!
-//! * A znode that it watched has changed since it was last heard.
-//! * Its address has soon opened a session with the same timeout and the same login. That session
-//!   watches nothing: a program that has set any watch again is likely to have all that it needs.
-//! * The new sessions of that address watch none of its paths.
+//! * A znode that it watched has changed since the client was last heard from.
+//! * Soon after the expiry, its address opened a session with the same timeout and the same login,
+//!   and that session watches nothing. A program that has set any watch again has probably set all
+//!   that it needs.
+//! * No new session from that address watches any of the old session's paths.
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -29,31 +30,39 @@ use crate::tree::sequence_number;
 pub(crate) const STALE_CLIENT_ADVICE: &str =
     "Watches end with their session. After an expiry, a client must read again and set them again.";
 
-/// Curator watches this znode by itself, in each session.
+/// Curator watches this znode automatically in every session.
 const MEMBER_LIST: &str = "/zookeeper/config";
 
-/// Expiries that one search judges, and later sessions that it looks at for each.
+/// The most expiries that one search judges, and the most later sessions that it checks for each.
 const SESSIONS_MAX: usize = 64;
 
-/// Finds the sessions that have expired in a span of time, and whose watches no later session has.
-/// The span must be recent, because only the ring of this member says when those were opened.
+/// Finds the sessions that expired within `times`, and whose watches no later session has set
+/// again. The range must be recent, because only this member's ring buffer records when the later
+/// sessions were opened.
 pub(crate) fn find_stale_clients(context: &ServerContext, times: Range<Millis>) -> Vec<StaleClient> {
     let records = context.recorder.applied_records();
     let events = &records.sessions.events;
-    let ends = events.iter_from(|it| it.at.time < times.start).take_while(|it| it.at.time < times.end);
-    let ends = ends.filter(|it| it.end().is_some_and(|end| end.is_expiry && end.watches > 0));
+    let ends =
+        events.iter_from(|event| event.at.time < times.start).take_while(|event| event.at.time < times.end);
+    let ends = ends.filter(|event| event.end().is_some_and(|end| end.is_expiry && end.watches > 0));
+
     let candidates = ends.take(SESSIONS_MAX).map(|end| {
-        // A library replaces its session at once. Later sessions are those of other programs.
+        // A client library replaces its session immediately. Sessions opened much later belong to
+        // other programs.
         let until = end.at.time + STALE_CLIENT_DELAY.as_millis() as Millis;
         // ClickHouse does not even wait for the expiry.
-        let since = end.at.time - end.end().map_or(0, |it| Millis::from(it.timeout_ms) * 5 / 4);
-        let later = events.iter_from(|it| it.at.time < since).take_while(|it| it.at.time <= until);
-        let address = end.end().map(|it| &it.address);
-        let opened = later.filter(|it| {
-            it.attach().is_some_and(|it| it.attachment.get() == 1 && Some(&it.address) == address)
+        let since = end.at.time - end.end().map_or(0, |ended| Millis::from(ended.timeout_ms) * 5 / 4);
+        let later =
+            events.iter_from(|event| event.at.time < since).take_while(|event| event.at.time <= until);
+        let address = end.end().map(|ended| &ended.address);
+        let opened = later.filter(|event| {
+            event
+                .attach()
+                .is_some_and(|attach| attach.attachment.get() == 1 && Some(&attach.address) == address)
         });
-        StaleClient { end: end.clone(), successors: opened.map(|it| it.session).collect() }
+        StaleClient { end: end.clone(), successors: opened.map(|event| event.session).collect() }
     });
+
     let mut clients: Vec<_> = candidates.collect();
     drop(records);
     clients.retain_mut(|client| !lost_watches(context, client).is_empty());
@@ -73,7 +82,7 @@ pub(crate) fn still_stale(context: &ServerContext) -> Vec<(SessionEvent, ZnodePa
 }
 
 /// Some of the stale clients that any member knows, newest first.
-pub(crate) fn stale_clients(ask: &mut Inquiry<'_>, count: usize) -> Vec<Evidence> {
+pub(crate) fn stale_clients(inquiry: &mut Inquiry<'_>, count: usize) -> Vec<Evidence> {
     let describe = |(event, changed): (SessionEvent, ZnodePath)| {
         let address = &event.end()?.address;
         let id = event.session;
@@ -82,35 +91,41 @@ pub(crate) fn stale_clients(ask: &mut Inquiry<'_>, count: usize) -> Vec<Evidence
         );
         Some(Evidence::inferred(event.at.time, text).about(id))
     };
-    suspects(ask)
+
+    suspects(inquiry)
         .into_values()
         .rev()
-        .filter(|(event, _)| has_returned(ask, event))
+        .filter(|(event, _)| has_returned(inquiry, event))
         .filter_map(describe)
         .take(count)
         .collect()
 }
 
-/// Names the live sessions that the address of an ended one has opened since, and says whether they
-/// watch `path`, or else what that one watched.
+/// Evidence about the live sessions opened from the same address since a session ended. It says
+/// whether they watch `path` or, without a path, what the ended session watched.
 pub(crate) fn successors(
-    ask: &mut Inquiry<'_>,
+    inquiry: &mut Inquiry<'_>,
     at: Moment,
     end: &SessionEnd,
     path: Option<&ZnodePath>,
 ) -> Option<Evidence> {
-    let later = later_sessions(ask, at, end);
-    let first = *later.first().filter(|_| ask.is_current)?;
+    let later = later_sessions(inquiry, at, end);
+    let first = *later.first().filter(|_| inquiry.is_current)?;
     let count = format::counted(later.len(), "live session");
+
     let lacking = |machine: &Machine| {
         let mut paths = path
-            .map_or_else(|| Vec::from_iter(lasting_watches(machine, end).map(|it| &it.path)), |it| vec![it])
+            .map_or_else(
+                || Vec::from_iter(lasting_watches(machine, end).map(|watch| &watch.path)),
+                |path| vec![path],
+            )
             .into_iter();
         paths.find(|path| !is_watched(machine, path, &later)).cloned()
     };
-    let watches = match (later.len() <= SESSIONS_MAX).then(|| ask.read(lacking)) {
+
+    let watches = match (later.len() <= SESSIONS_MAX).then(|| inquiry.read(lacking)) {
         Some(Some(path))
-            if suspects(ask).get(&at.zxid).is_some_and(|(event, _)| has_returned(ask, event)) =>
+            if suspects(inquiry).get(&at.zxid).is_some_and(|(event, _)| has_returned(inquiry, event)) =>
         {
             format!(" None of them watches {path}, so the client probably keeps stale data.")
         }
@@ -120,11 +135,12 @@ pub(crate) fn successors(
         Some(None) => path.map(|path| format!(" One of them watches {path}.")).unwrap_or_default(),
         None => String::new(),
     };
+
     let text = format!("{} has opened {count} since, first {first}.{watches}", end.address);
     Some(Evidence::inferred(None, text).about(first))
 }
 
-/// The path of a lost watch whose znode has changed since its client was last heard.
+/// The path of a lost watch whose znode has changed since the client was last heard from.
 fn missed_change(context: &ServerContext, client: &mut StaleClient) -> Option<ZnodePath> {
     let lost = lost_watches(context, client);
     let at = client.end.at;
@@ -149,10 +165,10 @@ fn missed_change(context: &ServerContext, client: &mut StaleClient) -> Option<Zn
     lost.into_iter().find(has_changed).map(|watch| watch.path)
 }
 
-/// Whether the missing znode of a watch that has not fired was deleted after this zxid.
+/// For an unfired watch whose znode does not exist: whether the znode was deleted after `zxid`.
 fn is_deleted_since(context: &ServerContext, watch: &KnownWatch, zxid: Zxid) -> bool {
     match watch.kind {
-        // These are set only on a znode that exists.
+        // These watches can be set only on an existing znode.
         WatchKind::Data | WatchKind::Child => true,
         WatchKind::Exist => false,
         WatchKind::Persistent | WatchKind::Recursive => context.consensus.read(|machine| {
@@ -165,29 +181,32 @@ fn is_deleted_since(context: &ServerContext, watch: &KnownWatch, zxid: Zxid) -> 
 }
 
 /// The answers of all members to [`still_stale`], by the zxid of the expiry.
-fn suspects(ask: &mut Inquiry<'_>) -> BTreeMap<Zxid, (SessionEvent, ZnodePath)> {
-    let answers = ask.gather::<Vec<(SessionEvent, ZnodePath)>>(&Question::StaleClients);
-    answers.into_values().flatten().map(|it| (it.0.at.zxid, it)).collect()
+fn suspects(inquiry: &mut Inquiry<'_>) -> BTreeMap<Zxid, (SessionEvent, ZnodePath)> {
+    let answers = inquiry.gather::<Vec<(SessionEvent, ZnodePath)>>(&Question::StaleClients);
+    answers.into_values().flatten().map(|suspect| (suspect.0.at.zxid, suspect)).collect()
 }
 
-/// Whether a connected session has the address, the timeout and the login of an expired one. Only
-/// the member of a connection knows its login.
-fn has_returned(ask: &mut Inquiry<'_>, event: &SessionEvent) -> bool {
+/// Whether a connected session has the same address, timeout and login as an expired one. Only the
+/// member that holds a connection knows its login.
+fn has_returned(inquiry: &mut Inquiry<'_>, event: &SessionEvent) -> bool {
     let Some(end) = event.end() else { return false };
-    let mut later = later_sessions(ask, event.at, end);
-    later.retain(|id| ask.read(|machine| is_bare_successor(machine, *id, end)));
-    let timeline = Timeline::gather(ask, event.session, None);
-    let open = OpenConnections::gather(ask, later.clone(), None);
-    let mut logins = later.iter().filter_map(|id| open.of_session(*id)).map(|it| &it.users);
-    // If the old member has died with its record, only a client without a login is recognized.
+    let mut later = later_sessions(inquiry, event.at, end);
+    later.retain(|id| inquiry.read(|machine| is_bare_successor(machine, *id, end)));
+
+    let timeline = Timeline::gather(inquiry, event.session, None);
+    let open = OpenConnections::gather(inquiry, later.clone(), None);
+    let mut logins = later.iter().filter_map(|id| open.of_session(*id)).map(|connection| &connection.users);
+    // If the old connection's record was lost with its member, only a client without a login is
+    // recognized.
     logins.any(|users| users == timeline.connections.last().map_or("", |(_, old)| &old.users))
 }
 
-/// The live sessions that the address of an ended one has opened since, oldest first.
-fn later_sessions(ask: &Inquiry<'_>, at: Moment, end: &SessionEnd) -> Vec<SessionId> {
-    let mut later: Vec<SessionId> = ask.read(|machine| {
-        let of_address = machine.sessions().filter(|it| *it.address == *end.address).map(|it| it.id);
-        // An id from ZooKeeper looks like one from the future.
+/// The live sessions opened from the same address since a session ended, oldest first.
+fn later_sessions(inquiry: &Inquiry<'_>, at: Moment, end: &SessionEnd) -> Vec<SessionId> {
+    let mut later: Vec<SessionId> = inquiry.read(|machine| {
+        let of_address =
+            machine.sessions().filter(|session| *session.address == *end.address).map(|session| session.id);
+        // A session id imported from ZooKeeper looks as if it had been opened in the future.
         of_address
             .filter(|id| {
                 id.is_opened_after(at.zxid, at.time)
@@ -199,12 +218,13 @@ fn later_sessions(ask: &Inquiry<'_>, at: Moment, end: &SessionEnd) -> Vec<Sessio
     later
 }
 
-/// Drops the successors that have ended. Returns the watches of the old session, if one of the
-/// others is like it and none has taken them up.
+/// Removes the successors that have ended. Returns the old session's watches if a remaining
+/// successor looks like the same client, and no successor has set any of these watches again.
 fn lost_watches(context: &ServerContext, client: &mut StaleClient) -> Vec<KnownWatch> {
     client.successors.retain(|id| context.consensus.read(|machine| machine.session(*id).is_some()));
     let later = &client.successors;
     let Some(end) = client.end.end().filter(|_| later.len() <= SESSIONS_MAX) else { return Vec::new() };
+
     context.consensus.read(|machine| {
         let is_alike = |id: &SessionId| {
             id.is_opened_after(client.end.at.zxid, client.end.at.time) && is_bare_successor(machine, *id, end)
@@ -213,31 +233,34 @@ fn lost_watches(context: &ServerContext, client: &mut StaleClient) -> Vec<KnownW
             && !end
                 .first_watches
                 .iter()
-                .any(|it| it.path.as_str() != MEMBER_LIST && is_watched(machine, &it.path, later));
+                .any(|watch| watch.path.as_str() != MEMBER_LIST && is_watched(machine, &watch.path, later));
         lasting_watches(machine, end).filter(|_| are_lost).cloned().collect()
     })
 }
 
-/// The watches that a returning client needs again. A waiter for a lock has watched a sequential
-/// znode that is gone now, or that belongs to another session.
+/// The watches that a returning client would need again. This excludes those of a lock waiter,
+/// whose watched sequential znode is either gone or owned by another session.
 fn lasting_watches<'a>(machine: &Machine, end: &'a SessionEnd) -> impl Iterator<Item = &'a KnownWatch> {
     let is_lasting = |watch: &&KnownWatch| match machine.stat_at(&watch.path) {
         Some(stat) => stat.ephemeral_owner == 0,
         None => watch.kind == WatchKind::Exist || sequence_number(watch.path.name()).is_none(),
     };
-    end.first_watches.iter().filter(|it| it.path.as_str() != MEMBER_LIST).filter(is_lasting)
+    end.first_watches.iter().filter(|watch| watch.path.as_str() != MEMBER_LIST).filter(is_lasting)
 }
 
-/// Whether a session has the timeout of an ended one, and no watch but Curator's own.
+/// Whether a session has the same timeout as an ended one, and no watches except Curator's own.
 fn is_bare_successor(machine: &Machine, id: SessionId, end: &SessionEnd) -> bool {
-    machine.session(id).is_some_and(|it| it.timeout_ms == end.timeout_ms)
+    machine.session(id).is_some_and(|session| session.timeout_ms == end.timeout_ms)
         && machine.watches_of(id, None).all(|(path, _)| path.as_str() == MEMBER_LIST)
 }
 
 fn is_watched(machine: &Machine, path: &ZnodePath, sessions: &[SessionId]) -> bool {
     sessions.iter().any(|&id| {
         let kinds = |path| {
-            machine.watchers_at(path, id).take_while(move |(other, _)| *other == id).map(|(_, it)| it.kind)
+            machine
+                .watchers_at(path, id)
+                .take_while(move |(other, _)| *other == id)
+                .map(|(_, watch)| watch.kind)
         };
         kinds(path).next().is_some()
             || ancestors(path).any(|up| kinds(up).any(|kind| kind == WatchKind::Recursive))

@@ -1,11 +1,14 @@
-//! Joins the testimonies of all members about one session, and says how complete they are together.
+//! Merges the session reports of all members into the timeline of one session.
+//!
+//! Each member remembers only part of what happened, so the timeline also records the ranges in
+//! which it is complete.
 use std::collections::{BTreeMap, BTreeSet};
 
 use machine::{Machine, Millis};
 use node_core::context::ServerContext;
 use node_telemetry::recorder::Moment;
 use node_telemetry::recorder::connections::{ConnectionRecord, Notice};
-use node_telemetry::recorder::session_report::{Occasion, SessionReport};
+use node_telemetry::recorder::session_report::{ReportContext, SessionReport};
 use node_telemetry::recorder::sessions::{Attach, SessionEnd, SessionEvent, WatchRequest};
 use proto::limits::SESSION_REPORT_RECORDS_MAX;
 use proto::{Attachment, MemberId, SessionId, ZnodePath, Zxid};
@@ -23,74 +26,79 @@ pub(crate) struct LiveSession {
     pub(crate) received: Zxid,
 }
 
-/// What all members that answer know about a session. Lists are in order of time.
+/// What the responding members know about a session. All lists are in chronological order.
 #[derive(Debug)]
 pub(crate) struct Timeline {
     pub(crate) id: SessionId,
-    /// Whether `live` is about the present.
+    /// Whether `live` comes from a current state.
     pub(crate) is_current: bool,
     pub(crate) live: Option<LiveSession>,
     pub(crate) events: Vec<SessionEvent>,
-    /// `events` has all after this moment.
+    /// `events` is complete after this moment.
     pub(crate) events_since: Option<Moment>,
-    /// Whether `events` would have an attempt to resume the session after its end.
+    /// Whether `events` would include any attempt to resume the session after it ended.
     pub(super) knows_returns: bool,
     pub(crate) watch_requests: Vec<WatchRequest>,
-    /// `watch_requests` has all after this moment, and no earlier ones.
+    /// `watch_requests` is complete after this moment, and has no earlier requests.
     pub(crate) watches_since: Option<Moment>,
     pub(crate) connections: Vec<(MemberId, ConnectionRecord)>,
     pub(crate) notices: Vec<(MemberId, Notice)>,
-    /// All members, also those that give no answer.
+    /// All members, including those that did not answer.
     pub(super) members: BTreeSet<MemberId>,
-    /// The rest of each testimony. The first of a member is that of its present run.
-    pub(crate) witnesses: Vec<(MemberId, SessionReport)>,
+    /// The remaining fields of each session report. A member's first report is from its current
+    /// run.
+    pub(crate) reports: Vec<(MemberId, SessionReport)>,
 }
 
-/// This member's testimony.
-pub(crate) fn testify(context: &ServerContext, id: SessionId, path: Option<&ZnodePath>) -> SessionReport {
-    let occasion = occasion(context);
-    let open = context.stats.open_records(|it| it.session == id, SESSION_REPORT_RECORDS_MAX);
+/// This member's report about a session.
+pub(crate) fn report_session(
+    context: &ServerContext,
+    id: SessionId,
+    path: Option<&ZnodePath>,
+) -> SessionReport {
+    let report_context = report_context(context);
+    let open = context.stats.open_records(|record| record.session == id, SESSION_REPORT_RECORDS_MAX);
     let deadline =
         context.consensus.session_deadlines().into_iter().flatten().find(|(_, other)| *other == id);
     let expires_in = deadline.map(|(left, _)| left.as_millis() as Millis);
-    SessionReport { expires_in, ..context.recorder.testify(id, path, open, occasion) }
+    SessionReport { expires_in, ..context.recorder.report_session(id, path, open, report_context) }
 }
 
-/// The occasion of a testimony that this member gives now.
-pub(crate) fn occasion(context: &ServerContext) -> Occasion {
+/// The context for a session report that this member makes now.
+pub(crate) fn report_context(context: &ServerContext) -> ReportContext {
     let applied = context.consensus.read(Moment::of);
-    Occasion { boot: context.config.consensus.boot, applied, now: consensus::wall() }
+    ReportContext { boot: context.config.consensus.boot, applied, now: consensus::wall() }
 }
 
 impl LiveSession {
-    /// The session with this id, if it lives.
+    /// The session with this id, if it is alive.
     pub(crate) fn of(machine: &Machine, id: SessionId) -> Option<Self> {
-        machine.session(id).map(|it| Self {
-            attachment: it.attachment,
-            member: it.connection.member,
-            address: it.address.to_string(),
-            timeout_ms: it.timeout_ms,
-            received: it.received,
+        machine.session(id).map(|session| Self {
+            attachment: session.attachment,
+            member: session.connection.member,
+            address: session.address.to_string(),
+            timeout_ms: session.timeout_ms,
+            received: session.received,
         })
     }
 }
 
 impl Timeline {
-    /// Asks all members.
-    pub(crate) fn gather(ask: &mut Inquiry<'_>, id: SessionId, path: Option<&ZnodePath>) -> Self {
-        let (live, now) = ask.read(|machine| (LiveSession::of(machine, id), Moment::of(machine)));
-        let session_reports = ask.gather(&Question::Session { id, path: path.cloned() });
+    /// Requests a session report from every member, and merges the reports.
+    pub(crate) fn gather(inquiry: &mut Inquiry<'_>, id: SessionId, path: Option<&ZnodePath>) -> Self {
+        let (live, now) = inquiry.read(|machine| (LiveSession::of(machine, id), Moment::of(machine)));
+        let session_reports = inquiry.gather(&Question::Session { id, path: path.cloned() });
         Self::join(
             id,
             live,
-            ask.is_current.then_some(now),
-            ask.members().into_keys().collect(),
+            inquiry.is_current.then_some(now),
+            inquiry.members().into_keys().collect(),
             session_reports,
         )
     }
 
-    /// Joins testimonies. `live` is from the state at `now`, which is `None` if that state may be
-    /// old.
+    /// Merges session reports. `live` was read from the state at `now`, and `now` is `None` if that
+    /// state may be stale.
     pub(crate) fn join(
         id: SessionId,
         live: Option<LiveSession>,
@@ -104,51 +112,57 @@ impl Timeline {
             live: None,
             events: Vec::new(),
             events_since: now
-                .and_then(|now| complete_since(session_reports.values(), now, |it| it.events_since)),
+                .and_then(|now| complete_since(session_reports.values(), now, |report| report.events_since)),
             knows_returns: now.is_some()
-                && session_reports.values().any(|it| it.knows_returns && it.applied >= now),
+                && session_reports.values().any(|report| report.knows_returns && report.applied >= now),
             watch_requests: Vec::new(),
             watches_since: now
-                .and_then(|now| complete_since(session_reports.values(), now, |it| it.watches_since)),
+                .and_then(|now| complete_since(session_reports.values(), now, |report| report.watches_since)),
             connections: Vec::new(),
             notices: Vec::new(),
             members,
-            witnesses: Vec::new(),
+            reports: Vec::new(),
         };
-        for (member, mut session_report) in session_reports {
-            let archived = std::mem::take(&mut session_report.archived);
-            [session_report]
-                .into_iter()
-                .chain(archived)
-                .for_each(|session_report| timeline.add(member, session_report));
+
+        for (member, mut report) in session_reports {
+            let archived = std::mem::take(&mut report.archived);
+            [report].into_iter().chain(archived).for_each(|report| timeline.add(member, report));
         }
-        // Of the copies of an end, the leader's has the most.
+
+        // Of the copies of the end event, keep the leader's, which has the most detail.
         timeline
             .events
             .sort_by_key(|event| (event.order(), event.end().is_some_and(|end| end.decision.is_none())));
         timeline.events.dedup_by_key(|event| event.order());
-        // A request before a hole is worse than none, because its removal may be in the hole.
+
+        // Drop the watch requests from before a gap in the records. They would mislead, because
+        // their removal may be in the gap.
         timeline
             .watch_requests
             .retain(|request| timeline.watches_since.is_some_and(|since| since <= request.at));
         timeline.watch_requests.sort_by_key(|request| request.order);
         timeline.watch_requests.dedup_by_key(|request| request.order);
-        timeline.connections.sort_by_key(|(_, it)| (it.attachment, it.end.is_none(), it.dropped_until));
-        timeline.connections.dedup_by_key(|(_, it)| it.attachment);
+
+        timeline.connections.sort_by_key(|(_, connection)| {
+            (connection.attachment, connection.end.is_none(), connection.dropped_until)
+        });
+        timeline.connections.dedup_by_key(|(_, connection)| connection.attachment);
         timeline.notices.sort_by_key(|(member, notice)| (notice.time, *member));
+
         timeline.live = live.filter(|_| timeline.end().is_none());
         timeline
     }
 
-    fn add(&mut self, member: MemberId, mut session_report: SessionReport) {
-        self.events.append(&mut session_report.events);
-        self.watch_requests.append(&mut session_report.watch_requests);
-        self.connections.extend(session_report.connections.drain(..).map(|it| (member, it)));
+    fn add(&mut self, member: MemberId, mut report: SessionReport) {
+        self.events.append(&mut report.events);
+        self.watch_requests.append(&mut report.watch_requests);
+        self.connections.extend(report.connections.drain(..).map(|connection| (member, connection)));
+
         let known = self.notices.len();
-        for notice in session_report.notices.drain(..).map(|it| (member, it)) {
+        for notice in report.notices.drain(..).map(|notice| (member, notice)) {
             self.notices.extend((!self.notices[..known].contains(&notice)).then_some(notice));
         }
-        self.witnesses.push((member, session_report));
+        self.reports.push((member, report));
     }
 
     /// The end of the session, if it is recorded.
@@ -168,37 +182,43 @@ impl Timeline {
 
     /// The attach with this number, if it is recorded.
     pub(crate) fn attach(&self, attachment: Attachment) -> Option<(Moment, &Attach)> {
-        self.attaches().find(|(_, it)| it.attachment == attachment)
+        self.attaches().find(|(_, attach)| attach.attachment == attachment)
     }
 
     /// The record of the connection with this number, and its member.
     pub(crate) fn connection(&self, attachment: Attachment) -> Option<(MemberId, &ConnectionRecord)> {
-        self.connections.iter().find(|(_, it)| it.attachment == attachment).map(|(member, it)| (*member, it))
+        self.connections
+            .iter()
+            .find(|(_, connection)| connection.attachment == attachment)
+            .map(|(member, connection)| (*member, connection))
     }
 
-    /// The testimonies of a member, that of its present run first. None if it gives no answer.
+    /// The reports of a member, with that of its current run first. Empty if the member did not
+    /// answer.
     pub(crate) fn session_reports_of(
         &self,
         member: MemberId,
     ) -> impl Iterator<Item = &SessionReport> + Clone {
-        self.witnesses.iter().filter(move |(id, _)| *id == member).map(|(_, session_report)| session_report)
+        self.reports.iter().filter(move |(id, _)| *id == member).map(|(_, report)| report)
     }
 
     /// Milliseconds until the session expires if its client stays silent.
     pub(super) fn expires_in(&self) -> Option<Millis> {
-        self.witnesses.iter().find_map(|(_, session_report)| session_report.expires_in)
+        self.reports.iter().find_map(|(_, report)| report.expires_in)
     }
 }
 
-/// The moment since which the members together have all records of a kind, without a hole up to
-/// `now`. A member that is behind extends the range only if it reaches into it.
+/// The moment from which the members' combined records of one kind have no gap up to `now`. A
+/// lagging member extends the range only if its own range overlaps it.
 fn complete_since<'a>(
     session_reports: impl Iterator<Item = &'a SessionReport>,
     now: Moment,
     since: fn(&SessionReport) -> Option<Moment>,
 ) -> Option<Moment> {
-    let mut ranges: Vec<_> = session_reports.filter_map(|it| Some((it.applied?, since(it)?))).collect();
+    let mut ranges: Vec<_> =
+        session_reports.filter_map(|report| Some((report.applied?, since(report)?))).collect();
     ranges.sort_unstable();
+
     ranges.into_iter().rev().fold(None, |known: Option<Moment>, (until, since)| {
         if until >= known.unwrap_or(now) {
             Some(known.map_or(since, |known| known.min(since)))

@@ -1,7 +1,7 @@
-//! Judges why a session has ended, or how a live one is.
+//! Judges why a session ended, or what state a live session is in.
 //!
-//! The causes of an expiry are tried in order. Each but the first counts only if the records cover
-//! enough to rule out those before it.
+//! The possible causes of an expiry are checked in order. A cause is accepted only if the records
+//! are complete enough to rule out all causes before it.
 use machine::Millis;
 use node_telemetry::recorder::Moment;
 use node_telemetry::recorder::connections::{
@@ -13,21 +13,22 @@ use proto::MemberId;
 
 use super::timeline::{LiveSession, Timeline};
 
-/// An outage of its member is the cause of an expiry if it lasted for this part of the timeout.
+/// A member outage counts as the cause of an expiry if it lasted at least `timeout /
+/// OUTAGE_DIVISOR`.
 const OUTAGE_DIVISOR: Millis = 3;
 
-/// What has become of a session.
+/// What happened to a session.
 #[derive(Debug)]
 pub(crate) enum SessionVerdict<'a> {
     Connected(&'a LiveSession, &'a ConnectionRecord),
     Disconnected(&'a LiveSession),
-    /// It lives, and its member does not tell whether it has the connection.
+    /// The session is alive, but its member has not reported whether it is connected.
     Unseen(&'a LiveSession),
     Closed(Moment),
     Expired(Moment, &'a SessionEnd, Result<Cause<'a>, Doubt>),
-    /// It does not live, and no member remembers its end.
+    /// The session does not exist, and no member remembers its end.
     Forgotten,
-    /// It has not ended as far as an old state knows.
+    /// No end is known, but the queried member's state may be stale.
     OldState,
 }
 
@@ -38,14 +39,14 @@ pub(crate) enum Cause<'a> {
     MemberFailed(Outage),
     /// The client sent nothing on an open connection for this many milliseconds.
     Silent(Millis),
-    /// Bytes of the client waited in the socket of its member.
+    /// The member had not read the bytes that the client had sent.
     Unread,
     Refused(MemberId, &'a RefusedConnection),
     ClosedByMember(&'a Disconnect),
     /// The client returned this many milliseconds after the expiry.
     ReturnedTooLate(Millis),
     NeverReturned,
-    /// The session came from ZooKeeper, and its client did not.
+    /// The session was migrated from ZooKeeper, but its client never connected to Corral.
     NeverMigrated,
 }
 
@@ -56,16 +57,16 @@ pub(crate) enum Outage {
     Silent(Millis),
     Leaderless(Millis),
     Restarted,
-    /// It received packets of the client, and the leader did not learn of them.
+    /// The member received packets from the client, but the leader was not told.
     Unreported,
 }
 
-/// What the records of an expiry lack.
+/// The missing record that prevents a verdict about an expiry.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Doubt {
     /// The leader's record, which says whether an operator ended the session.
     Decision,
-    /// The record of its last connection, or of the stalls of that member.
+    /// The record of the last connection, or of that member's stalls.
     Connection,
     /// The client had disconnected, and this member may have refused it.
     Refusals(MemberId),
@@ -74,7 +75,7 @@ pub(crate) enum Doubt {
 }
 
 impl SessionVerdict<'_> {
-    /// The word for scripts.
+    /// The machine-readable keyword.
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Connected(..) => "connected",
@@ -106,7 +107,7 @@ pub(crate) fn judge(timeline: &Timeline) -> SessionVerdict<'_> {
         (None, None) => SessionVerdict::Forgotten,
         (None, Some(live)) => match timeline.connection(live.attachment) {
             Some((_, open)) if open.end.is_none() => SessionVerdict::Connected(live, open),
-            _ if timeline.session_reports_of(live.member).next().is_some_and(|it| !it.is_off) => {
+            _ if timeline.session_reports_of(live.member).next().is_some_and(|report| !report.is_off) => {
                 SessionVerdict::Disconnected(live)
             }
             _ => SessionVerdict::Unseen(live),
@@ -121,34 +122,45 @@ fn find_cause<'a>(timeline: &'a Timeline, at: Moment, end: &'a SessionEnd) -> Re
     if end.member.get() == 0 && end.boot == Some(0) {
         return Ok(Cause::NeverMigrated);
     }
+
     let timeout = Millis::from(end.timeout_ms);
     let last = timeline.connection(end.attachment).map(|(_, record)| record);
-    // The leader knows that no operator has ended the session. So does a silence of a whole
-    // timeout.
-    if end.decision.is_none() && last.is_none_or(|last| at.time - last.last_packet < timeout) {
+
+    // An admin command must be ruled out first. Either the leader's record does that, or the
+    // client's silence for a whole timeout.
+    let may_have_been_active = last.is_none_or(|last| at.time - last.last_packet < timeout);
+    if end.decision.is_none() && may_have_been_active {
         return Err(if last.is_some() { Doubt::Decision } else { Doubt::Connection });
     }
+
     if let Some(outage) = find_outage(timeline, at, end) {
         return Ok(Cause::MemberFailed(outage));
     }
+
     let last = last.ok_or(Doubt::Connection)?;
-    // Only the end of the connection shows whether its member had read everything.
+    // Only the record of the disconnect shows whether the member had read everything.
     let disconnect = last.end.as_ref().ok_or(Doubt::Connection)?;
     let Disconnect { time: ended_at, cause: ended_by, .. } = *disconnect;
-    let mut runs = timeline.session_reports_of(end.member).filter(|it| Some(it.boot) == end.boot);
-    if !runs.any(|it| it.outages_during.start <= at.time - timeout && ended_at <= it.outages_during.end) {
+
+    let mut runs = timeline.session_reports_of(end.member).filter(|run| Some(run.boot) == end.boot);
+    let knows_outages =
+        runs.any(|run| run.outages_during.start <= at.time - timeout && ended_at <= run.outages_during.end);
+    if !knows_outages {
         return Err(Doubt::Connection);
     }
-    // The end of the session may be the first thing that a paused client meets.
+
+    // A paused client may close its connection only because it woke up to an expired session. Such
+    // a connection counts as open.
     let silence = ended_at - last.last_packet;
-    // If the session outlived its connection by far, that silence fell into a gap of the service.
+    // If the session outlived its connection by a wide margin, the silence fell into a gap in the
+    // service.
     let was_open = (silence >= timeout * 9 / 10 && at.time - ended_at < timeout / 2)
         || matches!(ended_by, DisconnectCause::Silence | DisconnectCause::Session);
 
     if !was_open {
         after_disconnect(timeline, at, timeout, disconnect)
     } else if at.time - ended_at >= timeout / 2 {
-        // The member itself may have stood still, and have taken that for silence.
+        // The member itself may have been paused, and mistaken that for the client's silence.
         Err(Doubt::Connection)
     } else if silence < timeout / 2 {
         Ok(Cause::MemberFailed(Outage::Unreported))
@@ -159,8 +171,9 @@ fn find_cause<'a>(timeline: &'a Timeline, at: Moment, end: &'a SessionEnd) -> Re
     }
 }
 
+/// The operator who ended the session, if any.
 fn operator<'a>(timeline: &'a Timeline, end: &'a SessionEnd) -> Option<&'a str> {
-    // A leader of an older release has only the notice.
+    // A leader running an older release records only the notice.
     let noticed = timeline.notices.iter().find_map(|(_, notice)| match &notice.kind {
         NoticeKind::EndedByOperator { operator } => Some(operator.as_str()),
         _ => None,
@@ -168,7 +181,7 @@ fn operator<'a>(timeline: &'a Timeline, end: &'a SessionEnd) -> Option<&'a str> 
     end.decision.as_ref().map_or(noticed, |decision| decision.operator.as_deref())
 }
 
-/// An outage of the session's member, as that member or else the leader has seen it.
+/// An outage of the session's member, as seen by that member or else by the leader.
 fn find_outage(timeline: &Timeline, at: Moment, end: &SessionEnd) -> Option<Outage> {
     let timeout = Millis::from(end.timeout_ms);
     let is_long = |millis: Millis| millis >= timeout / OUTAGE_DIVISOR;
@@ -185,38 +198,45 @@ fn find_outage(timeline: &Timeline, at: Moment, end: &SessionEnd) -> Option<Outa
         }
         _ => None,
     });
+
     let silence = end.decision.as_ref().map(|decision| decision.member_silent_for);
     own_view.or(silence.filter(|millis| is_long(*millis)).map(Outage::Silent))
 }
 
-/// Says why a client whose connection had ended got no new one in time.
+/// Says why a disconnected client did not reconnect in time.
 fn after_disconnect<'a>(
     timeline: &'a Timeline,
     at: Moment,
     timeout: Millis,
     disconnect: &'a Disconnect,
 ) -> Result<Cause<'a>, Doubt> {
-    let mut refusals =
-        timeline.witnesses.iter().flat_map(|(id, it)| it.refused.iter().map(move |refused| (*id, refused)));
-    // A gap in the service ends no session, because the client has its timeout afterwards.
-    let is_cause = |it: &RefusedConnection| {
-        (disconnect.time..=at.time).contains(&it.time)
-            && (it.reason != RefusedConnection::NO_SERVICE || at.time - it.time < timeout)
+    let mut refusals = timeline
+        .reports
+        .iter()
+        .flat_map(|(id, report)| report.refused.iter().map(move |refused| (*id, refused)));
+    // A gap in the service does not expire a session, because the client gets a full timeout
+    // afterwards.
+    let is_cause = |refusal: &RefusedConnection| {
+        (disconnect.time..=at.time).contains(&refusal.time)
+            && (refusal.reason != RefusedConnection::NO_SERVICE || at.time - refusal.time < timeout)
     };
-    if let Some((member, refused)) = refusals.find(|(_, it)| is_cause(it)) {
+    if let Some((member, refused)) = refusals.find(|(_, refusal)| is_cause(refusal)) {
         return Ok(Cause::Refused(member, refused));
     }
+
     let knows_refusals = |member: &MemberId| {
         timeline
             .session_reports_of(*member)
-            .any(|it| it.refused_since.is_some_and(|since| since <= disconnect.time))
+            .any(|report| report.refused_since.is_some_and(|since| since <= disconnect.time))
     };
     if let Some(member) = timeline.members.iter().find(|member| !knows_refusals(member)) {
         return Err(Doubt::Refusals(*member));
     }
+
     if disconnect.cause == DisconnectCause::Member {
         return Ok(Cause::ClosedByMember(disconnect));
     }
+
     match timeline.events.iter().find(|event| event.at >= at && event.is_rejected_attach()) {
         Some(late) => Ok(Cause::ReturnedTooLate(late.at.time - at.time)),
         None if timeline.knows_returns => Ok(Cause::NeverReturned),

@@ -1,4 +1,4 @@
-//! Words the verdict about a session, and its story as evidence.
+//! Turns the verdict about a session into text, and its timeline into evidence.
 use machine::Millis;
 use node_telemetry::recorder::Moment;
 use node_telemetry::recorder::connections::NoticeKind;
@@ -14,6 +14,7 @@ const OTHER_MEMBERS: &str =
 /// The sentence and the advice for a verdict.
 pub(super) fn describe(timeline: &Timeline, verdict: &SessionVerdict<'_>) -> Conclusion {
     let says = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
+
     match verdict {
         SessionVerdict::Connected(LiveSession { member, address, timeout_ms, .. }, open) => {
             let timeout = format::millis((*timeout_ms).into());
@@ -48,11 +49,15 @@ pub(super) fn describe(timeline: &Timeline, verdict: &SessionVerdict<'_>) -> Con
             let (reason, advice) = describe_cause(end, cause);
             let text =
                 format!("The session expired at {time} with a timeout of {timeout}, because {reason}.");
-            let refusal = if let Cause::Refused(member, it) = cause { Some((member, it)) } else { None };
-            let refusal = refusal.map(|(member, it)| {
+            let refusal =
+                if let Cause::Refused(member, refused) = cause { Some((member, refused)) } else { None };
+            let refusal = refusal.map(|(member, refused)| {
                 Evidence::recorded(
-                    it.time,
-                    format!("Member {member} refused a connection from {}: {}.", it.address, it.reason),
+                    refused.time,
+                    format!(
+                        "Member {member} refused a connection from {}: {}.",
+                        refused.address, refused.reason
+                    ),
                 )
             });
             says(Tone::Warning, text).because(refusal).advise(advice)
@@ -67,7 +72,7 @@ pub(super) fn describe(timeline: &Timeline, verdict: &SessionVerdict<'_>) -> Con
     }
 }
 
-/// What follows "because", and the advice.
+/// Returns the clause that follows "because", and the advice.
 fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> (String, &'static str) {
     let failed = |how: &str, millis: Millis| {
         (
@@ -78,6 +83,7 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
             OTHER_MEMBERS,
         )
     };
+
     match *cause {
         Cause::Operator(operator) => (format!("{operator} ended it"), "Ask that operator."),
         Cause::MemberFailed(Outage::Stalled(millis)) => failed("was paused", millis),
@@ -143,10 +149,11 @@ fn describe_doubt(timeline: &Timeline, at: Moment, end: &SessionEnd, doubt: Doub
             " after its client had disconnected, but no record says whether that returned later".to_owned()
         }
     };
+
     Conclusion::unknown(format_args!("the session expired at {}{lack}", format::time(at.time)))
 }
 
-/// Says why a member does not help: it is silent, or else has this lack.
+/// Says why a member has no evidence: `lack` if it answered, and "is not responding" otherwise.
 fn silence_or(timeline: &Timeline, member: proto::MemberId, lack: &'static str) -> &'static str {
     if timeline.session_reports_of(member).next().is_some() { lack } else { "is not responding" }
 }
@@ -156,9 +163,9 @@ pub(crate) fn describe_timeline(timeline: &Timeline) -> Vec<Evidence> {
     let events = timeline.events.iter().map(|SessionEvent { at, kind, .. }| {
         let text = match kind {
             SessionEventKind::Attached(Attach { attachment, member, address, seen, .. }) => {
-                let record = timeline.connection(*attachment).map(|(_, it)| it);
-                let from = record.map_or_else(|| address.clone(), |it| it.peer.to_string());
-                let users = record.filter(|it| !it.users.is_empty()).map(|it| format!(" ({})", it.users)).unwrap_or_default();
+                let record = timeline.connection(*attachment).map(|(_, connection)| connection);
+                let from = record.map_or_else(|| address.clone(), |connection| connection.peer.to_string());
+                let users = record.filter(|connection| !connection.users.is_empty()).map(|connection| format!(" ({})", connection.users)).unwrap_or_default();
                 match attachment.get() {
                     1 => format!("The session was opened on member {member} from {from}{users}."),
                     _ => format!("The client reconnected to member {member} from {from}{users}, having seen zxid {seen}."),
@@ -178,15 +185,17 @@ pub(crate) fn describe_timeline(timeline: &Timeline) -> Vec<Evidence> {
         };
         Evidence::recorded(at.time, text)
     });
-    let ends = timeline.connections.iter().filter_map(|(member, it)| {
-        let end = it.end.as_ref()?;
-        let silence = format::millis(end.time - it.last_packet);
+
+    let ends = timeline.connections.iter().filter_map(|(member, connection)| {
+        let end = connection.end.as_ref()?;
+        let silence = format::millis(end.time - connection.last_packet);
         let text = format!(
             "The connection to member {member} ended {silence} after its last packet: {}.",
             end.reason
         );
         Some(Evidence::recorded(end.time, text))
     });
+
     let notices = timeline.notices.iter().filter_map(|(member, notice)| {
         let text = match &notice.kind {
             NoticeKind::Withheld { .. } => return None,
@@ -200,5 +209,6 @@ pub(crate) fn describe_timeline(timeline: &Timeline) -> Vec<Evidence> {
         };
         Some(Evidence::recorded(notice.time, text))
     });
+
     events.chain(ends).chain(notices).collect()
 }

@@ -1,7 +1,8 @@
-//! Plays a random life of one session on the real state machine and three real recorders.
+//! Simulates the random life of one session, on the real state machine and three real recorders.
 //!
-//! The world stands in for the connections: it decides which events a member sends, and records
-//! that as a connection would. Member 1 leads.
+//! [`ModelEnsemble`] stands in for the client connections: it decides which events a member sends,
+//! and records them as a connection would. It also knows the ground truth, against which the tests
+//! check the verdicts. Member 1 (index 0) leads.
 use std::collections::BTreeMap;
 
 use fastrand::Rng;
@@ -14,7 +15,7 @@ use node_telemetry::recorder::connections::{
     path_hash,
 };
 use node_telemetry::recorder::series::{MemberEvent, MemberEventKind, Second};
-use node_telemetry::recorder::session_report::Occasion;
+use node_telemetry::recorder::session_report::ReportContext;
 use node_telemetry::recorder::{Moment, Recorder};
 use proto::request::{Create, Write};
 use proto::{
@@ -26,27 +27,28 @@ use crate::session::Timeline;
 use crate::session::timeline::LiveSession;
 use crate::tree::KnownAuthors;
 
-/// The paths that the session watches, and that others change.
+/// The paths that the session watches, and that another session changes.
 pub(super) const PATHS: [&str; 3] = ["/a", "/a/b", "/a/b/c"];
 
 const TIMEOUT: Millis = 9_000;
 const ADDRESS: &str = "10.0.0.1";
 
-/// What the members forget. It has no influence on what happens.
+/// The records that the members lose. Losses do not affect the course of the simulation.
 #[derive(Debug)]
 pub(super) struct Losses {
     recorder_bytes: [usize; 3],
     history: HistoryLimits,
-    /// The events that the record of a connection keeps.
+    /// The number of events that a connection's record keeps.
     events_kept: usize,
     /// The members that restart at the end, each with whether its archive survives.
     restarts: Vec<(usize, bool)>,
+    /// The members that do not answer.
     silent: Vec<usize>,
-    /// The steps that the member which is asked has not applied.
+    /// The number of commands by which the queried member lags.
     lag: usize,
 }
 
-/// An event that a watch at its path could get.
+/// An event that a watch at its path would receive.
 #[derive(Clone, Debug)]
 pub(super) struct Event {
     pub(super) path: ZnodePath,
@@ -55,6 +57,7 @@ pub(super) struct Event {
     is_readable: bool,
 }
 
+/// Three members and one observed session, with the ground truth about what happened.
 pub(super) struct ModelEnsemble {
     pub(super) machine: Machine,
     pub(super) is_current: bool,
@@ -65,11 +68,11 @@ pub(super) struct ModelEnsemble {
     random: Rng,
     now: Millis,
     commands: Vec<Command>,
-    /// The recorder and the run of each member that answers.
+    /// The recorder and the boot number of each member that answers.
     members: BTreeMap<usize, (Recorder, u64)>,
     recorder_bytes: [usize; 3],
     events_kept: usize,
-    /// The position of the members, which `machine` may lack at the end.
+    /// The members' position in the log. `machine` may end up behind it, to simulate lag.
     applied: Moment,
     writer: (SessionId, u64),
     session: SessionId,
@@ -81,7 +84,7 @@ pub(super) struct ModelEnsemble {
     /// The path of a data watch that was lost with its member.
     unreplicated: Option<&'static str>,
     missed: Vec<(Event, WatchKind)>,
-    /// The last event that was withheld from a data watch, until a reply shows its zxid.
+    /// The last event withheld from a data watch. It is cleared once a reply shows its zxid.
     withheld: Option<Event>,
     sent: Vec<Event>,
 }
@@ -112,8 +115,8 @@ impl Losses {
             events_kept: random.choice([1, usize::MAX]).unwrap(),
             restarts: (0..3)
                 .map(|member| (member, random.u8(..8)))
-                .filter(|it| it.1 < 2)
-                .map(|it| (it.0, it.1 == 0))
+                .filter(|(_, roll)| *roll < 2)
+                .map(|(member, roll)| (member, roll == 0))
                 .collect(),
             silent: (0..3).filter(|_| random.u8(..6) == 0).collect(),
             lag: if random.u8(..8) == 0 { random.usize(1..20) } else { 0 },
@@ -126,6 +129,7 @@ impl ModelEnsemble {
         let mut ensemble = Self::new(seed, losses);
         let steps = ensemble.random.usize(5..80);
         let end = ensemble.random.usize(..2 * steps);
+
         for step in 0..steps {
             match ensemble.random.u8(..20) {
                 _ if step == end => ensemble.end_session(),
@@ -138,23 +142,30 @@ impl ModelEnsemble {
             let pause = ensemble.random.choice([1, 1, 50, 600]).unwrap();
             ensemble.pass(pause);
         }
+
         ensemble.lose(losses);
         ensemble
     }
 
     pub(super) fn was_sent(&self, path: &ZnodePath, zxid: Zxid) -> bool {
-        self.sent.iter().any(|it| it.path == *path && it.zxid == zxid)
+        self.sent.iter().any(|event| event.path == *path && event.zxid == zxid)
     }
 
     pub(super) fn timeline(&self, path: Option<&ZnodePath>) -> Timeline {
         let session_reports = self.members.iter().map(|(member, (recorder, boot))| {
             let open = self.connection.iter().filter(|(at, _)| at == member && recorder.is_on());
-            let occasion = Occasion { boot: *boot, applied: self.applied, now: self.now };
+            let report_context = ReportContext { boot: *boot, applied: self.applied, now: self.now };
             (
                 id_of(*member),
-                recorder.testify(self.session, path, open.map(|(_, it)| it.clone()).collect(), occasion),
+                recorder.report_session(
+                    self.session,
+                    path,
+                    open.map(|(_, record)| record.clone()).collect(),
+                    report_context,
+                ),
             )
         });
+
         let live = LiveSession::of(&self.machine, self.session);
         let now = self.is_current.then_some(self.applied);
         Timeline::join(self.session, live, now, (0..3).map(id_of).collect(), session_reports.collect())
@@ -172,7 +183,7 @@ impl ModelEnsemble {
             fate: "connected",
             log: Vec::new(),
             random: Rng::with_seed(seed),
-            // A search of the archive drops what is a week older than the real clock.
+            // An archive search drops records that are a week older than the real clock.
             now: consensus::wall(),
             commands: Vec::new(),
             members: BTreeMap::new(),
@@ -191,10 +202,12 @@ impl ModelEnsemble {
             withheld: None,
             sent: Vec::new(),
         };
+
         ensemble.machine.set_history_limits(losses.history);
         (0..3).for_each(|member| ensemble.start(member));
         ensemble.writer.0 = ensemble.open(0, "10.0.0.2");
         (0..ensemble.random.usize(..4)).for_each(|_| ensemble.change());
+
         let member = ensemble.random.usize(..3);
         ensemble.session = ensemble.open(member, ADDRESS);
         ensemble.connect(member);
@@ -208,6 +221,7 @@ impl ModelEnsemble {
         self.members.insert(member, (recorder, boot));
     }
 
+    /// Applies the losses at the end of a run.
     fn lose(&mut self, losses: &Losses) {
         self.pass(1);
         let serving = self.connection.as_ref().map(|(member, _)| *member);
@@ -217,7 +231,7 @@ impl ModelEnsemble {
             let new = Recorder::new(self.recorder_bytes[member], self.now);
             new.archive.settle(
                 old.archive
-                    .search(usize::MAX, |it| keeps_archive.then(|| it.clone()))
+                    .search(usize::MAX, |record| keeps_archive.then(|| record.clone()))
                     .into_iter()
                     .rev()
                     .collect(),
@@ -225,21 +239,23 @@ impl ModelEnsemble {
             );
             self.members.insert(member, (new, boot + 1));
         }
+
         self.members.retain(|member, _| !losses.silent.contains(member));
         if losses.lag > 0 {
-            (self.machine, self.is_current) = (Machine::new(), false);
+            self.machine = Machine::new();
+            self.is_current = false;
             let applied = self.commands.len().saturating_sub(losses.lag);
             self.commands[..applied].iter().for_each(|command| drop(self.machine.apply(command)));
         }
     }
 
-    /// Lets time pass, in which the members sample and archive.
+    /// Advances the clock, and lets the members sample and archive.
     fn pass(&mut self, millis: Millis) {
         self.now += millis;
         for (recorder, boot) in self.members.values() {
             recorder.series().seconds.push(Second { time: self.now, ..Second::default() });
-            let occasion = Occasion { boot: *boot, applied: self.applied, now: self.now };
-            recorder.archive_sessions(recorder.take_session_events(usize::MAX), occasion);
+            let report_context = ReportContext { boot: *boot, applied: self.applied, now: self.now };
+            recorder.archive_sessions(recorder.take_session_events(usize::MAX), report_context);
         }
     }
 
@@ -283,6 +299,7 @@ impl ModelEnsemble {
         let seen = self.seen;
         let password = bytes::Bytes::from_static(&[1; 16]);
         let address = Text::from_static(ADDRESS);
+
         self.apply(Action::Attach {
             connection,
             session,
@@ -309,26 +326,34 @@ impl ModelEnsemble {
             dropped_until: Zxid::ZERO,
             end: None,
         };
-        (self.connection, self.updates, self.fate) = (Some((member, record)), 0, "connected");
+
+        self.connection = Some((member, record));
+        self.updates = 0;
+        self.fate = "connected";
     }
 
-    /// Ends the connection, whose last packet has arrived this long ago. Returns its member.
+    /// Ends the connection, whose last packet arrived `silence` milliseconds ago. Returns its
+    /// member.
     fn disconnect(&mut self, cause: DisconnectCause, silence: Millis) -> usize {
         self.note(format_args!("disconnects: {cause:?}"));
         let (member, mut record) = self.connection.take().unwrap();
         record.last_packet = self.now - silence;
         record.end =
             Some(Disconnect { time: self.now, cause, reason: String::new(), has_unread_bytes: false });
+
         self.members[&member].0.connection_ended(record);
-        (self.seen, self.fate) = (self.applied.zxid, "disconnected");
+        self.seen = self.applied.zxid;
+        self.fate = "disconnected";
         member
     }
 
+    /// Disconnects the client if it is connected, and otherwise reconnects it to a random member.
     fn move_session(&mut self) {
         if self.connection.is_some() {
             let member = self.disconnect(DisconnectCause::Client, 0);
-            // The client still has that watch, and gets the event if it lists the watch.
-            if let Some(event) = self.withheld.take().filter(|it| it.zxid == self.seen) {
+            // The client still has that watch, and gets the event if it lists the watch on
+            // reconnecting.
+            if let Some(event) = self.withheld.take().filter(|event| event.zxid == self.seen) {
                 self.seen = Zxid::new(event.zxid.get() - 1);
                 self.missed.push((Event { is_readable: true, ..event }, WatchKind::Data));
             }
@@ -343,6 +368,7 @@ impl ModelEnsemble {
             self.attachment = self.attachment.next();
             self.connect(member);
             self.list_lost_watch();
+
             // Some clients do not list their persistent watches again.
             let given_up = self.watches.iter().position(|(_, kind)| *kind == WatchKind::Persistent);
             if let Some(place) = given_up.filter(|_| self.random.bool()) {
@@ -350,23 +376,28 @@ impl ModelEnsemble {
                 self.missed.retain(|(event, of)| (&event.path, *of) != (&path, kind));
                 self.update_watch(path, kind, false, self.seen);
             }
-            for (event, _) in std::mem::take(&mut self.missed).into_iter().filter(|(it, _)| it.is_readable) {
+
+            for (event, _) in
+                std::mem::take(&mut self.missed).into_iter().filter(|(event, _)| event.is_readable)
+            {
                 self.send(event, true);
             }
+
             if self.random.u8(..4) == 0 {
                 self.repeat_unanswered_watch();
             }
         }
     }
 
-    /// Lets the client set a watch for which its last member has sent no reply. That member was
-    /// frozen, and replicates the first request only afterwards.
+    /// The client repeats a watch request that its previous member never answered. That member was
+    /// frozen, and replicates the original request only afterwards.
     fn repeat_unanswered_watch(&mut self) {
         let path = ZnodePath::parse(PATHS[0]).unwrap();
         let kind = WatchKind::Recursive;
         if self.watches.contains(&(path.clone(), kind)) {
             return;
         }
+
         self.watches.push((path.clone(), kind));
         self.update_watch(path.clone(), kind, true, self.applied.zxid);
 
@@ -380,7 +411,7 @@ impl ModelEnsemble {
         });
     }
 
-    /// Lets the client have a watch that its member has not replicated before the crash.
+    /// Gives the client a watch that its member did not replicate before it crashed.
     fn lose_newest_watch(&mut self) {
         let path = self.random.choice(&PATHS[..2]).unwrap();
         let watch = (ZnodePath::parse(path).unwrap(), WatchKind::Data);
@@ -391,7 +422,7 @@ impl ModelEnsemble {
         }
     }
 
-    /// Lets the client list its lost watch, which may fire between the attach and the list.
+    /// The client lists its lost watch, which may fire between the attach and that list.
     fn list_lost_watch(&mut self) {
         let Some(path) = self.unreplicated.take() else { return };
         if self.random.u8(..4) > 0 {
@@ -399,6 +430,7 @@ impl ModelEnsemble {
             self.change_at(path);
             self.connection = connection;
         }
+
         let watch = (ZnodePath::parse(path).unwrap(), WatchKind::Data);
         if self.watches.contains(&watch) {
             self.update_watch(watch.0, watch.1, true, self.applied.zxid);
@@ -410,6 +442,7 @@ impl ModelEnsemble {
         let kinds =
             [WatchKind::Data, WatchKind::Data, WatchKind::Child, WatchKind::Persistent, WatchKind::Recursive];
         let kind = self.random.choice(kinds).unwrap();
+
         if self.connection.is_some() && (kind != WatchKind::Child || self.machine.contains(&path)) {
             self.watches.retain(|known| *known != (path.clone(), kind));
             self.watches.push((path.clone(), kind));
@@ -428,6 +461,7 @@ impl ModelEnsemble {
         self.note(format_args!("{kind:?} watch at {path}: {is_set}"));
         self.updates += 1;
         self.withheld = None;
+
         let session = self.session;
         let attachment = self.attachment;
         let number = self.updates;
@@ -465,6 +499,7 @@ impl ModelEnsemble {
             2..6 => Write::Delete { path, version },
             _ => Write::SetData { path, data: None, version },
         };
+
         let Applied { zxid, changes, .. } = self.write(write);
         for change in changes {
             self.note(format_args!("{} {:?}", change.path, change.kind));
@@ -496,9 +531,12 @@ impl ModelEnsemble {
             WatchKind::Child => !is_own || event.kind == EventKind::Deleted,
             WatchKind::Persistent => true,
         };
-        let fired: Vec<_> = self.watches.iter().filter(|it| fires(it)).map(|(_, kind)| *kind).collect();
-        self.watches.retain(|it| !fires(it) || matches!(it.1, WatchKind::Persistent | WatchKind::Recursive));
+
+        let fired: Vec<_> = self.watches.iter().filter(|watch| fires(watch)).map(|(_, kind)| *kind).collect();
+        self.watches
+            .retain(|watch| !fires(watch) || matches!(watch.1, WatchKind::Persistent | WatchKind::Recursive));
         self.events.push(event.clone());
+
         match &self.connection {
             None => self.missed.extend(fired.into_iter().map(|kind| (event.clone(), kind))),
             Some(_) if fired.is_empty() => {}
@@ -524,13 +562,14 @@ impl ModelEnsemble {
             kind: event.kind,
             is_missed,
         };
+
         self.members[member].0.event_encoded(record, sent);
         record.unsent_events = 0;
         record.keep_last_events(self.events_kept);
         self.sent.push(event);
     }
 
-    /// Lets another client fill the rings.
+    /// Generates traffic from another client, to fill the ring buffers.
     fn make_noise(&mut self) {
         let member = self.random.usize(..3);
         let session = self.open(member, "10.0.0.3");
@@ -544,8 +583,10 @@ impl ModelEnsemble {
         };
         let changes = (0..self.random.usize(..12)).map(watch).collect();
         self.apply(Action::UpdateWatches { session, attachment, number: 1, changes, seen: zxid });
+
         self.write(create(Text::from_static("/noise")));
         self.write(Write::Delete { path: Text::from_static("/noise"), version: Version::ANY });
+
         let records = &mut *self.members[&member].0.connections();
         records.notices.push(Notice { time: self.now, session, kind: NoticeKind::WatchRejected });
         records.refused.push(RefusedConnection {
@@ -562,6 +603,7 @@ impl ModelEnsemble {
         let session = self.session;
         let attachment = self.attachment;
         let member = self.connection.as_ref().unwrap().0;
+
         let fates = [
             "closed",
             "ended_by_operator",
@@ -574,12 +616,14 @@ impl ModelEnsemble {
         ];
         let fate = self.random.choice(fates).unwrap();
         self.note(fate);
+
         let is_gone = matches!(fate, "refused" | "returned_too_late" | "never_returned")
             || fate == "ended_by_operator" && self.random.bool();
         if is_gone || fate == "closed_by_member" {
             self.disconnect(if is_gone { DisconnectCause::Client } else { DisconnectCause::Member }, 0);
             (0..self.random.usize(..4)).for_each(|_| self.change());
         }
+
         let leader = &self.members[&0].0;
         match fate {
             "ended_by_operator" => leader.operator_ends(session, "Ann", self.now),
@@ -596,6 +640,7 @@ impl ModelEnsemble {
             }
             _ => {}
         }
+
         let silence = if matches!(fate, "closed" | "ended_by_operator") { 0 } else { TIMEOUT + 100 };
         self.pass(silence);
         if fate == "closed" {
@@ -610,6 +655,7 @@ impl ModelEnsemble {
         } else {
             self.apply(Action::ExpireSession { session, attachment });
         }
+
         if self.connection.is_some() {
             self.disconnect(DisconnectCause::Session, silence);
         }
@@ -620,6 +666,7 @@ impl ModelEnsemble {
             });
             self.members[&0].0.set_silent_members(Some(&[].into()), self.now);
         }
+
         self.pass(1_000);
         if fate == "returned_too_late" {
             self.attach(member);

@@ -1,7 +1,8 @@
-//! Checks that fewer facts give the same verdict or none.
+//! Checks that losing facts leaves a verdict unchanged or makes it unknown.
 //!
-//! A [`ensemble`] runs twice from one seed: once with all records, and once with small rings, a
-//! short history, restarted and silent members, or an old state. Then both get the same questions.
+//! Each seed runs a model [`ensemble`] twice: once with all records, and once with losses such as
+//! small ring buffers, a short history, restarted or unresponsive members, or a stale state. Both
+//! runs are then asked the same questions.
 
 mod ensemble;
 
@@ -21,7 +22,8 @@ use super::tree::locks::verdict::{self as lock, LockFacts};
 
 const SEEDS: u64 = 250;
 
-/// With this many seeds, which `make test-full-size` runs, even the rarest verdict survives once.
+/// With this many seeds, as in `make test-full-size`, even the rarest verdict survives the losses
+/// at least once.
 const SEEDS_FOR_ALL_VERDICTS: u64 = 1_500;
 
 impl Replica for Machine {
@@ -41,9 +43,10 @@ fn ask(ensemble: &ModelEnsemble, question: &Question) -> &'static str {
     match question {
         Question::Event(path, until) => {
             let mut history = PathHistory::find(&ensemble.machine, path, *until);
-            let authors = ensemble.authors(&Vec::from_iter(history.changes.iter().map(|it| it.zxid)), None);
+            let authors =
+                ensemble.authors(&Vec::from_iter(history.changes.iter().map(|change| change.zxid)), None);
             for change in &mut history.changes {
-                change.time = authors.get(change.zxid).map(|it| it.at.time).or(change.time);
+                change.time = authors.get(change.zxid).map(|transaction| transaction.at.time).or(change.time);
             }
             rules::judge(&Facts::new(&ensemble.machine, &history, ensemble.timeline(Some(path)))).name()
         }
@@ -59,24 +62,27 @@ fn ask(ensemble: &ModelEnsemble, question: &Question) -> &'static str {
 fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
     // For each verdict: how often it was given, and how often it survived the losses.
     let mut seen = BTreeMap::<&str, [u32; 2]>::new();
-    // The shortest story for each kind of failure.
+    // The shortest timeline that reproduces each kind of failure.
     let mut failures = BTreeMap::<String, String>::new();
-    let seeds = std::env::var("CORRAL_SEEDS").map_or(SEEDS, |it| SEEDS.max(it.parse().unwrap()));
+
+    let seeds = std::env::var("CORRAL_SEEDS").map_or(SEEDS, |text| SEEDS.max(text.parse().unwrap()));
     for seed in 0..seeds {
         let losses = Losses::random(seed);
         let whole = ModelEnsemble::run(seed, &Losses::none());
         let partial = ModelEnsemble::run(seed, &losses);
+
         let paths = PATHS.map(|path| ZnodePath::parse(path).unwrap());
         let events = whole.events.iter().map(|event| Question::Event(event.path.clone(), Some(event.zxid)));
         let last = paths
             .iter()
             .flat_map(|path| [Question::Event(path.clone(), None), Question::Znode(path.clone())]);
+
         for question in events.chain(last).chain([Question::Session]) {
             let verdict = ask(&whole, &question);
             let fewer = ask(&partial, &question);
             let is_true = match &question {
                 _ if verdict == "unknown" => true,
-                // A socket takes events even while its client is cut off.
+                // A socket accepts events even while its client is partitioned.
                 Question::Event(..)
                     if verdict == "session_ended"
                         && !["connected", "disconnected", "closed"].contains(&whole.fate) =>
@@ -88,25 +94,33 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
                 Question::Session => verdict == whole.fate,
                 Question::Znode(path) => (verdict == "deleted") != whole.machine.contains(path),
             };
-            if !is_true || fewer != verdict && fewer != "unknown" {
+
+            let has_changed = fewer != verdict && fewer != "unknown";
+            if !is_true || has_changed {
                 let timeline = format!("seed {seed}, {question:?}, {losses:?}\n{}", whole.log.join("\n"));
                 let kind =
                     if is_true { format!("{verdict} became {fewer}") } else { format!("{verdict} is false") };
                 let known = failures.entry(kind).or_insert_with(|| timeline.clone());
                 *known = std::cmp::min_by_key(timeline, known.clone(), String::len);
             }
+
             let [given, kept] = seen.entry(verdict).or_default();
-            (*given, *kept) = (*given + 1, *kept + u32::from(fewer == verdict));
+            *given += 1;
+            *kept += u32::from(fewer == verdict);
         }
     }
+
     failures.iter().for_each(|(kind, timeline)| println!("{kind}: {timeline}\n"));
     assert!(failures.is_empty(), "{:?}", failures.keys());
     println!("{seen:?}");
-    // Rules that always say "unknown" would pass so far.
+
+    // Rules that always answer "unknown" would pass the checks above.
     let all = "sent withheld waiting session_ended no_watch watch_too_late watch_used_up watch_removed wrong_watch \
                nothing_changed connected disconnected closed ended_by_operator silent member_failed refused \
                closed_by_member returned_too_late never_returned created changed deleted";
-    for verdict in all.split(' ').filter(|it| *it != "never_returned" || seeds >= SEEDS_FOR_ALL_VERDICTS) {
+    for verdict in
+        all.split(' ').filter(|verdict| *verdict != "never_returned" || seeds >= SEEDS_FOR_ALL_VERDICTS)
+    {
         assert!(seen.get(verdict).is_some_and(|[_, kept]| *kept > 0), "{verdict} never stayed: {seen:?}");
     }
 }
@@ -124,15 +138,18 @@ fn verdict_about_a_lock_stays_or_becomes_unknown_when_facts_are_lost() {
             unwatching: Vec::from_iter(random.bool().then_some(SessionId::from_wire(9))),
             is_settled: Some(random.bool()),
         };
+
         let mut partial = whole.clone();
         let mut is_kept = || random.u8(..4) > 0;
-        (partial.is_current, partial.is_complete) = (is_kept(), is_kept());
+        partial.is_current = is_kept();
+        partial.is_complete = is_kept();
         partial.is_settled = whole.is_settled.filter(|_| is_kept());
         partial
             .holders
             .iter_mut()
             .for_each(|(_, is_connected)| *is_connected = is_connected.filter(|_| is_kept()));
         partial.holders.retain(|_| partial.is_current && partial.is_complete || is_kept());
+
         let verdict = lock::judge(&whole).name();
         let fewer = lock::judge(&partial).name();
         assert!(fewer == verdict || fewer == "unknown", "{whole:?} is {verdict}, but {partial:?} is {fewer}");

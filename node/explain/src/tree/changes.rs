@@ -1,4 +1,7 @@
-//! Joins the changes in the history and in the archive with their authors.
+//! Lists the changes of znodes, together with who made them.
+//!
+//! Recent changes come from the replicated history, and their authors from the recorders. Older
+//! deletions and ACL changes come from the archive.
 use std::collections::BTreeMap;
 
 use machine::{ChangeKind, FoundChange, HistoryCursor};
@@ -14,13 +17,13 @@ use crate::inquiry::Replica;
 use crate::inspect::Question;
 use crate::{Inquiry, Parameters, Rejection};
 
-/// What members know about some transactions and a path. Any of it may be missing.
+/// What the members have recorded about some transactions and a path. Any of it may be missing.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct KnownAuthors {
     transactions: Vec<Transaction>,
     /// The deletions (`true`) and ACL changes of the path.
     pub(super) rare_changes: Vec<(Transaction, bool)>,
-    /// Those of its descendants, and the deletions of its ancestors.
+    /// The deletions and ACL changes of its descendants, and the deletions of its ancestors.
     #[serde(default)]
     pub(super) around: Vec<RareChange>,
 }
@@ -39,6 +42,7 @@ impl KnownAuthors {
         let records = recorder.applied_records();
         let transactions = zxids.iter().filter_map(|zxid| records.authors.get(*zxid)).collect();
         drop(records);
+
         let Some(path) = path else { return Self { transactions, ..Self::default() } };
         let search = |is_wanted: &dyn Fn(&RareChange) -> bool| {
             recorder.archive.search(PAGE_ROWS, |record| match record {
@@ -46,26 +50,30 @@ impl KnownAuthors {
                 _ => None,
             })
         };
-        let own = search(&|it| it.path == *path).into_iter();
-        let own = own.map(|it| (Transaction { at: it.at, author: Some(it.author) }, it.is_deletion));
+
+        let own = search(&|change| change.path == *path).into_iter();
+        let own = own
+            .map(|change| (Transaction { at: change.at, author: Some(change.author) }, change.is_deletion));
         let around = [
-            search(&|it| is_below(&it.path, path)),
-            search(&|it| it.is_deletion && is_below(path, &it.path)),
+            search(&|change| is_below(&change.path, path)),
+            search(&|change| change.is_deletion && is_below(path, &change.path)),
         ];
         Self { transactions, rare_changes: own.collect(), around: around.concat() }
     }
 
-    /// Asks all members, because this one may have restarted since.
-    pub(crate) fn gather(ask: &mut Inquiry<'_>, zxids: Vec<Zxid>, path: Option<ZnodePath>) -> Self {
-        Self::join(ask.gather(&Question::Authors { zxids, path }).into_values())
+    /// Asks all members, because this one may have lost its records in a restart.
+    pub(crate) fn gather(inquiry: &mut Inquiry<'_>, zxids: Vec<Zxid>, path: Option<ZnodePath>) -> Self {
+        Self::join(inquiry.gather(&Question::Authors { zxids, path }).into_values())
     }
 
-    /// Joins what several members know.
+    /// Merges what several members know.
     pub(crate) fn join(members: impl IntoIterator<Item = Self>) -> Self {
         let mut all = Self::default();
         for known in members {
-            let archived =
-                known.around.iter().map(|it| Transaction { at: it.at, author: Some(it.author.clone()) });
+            let archived = known
+                .around
+                .iter()
+                .map(|change| Transaction { at: change.at, author: Some(change.author.clone()) });
             all.transactions.extend(known.transactions.into_iter().chain(archived));
             all.rare_changes.extend(known.rare_changes);
             all.around.extend(known.around);
@@ -73,25 +81,31 @@ impl KnownAuthors {
         all
     }
 
-    /// The best record of a transaction.
+    /// The record of a transaction, preferring one that has the author.
     pub(crate) fn get(&self, zxid: Zxid) -> Option<&Transaction> {
-        let all = self.transactions.iter().chain(self.rare_changes.iter().map(|(it, _)| it));
-        all.filter(|it| it.at.zxid == zxid).max_by_key(|it| it.author.is_some())
+        let all =
+            self.transactions.iter().chain(self.rare_changes.iter().map(|(transaction, _)| transaction));
+        all.filter(|transaction| transaction.at.zxid == zxid)
+            .max_by_key(|transaction| transaction.author.is_some())
     }
 
     /// The last known deletion of the path.
     pub(crate) fn last_deletion(&self) -> Option<node_telemetry::recorder::Moment> {
-        self.rare_changes.iter().filter(|(_, is_deletion)| *is_deletion).map(|(it, _)| it.at).max()
+        self.rare_changes
+            .iter()
+            .filter(|(_, is_deletion)| *is_deletion)
+            .map(|(transaction, _)| transaction.at)
+            .max()
     }
 }
 
-/// Whether a path is that of a descendant of `root`.
+/// Whether `path` is a descendant of `root`.
 pub(super) fn is_below(path: &str, root: &str) -> bool {
     path.strip_prefix(root.trim_end_matches('/')).is_some_and(|rest| rest.len() > 1 && rest.starts_with('/'))
 }
 
 /// Visits the changes of `root` and its descendants up to a zxid, newest first, until `visit`
-/// returns false. The history has at most `HISTORY_CHANGES_MAX`, which bounds the search.
+/// returns false. The history holds at most `HISTORY_CHANGES_MAX` changes, which bounds the search.
 pub(crate) fn search_history(
     replica: &impl Replica,
     root: &str,
@@ -108,29 +122,30 @@ pub(crate) fn search_history(
 
 /// Adds the changes of a path, or with the parameter `recursive` those of its subtree.
 pub(super) fn add_changes(
-    ask: &mut Inquiry<'_>,
+    inquiry: &mut Inquiry<'_>,
     answer: &mut Answer,
     path: &ZnodePath,
-    given: &Parameters,
+    parameters: &Parameters,
 ) -> Result<(), Rejection> {
-    let is_recursive = given.flag("recursive")?;
+    let is_recursive = parameters.flag("recursive")?;
     if is_recursive {
-        super::require_readable(ask, path)?;
+        super::require_readable(inquiry, path)?;
     }
-    let rows = find_changes(ask, answer, path, given, is_recursive)?;
+    let rows = find_changes(inquiry, answer, path, parameters, is_recursive)?;
     add_table(answer, rows, is_recursive);
     Ok(())
 }
 
 /// Shows the changes of one transaction.
-pub(crate) fn transaction(ask: &mut Inquiry<'_>, zxid: Zxid) -> Answer {
-    let known = KnownAuthors::gather(ask, vec![zxid], None);
+pub(crate) fn transaction(inquiry: &mut Inquiry<'_>, zxid: Zxid) -> Answer {
+    let known = KnownAuthors::gather(inquiry, vec![zxid], None);
     let mut rows = Vec::new();
-    search_history(ask, "/", Some(zxid), |change| {
+    search_history(inquiry, "/", Some(zxid), |change| {
         rows.extend((change.zxid == zxid).then(|| ChangeRow::new(&change, &known)));
         change.zxid == zxid && rows.len() < PAGE_ROWS_MAX
     });
-    ask.is_partial |= rows.len() == PAGE_ROWS_MAX;
+    inquiry.is_partial |= rows.len() == PAGE_ROWS_MAX;
+
     let mut answer = Answer::new(format!("Transaction {zxid}"), &[]);
     let reason = "this transaction changed no znode, or it is older than the history";
     answer.conclusion = rows.is_empty().then(|| Conclusion::unknown(reason));
@@ -138,7 +153,8 @@ pub(crate) fn transaction(ask: &mut Inquiry<'_>, zxid: Zxid) -> Answer {
     answer
 }
 
-/// The words that follow "was deleted", and the session that they name.
+/// Returns the phrase that completes a sentence such as "/a was deleted …", and the session that it
+/// mentions.
 pub(crate) fn describe_author(author: &Author) -> (String, Option<SessionId>) {
     match author {
         Author::Client { session, address, users } => {
@@ -156,50 +172,59 @@ pub(crate) fn describe_author(author: &Author) -> (String, Option<SessionId>) {
 
 /// One page of changes, newest first. Sets the link to the next page.
 fn find_changes(
-    ask: &mut Inquiry<'_>,
+    inquiry: &mut Inquiry<'_>,
     answer: &mut Answer,
     path: &ZnodePath,
-    given: &Parameters,
+    parameters: &Parameters,
     is_recursive: bool,
 ) -> Result<Vec<ChangeRow>, Rejection> {
-    let limit = if given.get("limit").is_some() { given.limit()? } else { 20 };
-    let until = given.zxid("after")?.map(|after| Zxid::new(after.get().saturating_sub(1)));
+    let limit = if parameters.get("limit").is_some() { parameters.limit()? } else { 20 };
+    let until = parameters.zxid("after")?.map(|after| Zxid::new(after.get().saturating_sub(1)));
+
     let mut found = Vec::new();
-    search_history(ask, path, until, |change| {
+    search_history(inquiry, path, until, |change| {
         found.extend(Some(change).filter(|change| is_recursive || change.path == *path));
         found.len() <= limit
     });
-    let known = KnownAuthors::gather(ask, found.iter().map(|it| it.zxid).collect(), Some(path.clone()));
+
+    let known =
+        KnownAuthors::gather(inquiry, found.iter().map(|change| change.zxid).collect(), Some(path.clone()));
     let mut rows: Vec<ChangeRow> = found.iter().map(|change| ChangeRow::new(change, &known)).collect();
-    let own = known.rare_changes.iter().map(|(it, is_deletion)| (path, it.clone(), *is_deletion));
-    let below = known.around.iter().filter(|it| is_recursive && is_below(&it.path, path));
-    let below = below
-        .map(|it| (&it.path, Transaction { at: it.at, author: Some(it.author.clone()) }, it.is_deletion));
+
+    // Add the archived deletions and ACL changes that the history does not have.
+    let own =
+        known.rare_changes.iter().map(|(transaction, is_deletion)| (path, transaction.clone(), *is_deletion));
+    let below = known.around.iter().filter(|change| is_recursive && is_below(&change.path, path));
+    let below = below.map(|change| {
+        (&change.path, Transaction { at: change.at, author: Some(change.author.clone()) }, change.is_deletion)
+    });
     let rare: BTreeMap<_, _> = own.chain(below).map(|rare| ((rare.1.at.zxid, rare.0), rare)).collect();
     for ((zxid, _), (path, transaction, is_deletion)) in rare {
-        if until.is_none_or(|until| zxid <= until)
-            && !found.iter().any(|it| it.zxid == zxid && it.path == *path)
-        {
+        let is_on_page = until.is_none_or(|until| zxid <= until);
+        let is_listed = found.iter().any(|change| change.zxid == zxid && change.path == *path);
+        if is_on_page && !is_listed {
             let kind = if is_deletion { "deleted" } else { "acl-changed" };
             rows.push(ChangeRow { zxid, path: path.clone(), kind, transaction: Some(transaction) });
         }
     }
+
     rows.sort_by_key(|row| std::cmp::Reverse(row.zxid));
     if rows.len() > limit {
         let last = rows[limit - 1].zxid;
-        // The next page begins with another transaction.
-        ask.is_partial |= rows[limit].zxid == last;
+        // The next page starts with an earlier transaction, so the rest of this one is left out.
+        inquiry.is_partial |= rows[limit].zxid == last;
         rows.truncate(limit);
-        answer.next =
-            Some(Link::to("changes").with("path", path).keeping(given, &["recursive"]).with("after", last));
+        answer.next = Some(
+            Link::to("changes").with("path", path).keeping(parameters, &["recursive"]).with("after", last),
+        );
     }
     Ok(rows)
 }
 
 fn add_table(answer: &mut Answer, rows: Vec<ChangeRow>, has_paths: bool) {
     let rows = rows.into_iter().map(|ChangeRow { zxid, path, kind, transaction }| {
-        let time = transaction.as_ref().map(|it| Cell::Time(it.at.time)).into();
-        let (session, address, by) = match transaction.and_then(|it| it.author) {
+        let time = transaction.as_ref().map(|transaction| Cell::Time(transaction.at.time)).into();
+        let (session, address, by) = match transaction.and_then(|transaction| transaction.author) {
             Some(Author::Client { session, address, users }) => (Some(session), Some(address), users),
             Some(Author::SessionEnd { session, address, is_expiry }) => (
                 Some(session),
@@ -209,6 +234,7 @@ fn add_table(answer: &mut Answer, rows: Vec<ChangeRow>, has_paths: bool) {
             Some(Author::Cleanup | Author::Reconfiguration) => (None, None, "(the leader)".to_owned()),
             None => (None, None, String::new()),
         };
+
         let question = Cell::Link(
             "explain".to_owned(),
             Link::to("explain/event").with("path", &path).with("zxid", zxid),
@@ -223,6 +249,7 @@ fn add_table(answer: &mut Answer, rows: Vec<ChangeRow>, has_paths: bool) {
         ]);
         row
     });
+
     let columns = ["time", "zxid", "kind", "path", "session", "address", "user", ""];
     let columns: Vec<_> = columns.into_iter().filter(|column| has_paths || *column != "path").collect();
     answer.add_table("changes", &columns, rows.collect());

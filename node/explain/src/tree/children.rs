@@ -6,7 +6,7 @@ use super::{require_readable, summary};
 use crate::answer::{Answer, Block, Cell, Form, Link, Panel, Table};
 use crate::{Inquiry, Parameters, Rejection};
 
-/// A longer list can be filtered and reversed.
+/// A list with more children than this gets controls for filtering and reversing it.
 const SHORT_LIST_MAX: usize = 10;
 
 /// The part of the list that a request asks for.
@@ -19,26 +19,26 @@ struct Selection<'a> {
 
 /// Adds the panel with the children. Its links lead to `route`.
 pub(super) fn add_children(
-    ask: &Inquiry<'_>,
+    inquiry: &Inquiry<'_>,
     answer: &mut Answer,
     path: &ZnodePath,
-    given: &Parameters,
+    parameters: &Parameters,
     route: &str,
 ) -> Result<(), Rejection> {
-    require_readable(ask, path)?;
-    let order = given.choice("order", &["ascending", "descending"])?;
+    require_readable(inquiry, path)?;
+    let order = parameters.choice("order", &["ascending", "descending"])?;
     let selection = Selection {
-        prefix: given.get("prefix").unwrap_or_default(),
-        after: given.get("after"),
+        prefix: parameters.get("prefix").unwrap_or_default(),
+        after: parameters.get("after"),
         is_descending: order == "descending",
     };
-    let limit = given.limit()?;
+    let limit = parameters.limit()?;
 
     let page = Link::to(route).with("path", path);
-    let mut children = selection.read(ask, path, limit + 1);
+    let mut children = selection.read(inquiry, path, limit + 1);
     if children.len() > limit {
         children.truncate(limit);
-        let next = page.clone().keeping(given, &["prefix", "order", "limit"]);
+        let next = page.clone().keeping(parameters, &["prefix", "order", "limit"]);
         answer.next = children.last().map(|(last, _)| next.with("after", last.name()));
     }
 
@@ -46,13 +46,13 @@ pub(super) fn add_children(
     let is_narrowed = is_excerpt || !selection.prefix.is_empty();
     let mut panel = Panel { name: "children", controls: Vec::new(), blocks: Vec::new() };
     if is_narrowed || selection.is_descending || children.len() > SHORT_LIST_MAX {
-        panel.controls.extend(controls(&page, given, order));
+        panel.controls.extend(controls(&page, parameters, order));
     }
-    if ask.viewer.is_writer {
-        offer_new_child(&mut panel, path, given)?;
+    if inquiry.viewer.is_writer {
+        offer_new_child(&mut panel, path, parameters)?;
     }
 
-    // The JSON of a znode without children has no such list.
+    // For a znode without children, the JSON omits the list.
     if !children.is_empty() || route == "children" || is_narrowed {
         let columns =
             ["name", "children", "data_bytes", "mtime", "ephemeral_owner"].map(str::to_owned).into();
@@ -68,12 +68,12 @@ pub(super) fn add_children(
 
 impl Selection<'_> {
     /// Reads at most `count` children, each with its stat if the viewer may read it.
-    fn read(&self, ask: &Inquiry<'_>, path: &ZnodePath, count: usize) -> Vec<(ZnodePath, Option<Stat>)> {
+    fn read(&self, inquiry: &Inquiry<'_>, path: &ZnodePath, count: usize) -> Vec<(ZnodePath, Option<Stat>)> {
         let Self { prefix, after, is_descending } = *self;
         // No valid name contains this character, so it sorts after all names with the prefix.
         let end = format!("{prefix}{}", char::MAX);
 
-        ask.read(|machine| {
+        inquiry.read(|machine| {
             let children: Box<dyn Iterator<Item = &ZnodePath>> = if is_descending {
                 Box::new(machine.children_until(path, after.unwrap_or(&end).min(&end)))
             } else {
@@ -84,22 +84,22 @@ impl Selection<'_> {
                 .filter(|child| Some(child.name()) != after)
                 .take_while(|child| child.name().starts_with(prefix))
                 .take(count)
-                .map(|child| (child.clone(), readable_stat(machine, ask.viewer, child)))
+                .map(|child| (child.clone(), readable_stat(machine, inquiry.viewer, child)))
                 .collect()
         })
     }
 }
 
-/// The choice of the order, and the filter. Each keeps the value of the other.
-fn controls(page: &Link, given: &Parameters, order: &str) -> [Block; 2] {
-    let in_order = |order: &str| page.clone().keeping(given, &["prefix"]).with("order", order);
+/// The controls for the sort order and the filter. Each preserves the other's value.
+fn controls(page: &Link, parameters: &Parameters, order: &str) -> [Block; 2] {
+    let in_order = |order: &str| page.clone().keeping(parameters, &["prefix"]).with("order", order);
     let orders = [("A to Z", "ascending"), ("Z to A", "descending")];
     let orders = orders.map(|(name, order)| (name.to_owned(), in_order(order)));
 
-    let prefix = given.get("prefix").unwrap_or_default().to_owned();
+    let prefix = parameters.get("prefix").unwrap_or_default().to_owned();
     let filter = Form {
         method: "GET",
-        target: page.clone().keeping(given, &["order"]),
+        target: page.clone().keeping(parameters, &["order"]),
         fields: vec![("prefix", "Names that begin with", prefix)],
         button: "Filter".to_owned(),
     };
@@ -107,12 +107,13 @@ fn controls(page: &Link, given: &Parameters, order: &str) -> [Block; 2] {
 }
 
 /// Adds the form for a new child if the parameter `create` asks for it, or else a link to it.
-fn offer_new_child(panel: &mut Panel, parent: &ZnodePath, given: &Parameters) -> Result<(), Rejection> {
+fn offer_new_child(panel: &mut Panel, parent: &ZnodePath, parameters: &Parameters) -> Result<(), Rejection> {
     let page = Link::to("znode").with("path", parent);
-    if !given.flag("create")? {
+    if !parameters.flag("create")? {
         panel.controls.push(Block::Links(vec![("New child…".to_owned(), page.with("create", true))]));
         return Ok(());
     }
+
     let child = format!("{}/", parent.trim_end_matches('/'));
     let fields = vec![("path", "Path of a new child", child), ("data", "Its data", String::new())];
     let form = Form { method: "POST", target: Link::to("znode"), fields, button: "Create".to_owned() };

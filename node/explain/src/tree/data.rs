@@ -1,4 +1,4 @@
-//! Shows the data of a znode as text, JSON or hexadecimal numbers, and offers to edit it.
+//! Shows the data of a znode as text, JSON or a hex dump, and offers a form to edit it.
 use std::io::Read as _;
 
 use proto::limits::{DATA_SHOWN_BYTES, UNPACKED_BYTES_MAX};
@@ -6,21 +6,23 @@ use proto::limits::{DATA_SHOWN_BYTES, UNPACKED_BYTES_MAX};
 use crate::answer::{Block, Cell, Form, Link, Panel, format};
 use crate::{Parameters, Rejection};
 
-/// Levels of JSON that are indented. Without a limit, the text could grow with the square of it.
+/// The deepest level of JSON that is indented. Without a limit, the output could grow quadratically
+/// with the nesting.
 const INDENT_MAX: usize = 16;
 
-/// The data with links to its other formats. With the parameter `edit`, a form takes its place.
-/// `version` is that of the data, if the viewer may change znodes.
+/// The panel with the data and links to its other formats. With the parameter `edit`, it has a form
+/// instead. `version` is the data version, or `None` if the viewer may not change znodes.
 pub(super) fn panel(
     stored: &[u8],
     page: &Link,
     version: Option<i32>,
-    given: &Parameters,
+    parameters: &Parameters,
 ) -> Result<Option<Panel>, Rejection> {
-    let mut panel = formatted(stored, page, given)?;
+    let mut panel = formatted(stored, page, parameters)?;
     let Some(version) = version else { return Ok((!stored.is_empty()).then_some(panel)) };
+
     match editable(stored) {
-        Some(text) if given.flag("edit")? => {
+        Some(text) if parameters.flag("edit")? => {
             let target = page.clone().with("version", version);
             let fields = vec![("data", "New data", text)];
             panel.controls = vec![Block::Links(vec![("Cancel".to_owned(), page.clone())])];
@@ -38,16 +40,19 @@ pub(super) fn panel(
     Ok(Some(panel))
 }
 
-/// The data in the format that the parameter `as` names or that suits it. Gzip is unpacked.
-fn formatted(stored: &[u8], link: &Link, given: &Parameters) -> Result<Panel, Rejection> {
+/// The data in the format that the parameter `as` selects, or else in a detected format. Gzip is
+/// decompressed.
+fn formatted(stored: &[u8], link: &Link, parameters: &Parameters) -> Result<Panel, Rejection> {
     if stored.is_empty() {
         return Ok(Panel { name: "data", controls: Vec::new(), blocks: Vec::new() });
     }
-    let wanted = given.choice("as", &["auto", "text", "json", "hex"])?;
-    let is_whole = given.flag("whole")?;
+
+    let wanted = parameters.choice("as", &["auto", "text", "json", "hex"])?;
+    let is_whole = parameters.flag("whole")?;
     let unpacked = gunzip(stored).filter(|_| wanted != "hex");
     let data = unpacked.as_deref().unwrap_or(stored);
     let shown = if is_whole { data } else { &data[..data.len().min(DATA_SHOWN_BYTES)] };
+
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(data).is_ok();
     let (format, text) = match wanted {
         "auto" | "json" if is_json => ("json", indented(&String::from_utf8_lossy(shown))),
@@ -55,6 +60,7 @@ fn formatted(stored: &[u8], link: &Link, given: &Parameters) -> Result<Panel, Re
         "auto" if str::from_utf8(data).is_err() || data.contains(&0) => ("hex", hex(shown)),
         _ => ("text", String::from_utf8_lossy(shown).into_owned()),
     };
+
     let formats = ["text", "json", "hex"].into_iter().filter(|name| is_json || *name != "json");
     let formats = formats.map(|name| (name.to_owned(), link.clone().with("as", name))).collect();
     let name = if unpacked.is_some() { "unpacked_data" } else { "data" };
@@ -67,7 +73,7 @@ fn formatted(stored: &[u8], link: &Link, given: &Parameters) -> Result<Panel, Re
     Ok(Panel { name, controls: vec![Block::Choices(formats, present)], blocks })
 }
 
-/// The data as text, if a form shows it and sends it back unchanged.
+/// The data as text, if it would survive a round trip through a form unchanged.
 fn editable(data: &[u8]) -> Option<String> {
     let text = str::from_utf8(data).ok().filter(|text| text.len() <= DATA_SHOWN_BYTES)?;
     (format::visible_lines(text) == text).then(|| text.to_owned())
@@ -80,18 +86,21 @@ fn gunzip(data: &[u8]) -> Option<Vec<u8>> {
     (unpacked.len() <= UNPACKED_BYTES_MAX).then_some(unpacked)
 }
 
-/// Indents JSON. A parser would reorder its keys, round its numbers, and refuse a text that is cut.
+/// Indents JSON without parsing it. A parser would reorder keys, round numbers and reject truncated
+/// text.
 fn indented(json: &str) -> String {
     let mut out = String::new();
     let mut depth = 0_usize;
     let mut is_in_string = false;
     let mut is_escaped = false;
     let new_line = |depth: usize| format!("\n{}", "  ".repeat(depth.min(INDENT_MAX)));
+
     for c in json.chars() {
         match c {
             _ if is_in_string => {
                 out.push(c);
-                (is_in_string, is_escaped) = (is_escaped || c != '"', !is_escaped && c == '\\');
+                is_in_string = is_escaped || c != '"';
+                is_escaped = !is_escaped && c == '\\';
             }
             '{' | '[' | ',' => {
                 depth += usize::from(c != ',');

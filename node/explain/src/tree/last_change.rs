@@ -1,7 +1,7 @@
-//! Says who has deleted or last changed a znode.
+//! Answers `corral explain znode`: who deleted or last changed a znode.
 //!
-//! The stat decides what happened last, because records may be missing. They only add when, and by
-//! whom.
+//! The stat decides what happened last, because records may be missing. The records only add when
+//! it happened, and who did it.
 use std::collections::BTreeSet;
 
 use machine::{ChangeKind, FoundChange, Machine, Millis};
@@ -17,14 +17,14 @@ const AUDIT_LOG: &str = "The audit log keeps the authors of all writes, if `audi
 
 /// What the state says about a path.
 pub(crate) struct ZnodeFacts {
-    /// Whether they are about the present.
+    /// Whether these facts come from a current state.
     is_current: bool,
     stat: Option<Stat>,
-    /// The last creation or deletion of a child of its parent.
+    /// The last creation or deletion of a child of the znode's parent.
     parent_changed: Option<Zxid>,
-    /// Its last deletion, if the history has it.
+    /// The last deletion of the znode, if the history has it.
     deletion: Option<Zxid>,
-    /// The last deletion below it that the history has.
+    /// The last deletion of a descendant, if the history has it.
     deletion_below: Option<FoundChange>,
 }
 
@@ -32,38 +32,40 @@ pub(crate) struct ZnodeFacts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ZnodeVerdict {
     Created(Zxid),
-    /// Unless all its ACL changes are known, one of them may be newer.
+    /// The data was written. Unless all ACL changes are known, one of them may be more recent.
     Written {
         zxid: Zxid,
         knows_acl_changes: bool,
     },
     AclChanged(Zxid),
-    /// Unless it is the last deletion for certain, the znode may have come and gone again.
+    /// The znode was deleted. Unless `is_last` is set, it may have been recreated and deleted again
+    /// since.
     Deleted {
         zxid: Zxid,
         is_last: bool,
     },
     BuiltIn,
-    /// It does not exist, and no deletion is recorded.
+    /// The znode does not exist, and no deletion is recorded.
     Forgotten,
     OldState,
 }
 
 /// Answers `corral explain znode`.
 pub(crate) fn explain_znode(
-    ask: &mut Inquiry<'_>,
+    inquiry: &mut Inquiry<'_>,
     path: &ZnodePath,
-    given: &Parameters,
+    parameters: &Parameters,
 ) -> Result<Answer, Rejection> {
     let mut answer = Answer::about(path, &["explain", "znode", path]);
-    answer.command.extend(given.flag("recursive")?.then(|| "--recursive".to_owned()));
-    add_changes(ask, &mut answer, path, given)?;
-    if given.get("after").is_none() {
-        let facts = ZnodeFacts::find(ask, path, ask.is_current);
-        let known = KnownAuthors::gather(ask, facts.zxids(), Some(path.clone()));
+    answer.command.extend(parameters.flag("recursive")?.then(|| "--recursive".to_owned()));
+    add_changes(inquiry, &mut answer, path, parameters)?;
+
+    if parameters.get("after").is_none() {
+        let facts = ZnodeFacts::find(inquiry, path, inquiry.is_current);
+        let known = KnownAuthors::gather(inquiry, facts.zxids(), Some(path.clone()));
         let conclusion = describe(path, &facts, &known, judge(&facts, &known));
         let shows_children =
-            facts.stat.is_some() && ask.is_current && super::require_readable(ask, path).is_ok();
+            facts.stat.is_some() && inquiry.is_current && super::require_readable(inquiry, path).is_ok();
         answer.conclusion = Some(if shows_children {
             with_deletion_below(conclusion, path, &facts, &known)
         } else {
@@ -76,9 +78,14 @@ pub(crate) fn explain_znode(
 impl ZnodeFacts {
     /// Reads the state.
     pub(crate) fn find(replica: &impl Replica, path: &ZnodePath, is_current: bool) -> Self {
-        let (stat, parent, now) = replica.with_state(|it| {
-            (it.stat_at(path), path.parent().and_then(|up| it.stat_at(up)), Machine::last_zxid(it))
+        let (stat, parent, now) = replica.with_state(|machine| {
+            (
+                machine.stat_at(path),
+                path.parent().and_then(|up| machine.stat_at(up)),
+                Machine::last_zxid(machine),
+            )
         });
+
         let mut deletion = None;
         let mut deletion_below = None;
         search_history(replica, path, Some(now), |change| {
@@ -89,10 +96,11 @@ impl ZnodeFacts {
             }
             deletion.is_none() && deletion_below.is_none()
         });
+
         Self {
             is_current,
             stat,
-            parent_changed: parent.map(|it| Zxid::from_wire(it.pzxid)),
+            parent_changed: parent.map(|parent| Zxid::from_wire(parent.pzxid)),
             deletion,
             deletion_below,
         }
@@ -101,7 +109,7 @@ impl ZnodeFacts {
     /// The transactions whose authors matter.
     pub(crate) fn zxids(&self) -> Vec<Zxid> {
         let written = self.stat.map(|stat| Zxid::from_wire(stat.mzxid));
-        [written, self.deletion, self.deletion_below.as_ref().map(|it| it.zxid)]
+        [written, self.deletion, self.deletion_below.as_ref().map(|change| change.zxid)]
             .into_iter()
             .flatten()
             .collect()
@@ -109,7 +117,7 @@ impl ZnodeFacts {
 }
 
 impl ZnodeVerdict {
-    /// The word for scripts.
+    /// The machine-readable keyword.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Created(_) => "created",
@@ -128,8 +136,9 @@ pub(crate) fn judge(facts: &ZnodeFacts, known: &KnownAuthors) -> ZnodeVerdict {
             .rare_changes
             .iter()
             .filter(move |(_, is_deletion)| *is_deletion == deletions)
-            .map(|(it, _)| it.at.zxid)
+            .map(|(transaction, _)| transaction.at.zxid)
     };
+
     match (facts.stat, facts.deletion) {
         _ if !facts.is_current => ZnodeVerdict::OldState,
         (None, Some(zxid)) => ZnodeVerdict::Deleted { zxid, is_last: true },
@@ -140,8 +149,8 @@ pub(crate) fn judge(facts: &ZnodeFacts, known: &KnownAuthors) -> ZnodeVerdict {
         (Some(stat), _) => {
             let created = Zxid::from_wire(stat.czxid);
             let zxid = Zxid::from_wire(stat.mzxid);
-            // Earlier ones concern a znode that was deleted since.
-            let acl_changes = BTreeSet::from_iter(recorded(false).filter(|it| *it > created));
+            // Earlier ACL changes belong to a previous znode at this path.
+            let acl_changes = BTreeSet::from_iter(recorded(false).filter(|changed| *changed > created));
             match acl_changes.last() {
                 Some(&last) if last > zxid => ZnodeVerdict::AclChanged(last),
                 _ if stat.version != 0 || stat.aversion > 0 => ZnodeVerdict::Written {
@@ -179,30 +188,42 @@ fn describe(path: &ZnodePath, facts: &ZnodeFacts, known: &KnownAuthors, verdict:
             );
         }
         ZnodeVerdict::Forgotten => {
-            // Of a large subtree, the archive may have only the last deletions, which are its top.
+            // When a large subtree is deleted, the archive may keep only the last deletions, which
+            // are those of the topmost znodes.
             let above = known
                 .around
                 .iter()
-                .filter(|it| is_below(path, &it.path))
-                .max_by_key(|it| (it.path.len(), it.at));
-            let above = above.map(|it| {
-                deletion_evidence("Its ancestor", &it.path, it.at.zxid, Some(it.at.time), Some(&it.author))
+                .filter(|change| is_below(path, &change.path))
+                .max_by_key(|change| (change.path.len(), change.at));
+            let above = above.map(|change| {
+                deletion_evidence(
+                    "Its ancestor",
+                    &change.path,
+                    change.at.zxid,
+                    Some(change.at.time),
+                    Some(&change.author),
+                )
             });
             let lack = format!("{path} does not exist, and no member remembers its deletion");
             return Conclusion::unknown(lack).because(above).advise(AUDIT_LOG);
         }
         ZnodeVerdict::OldState => return Conclusion::old_state(),
     };
+
     let transaction = known.get(zxid);
-    let written =
-        facts.stat.filter(|it| Zxid::from_wire(it.mzxid) == zxid && it.mtime > 0).map(|it| it.mtime);
-    let time = transaction.map(|it| it.at.time).or(written);
+    let written = facts
+        .stat
+        .filter(|stat| Zxid::from_wire(stat.mzxid) == zxid && stat.mtime > 0)
+        .map(|stat| stat.mtime);
+    let time = transaction.map(|transaction| transaction.at.time).or(written);
     let when = time.map_or_else(|| format!("zxid {zxid}"), format::time);
+
     let says = |text| Conclusion::new(verdict.name(), Tone::Neutral, text);
-    let Some(author) = transaction.and_then(|it| it.author.as_ref()) else {
+    let Some(author) = transaction.and_then(|transaction| transaction.author.as_ref()) else {
         return says(format!("{start} at {when}, but no member has a record of the author."))
             .advise(AUDIT_LOG);
     };
+
     let (cause, session) = describe_author(author);
     let found = says(format!("{start} at {when} {cause}.")).because([Evidence::recorded(
         time,
@@ -217,25 +238,31 @@ fn describe(path: &ZnodePath, facts: &ZnodeFacts, known: &KnownAuthors, verdict:
     }
 }
 
-/// Adds the last deletion below a znode, which its own stat may not show.
+/// Adds the last deletion of a descendant, which the znode's own stat may not show.
 fn with_deletion_below(
     mut conclusion: Conclusion,
     path: &ZnodePath,
     facts: &ZnodeFacts,
     known: &KnownAuthors,
 ) -> Conclusion {
-    let recent = facts.deletion_below.as_ref().map(|it| {
-        let transaction = known.get(it.zxid);
-        (&it.path, it.zxid, transaction.map(|it| it.at.time), transaction.and_then(|it| it.author.as_ref()))
+    let recent = facts.deletion_below.as_ref().map(|change| {
+        let transaction = known.get(change.zxid);
+        let time = transaction.map(|transaction| transaction.at.time);
+        let author = transaction.and_then(|transaction| transaction.author.as_ref());
+        (&change.path, change.zxid, time, author)
     });
-    let archived = known.around.iter().filter(|it| it.is_deletion && is_below(&it.path, path));
-    let archived = archived.min_by_key(|it| (std::cmp::Reverse(it.at), it.path.len()));
-    let archived = archived.map(|it| (&it.path, it.at.zxid, Some(it.at.time), Some(&it.author)));
+
+    let archived = known.around.iter().filter(|change| change.is_deletion && is_below(&change.path, path));
+    let archived = archived.min_by_key(|change| (std::cmp::Reverse(change.at), change.path.len()));
+    let archived =
+        archived.map(|change| (&change.path, change.at.zxid, Some(change.at.time), Some(&change.author)));
+
     let is_later = |zxid: Zxid| facts.stat.is_some_and(|stat| zxid > Zxid::from_wire(stat.mzxid));
     let Some((below, zxid, time, author)) = recent.or(archived).filter(|(_, zxid, ..)| is_later(*zxid))
     else {
         return conclusion;
     };
+
     conclusion.text += &format!(" Below it, {below} was deleted since.");
     conclusion.because([deletion_evidence("Its descendant", below, zxid, time, author)])
 }

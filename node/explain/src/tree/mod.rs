@@ -1,5 +1,6 @@
-//! Shows znodes: their content, who watches them, who has changed them, and who holds them as a
-//! lock. Data, children and ACLs are read with the identities of the viewer.
+//! Shows znodes: their content, their watchers, who changed them, and who holds them as a lock.
+//!
+//! Data, children and ACLs are read with the viewer's identities, so ACLs apply as for a client.
 
 mod changes;
 mod children;
@@ -26,19 +27,20 @@ pub(super) use walk::walk;
 use super::answer::{Answer, Block, Cell, Conclusion, Link, Tone, watch_name};
 use super::{Inquiry, Parameters, Rejection, session_id};
 
-/// Rows of the watchers and of the changes on the page of a znode.
+/// The number of watchers and of changes shown on a znode's page.
 const SUMMARY_ROWS: &str = "10";
 
 /// Answers the route `znode`.
 pub(super) fn znode(
-    ask: &mut Inquiry<'_>,
+    inquiry: &mut Inquiry<'_>,
     path: &ZnodePath,
-    given: &Parameters,
+    parameters: &Parameters,
 ) -> Result<Answer, Rejection> {
     let mut answer = Answer::about(path, &["get", path]);
     let mut links = Vec::new();
-    let identities = ask.viewer.as_identities();
-    let read = |read: Read| ask.read(|machine| machine.read(&read, SessionId::NONE, identities));
+
+    let identities = inquiry.viewer.as_identities();
+    let read = |read: Read| inquiry.read(|machine| machine.read(&read, SessionId::NONE, identities));
     let text = || path.as_str().into();
     let (data, stat) = match read(Read::GetData { path: text(), watch: false }) {
         Ok(Reply::Data(data, stat)) => (data, stat),
@@ -51,13 +53,17 @@ pub(super) fn znode(
         }
         _ => {
             links.push(("Search for this name".to_owned(), Link::to("search").with("q", path.name())));
-            return Ok(Answer { controls: vec![Block::Links(links)], ..explain_znode(ask, path, given)? });
+            return Ok(Answer {
+                controls: vec![Block::Links(links)],
+                ..explain_znode(inquiry, path, parameters)?
+            });
         }
     };
     let acl = match read(Read::GetAcl { path: text() }) {
         Ok(Reply::Acl(acl, _)) => acl.iter().map(ToString::to_string).collect::<Vec<_>>().join("  "),
         _ => String::new(),
     };
+
     let to = |route: &str| Link::to(route).with("path", path);
     links.extend([
         ("Who changed it?".to_owned(), to("explain/znode")),
@@ -65,18 +71,20 @@ pub(super) fn znode(
         ("Changes below".to_owned(), to("changes").with("recursive", true)),
         ("Size of the subtree".to_owned(), to("usage")),
     ]);
-    let may_delete = ask.viewer.is_writer && path.parent().is_some();
+    let may_delete = inquiry.viewer.is_writer && path.parent().is_some();
     links.extend(may_delete.then(|| ("Delete…".to_owned(), to("preview/deletion"))));
     answer.controls.push(Block::Links(links));
+
     let data = data.as_deref().unwrap_or_default();
-    let version = ask.viewer.is_writer.then_some(stat.version);
-    answer.blocks.extend(data::panel(data, &to("znode"), version, given)?.map(Block::Panel));
-    if stat.num_children > 0 || (ask.viewer.is_writer && stat.ephemeral_owner == 0) {
-        add_children(ask, &mut answer, path, given, "znode")?;
+    let version = inquiry.viewer.is_writer.then_some(stat.version);
+    answer.blocks.extend(data::panel(data, &to("znode"), version, parameters)?.map(Block::Panel));
+    if stat.num_children > 0 || (inquiry.viewer.is_writer && stat.ephemeral_owner == 0) {
+        add_children(inquiry, &mut answer, path, parameters, "znode")?;
     }
 
-    let quota = ask.read(|machine| machine.quotas().find(|quota| quota.path == **path));
-    let quota = quota.map(|it| Cell::Text(format!("counts {} znodes and {} bytes", it.count, it.bytes)));
+    let quota = inquiry.read(|machine| machine.quotas().find(|quota| quota.path == **path));
+    let quota =
+        quota.map(|quota| Cell::Text(format!("counts {} znodes and {} bytes", quota.count, quota.bytes)));
     let owner = Some(SessionId::from_wire(stat.ephemeral_owner)).filter(|owner| *owner != SessionId::NONE);
     let zxid = |zxid| Cell::Zxid(Zxid::from_wire(zxid));
     let fields = vec![
@@ -95,9 +103,10 @@ pub(super) fn znode(
         ("quota", quota.into()),
     ];
     answer.blocks.push(Block::Fields { name: "stat", fields });
+
     let few = Parameters::of(&[("limit", SUMMARY_ROWS)]);
     for name in ["watchers", "changes"] {
-        let mut part = part(ask, name, path, &few)?;
+        let mut part = part(inquiry, name, path, &few)?;
         if part.next.is_some() {
             part.mark_excerpts();
         }
@@ -109,57 +118,62 @@ pub(super) fn znode(
 
 /// Answers the routes `children`, `usage`, `watchers` and `changes`.
 pub(super) fn part(
-    ask: &mut Inquiry<'_>,
+    inquiry: &mut Inquiry<'_>,
     route: &str,
     path: &ZnodePath,
-    given: &Parameters,
+    parameters: &Parameters,
 ) -> Result<Answer, Rejection> {
     let mut answer = Answer::about(path, &[]);
     answer
         .controls
         .push(Block::Links(vec![("Show the znode".to_owned(), Link::to("znode").with("path", path))]));
+
     match route {
-        "children" => add_children(ask, &mut answer, path, given, route)?,
-        "usage" => (answer.conclusion, answer.is_costly) = (Some(usage(ask, path)?), true),
-        "watchers" => add_watchers(ask, &mut answer, path, given)?,
-        _ => changes::add_changes(ask, &mut answer, path, given)?,
+        "children" => add_children(inquiry, &mut answer, path, parameters, route)?,
+        "usage" => {
+            answer.conclusion = Some(usage(inquiry, path)?);
+            answer.is_costly = true;
+        }
+        "watchers" => add_watchers(inquiry, &mut answer, path, parameters)?,
+        _ => changes::add_changes(inquiry, &mut answer, path, parameters)?,
     }
     Ok(answer)
 }
 
-/// The watches that a change of a znode concerns, ordered by session: those at its path and the
-/// recursive ones above it. Returns at most `count`, from the session `first` on.
+/// The watches that a change of the znode would fire, ordered by session: those at its path, and
+/// recursive ones at its ancestors. Returns at most `count`, starting at the session `first`.
 pub(super) fn watchers(
-    ask: &Inquiry<'_>,
+    inquiry: &Inquiry<'_>,
     path: &ZnodePath,
     first: SessionId,
     count: usize,
 ) -> Vec<(SessionId, KnownWatch)> {
     let mut found = Vec::new();
     for watched in [path.as_str()].into_iter().chain(ancestors(path)).flat_map(ZnodePath::parse) {
-        ask.read(|machine| {
+        inquiry.read(|machine| {
             let all = machine.watchers_at(&watched, first);
-            let concerned = all.filter(|(_, it)| {
-                it.fired.is_none() && (watched == *path || it.kind == WatchKind::Recursive)
+            let concerned = all.filter(|(_, watch)| {
+                watch.fired.is_none() && (watched == *path || watch.kind == WatchKind::Recursive)
             });
             found.extend(concerned.take(count).map(|(id, watch)| (id, KnownWatch::new(&watched, watch))));
         });
     }
+
     found.sort_by_key(|(id, _)| *id);
     found.truncate(count);
     found
 }
 
-/// Adds a table of watchers, each with a link to the question about `path`.
+/// Adds a table of watchers, each with a link to the explanation of its events at `path`.
 pub(super) fn add_watcher_table(
-    ask: &Inquiry<'_>,
+    inquiry: &Inquiry<'_>,
     answer: &mut Answer,
     path: &ZnodePath,
     watchers: &[(SessionId, KnownWatch)],
 ) {
     let rows = watchers.iter().map(|(id, watch)| {
         let address =
-            ask.read(|machine| machine.session(*id).map(|live| Cell::Address(live.address.to_string())));
+            inquiry.read(|machine| machine.session(*id).map(|live| Cell::Address(live.address.to_string())));
         let question = Link::to("explain/event").with("path", path).with("session", id);
         let kind = Cell::text(watch_name(watch.kind));
         let at = Cell::Path(watch.path.to_string());
@@ -172,27 +186,31 @@ pub(super) fn add_watcher_table(
             Cell::Link("explain".to_owned(), question),
         ]
     });
+
     answer.add_table("watchers", &["session", "address", "kind", "path", "set_at", ""], rows.collect());
 }
 
 fn add_watchers(
-    ask: &Inquiry<'_>,
+    inquiry: &Inquiry<'_>,
     answer: &mut Answer,
     path: &ZnodePath,
-    given: &Parameters,
+    parameters: &Parameters,
 ) -> Result<(), Rejection> {
-    let after = given.get("after").map(session_id).transpose()?;
+    let after = parameters.get("after").map(session_id).transpose()?;
     let first = SessionId::from_wire(after.map_or(i64::MIN, |after| after.to_wire().saturating_add(1)));
-    let limit = given.limit()?;
-    // A page ends between two sessions, and a session has few watches on one way to the root.
-    let mut found = watchers(ask, path, first, limit + ITEMS_PER_LOCK_MAX);
+    let limit = parameters.limit()?;
+
+    // A page must not split the watches of one session, so read some extra. A session has only a
+    // few watches between a znode and the root.
+    let mut found = watchers(inquiry, path, first, limit + ITEMS_PER_LOCK_MAX);
     if let Some(&(last, _)) = found.get(limit - 1)
         && found.last().is_some_and(|(id, _)| *id > last)
     {
         found.retain(|(id, _)| *id <= last);
         answer.next = Some(Link::to("watchers").with("path", path).with("after", last));
     }
-    add_watcher_table(ask, answer, path, &found);
+
+    add_watcher_table(inquiry, answer, path, &found);
     Ok(())
 }
 
@@ -203,14 +221,16 @@ pub(super) fn summary(stat: Option<Stat>) -> [Cell; 3] {
 }
 
 /// Counts the readable znodes of a subtree, and their data.
-fn usage(ask: &mut Inquiry<'_>, root: &ZnodePath) -> Result<Conclusion, Rejection> {
-    require_readable(ask, root)?;
+fn usage(inquiry: &mut Inquiry<'_>, root: &ZnodePath) -> Result<Conclusion, Rejection> {
+    require_readable(inquiry, root)?;
     let mut znodes = 1;
-    let mut bytes = ask.read(|machine| machine.data_bytes_at(root));
-    walk(ask, root, |_, stat| {
-        (znodes, bytes) = (znodes + 1, bytes + stat.unwrap_or_default().data_length as usize);
+    let mut bytes = inquiry.read(|machine| machine.data_bytes_at(root));
+    walk(inquiry, root, |_, stat| {
+        znodes += 1;
+        bytes += stat.unwrap_or_default().data_length as usize;
         true
     });
+
     let znodes = super::format::counted(znodes, "znode");
     let bytes = Cell::Bytes(bytes as u64);
     Ok(Conclusion::new(
@@ -220,10 +240,11 @@ fn usage(ask: &mut Inquiry<'_>, root: &ZnodePath) -> Result<Conclusion, Rejectio
     ))
 }
 
-/// Rejects a viewer who may not read a znode that exists.
-fn require_readable(ask: &Inquiry<'_>, path: &ZnodePath) -> Result<(), Rejection> {
-    let identities = ask.viewer.as_identities();
-    let is_allowed = ask.read(|it| !it.contains(path) || it.permits_all(path, identities, Permissions::READ));
+/// Fails if the znode exists and the viewer may not read it.
+fn require_readable(inquiry: &Inquiry<'_>, path: &ZnodePath) -> Result<(), Rejection> {
+    let identities = inquiry.viewer.as_identities();
+    let is_allowed = inquiry
+        .read(|machine| !machine.contains(path) || machine.permits_all(path, identities, Permissions::READ));
     is_allowed.then_some(()).ok_or_else(|| not_readable(path))
 }
 

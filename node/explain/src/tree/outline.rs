@@ -1,7 +1,7 @@
-//! Lists the lines of the tree that stands beside the pages of znodes.
+//! Builds the rows of the znode tree in the console's sidebar.
 //!
-//! The work depends on the lines, and not on the znodes: a parent shows its first children, and
-//! those that lead to a znode which the page has named.
+//! The cost depends on the number of rows, not on the number of znodes. A parent shows only its
+//! first children, plus those on the way to a znode that the request names.
 use std::collections::BTreeMap;
 
 use proto::limits::PAGE_ROWS_MAX;
@@ -11,30 +11,32 @@ use super::walk::{children, readable_stat};
 use crate::answer::{Answer, Block, TreeRow, TreeRowKind};
 use crate::{Inquiry, Parameters, Rejection};
 
-/// The first children of a parent that get a line. One more line leads to the others.
+/// The number of children of one parent that get a row. One extra row links to the rest.
 const CHILDREN_SHOWN: usize = 30;
 
-/// Paths in the parameter `open`. At the limit: `tree.js` closes the oldest branch.
+/// The most paths in the parameter `open`. At the limit, `tree.js` closes the oldest branch.
 const OPEN_PATHS_MAX: usize = 32;
 
-/// Answers the route `tree`. The parameter `open` has one path in each line, and these znodes and
-/// their ancestors show their children. The znode `path` gets a line if its parent is open.
-pub(crate) fn outline(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, Rejection> {
-    let open = Vec::from_iter(given.get("open").unwrap_or_default().lines());
+/// Answers the route `tree`. The parameter `open` has one path per line, and these znodes and their
+/// ancestors are expanded. The znode `path` gets a row if its parent is expanded.
+pub(crate) fn outline(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<Answer, Rejection> {
+    let open = Vec::from_iter(parameters.get("open").unwrap_or_default().lines());
     if open.len() > OPEN_PATHS_MAX {
         return Err(Rejection::invalid(format!("`open` may have at most {OPEN_PATHS_MAX} paths.")));
     }
-    let named = Vec::from_iter(open.iter().copied().chain(given.get("path")));
+
+    let named = Vec::from_iter(open.iter().copied().chain(parameters.get("path")));
     let root = ZnodePath::root();
-    let stat = ask.read(|machine| readable_stat(machine, ask.viewer, &root));
-    // The lines that are still to come, the next one last.
+    let stat = inquiry.read(|machine| readable_stat(machine, inquiry.viewer, &root));
+
+    // A stack of the rows that are still to be listed.
     let mut pending = vec![row(root, 1, stat, &open)];
     let mut rows = Vec::new();
     while rows.len() < PAGE_ROWS_MAX
         && let Some(parent) = pending.pop()
     {
         if let TreeRowKind::Znode { children, is_open: true } = parent.kind {
-            let shown = shown_children(ask, &parent.path, &named);
+            let shown = shown_children(inquiry, &parent.path, &named);
             let level = parent.level + 1;
             let omitted = children.unwrap_or_default().saturating_sub(shown.len());
             if omitted > 0 {
@@ -48,27 +50,30 @@ pub(crate) fn outline(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answe
         }
         rows.push(parent);
     }
-    ask.is_partial |= !pending.is_empty();
+
+    inquiry.is_partial |= !pending.is_empty();
     Ok(Answer { blocks: vec![Block::Tree(rows)], ..Answer::new("Znodes", &[]) })
 }
 
 fn row(path: ZnodePath, level: usize, stat: Option<Stat>, open: &[&str]) -> TreeRow {
     let children = stat.map(|stat| stat.num_children as usize);
     // ACLs are not inherited, so the way to a readable znode may lead through one that is not.
-    let is_open =
-        open.iter().any(|it| (*it == path.as_str() && children.is_some()) || step(&path, it).is_some());
+    let is_open = open
+        .iter()
+        .any(|target| (*target == path.as_str() && children.is_some()) || step(&path, target).is_some());
     TreeRow { path, level, kind: TreeRowKind::Znode { children, is_open: is_open && children != Some(0) } }
 }
 
 fn shown_children(
-    ask: &Inquiry<'_>,
+    inquiry: &Inquiry<'_>,
     parent: &ZnodePath,
     named: &[&str],
 ) -> BTreeMap<ZnodePath, Option<Stat>> {
-    let mut shown = BTreeMap::from_iter(children(ask, parent, "", CHILDREN_SHOWN));
+    let mut shown = BTreeMap::from_iter(children(inquiry, parent, "", CHILDREN_SHOWN));
     let steps = named.iter().filter_map(|path| ZnodePath::parse(step(parent, path)?).ok());
     for child in steps {
-        let found = ask.read(|it| it.contains(&child).then(|| readable_stat(it, ask.viewer, &child)));
+        let found = inquiry
+            .read(|machine| machine.contains(&child).then(|| readable_stat(machine, inquiry.viewer, &child)));
         shown.extend(found.map(|stat| (child, stat)));
     }
     shown

@@ -10,21 +10,23 @@ use crate::{Inquiry, Viewer};
 /// Visits the descendants of `root`, each with its stat if the viewer may read it. The answer is
 /// partial if `visit` ends the walk by returning false, or if `ITEMS_PER_SEARCH_MAX` does.
 ///
-/// Parents take turns, so a parent with a million children does not hide the rest of the tree.
+/// Parents are visited round-robin, so one with a million children does not hide the rest of the
+/// tree.
 pub(crate) fn walk(
-    ask: &mut Inquiry<'_>,
+    inquiry: &mut Inquiry<'_>,
     root: &ZnodePath,
     mut visit: impl FnMut(&ZnodePath, Option<Stat>) -> bool,
 ) {
-    // Each parent that is not finished, with the last child that was visited.
+    // The unfinished parents, each with the last child that was visited.
     let mut parents = VecDeque::from([(root.clone(), None::<ZnodePath>)]);
     let mut left = ITEMS_PER_SEARCH_MAX;
+
     while let Some((parent, last)) = parents.pop_front() {
         let after = last.as_ref().map_or("", |last| last.name());
-        let children = children(ask, &parent, after, ITEMS_PER_LOCK_MAX);
+        let children = children(inquiry, &parent, after, ITEMS_PER_LOCK_MAX);
         for (child, stat) in &children {
             if left == 0 || !visit(child, *stat) {
-                ask.is_partial = true;
+                inquiry.is_partial = true;
                 return;
             }
             left -= 1;
@@ -36,17 +38,20 @@ pub(crate) fn walk(
 
 /// At most `count` children that follow the name `after`; none if the viewer may not read `parent`.
 pub(super) fn children(
-    ask: &Inquiry<'_>,
+    inquiry: &Inquiry<'_>,
     parent: &ZnodePath,
     after: &str,
     count: usize,
 ) -> Vec<(ZnodePath, Option<Stat>)> {
-    ask.read(|machine| {
-        if readable_stat(machine, ask.viewer, parent).is_none() {
+    inquiry.read(|machine| {
+        if readable_stat(machine, inquiry.viewer, parent).is_none() {
             return Vec::new();
         }
         let children = machine.children_from(parent, after).filter(|child| child.name() != after);
-        children.take(count).map(|child| (child.clone(), readable_stat(machine, ask.viewer, child))).collect()
+        children
+            .take(count)
+            .map(|child| (child.clone(), readable_stat(machine, inquiry.viewer, child)))
+            .collect()
     })
 }
 

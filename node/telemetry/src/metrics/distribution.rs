@@ -3,15 +3,15 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 
-/// Quantiles cover the last one to two windows. Those since the start would say nothing about a
-/// server that has run for months.
+/// Quantiles cover the last one to two windows. Quantiles since the start would say nothing about a
+/// server that has been running for months.
 const WINDOW: Duration = Duration::from_secs(300);
 
-/// Decimal digits that quantiles keep, for an error of at most 1 %.
+/// The significant digits of a quantile, for an error of at most 1%.
 const DIGITS: u8 = 2;
 
-/// Quantiles count larger amounts as this one: an hour in microseconds. It limits a histogram to 27
-/// kB.
+/// Larger amounts are clamped to this value for quantiles. It is an hour in microseconds, and
+/// limits a histogram to 27 kB.
 const AMOUNT_MAX: u64 = 3_600_000_000;
 
 /// Count, sum, minimum and maximum of recorded amounts.
@@ -59,7 +59,7 @@ impl Distribution {
     }
 }
 
-/// Quantiles of the last minutes.
+/// Quantiles over the last few minutes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Quantiles {
     /// The median.
@@ -74,7 +74,7 @@ pub struct Quantiles {
     pub p999: u64,
 }
 
-/// A distribution of all amounts, with quantiles of the last minutes.
+/// A distribution of all amounts, with quantiles over the last few minutes.
 #[derive(Clone, Debug)]
 pub(crate) struct WindowedDistribution {
     all: Distribution,
@@ -127,7 +127,8 @@ impl WindowedDistribution {
         if recent.is_empty() {
             return (all, Quantiles::default());
         }
-        // A histogram returns the upper end of a range, which may exceed the largest amount.
+
+        // A histogram returns the upper bound of a bucket, which may exceed the largest amount.
         let quantile = |fraction: f64| recent.value_at_quantile(fraction).min(all.max);
         let [p50, p90, p95, p99, p999] = [0.5, 0.9, 0.95, 0.99, 0.999].map(quantile);
         (all, Quantiles { p50, p90, p95, p99, p999 })
@@ -139,6 +140,7 @@ impl WindowedDistribution {
         if age < WINDOW {
             return;
         }
+
         std::mem::swap(&mut self.current, &mut self.previous);
         self.current.reset();
         if age >= 2 * WINDOW {
@@ -163,6 +165,7 @@ mod tests {
         let mut measured = WindowedDistribution::default();
         let now = Instant::now();
         assert_eq!(measured.get(now), (Distribution::default(), Quantiles::default()));
+
         (1..=1_000).for_each(|amount| measured.add(amount, 1, now));
         let (all, quantiles) = measured.get(now);
         assert_eq!((all.count, all.sum, all.min, all.max), (1_000, 500_500, 1, 1_000));
@@ -180,6 +183,7 @@ mod tests {
         let start = Instant::now();
         measured.add(7_000, 10, start);
         measured.add(3, 1, start + WINDOW);
+
         assert_eq!(measured.get(start + WINDOW).1.p50, 7_000);
         let (all, quantiles) = measured.get(start + 2 * WINDOW);
         assert_eq!((all.count, all.max, quantiles.p50, quantiles.p999), (11, 7_000, 3, 3));
@@ -192,6 +196,7 @@ mod tests {
         let now = Instant::now();
         measured.add(u64::MAX, 2, now);
         measured.add(0, 1, now);
+
         assert!(measured.current.distinct_values() < 4_096, "{} cells", measured.current.distinct_values());
         let (all, _) = measured.get(now);
         assert_eq!((all.min, all.max, all.sum), (0, u64::MAX, u64::MAX));

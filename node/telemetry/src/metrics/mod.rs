@@ -1,15 +1,15 @@
-//! Defines the metrics of this member. Each is declared once.
+//! Defines the metrics of this member, each in exactly one place.
 //!
-//! A member has one [`Metrics`], which all its parts share. There is no global registry, because a
-//! simulation runs several members in one process. [`zookeeper`] declares the counters and
-//! summaries that have ZooKeeper's names. [`watches`], [`mod@round_trips`] and this file declare
-//! Corral's own, whose names begin with `corral_`.
+//! A member has one [`Metrics`], which all its components share. There is no global registry,
+//! because a simulation runs several members in one process. [`zookeeper`] declares the counters
+//! and summaries that have ZooKeeper's names. [`watches`], [`mod@round_trips`] and this file
+//! declare Corral's own, whose names begin with `corral_`.
 //!
 //! Recording must be cheap, because some of it happens under the replica's lock. A counter takes
 //! one atomic addition, and a [`distribution`] a short lock of its own.
 //!
-//! For example, `consensus` measures a sync of the log, and [`crate::apply_listener`] records it in
-//! `summaries.fsynctime`. When an operator asks, [`Metrics::samples`] copies each metric into a
+//! For example, `consensus` measures an fsync of the log, and [`crate::apply_listener`] records it
+//! in `summaries.fsynctime`. When an operator asks, [`Metrics::samples`] copies each metric into a
 //! [`Sample`] with name, help text and value. `node_server` writes the samples for `mntr` or for
 //! Prometheus. It adds the request statistics of [`crate::stats`], and the gauges that it computes
 //! on request, such as the number of znodes.
@@ -41,7 +41,7 @@ pub use zookeeper::{Counts, Levels, Summaries};
 /// add a new one as a line there.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    /// Metrics of watches, with names of our own.
+    /// Corral's own metrics about watches.
     pub watches: WatchMetrics,
     /// Counters.
     pub counts: Counts,
@@ -51,18 +51,20 @@ pub struct Metrics {
     pub summaries: Summaries,
     /// Writes rejected by quotas.
     pub quota_errors: quota_errors::QuotaErrors,
-    /// Replies above `jute.maxbuffer`. The name is our own.
+    /// Replies larger than `jute.maxbuffer`. ZooKeeper has no such metric.
     pub large_replies: Counter,
     /// Connections that were closed to free their memory.
     pub slow_clients_closed: Counter,
-    /// Writes rejected because memory or disk space is short. The name is our own. All members
-    /// count those in the log, and each one those that it has kept out of the log.
+    /// Writes rejected for lack of memory or disk space. ZooKeeper has no such metric. Every member
+    /// counts the rejections in the log, plus the writes that it rejected before they reached the
+    /// log.
     pub writes_rejected: Counter,
     /// Attempts in which this member could not check a Kerberos token.
     pub kerberos_unchecked: Counter,
-    /// 1 while this member knows of members with another history or other data.
+    /// 1 while this member knows of members with a diverged log or different data.
     pub members_differ: Gauge,
-    /// The outvoted histories that this member has moved aside, until the operator deletes them.
+    /// The diverged logs that this member has moved aside, and that the operator has not deleted
+    /// yet.
     pub histories_aside: Gauge,
     /// The paths of all data that this member has moved aside. Only `corral status` shows them.
     pub directories_aside: Mutex<Vec<String>>,
@@ -72,12 +74,12 @@ pub struct Metrics {
     pub zookeeper_serves: Gauge,
     /// 1 while an operator drains this member.
     pub draining: Gauge,
-    /// The certificate of each port with TLS.
+    /// The certificate of each TLS port.
     pub certificates: Mutex<BTreeMap<&'static str, CertificateStatus>>,
-    /// Whether this member leads. Only the leader counts what ZooKeeper counts only there, so that
-    /// a sum over the ensemble is right.
+    /// Whether this member leads. Metrics that ZooKeeper counts only on the leader are treated the
+    /// same way here, so that a sum over the ensemble is correct.
     pub is_leader: AtomicBool,
-    /// Lines that are missing in the audit log.
+    /// Lines that could not be written to the audit log.
     pub audit_lines_lost: Counter,
     /// Expired sessions whose clients have not set their watches again.
     pub stale_clients: Counter,
@@ -89,7 +91,7 @@ pub struct Metrics {
 pub struct CertificateStatus {
     /// Seconds until the certificate in use expires.
     pub seconds_left: i64,
-    /// Whether the files are unreadable or have a defect.
+    /// Whether the certificate files are unreadable or invalid.
     pub is_faulty: bool,
 }
 
@@ -122,8 +124,11 @@ impl Metrics {
         let mut samples = self.watches.samples();
         let by_port = |value: fn(&CertificateStatus) -> i64| {
             let certificates = self.certificates.lock();
-            Value::KeyedLevel(certificates.iter().map(|(port, it)| ((*port).to_owned(), value(it))).collect())
+            Value::KeyedLevel(
+                certificates.iter().map(|(port, status)| ((*port).to_owned(), value(status))).collect(),
+            )
         };
+
         samples.extend([
             Sample::count(
                 "corral_large_replies",

@@ -1,12 +1,12 @@
-//! Reads the memory and the CPU time of this process.
+//! Reads the memory usage and the CPU time of this process from `/proc`.
 use std::fs::read_to_string;
 
-/// Its resident memory.
+/// The resident set size of this process.
 pub fn resident_bytes() -> u64 {
     parse_memory(&read_to_string("/proc/self/status").unwrap_or_default())
 }
 
-/// Its CPU time.
+/// The user and system CPU time of this process.
 pub fn cpu_seconds() -> f64 {
     parse_cpu_time(&read_to_string("/proc/self/stat").unwrap_or_default())
 }
@@ -21,8 +21,8 @@ fn parse_memory(status: &str) -> u64 {
 /// The sum of the fields `utime` and `stime` of `/proc/self/stat`, in seconds. The kernel reports
 /// 100 ticks per second.
 fn parse_cpu_time(stat: &str) -> f64 {
-    // The process name is in parentheses before these fields, and may contain blanks and
-    // parentheses.
+    // These fields follow the process name, which is in parentheses and may itself contain spaces
+    // and parentheses.
     let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
     let ticks = |field: usize| fields.split(' ').nth(field).and_then(|ticks| ticks.parse::<u32>().ok());
     (f64::from(ticks(11).unwrap_or(0)) + f64::from(ticks(12).unwrap_or(0))) / 100.0

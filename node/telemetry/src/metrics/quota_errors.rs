@@ -7,17 +7,18 @@ use proto::limits::{NAMESPACE_BYTES_MAX, NAMESPACES_MEASURED_MAX};
 
 use super::{Sample, Value};
 
-/// The counts. Only the leader counts.
+/// The number of rejected writes per top-level znode. Only the leader counts them.
 #[derive(Debug, Default)]
 pub struct QuotaErrors(Mutex<BTreeMap<String, u64>>);
 
 impl QuotaErrors {
-    /// Counts a write above a quota, if the limit is a hard one.
+    /// Counts a write that exceeded a quota, if the limit is a hard one.
     pub fn record(&self, over_quota: &OverQuota) {
         let namespace = over_quota.path.split('/').nth(1).filter(|name| name.len() <= NAMESPACE_BYTES_MAX);
         let Some(namespace) = namespace.filter(|_| over_quota.limit.hard) else {
             return;
         };
+
         let mut counts = self.0.lock();
         if counts.len() < NAMESPACES_MEASURED_MAX || counts.contains_key(namespace) {
             *counts.entry(namespace.to_owned()).or_default() += 1;

@@ -1,4 +1,4 @@
-//! Reports the round trips to the other members as a metric.
+//! Reports the round-trip times to the other members as a metric.
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ use super::{Distribution, Quantiles};
 /// A sample of a metric.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
-    /// The name, without the `zk_` of `mntr`.
+    /// The name, without the prefix `zk_` that `mntr` adds.
     pub name: &'static str,
     /// The help text.
     pub help: &'static str,
@@ -30,8 +30,8 @@ pub enum Value {
     LabelledCount {
         /// Name of the label.
         label: &'static str,
-        /// Values of the label with their counts. Each has a series from the start, because a rate
-        /// would otherwise miss its first event.
+        /// The label values with their counts. Every series exists from the start, because a rate
+        /// query would otherwise miss its first event.
         counts: Vec<(&'static str, u64)>,
     },
     /// A counter for each key.
@@ -61,7 +61,7 @@ pub enum Value {
 /// The unit of a distribution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
-    /// Microseconds, exported in milliseconds as by ZooKeeper.
+    /// Microseconds, exported in milliseconds as ZooKeeper does.
     Micros,
     /// A count or a number of bytes.
     Plain,

@@ -1,6 +1,6 @@
 //! Counts watches and their events, which ZooKeeper does not show to operators.
 //!
-//! The names of these metrics are our own, with the prefix `corral_`.
+//! These metrics are Corral's own, and have the prefix `corral_`.
 use machine::WatchKind;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
@@ -25,9 +25,9 @@ pub struct WatchMetrics {
     /// Added and removed watches that are not yet applied from the log. If this member were killed,
     /// clients that do not resend their watches would lose them.
     pub unreplicated_watches: Gauge,
-    /// Watches that did not fit into the replicated table. All members count all of them.
+    /// Watches that did not fit into the replicated table. Every member counts all of them.
     pub left_out: Counter,
-    /// Watches rejected because those of this member's clients exceed their memory limit.
+    /// Watches rejected because the watches of this member's clients exceed their memory limit.
     pub refused: Counter,
     quotas_exceeded_by_limit: [Counter; 2],
 }
@@ -70,8 +70,8 @@ impl WatchMetrics {
         &self.replayed_by_cause[cause as usize]
     }
 
-    /// Writes that exceeded a soft limit of a quota, or were rejected by a hard one. All members
-    /// count all of them.
+    /// Writes that exceeded a soft quota, or were rejected by a hard one. Every member counts all
+    /// of them.
     pub fn over_quota(&self, is_hard: bool) -> &Counter {
         &self.quotas_exceeded_by_limit[usize::from(is_hard)]
     }
@@ -167,11 +167,13 @@ mod tests {
         for (n, cause) in (1..).zip(CatchUpCause::ALL) {
             metrics.replayed(cause).inc_by(n);
         }
+
         let samples = metrics.samples();
         let counts = |name: &str| match &samples.iter().find(|sample| sample.name == name)?.value {
             Value::LabelledCount { counts, .. } => Some(counts.clone()),
             _ => None,
         };
+
         let by_kind = [("data", 1), ("exist", 2), ("child", 3), ("persistent", 4), ("recursive", 5)];
         assert_eq!(counts("corral_watches_armed"), Some(by_kind.to_vec()));
         let by_cause = [("attach", 1), ("set_watches", 2), ("late", 3), ("snapshot", 4)];

@@ -1,5 +1,6 @@
-//! Defines the counters and summaries that ZooKeeper's dashboards use, with ZooKeeper's names
-//! (`docs/protocol.md`, "Metrics").
+//! Defines the counters and summaries that ZooKeeper's dashboards use.
+//!
+//! They have ZooKeeper's names (`docs/protocol.md`, "Metrics").
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -225,6 +226,7 @@ mod tests {
         let levels = Levels::default();
         counts.connection_rejected.inc();
         levels.auth_failed_count.inc_by(2);
+
         let sample = |name: &str| {
             let all = [counts.samples(), levels.samples()].concat();
             all.into_iter().find(|sample| sample.name == name).map(|sample| (sample.help, sample.value))
@@ -234,6 +236,7 @@ mod tests {
             Some(("Connections rejected because there were too many", Value::Count(1)))
         );
         assert_eq!(sample("auth_failed_count").map(|(_, value)| value), Some(Value::Level(2)));
+
         counts.reset();
         levels.reset();
         assert_eq!(sample("connection_rejected").map(|(_, value)| value), Some(Value::Count(0)));
@@ -243,6 +246,7 @@ mod tests {
     fn distributions_keep_their_amounts_until_reset() {
         let summaries = Summaries::default();
         summaries.fsynctime.record_duration(Duration::from_millis(3));
+
         let sum = || {
             summaries.samples().into_iter().find_map(|sample| match sample.value {
                 Value::Summary { distribution: (distribution, _), .. } if sample.name == "fsynctime" => {
@@ -252,6 +256,7 @@ mod tests {
             })
         };
         assert_eq!(sum(), Some(3_000));
+
         summaries.reset();
         assert_eq!(sum(), Some(0));
     }

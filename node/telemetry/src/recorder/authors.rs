@@ -1,4 +1,6 @@
-//! Records when and by whom each transaction was made. The history has its paths.
+//! Records when and by whom each transaction was made.
+//!
+//! The paths that a transaction changed are not stored here, because the history has them.
 use std::sync::Arc;
 
 use consensus::random::Hashing;
@@ -13,7 +15,8 @@ use super::Moment;
 use super::archive::Archive;
 use super::ring::{ALLOCATION_BYTES, HeapSize, Ring};
 
-/// Bits of a [`Stamp`] for the number of its author. The time in the other 42 lasts until 2109.
+/// The bits of a [`Stamp`] that hold the author's number. The other 42 hold the time, which is
+/// enough until 2109.
 const AUTHOR_BITS: u32 = 22;
 const AUTHOR_MASK: u64 = (1 << AUTHOR_BITS) - 1;
 
@@ -22,7 +25,7 @@ const AUTHOR_MASK: u64 = (1 << AUTHOR_BITS) - 1;
 pub enum Author {
     /// A request of a client.
     Client {
-        /// The session that has written.
+        /// The session that wrote.
         session: SessionId,
         /// The client's address.
         address: String,
@@ -53,7 +56,7 @@ pub struct Transaction {
     pub author: Option<Author>,
 }
 
-/// A transaction in 16 bytes, because there are as many as the history has changes.
+/// A transaction packed into 16 bytes, because there are about as many as the history has changes.
 #[derive(Debug)]
 struct Stamp {
     zxid: Zxid,
@@ -63,7 +66,8 @@ struct Stamp {
 /// The author under which a session's writes are recorded.
 #[derive(Debug)]
 struct KnownWriter {
-    /// A connection only gains identities, so their number tells whether they have changed.
+    /// The attachment and the number of identities. A connection only gains identities, so their
+    /// number shows whether they have changed.
     key: (Attachment, usize),
     number: u64,
 }
@@ -79,8 +83,8 @@ pub struct Authors {
 impl Authors {
     /// Creates empty records. `share` is the unit in which the recorder divides its bytes.
     pub(super) fn new(share: usize) -> Self {
-        // Each author comes with a stamp. So with this limit, no two authors that stamps name have
-        // the same low bits.
+        // Each new author comes with a stamp. With this limit on the stamps, no two authors that
+        // they refer to have the same low bits.
         let stamps_bytes = (16 * share).min(size_of::<Stamp>() << AUTHOR_BITS);
         Self { stamps: Ring::new(stamps_bytes), authors: Ring::new(3 * share), writers: HashMap::default() }
     }
@@ -169,7 +173,8 @@ impl Authors {
         }
     }
 
-    /// The number of the author of a write. Its record is reused while it is true.
+    /// The number of the author of a write. The session's record is reused as long as it is
+    /// accurate.
     fn writer(&mut self, machine: &Machine, session: SessionId, attachment: Attachment, ids: &[Id]) -> u64 {
         let key = (attachment, ids.len());
         if let Some(known) = self.writers.get(&session)
@@ -191,7 +196,7 @@ impl Authors {
     }
 }
 
-/// The znode whose ACL a command has written. The history has no such changes.
+/// The znode whose ACL a command has set. The history does not record ACL changes.
 fn changed_acl(command: &Command, applied: &Applied) -> Option<ZnodePath> {
     match (&command.action, &applied.outcome) {
         (
@@ -203,7 +208,8 @@ fn changed_acl(command: &Command, applied: &Applied) -> Option<ZnodePath> {
 }
 
 /// The users of a connection, without the password hash that a `digest` identity contains. Anyone
-/// can claim a `digest` name, so those come last and cannot push out a proven one.
+/// can claim a `digest` name, so those come last, where they cannot push an authenticated name past
+/// the length limit.
 pub(crate) fn user_names(identities: &[Id]) -> String {
     let with_scheme = |scheme: &'static str| identities.iter().filter(move |id| id.scheme == scheme);
     let proven = with_scheme("x509").chain(with_scheme("sasl")).map(Id::to_string);
@@ -252,10 +258,12 @@ mod tests {
         let mut authors = Authors::new(1 << 10);
         let author = |number| if number % 3 == 0 { Author::Cleanup } else { Author::Reconfiguration };
         let at = |number| Moment { zxid: Zxid::new(number), time: 7 };
+
         for number in 0..AUTHOR_MASK + 4 {
             let added = authors.add(author(number));
             authors.stamps.push(Stamp::new(at(number), added));
         }
+
         for number in AUTHOR_MASK - 4..AUTHOR_MASK + 4 {
             assert_eq!(
                 authors.get(Zxid::new(number)),
@@ -269,6 +277,7 @@ mod tests {
         let long = format!("{}:hash", "x".repeat(1_000));
         let identities = [Id::new("digest", "bob:hash"), Id::new("super", ""), Id::new("sasl", "alice")];
         assert_eq!(user_names(&identities), "sasl:alice, claimed digest:bob");
+
         let names = user_names(&[Id::new("digest", long), Id::new("x509", "CN=app")]);
         assert!(
             names.starts_with("x509:CN=app, claimed digest:x") && names.len() == RECORDED_USERS_CHARS_MAX

@@ -1,4 +1,4 @@
-//! Records what only the member of a connection knows: its events, its traffic and its end.
+//! Records what only a connection's own member knows: its events, its traffic and how it ended.
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::AddAssign;
@@ -23,26 +23,27 @@ pub struct ConnectionRecord {
     pub peer: SocketAddr,
     /// The names under which the client has logged in.
     pub users: String,
-    /// This member's last zxid when the session had been attached.
+    /// This member's last zxid when the session was attached.
     pub attached_at: Zxid,
-    /// When the session had been attached; `None` from older releases.
+    /// When the session was attached; `None` in records from older releases.
     #[serde(default)]
     pub began: Option<Millis>,
-    /// When the client was last heard.
+    /// When the last packet from the client arrived.
     pub last_packet: Millis,
-    /// Whether the events that the client missed before this connection are encoded.
+    /// Whether the events that the client missed before this connection have been encoded for
+    /// sending.
     pub is_caught_up: bool,
     /// The last events, oldest first.
     pub events: VecDeque<SentEvent>,
     /// How many of the newest events the socket has not accepted.
     pub unsent_events: usize,
-    /// The newest zxid among the events that no longer fit into `events`.
+    /// The highest zxid among the events that were dropped from `events`.
     pub dropped_until: Zxid,
     /// How the connection has ended; `None` while it is open.
     pub end: Option<Disconnect>,
 }
 
-/// An event for a client. It has no path, so that its size is fixed; the history has the path.
+/// An event sent to a client. The path is left out to keep the size fixed; the history has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SentEvent {
     /// When the event was sent.
@@ -66,21 +67,21 @@ pub struct Disconnect {
     pub cause: DisconnectCause,
     /// The cause, in words for the operator.
     pub reason: String,
-    /// Whether the socket had bytes of the client that the member had not read.
+    /// Whether the socket still held bytes from the client that the member had not read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_unread_bytes: bool,
 }
 
-/// Who has ended a connection.
+/// Who ended a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DisconnectCause {
-    /// The client or the network closed it.
+    /// The client or the network closed the connection.
     Client,
     /// The client sent nothing for its session timeout.
     Silence,
-    /// Its session ended or moved.
+    /// The session ended, or moved to another connection.
     Session,
-    /// The member closed it for a reason of its own.
+    /// The member closed the connection for another reason.
     Member,
 }
 
@@ -105,23 +106,24 @@ pub enum NoticeKind {
         /// A hash of the event's path.
         path_hash: u32,
     },
-    /// A catch-up after `since` lacked changes, because the history began later.
+    /// A catch-up after `since` missed changes, because the history did not reach back that far.
     IncompleteCatchUp {
         /// The start of the range of transactions.
         since: Zxid,
         /// The end of that range.
         until: Zxid,
     },
-    /// The memory limit rejected a watch. Only the first of a connection is recorded.
+    /// A watch was rejected because of the memory limit. Only a connection's first rejection is
+    /// recorded.
     WatchRejected,
     /// An operator asked this member, as the leader, to end the session.
     EndedByOperator {
-        /// Who has given the order.
+        /// The operator who issued the admin command.
         operator: String,
     },
 }
 
-/// A connection that got no session.
+/// A connection that was refused a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusedConnection {
     /// When the connection was refused.
@@ -148,11 +150,11 @@ pub struct Load {
     pub errors: u64,
     /// The number of watch events.
     pub events: u64,
-    /// In both directions.
+    /// The bytes sent and received.
     pub bytes: u64,
 }
 
-/// The load of one session during at most a second that ends at `time`.
+/// The load of one session during an interval of at most a second that ends at `time`.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionLoad {
     /// When the requests were counted.
@@ -165,7 +167,7 @@ pub struct SessionLoad {
     pub load: Load,
 }
 
-/// The path of a read that stands for [`proto::limits::READS_PER_SAMPLE`] of them.
+/// A sampled read, which represents [`proto::limits::READS_PER_SAMPLE`] reads.
 #[derive(Debug)]
 pub struct SampledRead {
     /// When the znode was read.
@@ -179,8 +181,8 @@ pub struct SampledRead {
 pub struct ConnectionRecords {
     /// Connections that ended with their session, or because it moved.
     pub(crate) finished: Ring<ConnectionRecord>,
-    /// The others. They explain an expiry that comes later, so short sessions must not displace
-    /// them.
+    /// All other ended connections. They may explain a later expiry, so they have their own ring,
+    /// in which short-lived sessions cannot evict them.
     pub(crate) broken: Ring<ConnectionRecord>,
     /// Rare incidents of single sessions.
     pub notices: Ring<Notice>,
@@ -193,7 +195,7 @@ pub struct ConnectionRecords {
 }
 
 impl ConnectionRecord {
-    /// Drops all events but the last ones.
+    /// Drops all but the last `count` events.
     pub fn keep_last_events(&mut self, count: usize) {
         let dropped = self.events.drain(..self.events.len().saturating_sub(count));
         self.dropped_until = dropped.fold(self.dropped_until, |until, event| until.max(event.zxid));
@@ -229,7 +231,7 @@ impl Recorder {
         let take_permit = || self.event_rings.0.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
         connection.unsent_events += 1;
 
-        // A connection has a permit exactly if it has events.
+        // A connection holds a permit if and only if it has recorded events.
         if connection.events.is_empty() && take_permit().is_err() {
             connection.dropped_until = connection.dropped_until.max(event.zxid);
             return;
@@ -257,7 +259,7 @@ impl Recorder {
         }
     }
 
-    /// Records a notice at the present time.
+    /// Records a notice at the current time.
     pub fn notice(&self, session: SessionId, kind: NoticeKind) {
         self.connections().notices.push(Notice { time: consensus::wall(), session, kind });
     }
@@ -268,7 +270,7 @@ impl Recorder {
     }
 }
 
-/// Stands for a path in records of a fixed size. It is equal on all members.
+/// Represents a path in fixed-size records. The hash is the same on all members.
 pub fn path_hash(path: &str) -> u32 {
     crc32fast::hash(path.as_bytes())
 }

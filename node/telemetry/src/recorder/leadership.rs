@@ -1,4 +1,7 @@
-//! Records what only the leader knows when it expires a session.
+//! Records what only the leader knows about an expiry.
+//!
+//! That is whether an operator asked for it, and how long the session's member had been
+//! unresponsive.
 use std::collections::{BTreeMap, BTreeSet};
 
 use machine::Millis;
@@ -7,20 +10,20 @@ use serde::{Deserialize, Serialize};
 
 use super::Recorder;
 
-/// The end of a session is applied within this many milliseconds after an operator asked for it, or
-/// never: its client may have moved meanwhile.
+/// An operator's request to end a session is applied within this many milliseconds or not at all,
+/// because the client may have moved in the meantime.
 const OPERATOR_DELAY_MAX: Millis = 10_000;
 
 /// The circumstances of an expiry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpiryDecision {
-    /// Who asked for it; `None` if the timeout ran out.
+    /// The operator who asked for the expiry; `None` if the session timed out.
     pub operator: Option<String>,
-    /// For how many milliseconds the session's member had not responded.
+    /// How many milliseconds the session's member had been unresponsive.
     pub member_silent_for: Millis,
 }
 
-/// The knowledge of a member while it leads.
+/// What a member tracks while it leads.
 #[derive(Debug, Default)]
 pub(super) struct Leadership {
     silent_since: BTreeMap<MemberId, Millis>,
@@ -28,7 +31,8 @@ pub(super) struct Leadership {
 }
 
 impl Recorder {
-    /// Records which members do not respond to this one; `None` if it does not lead.
+    /// Records which members do not respond to this leader. Pass `None` if this member does not
+    /// lead.
     pub fn set_silent_members(&self, silent: Option<&BTreeSet<MemberId>>, now: Millis) {
         let mut leadership = self.leadership.lock();
         let Some(silent) = silent else {
@@ -65,8 +69,8 @@ impl Recorder {
         })
     }
 
-    /// The members that do not respond to this leader, each with the time since when.
+    /// The members that do not respond to this leader, each with the time at which it stopped.
     pub(super) fn silent_members(&self) -> Vec<(MemberId, Millis)> {
-        self.leadership.lock().iter().flat_map(|it| it.silent_since.clone()).collect()
+        self.leadership.lock().iter().flat_map(|leadership| leadership.silent_since.clone()).collect()
     }
 }

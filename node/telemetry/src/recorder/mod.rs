@@ -1,13 +1,14 @@
-//! Remembers what this member has recently seen, so that `node_explain` can answer from it.
+//! Implements the flight recorder, which keeps this member's recent past for `node_explain`.
 //!
-//! Every member applies every command with its time, its session and its identities, and the state
-//! keeps few of these facts. The recorder keeps them on this member only. It is not part of the
-//! replicated state, so it changes no digest, snapshot or backup.
+//! Every member applies every command, with its time, session and identities, but the replicated
+//! state keeps few of these facts. The recorder keeps them locally. It is not part of the
+//! replicated state, so it affects no digest, snapshot or backup.
 //!
-//! Each kind of record has a [`ring`] of its own in memory, which knows since when it is complete.
-//! A restart empties the rings, and load displaces their content within hours. So the rare records
-//! also enter the [`archive`], which keeps them for a week and on disk. All grow as they fill, and
-//! share `corral.recorderMiB`. No record has data of a znode or a password.
+//! Each kind of record has its own in-memory [`ring`] buffer, which knows from when on it is
+//! complete. A restart empties the rings, and load evicts their content within hours. Rare records
+//! therefore also go into the [`archive`], which keeps them on disk for a week. The rings and the
+//! archive grow on demand, and share the budget `corral.recorderMiB`. No record contains znode data
+//! or a password.
 //!
 //! | records | filled by | known to |
 //! |---|---|---|
@@ -15,11 +16,11 @@
 //! | [`sessions`]: opened, moved and ended, and their watches | apply | all members |
 //! | [`leadership`]: why a session was expired | apply | the leader |
 //! | [`connections`]: their events, their traffic and their end | the connection | its member |
-//! | [`series`]: one row of figures a second, and events of the member | a timer | this member |
+//! | [`series`]: one row of metrics per second, and events of the member | a timer | this member |
 //! | [`pauses`] of the process | a thread | this member |
 //!
-//! A [`session_report`] is what all of them have about one session. [`Recorder::applied`] runs
-//! under the replica's write lock, so it only appends.
+//! A [`session_report`] collects what all of these have about one session. [`Recorder::applied`]
+//! runs under the replica's write lock, so it only appends.
 
 pub mod archive;
 pub mod authors;
@@ -43,7 +44,8 @@ use serde::{Deserialize, Serialize};
 use series::{MemberEvent, MemberEventKind, Series, StageTimes};
 use sessions::SessionRecords;
 
-/// The parts into which the memory is divided. The rings name their shares where they are created.
+/// The number of shares into which the memory budget is divided. Each ring's constructor says how
+/// many it takes.
 const SHARES: usize = 60;
 
 /// All records of this member. The default records nothing.
@@ -60,16 +62,16 @@ pub struct Recorder {
     leadership: Mutex<Option<Leadership>>,
     /// The rare records, which outlive a restart.
     pub archive: Archive,
-    /// Durations of the stages of writes in the present second.
+    /// The durations of the write stages in the current second.
     pub stages: StageTimes,
-    /// Keeps pauses of the process out of the durations of syncs and applies.
+    /// Excludes process pauses from the measured durations of fsyncs and applies.
     pub pauses: PauseDetector,
 }
 
 /// The records that apply fills.
 #[derive(Debug)]
 pub struct AppliedRecords {
-    /// Where this member began to see every command; `None` before the first one.
+    /// The position from which this member has seen every command; `None` before the first one.
     start: Option<Moment>,
     /// Who has written each transaction.
     pub authors: Authors,
@@ -142,7 +144,7 @@ impl Recorder {
         records.sessions.events.push(event);
     }
 
-    /// Records that a snapshot has skipped commands.
+    /// Records that a snapshot has replaced the state, so that some commands were never seen.
     pub fn replaced(&self, new: &Machine) {
         let mut records = self.applied.lock();
         records.start = self.is_on.then(|| Moment::of(new));
@@ -151,7 +153,7 @@ impl Recorder {
         self.member_event(MemberEventKind::SnapshotInstalled);
     }
 
-    /// Records an event of this member at the present time.
+    /// Records an event of this member at the current time.
     pub fn member_event(&self, kind: MemberEventKind) {
         self.add_member_event(MemberEvent { time: consensus::wall(), kind });
     }
@@ -162,8 +164,8 @@ impl Recorder {
         self.archive.inbox().add_member_event(event);
     }
 
-    /// The records that apply fills. Apply waits while they are locked, so do not lock the replica
-    /// meanwhile.
+    /// The records that apply fills. Apply blocks while they are locked, so do not lock the replica
+    /// while holding the guard.
     pub fn applied_records(&self) -> MutexGuard<'_, AppliedRecords> {
         self.applied.lock()
     }
@@ -173,15 +175,15 @@ impl Recorder {
         self.connections.lock()
     }
 
-    /// The figures and events of this member.
+    /// The metrics and events of this member.
     pub fn series(&self) -> MutexGuard<'_, Series> {
         self.series.lock()
     }
 }
 
 impl AppliedRecords {
-    /// The moment after which no command is missing in a ring whose oldest record is `oldest`, or
-    /// which has dropped nothing. `None` if nothing was recorded.
+    /// The moment after which a ring is complete. `oldest` is its oldest record, or `None` if it
+    /// has dropped nothing. Returns `None` if nothing was recorded.
     pub fn complete_after(&self, oldest: Option<Moment>) -> Option<Moment> {
         self.start.map(|start| start.max(oldest.unwrap_or_default()))
     }

@@ -1,8 +1,9 @@
-//! Detects pauses of the whole process, as by swapping, a frozen container or a busy host.
+//! Detects pauses of the whole process, caused by swapping, a frozen container or a busy host.
 //!
-//! A pause lengthens the sync or the apply that it interrupts, which then looks like its cause. A
-//! timer of the runtime cannot tell the two apart, because a long apply blocks its threads
-//! too. So the detector has a thread of its own, which waits for neither the state nor a disk.
+//! A pause lengthens the fsync or apply that it interrupts, which then looks like the cause of the
+//! delay. A runtime timer cannot tell the two apart, because a long apply also blocks the runtime's
+//! threads. The detector therefore has a dedicated thread, which waits for neither the state nor a
+//! disk.
 use std::convert::Infallible;
 use std::io;
 use std::ops::Range;
@@ -12,11 +13,11 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use proto::limits::{PAUSE_CHECK_INTERVAL, PAUSE_MIN};
 
-/// Knows when the process last did not run. It sees no pause before [`Self::start`].
+/// Tracks when the process was last paused. It detects nothing before [`Self::start`].
 #[derive(Debug, Default)]
 pub struct PauseDetector(Arc<Mutex<WakeUps>>);
 
-/// Ends the detector's thread when it is dropped.
+/// Stops the detector's thread when dropped.
 #[derive(Debug)]
 pub struct PauseDetectorGuard {
     _stop: mpsc::Sender<Infallible>,
@@ -36,7 +37,7 @@ impl PauseDetector {
         Ok(PauseDetectorGuard { _stop: stop })
     }
 
-    /// The duration of work that has just ended, without the last pause that interrupted it.
+    /// The duration of work that has just ended, minus the last pause that interrupted it.
     pub fn without_pause(&self, took: Duration) -> Duration {
         // Nearly all work is too short to contain a pause, and needs no lock and no clock.
         if took <= PAUSE_MIN {
@@ -51,12 +52,12 @@ impl PauseDetector {
     }
 }
 
-/// What the thread has seen. After a pause, other threads may run before it. So each question also
-/// considers the time since the last wake-up.
+/// The wake-ups of the detector's thread. After a pause, other threads may run before it does, so
+/// every query also considers the time since the last wake-up.
 #[derive(Debug, Default)]
 struct WakeUps {
     last: Option<Instant>,
-    /// The wake-ups before and after the last pause. When it began between them is unknown.
+    /// The wake-ups before and after the last pause. Its exact start between them is unknown.
     last_pause: Option<Range<Instant>>,
     longest_delay: Duration,
 }

@@ -1,16 +1,16 @@
-//! Keeps the newest records of one kind within a number of bytes.
+//! Implements a ring buffer that keeps the newest records of one kind within a byte budget.
 use std::collections::VecDeque;
 use std::collections::vec_deque::Iter;
 
 /// What the allocator and a reference count add to each allocation, in bytes.
 pub(super) const ALLOCATION_BYTES: usize = 32;
 
-/// The memory of a record outside its slot in the ring.
+/// The memory that a record uses outside its slot in the ring.
 pub trait HeapSize {
-    /// Whether records have any. If so, the ring keeps half of its bytes for it.
+    /// Whether records use heap memory. If so, the ring reserves half of its budget for that.
     const HAS_HEAP: bool = true;
 
-    /// Its size in bytes. It must not change while the record is in the ring.
+    /// The heap size in bytes. It must not change while the record is in the ring.
     fn heap_bytes(&self) -> usize;
 }
 
@@ -32,8 +32,8 @@ impl<T: HeapSize> Ring<T> {
         Self { records: VecDeque::new(), slots_max, heap_bytes: 0, heap_bytes_max, dropped: 0 }
     }
 
-    /// Adds a record, and drops the oldest ones until it fits. One that cannot fit empties the
-    /// ring, so that the ring never has a hole.
+    /// Adds a record, and drops the oldest ones until it fits. A record that can never fit empties
+    /// the ring, so that the ring never has a gap.
     pub fn push(&mut self, record: T) {
         let bytes = record.heap_bytes();
         while self.records.len() >= self.slots_max || self.heap_bytes + bytes > self.heap_bytes_max {
@@ -41,6 +41,7 @@ impl<T: HeapSize> Ring<T> {
             let Some(oldest) = self.records.pop_front() else { return };
             self.heap_bytes -= oldest.heap_bytes();
         }
+
         let len = self.records.len();
         if len == self.records.capacity() {
             self.records.reserve_exact(len.max(16).min(self.slots_max - len));
@@ -54,7 +55,8 @@ impl<T: HeapSize> Ring<T> {
         self.records.iter()
     }
 
-    /// The records from the first one on for which `is_earlier` is false. They must be sorted.
+    /// The records from the first one for which `is_earlier` is false. The ring must be sorted with
+    /// respect to that predicate.
     pub fn iter_from(&self, is_earlier: impl FnMut(&T) -> bool) -> Iter<'_, T> {
         self.records.range(self.records.partition_point(is_earlier)..)
     }
@@ -69,8 +71,8 @@ impl<T: HeapSize> Ring<T> {
         self.records.get(usize::try_from(number.checked_sub(self.dropped)?).ok()?)
     }
 
-    /// Where the ring begins if it has dropped records: at the `position` of its oldest one, or at
-    /// `end` if it is empty.
+    /// Where the ring begins: at the `position` of its oldest record, or at `end` if it is empty.
+    /// `None` if the ring has never dropped a record.
     pub fn cut_at<P>(&self, position: impl FnOnce(&T) -> P, end: P) -> Option<P> {
         (self.dropped > 0).then(|| self.records.front().map_or(end, position))
     }
@@ -96,6 +98,7 @@ mod tests {
                 let length = if random.u8(..) == 0 { 2_000 } else { random.usize(..40) };
                 all.push("x".repeat(length));
                 ring.push("x".repeat(length));
+
                 let kept = Vec::from_iter(ring.iter().cloned());
                 assert!(all.ends_with(&kept) && ring.added() == all.len() as u64);
                 let used = ring.records.capacity() * size_of::<String>() + kept.concat().len();

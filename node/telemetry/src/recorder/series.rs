@@ -1,4 +1,4 @@
-//! Records the figures of each second, and the rare events of this member.
+//! Records one row of metrics per second, and the rare events of this member.
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::ring::{HeapSize, Ring};
 
-/// The figures of one second. Counts are of this member's clients, and durations are microseconds.
+/// The metrics of one second. Counts refer to this member's clients, and durations are in
+/// microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Second {
@@ -44,18 +45,18 @@ pub struct Second {
     pub timer_delay: f32,
 }
 
-/// A part of the time of a write. Each is measured on the clock of one member.
+/// A stage of a write's latency. Each stage is measured on the clock of a single member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteStage {
-    /// From its arrival until the connection proposes it.
+    /// From the write's arrival until the connection proposes it.
     Connection,
-    /// On the leader, until it enters a log entry.
+    /// On the leader, until the write is put into a log entry.
     Batch,
     /// On the leader, until that entry is committed and applied.
     Commit,
-    /// One sync of the log, without a pause of the process.
+    /// One fsync of the log, excluding process pauses.
     Sync,
-    /// One apply of committed entries, without a pause of the process.
+    /// One apply of committed entries, excluding process pauses.
     Apply,
 }
 
@@ -63,7 +64,7 @@ impl WriteStage {
     const COUNT: usize = 5;
 }
 
-/// The sum of microseconds and the count of each stage.
+/// The total microseconds and the number of measurements for each stage.
 #[derive(Debug, Default)]
 pub struct StageTimes([[AtomicU64; 2]; WriteStage::COUNT]);
 
@@ -75,7 +76,7 @@ impl StageTimes {
         count.fetch_add(1, Relaxed);
     }
 
-    /// The means since the last call.
+    /// Returns the mean of each stage since the last call, and resets the sums.
     pub fn take_means(&self) -> [f32; WriteStage::COUNT] {
         self.0
             .each_ref()
@@ -118,13 +119,14 @@ pub enum MemberEventKind {
         /// The duration in milliseconds.
         millis: i64,
     },
-    /// The threads for clients did not run, because they were blocked or the process was paused.
+    /// The threads that serve clients did not run, because they were blocked or the process was
+    /// paused.
     Stalled {
         /// The duration in milliseconds.
         millis: i64,
     },
-    /// Another member did not answer just after a session of its clients had expired. Only older
-    /// releases record this.
+    /// Another member did not answer just after the session of one of its clients had expired. Only
+    /// older releases record this.
     PeerSilent {
         /// The member that it concerns.
         member: MemberId,
@@ -133,31 +135,31 @@ pub enum MemberEventKind {
     DiskLow,
     /// The leader has begun to reject writes that add data.
     RejectsWrites,
-    /// It has given up the lead on purpose.
+    /// The member has handed over leadership on purpose.
     HandsOver(HandOver),
 }
 
-/// Why a leader has given up the lead.
+/// Why a leader handed over leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HandOver {
     /// An operator has named a successor.
     Asked,
-    /// It is drained.
+    /// The leader is being drained.
     Drained,
-    /// It is stopped.
+    /// The leader is being stopped.
     Stopped,
 }
 
-/// The last hour of this member.
+/// The last hour of this member's metrics and events.
 #[derive(Debug)]
 pub struct Series {
-    /// The figures of each second.
+    /// The metrics of each second.
     pub seconds: Ring<Second>,
     /// What has happened to this member.
     pub events: Ring<MemberEvent>,
-    /// Copies of the other voters' figures, so that their plots outlive them.
+    /// Copies of the other voters' metrics, so that a voter can still be plotted after it has died.
     pub peers: BTreeMap<MemberId, Ring<Second>>,
-    /// The size of the ring for each of them.
+    /// The size of each peer's ring.
     peer_bytes: usize,
 }
 
@@ -172,7 +174,7 @@ impl Series {
         }
     }
 
-    /// Adds figures of another member, which follow those that were added before.
+    /// Appends metrics of another member. They must be newer than those added before.
     pub fn add_peer_seconds(&mut self, peer: MemberId, seconds: Vec<Second>) {
         let ring = self.peers.entry(peer).or_insert_with(|| Ring::new(self.peer_bytes));
         seconds.into_iter().for_each(|second| ring.push(second));
@@ -185,32 +187,33 @@ impl Second {
         self.stages[stage as usize]
     }
 
-    /// Sums up several seconds: counts by their mean, durations by the mean of the seconds that
-    /// have any, and p99 and delays by their maximum.
+    /// Aggregates several seconds. Counts are averaged, durations are averaged over the seconds
+    /// that have any, and p99 values and delays take the maximum.
     pub fn summary(seconds: &[Self]) -> Self {
         let values = |value: &dyn Fn(&Self) -> f32| Vec::from_iter(seconds.iter().map(value));
         let mean_of =
-            |values: Vec<f32>| values.iter().fold(0.0, |sum, it| sum + it) / values.len().max(1) as f32;
+            |values: Vec<f32>| values.iter().fold(0.0, |sum, value| sum + value) / values.len().max(1) as f32;
         let mean = |value: &dyn Fn(&Self) -> f32| mean_of(values(value));
         let max = |value: &dyn Fn(&Self) -> f32| values(value).into_iter().fold(0.0, f32::max);
         let duration = |value: &dyn Fn(&Self) -> f32| {
             mean_of(values(value).into_iter().filter(|micros| *micros > 0.0).collect())
         };
+
         Self {
             time: seconds.last().map_or(0, |last| last.time),
-            reads: mean(&|it| it.reads),
-            writes: mean(&|it| it.writes),
-            events: mean(&|it| it.events),
-            rejected: mean(&|it| it.rejected),
-            connections: mean(&|it| it.connections),
-            memory: mean(&|it| it.memory),
-            read_median: duration(&|it| it.read_median),
-            read_p99: max(&|it| it.read_p99),
-            write_median: duration(&|it| it.write_median),
-            write_p99: max(&|it| it.write_p99),
-            write_mean: duration(&|it| it.write_mean),
-            stages: std::array::from_fn(|stage| duration(&|it| it.stages[stage])),
-            timer_delay: max(&|it| it.timer_delay),
+            reads: mean(&|second| second.reads),
+            writes: mean(&|second| second.writes),
+            events: mean(&|second| second.events),
+            rejected: mean(&|second| second.rejected),
+            connections: mean(&|second| second.connections),
+            memory: mean(&|second| second.memory),
+            read_median: duration(&|second| second.read_median),
+            read_p99: max(&|second| second.read_p99),
+            write_median: duration(&|second| second.write_median),
+            write_p99: max(&|second| second.write_p99),
+            write_mean: duration(&|second| second.write_mean),
+            stages: std::array::from_fn(|stage| duration(&|second| second.stages[stage])),
+            timer_delay: max(&|second| second.timer_delay),
         }
     }
 }

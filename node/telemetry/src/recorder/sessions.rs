@@ -1,4 +1,4 @@
-//! Records the life of sessions, and the watches that they set and remove.
+//! Records the lifecycle of sessions, and the watches that they set and remove.
 use machine::{Action, Applied, Command, ConnectionId, EndedSession, Outcome, WatchKind};
 use proto::limits::ENDED_SESSION_PATHS_MAX;
 use proto::{Attachment, MemberId, SessionId, ZnodePath, Zxid};
@@ -22,16 +22,16 @@ pub struct SessionEvent {
 /// What happened to a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionEventKind {
-    /// It was opened, or attached to another connection.
+    /// The session was opened, or attached to another connection.
     Attached(Attach),
-    /// A client named it after its end, or with a wrong password.
+    /// A client tried to resume the session after it had ended, or with a wrong password.
     AttachRejected {
         /// The member to which the client has connected.
         member: MemberId,
         /// The client's address.
         address: String,
     },
-    /// Some of its watches were not replicated, because a limit was reached.
+    /// Some of the session's watches were not replicated, because a limit was reached.
     WatchesRejected {
         /// How many there were.
         count: usize,
@@ -47,7 +47,7 @@ pub struct Attach {
     pub attachment: Attachment,
     /// The member to which the client has connected.
     pub member: MemberId,
-    /// Tells the runs of that member apart.
+    /// Identifies the run of that member's process.
     pub boot: u64,
     /// The client's address.
     pub address: String,
@@ -81,7 +81,7 @@ pub struct SessionEnd {
     /// The run of `member` that had the last connection; `None` from older releases.
     #[serde(default)]
     pub boot: Option<u64>,
-    /// Only the member that led at an expiry has this.
+    /// The circumstances of an expiry. Only the member that led at the time records them.
     #[serde(default)]
     pub decision: Option<ExpiryDecision>,
 }
@@ -95,7 +95,7 @@ pub struct KnownWatch {
     pub kind: WatchKind,
     /// The last zxid when the watch was set.
     pub set_at: Zxid,
-    /// The transaction that has used up a one-shot watch.
+    /// The transaction that fired the watch, if it is a one-shot watch.
     pub fired: Option<Zxid>,
 }
 
@@ -104,9 +104,10 @@ pub struct KnownWatch {
 pub struct WatchRequest {
     /// When it was replicated.
     pub at: Moment,
-    /// The session that has asked.
+    /// The session that made the request.
     pub session: SessionId,
-    /// Its place among the requests of the session: attachment, update, and place in the update.
+    /// The position among the session's requests: the attachment, the number of the watch update,
+    /// and the index within that update.
     pub order: (u32, u32, u16),
     /// The last zxid that the reply showed.
     pub zxid: Zxid,
@@ -124,7 +125,7 @@ pub struct WatchRequest {
 /// The latest events and watch requests of all sessions, in the order of the log.
 #[derive(Debug)]
 pub struct SessionRecords {
-    /// The beginnings, moves and ends of sessions.
+    /// The openings, reconnects and ends of sessions.
     pub events: Ring<SessionEvent>,
     /// The watches that were set and removed.
     pub watch_requests: Ring<WatchRequest>,
@@ -159,7 +160,7 @@ impl SessionRecords {
                 let EndedSession { address, timeout_ms, received, watches, first_watches } = &**ended;
                 let ephemerals = applied.changes.iter().map(|change| change.path.clone());
 
-                // Only a client's own request to close has a number.
+                // Only a client's own close request has a sequence number.
                 let is_expiry = seq.is_none();
                 let decision = if is_expiry { decide(*session, connection.member) } else { None };
 
@@ -173,7 +174,7 @@ impl SessionRecords {
                     watches: *watches,
                     first_watches: first_watches
                         .iter()
-                        .map(|(path, it)| KnownWatch::new(path, *it))
+                        .map(|(path, watch)| KnownWatch::new(path, *watch))
                         .collect(),
                     ephemerals: applied.changes.len(),
                     first_ephemerals: ephemerals.take(ENDED_SESSION_PATHS_MAX).collect(),
@@ -187,7 +188,7 @@ impl SessionRecords {
                 &Outcome::WatchesUpdated { session, attachment, number, current, rejected, .. },
             ) => {
                 // As in the state machine, a removal over an earlier attachment has no effect.
-                let changes = (0..).zip(changes).filter(|(_, it)| it.is_set || attachment == current);
+                let changes = (0..).zip(changes).filter(|(_, change)| change.is_set || attachment == current);
                 for (place, change) in changes {
                     self.watch_requests.push(WatchRequest {
                         at,
@@ -228,7 +229,8 @@ fn attached(
 }
 
 impl SessionEvent {
-    /// Orders the events of a session. Attaches take no zxid, so several can have the same moment.
+    /// The sort key of a session's events. Attaches consume no zxid, so several events can have the
+    /// same moment.
     pub fn order(&self) -> (Moment, u64) {
         let place = match &self.kind {
             SessionEventKind::Attached(attach) => attach.attachment.get(),
@@ -239,7 +241,7 @@ impl SessionEvent {
         (self.at, place)
     }
 
-    /// Whether a client named the session, and did not get it.
+    /// Whether a client tried to resume the session, and was rejected.
     pub const fn is_rejected_attach(&self) -> bool {
         matches!(self.kind, SessionEventKind::AttachRejected { .. })
     }
@@ -249,7 +251,7 @@ impl SessionEvent {
         if let SessionEventKind::Attached(attach) = &self.kind { Some(attach) } else { None }
     }
 
-    /// The end of the session, if the event is that.
+    /// The end of the session, if the event is one.
     pub fn end(&self) -> Option<&SessionEnd> {
         if let SessionEventKind::Ended(end) = &self.kind { Some(end) } else { None }
     }

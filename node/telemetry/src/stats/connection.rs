@@ -1,4 +1,8 @@
-//! Counts the traffic of one connection, and publishes it.
+//! Counts the traffic of one connection, and publishes it to the shared statistics.
+//!
+//! [`ConnectionTraffic`] belongs to the connection, and counts in its own fields.
+//! [`ConnectionTraffic::publish`] adds these counts to the member's totals and to the
+//! [`PublishedStats`] that other threads read.
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -59,7 +63,7 @@ pub(super) enum Kind {
     Read,
     /// Sent through the log.
     Update,
-    /// A read in ZooKeeper's metrics, but no load.
+    /// Counts as a read in ZooKeeper's metrics, but not as load.
     Ping,
 }
 
@@ -107,7 +111,7 @@ pub struct ConnectionTraffic {
     last: Option<LastReply>,
     last_cxid: Option<i32>,
     queued: usize,
-    /// The namespace of the last read, because the next read mostly has the same.
+    /// Caches the namespace of the last read, because the next read usually has the same one.
     namespace: Option<(Box<str>, Namespace)>,
 }
 
@@ -130,7 +134,7 @@ pub struct ConnectionStats {
     pub silent: Duration,
     /// Whether it sent a four-letter word.
     pub is_four_letter_word: bool,
-    /// Whether it is a client with TLS.
+    /// Whether the client uses TLS.
     pub uses_tls: bool,
 }
 
@@ -199,6 +203,7 @@ impl PublishedStats {
                 millis(self.latency.max),
             ],
         });
+
         ConnectionStats {
             address: self.address,
             queued: self.queued,
@@ -235,8 +240,9 @@ impl ConnectionTraffic {
         self.published.lock().uses_tls = uses_tls;
     }
 
-    /// Records that the connection has a session. For a new session, `new` has the latency and the
-    /// zxid of the connect response, and the latest operation shows it, as in ZooKeeper.
+    /// Records that the connection has a session. For a new session, `new` holds the latency and
+    /// the zxid of the connect response, which then shows up as the latest operation, as in
+    /// ZooKeeper.
     pub fn session_opened(&mut self, session: SessionId, timeout_ms: u32, new: Option<(Duration, Zxid)>) {
         self.published.lock().session = Some((session, timeout_ms));
         if let Some((took, zxid)) = new {
@@ -252,7 +258,7 @@ impl ConnectionTraffic {
         self.publish(0);
     }
 
-    /// Records that the socket has given bytes.
+    /// Records that bytes were read from the socket.
     pub const fn bytes_arrived(&mut self) {
         self.unpublished.has_heard = true;
     }
@@ -295,13 +301,14 @@ impl ConnectionTraffic {
         self.count(name, kind, (cxid >= 0).then_some(cxid), zxid, took, now);
     }
 
-    /// Marks the requests that are answered from now on, for [`Self::reads_took`].
+    /// Returns a mark for [`Self::reads_took`], which selects the requests answered after this
+    /// call.
     pub fn mark_reads(&self) -> usize {
         self.unpublished.runs.len()
     }
 
-    /// Adds the time of their own work to the reads since `mark`, whose replies leave together. A
-    /// look at the clock for each of them would be a large part of a short read.
+    /// Adds `took` to the latency of the reads since `mark`, whose replies are sent together.
+    /// Reading the clock for each of them would be a large part of the cost of a short read.
     pub fn reads_took(&mut self, mark: usize, took: Duration) {
         let micros = u64::try_from(took.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX);
         for run in self.unpublished.runs.iter_mut().skip(mark) {
@@ -323,6 +330,7 @@ impl ConnectionTraffic {
             Some(run) if run.micros == micros && run.kind == kind => run.times += 1,
             _ => self.unpublished.runs.push(LatencyCount { kind, micros, times: 1 }),
         }
+
         self.last = Some(LastReply { op, zxid, at: now, micros });
         self.last_cxid = cxid.or(self.last_cxid);
     }
@@ -339,6 +347,7 @@ impl ConnectionTraffic {
                 namespace
             }
         };
+
         let bytes = zookeeper_bytes(path, data, true);
         match self.unpublished.namespaces.last_mut() {
             Some((last, distribution)) if *last == namespace => distribution.add(bytes, 1),
@@ -388,7 +397,9 @@ impl ConnectionTraffic {
 impl Drop for ConnectionTraffic {
     fn drop(&mut self) {
         self.publish(0);
-        // Under the lock, so that a reader finds the record here or with the recorder.
+
+        // Hand the record over under the lock, so that a reader finds it either here or in the
+        // recorder.
         let mut published = self.published.lock();
         if let Some(trace) = published.trace.take() {
             trace.finish(&self.stats.recorder);

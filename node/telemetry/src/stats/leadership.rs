@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use crate::metrics::Metrics;
 
-/// The time since when this member leads.
+/// Tracks since when this member has been the leader.
 #[derive(Debug, Default)]
 pub struct LeadershipMetrics {
     since: Mutex<Option<Instant>>,
@@ -36,6 +36,7 @@ impl LeadershipMetrics {
         metrics.is_leader.store(leads, Relaxed);
         let mut since = self.since.lock();
         *since = leads.then(|| since.unwrap_or_else(Instant::now));
+
         if status.leader.is_none() {
             if search.since.is_none() {
                 search.since = Some(status.leaderless_since.unwrap_or_else(Instant::now));
@@ -43,6 +44,7 @@ impl LeadershipMetrics {
             }
             return;
         }
+
         let Some(started) = search.since.take() else { return };
         let took = started.elapsed();
         let summaries = &metrics.summaries;
@@ -88,11 +90,13 @@ mod tests {
             ..Status::default()
         };
         let mut update = |role, leader| leadership.update(&status(role, leader), &mut search, &metrics);
+
         update(Role::Looking, None);
         update(Role::Looking, None);
         update(Role::Follower, Some(2));
         update(Role::Follower, Some(2));
         assert_eq!(leadership.uptime(), None);
+
         update(Role::Looking, None);
         update(Role::Leader, Some(1));
         assert!(leadership.uptime().is_some());
@@ -104,6 +108,7 @@ mod tests {
         ] {
             assert_eq!(recorded(&metrics, name), times, "{name}");
         }
+
         update(Role::Follower, Some(2));
         assert_eq!(leadership.uptime(), None);
     }

@@ -1,7 +1,7 @@
 //! Collects traffic statistics of this member and of each connection.
 //!
-//! A connection counts locally and publishes once in each pass of its loop. A request therefore
-//! costs a few additions, and a pass two locks that are rarely contended.
+//! A connection counts locally, and publishes once in each pass of its loop. A request therefore
+//! costs a few additions, and a pass takes two locks that are rarely contended.
 
 mod connection;
 pub mod leadership;
@@ -27,8 +27,8 @@ use proto::Zxid;
 use crate::metrics::{Detail, Distribution, Sample, Unit, Value, WindowedDistribution};
 use crate::recorder::Recorder;
 
-/// Number of parts in which the totals are kept, so that connections that publish at the same time
-/// mostly use different locks.
+/// The number of shards for the totals, so that connections that publish at the same time mostly
+/// take different locks.
 const PARTS: usize = 16;
 
 /// Statistics of all traffic since the start or the last reset, and of each connection.
@@ -47,7 +47,7 @@ pub struct Stats {
     recorder: Arc<Recorder>,
 }
 
-/// Aligned so that no two parts share a cache line.
+/// One shard of the totals, aligned so that no two shards share a cache line.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Part(Mutex<TrafficTotals>);
@@ -154,12 +154,12 @@ impl Stats {
         self.outstanding.load(Relaxed)
     }
 
-    /// Counts a log sync that exceeded the warning threshold.
+    /// Counts an fsync of the log that exceeded the warning threshold.
     pub fn record_slow_sync(&self) {
         self.slow_syncs.fetch_add(1, Relaxed);
     }
 
-    /// Number of slow log syncs since the start.
+    /// Number of slow fsyncs of the log since the start.
     pub fn slow_syncs(&self) -> u64 {
         self.slow_syncs.load(Relaxed)
     }
@@ -185,6 +185,7 @@ impl Stats {
         let mut received = 0;
         let mut events = 0;
         let mut replies = 0;
+
         for part in self.all_parts() {
             let totals = part.0.lock();
             reads.merge(&totals.reads, now);
@@ -194,6 +195,7 @@ impl Stats {
             events += totals.event_bytes;
             replies += totals.reply_bytes;
         }
+
         let count = |name, help, count| Sample { name, help, value: Value::Count(count) };
         let summary = |name, help, measured: &WindowedDistribution| {
             let unit = Unit::Micros;
@@ -205,6 +207,7 @@ impl Stats {
             help,
             value: Value::KeyedSummary { unit: Unit::Plain, distributions },
         };
+
         vec![
             count("bytes_received_count", "Bytes received from clients", received),
             count("response_bytes", "Bytes of replies, except to pings", replies),
@@ -295,9 +298,11 @@ impl Stats {
             self.last_reply.store(traffic.last_reply, Relaxed);
         }
         totals.event_bytes += traffic.event_bytes;
+
         if self.recorder.is_on() {
             totals.second.add(traffic);
         }
+
         if !traffic.runs.is_empty() {
             let now = Instant::now();
             for run in &traffic.runs {
@@ -308,6 +313,7 @@ impl Stats {
                 }
             }
         }
+
         for (namespace, distribution) in &traffic.namespaces {
             namespace.entry_in(&mut totals.namespaces).merge(distribution);
         }

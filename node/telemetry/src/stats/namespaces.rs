@@ -57,6 +57,7 @@ impl Namespaces {
         if let Some(known) = self.names.read().by_name.get(name) {
             return Some(*known);
         }
+
         let names = &mut *self.names.write();
         if names.in_order.len() >= NAMESPACES_MEASURED_MAX {
             return None;
@@ -81,7 +82,8 @@ impl Namespaces {
         self.written.lock().clone()
     }
 
-    /// Adds the names to distributions by number, sorted by name. Empty ones are left out.
+    /// Pairs distributions, which are indexed by namespace, with their names. The result is sorted
+    /// by name, and omits empty distributions.
     pub(super) fn with_names(&self, distributions: Vec<Distribution>) -> Vec<(String, Distribution)> {
         let names = self.names.read();
         let all = names.in_order.iter().zip(distributions);
@@ -120,12 +122,14 @@ mod tests {
         namespaces.record_write("/a", 1);
         namespaces.record_write("/b", 0);
         namespaces.record_write("/", 99);
+
         let written = namespaces.with_names(namespaces.written_bytes());
         let written: Vec<_> = written
             .iter()
             .map(|(name, distribution)| (name.as_str(), distribution.count, distribution.sum))
             .collect();
         assert_eq!(written, [("a", 1, 3), ("b", 2, 16)]);
+
         namespaces.reset();
         assert_eq!(namespaces.with_names(namespaces.written_bytes()), []);
     }

@@ -8,10 +8,10 @@ use proto::limits::{NAMESPACE_BYTES_MAX, QUOTA_METRICS_MAX};
 
 use crate::metrics::{Sample, Value};
 
-/// Characters of a path that the log shows.
+/// The most characters of a path that are logged.
 const LOGGED_PATH_CHARS_MAX: usize = 1_024;
 
-/// Logs exceeded quotas, each limit once a minute.
+/// Logs exceeded quotas, at most once a minute for each limit.
 #[derive(Debug, Default)]
 pub struct QuotaLog(LogLimiter<OverQuota>);
 
@@ -21,9 +21,10 @@ impl QuotaLog {
         if !self.0.allows(over_quota) {
             return;
         }
+
         let OverQuota { path, resource, limit } = over_quota;
         let max = limit.max;
-        // A client has chosen the text.
+        // The path comes from a client, so escape and truncate it.
         let path = path.escape_debug().take(LOGGED_PATH_CHARS_MAX).collect::<String>();
         if limit.hard {
             tracing::warn!(quota = %path, what = resource, most = max, "quota exceeded, write rejected");
@@ -33,8 +34,8 @@ impl QuotaLog {
     }
 }
 
-/// Samples of limits and usage below each top-level znode under ZooKeeper's names, summed over its
-/// quotas. A value without a limit or count is -1.
+/// Samples of the quota limits and usage under ZooKeeper's metric names, summed over the quotas
+/// below each top-level znode. A missing limit or count is -1.
 pub fn samples(quotas: impl Iterator<Item = Quota>) -> Vec<Sample> {
     let mut namespaces: BTreeMap<String, [i64; 4]> = BTreeMap::new();
     let max_of = |limit: Option<QuotaLimit>| limit.map_or(-1, |limit| limit.max);
@@ -48,6 +49,7 @@ pub fn samples(quotas: impl Iterator<Item = Quota>) -> Vec<Sample> {
             *sum = sum.saturating_add(value);
         }
     }
+
     [
         ("quota_count_limit_per_namespace", "Znodes allowed by quotas below each top-level znode"),
         ("quota_bytes_limit_per_namespace", "Data bytes allowed by quotas below each top-level znode"),
@@ -76,6 +78,7 @@ mod tests {
             Quota { path: path.to_owned(), limits: QuotaLimits { count, bytes: None }, count: used, bytes: 7 }
         };
         let quotas = [quota("/b", None, 1), quota("/a/x", Some(5), 2), quota("/a/y", Some(6), 3)];
+
         let values: Vec<_> = samples(quotas.into_iter()).into_iter().map(|sample| sample.value).collect();
         let levels = |a, b| Value::KeyedLevel(vec![("a".to_owned(), a), ("b".to_owned(), b)]);
         assert_eq!(values, [levels(11, -1), levels(-2, -1), levels(5, 1), levels(14, 7)]);

@@ -28,6 +28,7 @@ fn distributions(stats: &Stats, name: &str) -> Vec<(String, u64, u64)> {
 fn totals_include_closed_connections() {
     let stats = Arc::new(Stats::new(Default::default()));
     assert_eq!(stats.latency().max, Duration::ZERO);
+
     let mut traffic = stats.add_connection(address(), 0);
     traffic.packet_received(40);
     traffic.packet_received(30);
@@ -36,6 +37,7 @@ fn totals_include_closed_connections() {
     answer_request(&mut traffic, 1, OpCode::GetData, 1);
     answer_request(&mut traffic, 2, OpCode::SetData, 3);
     assert_eq!(stats.packets(), (0, 0), "nothing was published yet");
+
     traffic.publish(1);
     traffic.publish(1);
     assert_eq!((stats.packets(), stats.outstanding()), ((2, 2), 1));
@@ -46,6 +48,7 @@ fn totals_include_closed_connections() {
         (connection.address, connection.queued, connection.received, connection.sent),
         (address(), 1, 2, 2)
     );
+
     traffic.events_sent(2, 80);
     drop(traffic);
     assert_eq!((stats.packets(), stats.connections().len(), stats.outstanding()), ((2, 4), 0, 0));
@@ -60,6 +63,7 @@ fn totals_include_closed_connections() {
         };
         assert_eq!((distribution.count, distribution.sum, quantiles.p50), (1, micros, micros), "{name}");
     }
+
     stats.reset();
     assert_eq!((stats.packets(), stats.latency().max), ((0, 0), Duration::ZERO));
 }
@@ -70,6 +74,7 @@ fn connection_shows_the_last_operation_of_its_session() {
     let mut traffic = stats.add_connection(address(), 1_234);
     let connection = || stats.connections()[0];
     assert_eq!((connection().session, connection().established_ms), (None, 1_234));
+
     traffic.session_opened(SessionId::from_wire(0x17), 4_000, Some((Duration::from_millis(2), Zxid::new(3))));
     let session = connection().session.expect("a session");
     assert_eq!((session.id, session.timeout_ms), (SessionId::from_wire(0x17), 4_000));
@@ -78,6 +83,7 @@ fn connection_shows_the_last_operation_of_its_session() {
         ("SESS", Some(0), Some(Zxid::new(3)))
     );
     assert_eq!(session.latency_ms, [2, 2, 2, 2]);
+
     answer_request(&mut traffic, 5, OpCode::Create, 10);
     // Libraries use negative xids for requests of their own, which do not count as the client's.
     answer_request(&mut traffic, -2, OpCode::Ping, 0);
@@ -90,6 +96,7 @@ fn connection_shows_the_last_operation_of_its_session() {
         ("PING", Some(5), Some(Zxid::new(7)))
     );
     assert_eq!(session.latency_ms, [0, 0, 4, 10]);
+
     stats.reset_connections();
     let session = connection().session.expect("a session");
     assert_eq!((session.last_op, session.last_cxid, session.last_zxid), ("NA", None, None));
@@ -104,11 +111,14 @@ fn reads_are_counted_by_the_top_level_znode() {
         traffic.packet_received(10);
         traffic.znode_read(path, data);
     }
+
     traffic.publish(0);
     let expected = [("a".to_owned(), 3, 4 + 2 + 2 + 111 + 3 * 68), ("b".to_owned(), 1, 2 + 68)];
     assert_eq!(distributions(&stats, "read_per_namespace"), expected);
+
     stats.namespaces().record_write("/b/c", 6);
     assert_eq!(distributions(&stats, "write_per_namespace"), [("b".to_owned(), 1, 10)]);
+
     stats.reset();
     assert_eq!(
         (distributions(&stats, "read_per_namespace"), distributions(&stats, "write_per_namespace")),
@@ -130,6 +140,7 @@ fn requests_with_equal_latency_share_one_record() {
         );
     }
     assert_eq!(traffic.unpublished.runs.len(), 1);
+
     traffic.publish(0);
     let Value::Summary { distribution: (distribution, _), .. } = sample_value(&stats, "readlatency") else {
         panic!()

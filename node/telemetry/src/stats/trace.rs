@@ -1,4 +1,7 @@
-//! Keeps the record of an open connection, and the figures of the present second, for the recorder.
+//! Feeds the recorder from the traffic statistics.
+//!
+//! Each open connection keeps its own record in a [`Trace`], which it hands to the recorder when it
+//! ends. [`SecondTraffic`] collects the metrics of the current second.
 use std::net::SocketAddr;
 
 use hdrhistogram::Histogram;
@@ -15,7 +18,7 @@ use crate::recorder::connections::{
 };
 use crate::recorder::series::Second;
 
-/// The record of an open connection, and its load since the last record of that.
+/// The record of an open connection, and the load that it has not passed to the recorder yet.
 #[derive(Debug)]
 pub(super) struct Trace {
     record: ConnectionRecord,
@@ -23,7 +26,8 @@ pub(super) struct Trace {
     load_recorded_at: Millis,
 }
 
-/// The events, and the microseconds of requests other than pings, in the present second.
+/// The number of events, and the latencies in microseconds of requests other than pings, in the
+/// current second.
 #[derive(Debug)]
 pub(super) struct SecondTraffic {
     events: u64,
@@ -32,7 +36,7 @@ pub(super) struct SecondTraffic {
 }
 
 impl Trace {
-    /// Adds the traffic of one pass.
+    /// Adds the traffic of one pass of the connection's loop.
     pub(super) fn add(&mut self, traffic: &UnpublishedTraffic, recorder: &Recorder) {
         let now = consensus::wall();
         if traffic.has_heard {
@@ -41,11 +45,13 @@ impl Trace {
         for event in &traffic.events {
             recorder.event_encoded(&mut self.record, SentEvent { time: now, ..*event });
         }
+
         let count = |kind| traffic.runs.iter().filter(|run| run.kind == kind).map(|run| run.times).sum();
         let bytes = traffic.bytes_received + traffic.reply_bytes + traffic.event_bytes;
         let errors = traffic.errors;
         let events = traffic.events.len() as u64;
         let load = Load { reads: count(Kind::Read), writes: count(Kind::Update), errors, events, bytes };
+
         if now - self.load_recorded_at >= 1_000 {
             self.record_load(recorder);
             self.load_recorded_at = now;
@@ -72,7 +78,7 @@ impl Trace {
 }
 
 impl ConnectionTraffic {
-    /// Begins the record of the connection. `zxid` is this member's last one.
+    /// Starts the record of the connection. `zxid` is this member's last zxid.
     pub fn begin_record(&self, session: SessionId, attachment: Attachment, peer: SocketAddr, zxid: Zxid) {
         let now = consensus::wall();
         let record = ConnectionRecord {
@@ -89,6 +95,7 @@ impl ConnectionTraffic {
             dropped_until: Zxid::ZERO,
             end: None,
         };
+
         let unrecorded = SessionLoad { time: now, session, address: peer.ip(), load: Load::default() };
         self.published.lock().trace = Some(Box::new(Trace { record, unrecorded, load_recorded_at: now }));
     }
@@ -98,7 +105,7 @@ impl ConnectionTraffic {
         self.update_record(|record| record.users = user_names(identities));
     }
 
-    /// Records that the events which the client had missed are encoded.
+    /// Records that the events that the client had missed have been encoded.
     pub fn set_caught_up(&mut self) {
         if !std::mem::replace(&mut self.is_caught_up, true) {
             self.update_record(|record| record.is_caught_up = true);
@@ -129,11 +136,12 @@ impl ConnectionTraffic {
         self.unpublished.errors += 1;
     }
 
-    /// Records the path of one read among many.
+    /// Counts a read, and records its path if it is sampled.
     pub(super) fn sample_read(&mut self, path: &str) {
-        // The count begins at the connection's number, so short connections are sampled too.
+        // The count starts at the connection's id, so that short-lived connections are sampled too.
         self.reads += 1;
-        // Multiples of the golden ratio spread evenly, and share no period with a client's loop.
+        // Multiples of the golden ratio are spread evenly, and cannot fall into step with a
+        // client's loop.
         if self.reads.wrapping_mul(0x9e37_79b9_7f4a_7c15) < u64::MAX / READS_PER_SAMPLE {
             self.stats
                 .recorder
@@ -165,7 +173,7 @@ impl Stats {
         self.traces(|trace| trace.unrecorded.load.is_active().then_some(trace.unrecorded)).collect()
     }
 
-    /// The rates and latencies since the last call, which was this many seconds ago.
+    /// The rates and latencies since the last call, which was `seconds` ago.
     pub fn take_second(&self, seconds: f32) -> Second {
         let mut all = SecondTraffic::default();
         for part in self.all_parts() {
@@ -179,6 +187,7 @@ impl Stats {
                 }
             }
         }
+
         let quantile = |of: &Histogram<u32>, fraction| {
             if of.is_empty() { 0.0 } else { of.value_at_quantile(fraction) as f32 }
         };

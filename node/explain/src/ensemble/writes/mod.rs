@@ -1,4 +1,4 @@
-//! Finds the stage in which writes spend their time, and the member that causes it.
+//! Finds the stage in which writes spend their time, and the member that is responsible.
 //!
 //! A write waits for the *quorum*: the fastest majority of the voters. So a slow disk or a long
 //! round trip delays all writes only if the quorum needs that member. No rule compares the clocks
@@ -15,52 +15,53 @@ pub(super) use wording::{add_stages, describe};
 use super::findings::has_slow_disk;
 use super::{MemberState, Roster};
 
-/// A mean write of more than this many microseconds is slow.
+/// Writes are slow if their mean latency exceeds this many microseconds.
 const SLOW_MICROS: f32 = 10_000.0;
 
-/// Above this many microseconds, a write is also slow if it is [`UNUSUAL`] times slower than usual.
+/// Above this many microseconds, writes also count as slow if they take [`UNUSUAL`] times as long
+/// as usual.
 const NOTICEABLE_MICROS: f32 = 3_000.0;
 
-/// A timer that is this many microseconds late shows that its member gets too little CPU time.
+/// A timer that fires this many microseconds late shows that its member is starved of CPU.
 const STARVED_MICROS: f32 = PAUSE_MIN.as_micros() as f32;
 
-/// The factor over the median of the last hour that counts as unusual.
+/// Latency is unusual at this multiple of the last hour's median.
 const UNUSUAL: f32 = 3.0;
 
-/// A stage can be the cause if it takes this part of a write's time. A write waits for the stage in
-/// progress and then for its own, and perhaps on two members.
+/// The smallest fraction of the write latency for which a stage can be blamed. A write waits for
+/// the run of the stage that is in progress and then for its own run, possibly on two members.
 const STAGE_SHARE_MIN: f32 = 1.0 / 5.0;
 
-/// A follower can be the cause if its own delay is this part of a write's time.
+/// The smallest fraction of the write latency for which a follower's own delay can be blamed.
 const FOLLOWER_SHARE_MIN: f32 = 1.0 / 8.0;
 
-/// How writes fare. A `Reporter` is the member through which they are slowest.
+/// How writes are performing. The `Reporter` is the member with the highest write latency.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum WritesVerdict<'a> {
     Idle,
     Normal(Reporter<'a>),
     Slow(Reporter<'a>, Cause<'a>),
-    /// A write through this member has waited for these milliseconds, and still does.
+    /// A write through this member has been blocked for this many milliseconds.
     Stuck(MemberId, i64),
-    /// With the leader.
+    /// Writes are rejected for lack of memory or disk space. Holds the leader's state.
     Rejected(&'a MemberState),
     NoLeader,
-    /// The figures of this member are missing, and they matter.
+    /// The verdict depends on this member's metrics, which are missing.
     Unknown(MemberId),
 }
 
 /// A member with its report.
 type Reporter<'a> = (MemberId, &'a MemberState);
 
-/// What slow writes wait for. A `Reporter` is the slowest member that the quorum needs.
+/// The cause of slow writes. The `Reporter` is the slowest member that the quorum needs.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Cause<'a> {
-    /// The member of these writes, which the quorum does not need.
+    /// The follower that the slow writes go through, although the quorum does not need it.
     Follower,
     Disk(Reporter<'a>),
     Network(Reporter<'a>),
     Apply(Reporter<'a>),
-    /// The second member waits for a CPU.
+    /// The second `Reporter` is starved of CPU.
     Starved(Reporter<'a>, Reporter<'a>),
     Queue(Reporter<'a>),
     /// Some writes have waited for a new leader.
@@ -68,7 +69,7 @@ pub(super) enum Cause<'a> {
 }
 
 impl WritesVerdict<'_> {
-    /// The word for scripts.
+    /// The machine-readable keyword.
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Idle => "idle",
@@ -91,8 +92,8 @@ impl WritesVerdict<'_> {
 /// Judges the writes of the last seconds.
 pub(super) fn judge(roster: &Roster) -> WritesVerdict<'_> {
     let leader = roster.leader().and_then(|id| Some((id, roster.states.get(&id)?)));
-    // A member that the leader does not hear is in no quorum and has no writes. Any other may be
-    // the slow one, or even lead.
+    // A member that does not respond to the leader is in no quorum and completes no writes, so its
+    // report is not needed. Any other member could be the slow one, or even the leader.
     let matters = |id: &&MemberId| match leader {
         Some((_, leader)) => !leader.silent.contains(id),
         None => roster.leader().map_or(roster.may_hide_a_leader(), |leader| leader == **id),
@@ -100,6 +101,7 @@ pub(super) fn judge(roster: &Roster) -> WritesVerdict<'_> {
     if let Some(id) = roster.members.keys().filter(matters).find(|id| !roster.states.contains_key(id)) {
         return WritesVerdict::Unknown(*id);
     }
+
     let unrecorded = roster.states.iter().find(|(_, state)| !state.is_recording).map(|(id, _)| *id);
     let leader = match (stuck(roster), leader, unrecorded) {
         (Some(stuck), ..) => return stuck,
@@ -107,18 +109,21 @@ pub(super) fn judge(roster: &Roster) -> WritesVerdict<'_> {
         (None, Some(_), Some(id)) => return WritesVerdict::Unknown(id),
         (None, Some(leader), None) => leader,
     };
+
     // Each member also rejects writes of its own clients before they reach the leader.
     let has_rejected = roster.states.values().any(|state| state.recent.rejected > 0.0);
-    // An operator who has made room must not be told to delete more.
+    // Once the operator has freed space, stop advising them to delete more.
     let lacks_room = |state: &MemberState| state.lacks_memory() || state.is_disk_low;
     if has_rejected && roster.states.values().any(lacks_room) {
         return WritesVerdict::Rejected(leader.1);
     }
+
     let slowest =
         roster.states.iter().max_by(|(_, a), (_, b)| a.recent.write_mean.total_cmp(&b.recent.write_mean));
     let Some((&id, worst)) = slowest.filter(|(_, state)| state.recent.write_mean > 0.0) else {
         return WritesVerdict::Idle;
     };
+
     let latency = worst.recent.write_mean;
     let usual = worst.usual.write_mean;
     let is_unusual = latency >= NOTICEABLE_MICROS && usual > 0.0 && latency >= UNUSUAL * usual;
@@ -135,21 +140,28 @@ fn find_cause<'a>(
 ) -> Cause<'a> {
     let latency = worst.recent.write_mean;
     let apply = leader.stage(Apply);
+
     // A member applies a committed entry without waiting for its own fsync.
     let own_delay = worst.stage(Apply).max(worst.round_trip(leader_id).unwrap_or(0.0));
-    if id != leader_id && own_delay > 2.0 * leader.stage(Commit) && own_delay > latency * FOLLOWER_SHARE_MIN {
+    let is_slower_than_commit = own_delay > 2.0 * leader.stage(Commit);
+    let is_significant = own_delay > latency * FOLLOWER_SHARE_MIN;
+    if id != leader_id && is_slower_than_commit && is_significant {
         return Cause::Follower;
     }
+
     let needed = last_of_quorum(roster, leader_id, leader);
     let sync = needed.1.stage(Sync);
     let round_trip = needed.1.round_trip(leader_id).unwrap_or(0.0);
-    let starved = [(leader_id, leader), (id, worst)].into_iter().find(|(_, it)| was_paused(it));
+
+    let starved = [(leader_id, leader), (id, worst)].into_iter().find(|(_, state)| was_paused(state));
     let starved = starved.or_else(|| paused_in_quorum(roster));
-    // Beside a pause, a stage is the cause only if it alone makes writes slow.
+
+    // If a member was paused, blame a stage only if that stage alone would make writes slow.
     let explains =
         |micros: f32| micros > latency * STAGE_SHARE_MIN && (starved.is_none() || 2.0 * micros > SLOW_MICROS);
-    // An ordinary disk is the cause only if it takes much of the time.
+    // Blame a disk of ordinary speed only if it accounts for much of the latency.
     let is_sync_slow = 2.0 * sync > SLOW_MICROS || 3.0 * sync > latency;
+
     match starved {
         _ if explains(sync) && is_sync_slow && sync >= round_trip.max(apply) => Cause::Disk(needed),
         _ if explains(round_trip) && round_trip >= apply => Cause::Network(needed),
@@ -160,16 +172,18 @@ fn find_cause<'a>(
     }
 }
 
-/// Judges writes that wait now. They have no duration yet, and neither has what they wait for.
+/// Judges writes that are still blocked. No latency has been measured yet, either for them or for
+/// the operation that blocks them.
 fn stuck(roster: &Roster) -> Option<WritesVerdict<'_>> {
     let (id, _, millis) = overdue(roster).find(|(_, kind, _)| *kind == WorkKind::ClientWrite)?;
-    // The lack of a leader, or the fsyncs that have ended, explain the wait better.
+
+    // A missing leader, or slow fsyncs that have completed, are a better explanation.
     let may_be_slow = |state: &MemberState| has_slow_disk(state) || !state.is_recording;
     let is_explained = roster.leader().is_none() || roster.states.values().any(may_be_slow);
     (hanging(roster).next().is_some() || !is_explained).then_some(WritesVerdict::Stuck(id, millis))
 }
 
-/// The work that has not ended in time, with its member and its age in milliseconds.
+/// All overdue operations, each with its member and its age in milliseconds.
 fn overdue(roster: &Roster) -> impl Iterator<Item = (MemberId, WorkKind, i64)> {
     roster
         .states
@@ -177,7 +191,7 @@ fn overdue(roster: &Roster) -> impl Iterator<Item = (MemberId, WorkKind, i64)> {
         .flat_map(|(id, state)| state.overdue.iter().map(|(kind, millis)| (*id, *kind, *millis)))
 }
 
-/// The overdue work that writes can wait for.
+/// The overdue operations that can block writes.
 fn hanging(roster: &Roster) -> impl Iterator<Item = (MemberId, WorkKind, i64)> {
     overdue(roster).filter(|(_, kind, _)| *kind < WorkKind::AuditWrite)
 }
@@ -186,7 +200,7 @@ fn was_paused(state: &MemberState) -> bool {
     state.recent.timer_delay > STARVED_MICROS
 }
 
-/// A voter that was paused, if those that kept running are not a majority.
+/// A paused voter, if the voters that kept running are not a majority.
 fn paused_in_quorum(roster: &Roster) -> Option<(MemberId, &MemberState)> {
     let voters = roster.voters();
     let answering = voters.iter().filter_map(|id| Some((*id, roster.states.get(id)?)));

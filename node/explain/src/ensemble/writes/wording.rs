@@ -1,4 +1,4 @@
-//! Words the verdict about writes, and shows their stages.
+//! Turns the verdict about writes into text, and builds the table of write stages.
 use node_telemetry::recorder::series::WriteStage::{Apply, Batch, Commit, Connection, Sync};
 use proto::MemberId;
 
@@ -66,6 +66,7 @@ pub(in crate::ensemble) fn describe(roster: &Roster, verdict: &WritesVerdict<'_>
         WritesVerdict::Unknown(id) => Conclusion::unknown(format_args!("member {id} has not reported its metrics"))
             .advise("`corral status` shows which members are missing."),
     };
+
     conclusion.because(roster.states.iter().filter(|(_, state)| was_paused(state)).map(|(id, state)| {
         let pause = format::micros(state.recent.timer_delay);
         Evidence::recorded(None, format!("Member {id} was paused for at least {pause}."))
@@ -88,6 +89,7 @@ fn describe_cause(
             advice.to_owned(),
         )
     };
+
     match cause {
         Cause::Follower => {
             let text = format!(
@@ -107,7 +109,7 @@ fn describe_cause(
         }
         Cause::Disk(needed @ (id, state)) => {
             let sync = state.stage(Sync);
-            let slow = roster.states.values().filter(|it| it.stage(Sync) > sync / 2.0).count();
+            let slow = roster.states.values().filter(|member| member.stage(Sync) > sync / 2.0).count();
             let others = if slow > 1 { format!(". {slow} members have such a disk") } else { String::new() };
             let cause = format!(
                 "an fsync of the log takes {} on member {id}, which the quorum needs{others}",
@@ -157,6 +159,7 @@ fn describe_rejection(roster: &Roster, leader: &MemberState) -> (String, Vec<Evi
     let low = roster.states.iter().filter(|(_, state)| state.is_disk_low);
     let low: Vec<_> =
         low.map(|(id, _)| Evidence::recorded(None, format!("Member {id} is low on disk space."))).collect();
+
     let (cause, advice) = match leader.memory_max {
         Some(max) if leader.memory > max || low.is_empty() => {
             let [used, max] = [leader.memory, max].map(Cell::Bytes);
@@ -177,16 +180,20 @@ fn describe_rejection(roster: &Roster, leader: &MemberState) -> (String, Vec<Evi
 pub(in crate::ensemble) fn add_stages(answer: &mut Answer, roster: &Roster) {
     let leader = roster.leader().and_then(|id| roster.states.get(&id));
     let [batch, commit] = [Batch, Commit].map(|stage| leader.map_or(0.0, |leader| leader.stage(stage)));
+
     let rows = roster.states.iter().map(|(id, state)| {
         let total = state.recent.write_mean;
-        // What is left is the way to the leader and back, and the wait for this member's own apply.
+        // The remainder is the trip to the leader and back, plus the wait for this member's own
+        // apply.
         let rest = total - state.stage(Connection) - batch - commit;
         let of_writes = [total, state.stage(Connection), batch, commit, rest]
-            .map(|it| if total > 0.0 { it } else { 0.0 });
+            .map(|micros| if total > 0.0 { micros } else { 0.0 });
+
         let durations =
             of_writes.into_iter().chain([state.stage(Sync), state.stage(Apply)]).map(Cell::measured);
         [Cell::count(id.get()), Cell::Rate(state.recent.writes)].into_iter().chain(durations).collect()
     });
+
     let columns = [
         "member",
         "writes_per_second",
@@ -211,10 +218,11 @@ fn delays(id: MemberId, state: &MemberState, leader: MemberId) -> Vec<Evidence> 
         |name, stage| change(&format!("{name} on member {id}"), state.stage(stage), state.usual.stage(stage));
     let round_trip = state
         .round_trip(leader)
-        .map(|it| change(&format!("A round trip from member {id} to the leader"), it, 0.0));
+        .map(|micros| change(&format!("A round trip from member {id} to the leader"), micros, 0.0));
     [stage("An fsync", Sync), stage("An apply", Apply)].into_iter().chain(round_trip).collect()
 }
 
+/// Evidence that compares a current duration with its usual value, if that is known.
 fn change(what: &str, now: f32, usual: f32) -> Evidence {
     let before = if usual > 0.0 {
         format!("; the median of the last hour is {}", format::micros(usual))

@@ -1,8 +1,17 @@
-//! Infers who holds a lock and who waits. The server knows no locks, only the znodes of recipes.
+//! Answers `corral explain lock`: who holds a lock, who waits for it, and whether it is stuck.
 //!
-//! Most locks are a [`queue`] of children. A single ephemeral znode is held by its owner, and its
-//! watchers wait. [`verdict`] judges one lock, [`list`] finds all, and [`cycles`] hints at
-//! deadlocks.
+//! The server has no notion of a lock. Client libraries such as Curator and kazoo build locks from
+//! ephemeral znodes, following a *recipe*, and this module infers the state of a lock from these
+//! znodes. A *contender* is a session that holds the lock or waits for it. There are two forms:
+//!
+//! * Most locks are a queue of ephemeral sequential children. The first child holds the lock, and
+//!   each waiter watches an earlier child or the parent.
+//! * A single ephemeral znode is held by its owner, and the sessions that watch it are waiting.
+//!
+//! A lock is *stuck* if its holder is disconnected, or if a waiter has no watch to wake it.
+//!
+//! [`queue`] reads the contenders of one lock, and [`verdict`] judges them. [`list`] finds all
+//! locks in the tree, and [`cycles`] looks for possible deadlocks. This file builds the answer.
 
 mod cycles;
 mod list;
@@ -12,7 +21,7 @@ pub(crate) mod verdict;
 use std::collections::BTreeSet;
 
 use cycles::Waits;
-use list::Survey;
+use list::LockList;
 pub(crate) use list::{locks, stuck_locks};
 use proto::limits::ITEMS_PER_LOCK_MAX;
 use proto::request::Read;
@@ -25,142 +34,220 @@ use crate::answer::{Answer, Cell, Conclusion, Evidence, Link, Tone, format};
 use crate::session::OpenConnections;
 use crate::{Inquiry, Parameters, Rejection};
 
-/// Says who gets the lock at `parent` when the znodes for which `leaves` is true are deleted.
-pub(crate) fn next_holders(
-    ask: &mut Inquiry<'_>,
-    parent: &ZnodePath,
-    leaves: impl Fn(&ZnodePath, SessionId) -> bool,
-) -> Vec<Evidence> {
-    let (before, after) =
-        (Lock::read(ask, parent, |_| false), Lock::read(ask, parent, |it| leaves(&it.path, it.session)));
-    let describe =
-        |id: &SessionId| Evidence::inferred(None, format!("Session {id} gets the lock {parent}.")).about(*id);
-    after
-        .holders()
-        .difference(&before.holders())
-        .filter(|_| before.recipe == Recipe::Queue)
-        .map(describe)
-        .collect()
-}
+/// The number of bytes of a contender's data that the table shows.
+const DATA_PREVIEW_BYTES: usize = 60;
 
 /// Answers `corral explain lock`.
 pub(crate) fn explain_lock(
-    ask: &mut Inquiry<'_>,
+    inquiry: &mut Inquiry<'_>,
     path: &ZnodePath,
-    given: &Parameters,
+    parameters: &Parameters,
 ) -> Result<Answer, Rejection> {
     let mut answer = Answer::new(format!("Lock {path}"), &["explain", "lock", path]);
-    super::require_readable(ask, path)?;
-    // Users of Curator's semaphore know only the path above its leases.
-    let [leases, locks] = ["leases", "locks"].map(|name| {
-        ZnodePath::parse(&format!("{path}/{name}")).ok().filter(|it| ask.read(|machine| machine.contains(it)))
-    });
-    let path = &leases.filter(|_| locks.is_some()).unwrap_or_else(|| path.clone());
-    super::require_readable(ask, path)?;
-    let lock = Lock::read(ask, path, |_| false);
-    let shown = &lock.contenders[..lock.contenders.len().min(given.limit()?)];
-    ask.is_partial |= shown.len() < lock.contenders.len();
-    let open =
-        OpenConnections::gather(ask, shown.iter().map(|it| it.session).chain(lock.holders()).collect(), None);
+    super::require_readable(inquiry, path)?;
+    let path = &queue_path(inquiry, path);
+    super::require_readable(inquiry, path)?;
 
-    let verdict = judge(&LockFacts::of(ask, &lock, &open));
-    let mut conclusion = match (&verdict, lock.contenders.first()) {
-        (LockVerdict::Unknown(Doubt::OldState), _) => Conclusion::old_state(),
-        (LockVerdict::Unknown(Doubt::TooLong), _) => {
-            Conclusion::unknown(format_args!("{path} has too many children"))
-        }
-        (_, None) => without_contenders(ask, path),
-        (_, Some(first)) => describe(ask, &lock, first, &verdict).because(warnings(path, &verdict, &open)),
-    };
-    if ask.is_current && lock.recipe == Recipe::Queue && lock.waiters().next().is_some() {
-        conclusion = with_cycle(ask, conclusion, &lock);
-    }
-    answer.conclusion = Some(conclusion);
+    // Read the queue, and ask the members which of its sessions are connected.
+    let lock = Lock::read(inquiry, path, |_| false);
+    let shown = &lock.contenders[..lock.contenders.len().min(parameters.limit()?)];
+    inquiry.is_partial |= shown.len() < lock.contenders.len();
+    let sessions = shown.iter().map(|contender| contender.session).chain(lock.holders());
+    let connections = OpenConnections::gather(inquiry, sessions.collect(), None);
+
+    answer.conclusion = Some(conclude(inquiry, path, &lock, &connections));
     if shown.is_empty() {
         return Ok(answer);
     }
 
-    let rows = shown.iter().map(|it| {
-        let read = Read::GetData { path: it.path.as_str().into(), watch: false };
-        let data = match ask.read(|machine| machine.read(&read, SessionId::NONE, ask.viewer.as_identities()))
-        {
-            Ok(Reply::Data(Some(data), _)) if it.since.is_some() => {
-                String::from_utf8_lossy(&data[..data.len().min(60)]).into_owned()
-            }
-            _ => String::new(),
-        };
-        vec![
-            if it.holds { Cell::State("holds", Tone::Good) } else { Cell::State("waits", Tone::Neutral) },
-            Cell::Session(it.session),
-            address_of(ask, it.session).map(Cell::Address).into(),
-            open.of_session(it.session).map(|open| Cell::text(&open.users)).into(),
-            it.since.map(|since| Cell::millis((ask.now - since).max(0))).into(),
-            open.expires_in(it.session).map(Cell::millis).into(),
-            Cell::Link(it.path.name().to_owned(), Link::to("znode").with("path", &it.path)),
-            Cell::text(data),
-        ]
-    });
-    answer.add_table(
-        "queue",
-        &["state", "session", "address", "user", "age_ms", "expires_in_ms", "znode", "data"],
-        rows.collect(),
-    );
+    let columns = ["state", "session", "address", "user", "age_ms", "expires_in_ms", "znode", "data"];
+    let rows = shown.iter().map(|contender| contender_row(inquiry, contender, &connections));
+    answer.add_table("queue", &columns, rows.collect());
     Ok(answer)
 }
 
-/// Words the verdict about a lock that has a holder.
-fn describe(ask: &Inquiry<'_>, lock: &Lock, first: &Contender, verdict: &LockVerdict) -> Conclusion {
-    let others = match lock.holders().len() {
+/// Predicts which sessions acquire the lock at `parent` once the znodes for which `is_deleted`
+/// returns true are gone. The previews of a deletion and of a session's end show this.
+pub(crate) fn next_holders(
+    inquiry: &mut Inquiry<'_>,
+    parent: &ZnodePath,
+    is_deleted: impl Fn(&ZnodePath, SessionId) -> bool,
+) -> Vec<Evidence> {
+    let before = Lock::read(inquiry, parent, |_| false);
+    let after = Lock::read(inquiry, parent, |contender| is_deleted(&contender.path, contender.session));
+    if before.recipe != Recipe::Queue {
+        return Vec::new();
+    }
+
+    let old_holders = before.holders();
+    let new_holders = after.holders();
+    let describe =
+        |id: &SessionId| Evidence::inferred(None, format!("Session {id} gets the lock {parent}.")).about(*id);
+    new_holders.difference(&old_holders).map(describe).collect()
+}
+
+/// The znode whose children form the queue of the lock at `path`.
+///
+/// That is normally `path` itself. Curator's semaphore has the children `leases` and `locks`
+/// instead, and its queue is under `leases`, although its users know only `path`.
+fn queue_path(inquiry: &Inquiry<'_>, path: &ZnodePath) -> ZnodePath {
+    let existing_child = |name: &str| {
+        let child = ZnodePath::parse(&format!("{path}/{name}")).ok()?;
+        inquiry.read(|machine| machine.contains(&child)).then_some(child)
+    };
+
+    match (existing_child("leases"), existing_child("locks")) {
+        (Some(leases), Some(_)) => leases,
+        _ => path.clone(),
+    }
+}
+
+/// Judges a lock, and turns the verdict into a conclusion.
+fn conclude(
+    inquiry: &mut Inquiry<'_>,
+    path: &ZnodePath,
+    lock: &Lock,
+    connections: &OpenConnections,
+) -> Conclusion {
+    let verdict = judge(&LockFacts::of(inquiry, lock, connections));
+    let conclusion = match (&verdict, lock.contenders.first()) {
+        (LockVerdict::Unknown(Doubt::OldState), _) => Conclusion::old_state(),
+        (LockVerdict::Unknown(Doubt::TooLong), _) => {
+            Conclusion::unknown(format_args!("{path} has too many children"))
+        }
+        (_, None) => describe_without_contenders(inquiry, path),
+        (_, Some(first)) => {
+            describe_held(inquiry, lock, first, &verdict).because(stuck_evidence(path, &verdict, connections))
+        }
+    };
+
+    let has_waiters = lock.waiters().next().is_some();
+    let may_deadlock = inquiry.is_current && lock.recipe == Recipe::Queue && has_waiters;
+    if may_deadlock { with_deadlock_hint(inquiry, conclusion, lock) } else { conclusion }
+}
+
+/// One row of the table `queue`.
+fn contender_row(inquiry: &Inquiry<'_>, contender: &Contender, connections: &OpenConnections) -> Vec<Cell> {
+    let session = contender.session;
+    let state =
+        if contender.holds { Cell::State("holds", Tone::Good) } else { Cell::State("waits", Tone::Neutral) };
+    let data = data_preview(inquiry, contender);
+    let address = address_of(inquiry, session).map(Cell::Address);
+    let user = connections.of_session(session).map(|connection| Cell::text(&connection.users));
+    let age = contender.since.map(|since| Cell::millis((inquiry.now - since).max(0)));
+    let expires_in = connections.expires_in(session).map(Cell::millis);
+    let znode = Cell::Link(contender.path.name().to_owned(), Link::to("znode").with("path", &contender.path));
+
+    vec![
+        state,
+        Cell::Session(session),
+        address.into(),
+        user.into(),
+        age.into(),
+        expires_in.into(),
+        znode,
+        Cell::text(data),
+    ]
+}
+
+/// The start of the data in a contender's znode. Empty if the viewer may not read it.
+fn data_preview(inquiry: &Inquiry<'_>, contender: &Contender) -> String {
+    let request = Read::GetData { path: contender.path.as_str().into(), watch: false };
+    let reply =
+        inquiry.read(|machine| machine.read(&request, SessionId::NONE, inquiry.viewer.as_identities()));
+
+    // The waiters for a single znode have no znode of their own. Their path is the holder's.
+    let has_own_znode = contender.since.is_some();
+    match reply {
+        Ok(Reply::Data(Some(data), _)) if has_own_znode => {
+            String::from_utf8_lossy(&data[..data.len().min(DATA_PREVIEW_BYTES)]).into_owned()
+        }
+        _ => String::new(),
+    }
+}
+
+/// The conclusion for a lock that has a holder. `first` is the head of the queue.
+fn describe_held(inquiry: &Inquiry<'_>, lock: &Lock, first: &Contender, verdict: &LockVerdict) -> Conclusion {
+    let summary = summarize_queue(inquiry, lock, first);
+    let says = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
+
+    let conclusion = match verdict {
+        LockVerdict::Stuck { disconnected, .. } => {
+            let advice = if disconnected.is_empty() {
+                "A waiter without a watch never wakes: restart its client."
+            } else {
+                "A disconnected holder keeps the lock until its session expires, or `corral end-session ID` \
+                 ends it."
+            };
+            says(Tone::Warning, format!("The lock is stuck. Session {summary}.")).advise(advice)
+        }
+        LockVerdict::Unknown(Doubt::NoKnownRecipe) => {
+            let advice = "The names are those of no known lock, so this may be a list of services or of \
+                          tasks, or a barrier.";
+            says(Tone::Neutral, format!("If this is a lock, session {summary}.")).advise(advice)
+        }
+        LockVerdict::Unknown(Doubt::Holder(id)) => {
+            let text = format!(
+                "Session {summary}, but the member of session {id} has not reported whether it is connected."
+            );
+            says(Tone::Neutral, text)
+        }
+        LockVerdict::Unknown(Doubt::Waiter(id)) => {
+            let text = format!("Session {summary}, but session {id} has no watch yet.");
+            says(Tone::Neutral, text).advise("Try again in five seconds.")
+        }
+        _ => says(Tone::Neutral, format!("Session {summary}.")),
+    };
+
+    conclusion.because([holder_evidence(inquiry, lock, first)])
+}
+
+/// A clause such as "0x1… from 10.0.0.1 holds /lock, and 2 sessions wait".
+fn summarize_queue(inquiry: &Inquiry<'_>, lock: &Lock, first: &Contender) -> String {
+    let other_holders = match lock.holders().len() {
         0 | 1 => String::new(),
         holders => format!(" with {}", format::counted(holders - 1, "other session")),
     };
-    let waiting = match BTreeSet::from_iter(lock.waiters().map(|it| it.session)).len() {
+
+    let waiting_sessions = BTreeSet::from_iter(lock.waiters().map(|waiter| waiter.session));
+    let waiting = match waiting_sessions.len() {
         0 => "nobody waits".to_owned(),
         1 => "1 session waits".to_owned(),
         count => format!("{} wait", format::counted(count, "session")),
     };
-    let from = address_of(ask, first.session).unwrap_or_default();
-    let holds = format!("{} from {from} holds {}{others}, and {waiting}", first.session, lock.path);
-    let says = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
-    let conclusion = match verdict {
-        LockVerdict::Stuck { disconnected, .. } => {
-            says(Tone::Warning, format!("The lock is stuck. Session {holds}.")).advise(match disconnected.is_empty() {
-                true => "A waiter without a watch never wakes: restart its client.",
-                false => "A disconnected holder keeps the lock until its session expires, or `corral end-session ID` ends it.",
-            })
-        }
-        LockVerdict::Unknown(Doubt::NoKnownRecipe) => says(Tone::Neutral, format!("If this is a lock, session {holds}."))
-            .advise("The names are those of no known lock, so this may be a list of services or of tasks, or a barrier."),
-        LockVerdict::Unknown(Doubt::Holder(id)) => {
-            says(Tone::Neutral, format!("Session {holds}, but the member of session {id} has not reported whether it is connected."))
-        }
-        LockVerdict::Unknown(Doubt::Waiter(id)) => {
-            says(Tone::Neutral, format!("Session {holds}, but session {id} has no watch yet.")).advise("Try again in five seconds.")
-        }
-        _ => says(Tone::Neutral, format!("Session {holds}.")),
-    };
+
+    let address = address_of(inquiry, first.session).unwrap_or_default();
+    format!("{} from {address} holds {}{other_holders}, and {waiting}", first.session, lock.path)
+}
+
+/// Evidence of why `first` counts as the holder.
+fn holder_evidence(inquiry: &Inquiry<'_>, lock: &Lock, first: &Contender) -> Evidence {
     let why = match lock.recipe {
         Recipe::Single => "is ephemeral",
         Recipe::Queue if is_lease(first.path.name()) => "is a lease",
         Recipe::Queue | Recipe::Unknown => "comes first",
     };
-    let age = format::millis(ask.now - first.since.unwrap_or(ask.now));
-    let reason = format!("Its znode {} {why}, and was created {age} ago.", first.path.name());
-    conclusion.because([Evidence::inferred(first.since, reason).about(first.session)])
+    let age = format::millis(inquiry.now - first.since.unwrap_or(inquiry.now));
+
+    let text = format!("Its znode {} {why}, and was created {age} ago.", first.path.name());
+    Evidence::inferred(first.since, text).about(first.session)
 }
 
-/// Words a path that has no ephemeral contenders.
-fn without_contenders(ask: &Inquiry<'_>, path: &ZnodePath) -> Conclusion {
-    let is_contender = |child: &&ZnodePath| is_lock_name(child.name());
-    let persistent = ask
-        .read(|machine| machine.children_from(path, "").take(ITEMS_PER_LOCK_MAX).find(is_contender).cloned());
+/// The conclusion for a path that has no ephemeral contenders.
+fn describe_without_contenders(inquiry: &Inquiry<'_>, path: &ZnodePath) -> Conclusion {
+    // A persistent child with the name of a contender may hold the lock, but it has no owner.
+    let has_lock_name = |child: &&ZnodePath| is_lock_name(child.name());
+    let persistent = inquiry.read(|machine| {
+        machine.children_from(path, "").take(ITEMS_PER_LOCK_MAX).find(has_lock_name).cloned()
+    });
     if let Some(child) = persistent {
         return Conclusion::unknown(format_args!(
             "{child} is named as in a lock, but is not ephemeral, so no session owns it"
         ))
         .advise("`corral explain znode PATH` names the client that created it.");
     }
-    let why = match ask.read(|machine| machine.contains(path)) {
+
+    let why = match inquiry.read(|machine| machine.contains(path)) {
         true => "it is not ephemeral and has no ephemeral sequential children",
         false => "it does not exist",
     };
@@ -168,14 +255,18 @@ fn without_contenders(ask: &Inquiry<'_>, path: &ZnodePath) -> Conclusion {
         .advise("`corral locks` lists the locks.")
 }
 
-/// Adds the hint at a deadlock, if the lock is part of a cycle of waits.
-fn with_cycle(ask: &mut Inquiry<'_>, mut conclusion: Conclusion, lock: &Lock) -> Conclusion {
-    let locks = Survey::of(ask, false).locks;
+/// Adds a warning about a possible deadlock, if `lock` is part of a cycle of waits.
+fn with_deadlock_hint(inquiry: &mut Inquiry<'_>, mut conclusion: Conclusion, lock: &Lock) -> Conclusion {
+    let includes_singles = false;
+    let locks = LockList::of(inquiry, includes_singles).locks;
     let Some(cycle) = Waits::new(&locks).cycle(lock) else { return conclusion };
-    let held = [&lock.path].into_iter().chain(cycle.iter().map(|(_, path)| *path));
-    let steps = cycle.iter().zip(held).map(|((id, awaited), held)| {
+
+    // The first session holds `lock`, and each later one holds what the previous one waits for.
+    let held_locks = [&lock.path].into_iter().chain(cycle.iter().map(|(_, path)| *path));
+    let steps = cycle.iter().zip(held_locks).map(|((id, awaited), held)| {
         Evidence::inferred(None, format!("Session {id} holds {held}, and waits for {awaited}.")).about(*id)
     });
+
     conclusion.text += " The waits form a cycle, so this may be a deadlock.";
     conclusion.tone = Tone::Warning;
     conclusion
@@ -183,28 +274,30 @@ fn with_cycle(ask: &mut Inquiry<'_>, mut conclusion: Conclusion, lock: &Lock) ->
         .advise("A cycle is harmless if different threads of a session hold and wait. Take a thread dump.")
 }
 
-/// Says why a lock is stuck.
-fn warnings(path: &ZnodePath, verdict: &LockVerdict, open: &OpenConnections) -> Vec<Evidence> {
+/// Evidence of why a lock is stuck: its disconnected holders, and its waiters without a watch.
+/// Empty for any other verdict.
+fn stuck_evidence(path: &ZnodePath, verdict: &LockVerdict, connections: &OpenConnections) -> Vec<Evidence> {
     let LockVerdict::Stuck { disconnected, unwatching } = verdict else { return Vec::new() };
+
     let holders = disconnected.iter().map(|&id| {
-        let left = open
-            .expires_in(id)
-            .map(|left| format!(", and expires in {}", format::millis(left)))
-            .unwrap_or_default();
-        Evidence::recorded(
-            None,
-            format!("The holder of {path}, session {id}, is connected to no member{left}."),
-        )
-        .about(id)
+        let expiry = match connections.expires_in(id) {
+            Some(millis) => format!(", and expires in {}", format::millis(millis)),
+            None => String::new(),
+        };
+        let text = format!("The holder of {path}, session {id}, is connected to no member{expiry}.");
+        Evidence::recorded(None, text).about(id)
     });
+
     let waiters = unwatching.iter().map(|&id| {
         let text =
             format!("Session {id} waits for {path}, but watches neither an earlier child nor the parent.");
         Evidence::inferred(None, text).about(id)
     });
+
     holders.chain(waiters).collect()
 }
 
-fn address_of(ask: &Inquiry<'_>, id: SessionId) -> Option<String> {
-    ask.read(|machine| machine.session(id).map(|live| live.address.to_string()))
+/// The client address of a live session.
+fn address_of(inquiry: &Inquiry<'_>, id: SessionId) -> Option<String> {
+    inquiry.read(|machine| machine.session(id).map(|live| live.address.to_string()))
 }

@@ -1,8 +1,8 @@
-//! Reads the queue of a lock, by the rules of the recipes of Curator and kazoo.
+//! Reads the contenders of a lock, following the recipes of Curator and kazoo.
 //!
-//! Ephemeral children that end in ten digits are a *queue*, ordered by these digits, because names
-//! may begin with a random id. A semaphore has *leases* instead, and beside them a *gate*: an
-//! ordinary lock that a client holds while it waits for a lease.
+//! Ephemeral children whose names end in ten digits form a *queue*. It is ordered by these digits,
+//! because a name may start with a random id. A semaphore has *leases* instead, and next to them a
+//! *gate*: an ordinary lock that a client holds while it waits for a lease.
 use std::collections::BTreeSet;
 
 use machine::{Machine, Millis};
@@ -15,7 +15,7 @@ use crate::Inquiry;
 pub(super) struct Lock {
     pub(super) path: ZnodePath,
     pub(super) recipe: Recipe,
-    /// In order, so the holders come first.
+    /// In queue order, so the holders come first.
     pub(super) contenders: Vec<Contender>,
     /// Whether all children were read.
     pub(super) is_complete: bool,
@@ -24,11 +24,11 @@ pub(super) struct Lock {
 /// How a lock is built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Recipe {
-    /// One ephemeral znode. Its watchers wait.
+    /// One ephemeral znode. Its owner holds the lock, and its watchers wait.
     Single,
     /// Children with the names of a known lock, election or semaphore.
     Queue,
-    /// Children in order, but with other names.
+    /// Sequential children whose names match no known recipe.
     Unknown,
 }
 
@@ -36,9 +36,9 @@ pub(crate) enum Recipe {
 pub(super) struct Contender {
     pub(super) path: ZnodePath,
     pub(super) session: SessionId,
-    /// When its znode was created; `None` if it has none.
+    /// When the contender's znode was created; `None` if it has no znode of its own.
     pub(super) since: Option<Millis>,
-    /// The `czxid` of its znode, which orders znodes with the same number or without a number.
+    /// The `czxid` of that znode. It orders znodes that have the same sequence number, or none.
     pub(super) created: i64,
     pub(super) holds: bool,
 }
@@ -57,18 +57,25 @@ impl Contender {
 }
 
 impl Lock {
-    /// Reads the lock at a path, as it is without the contenders for which `leaves` is true.
-    pub(super) fn read(ask: &mut Inquiry<'_>, path: &ZnodePath, leaves: impl Fn(&Contender) -> bool) -> Self {
-        if let Some(owner) = ask.read(|machine| Contender::at(machine, path)) {
-            return Self::single(ask, Contender { holds: true, ..owner });
+    /// Reads the lock at `path`, ignoring the contenders for which `leaves` returns true.
+    pub(super) fn read(
+        inquiry: &mut Inquiry<'_>,
+        path: &ZnodePath,
+        leaves: impl Fn(&Contender) -> bool,
+    ) -> Self {
+        if let Some(owner) = inquiry.read(|machine| Contender::at(machine, path)) {
+            return Self::single(inquiry, Contender { holds: true, ..owner });
         }
+
         let mut is_complete = true;
         let mut read = |path: &ZnodePath| {
-            let (mut contenders, has_all) = read_contenders(ask, path);
+            let (mut contenders, has_all) = read_contenders(inquiry, path);
             is_complete &= has_all;
-            contenders.retain(|it| !leaves(it));
+            contenders.retain(|contender| !leaves(contender));
             ordered(contenders)
         };
+
+        // A semaphore's gate is `{path}-__lock__` in kazoo, and the sibling `locks` in Curator.
         let own = read(path);
         let gate = match (own.first().map(|first| first.path.name()), path.strip_suffix("/leases")) {
             (Some(name), _) if is_uuid(name) => ZnodePath::parse(&format!("{path}-__lock__")).ok(),
@@ -78,20 +85,20 @@ impl Lock {
             _ => None,
         };
         let at_gate = gate.as_ref().map(&mut read).unwrap_or_default();
-        // kazoo names the members of a barrier as it names leases, but only a semaphore has a gate.
-        let has_gate = gate.is_some_and(|gate| ask.read(|machine| machine.contains(&gate)));
-        let recipe = if has_gate || own.iter().any(|it| is_lock_name(it.path.name())) {
-            Recipe::Queue
-        } else {
-            Recipe::Unknown
-        };
-        ask.is_partial |= !is_complete;
+
+        // kazoo names the members of a barrier like leases, but only a semaphore has a gate.
+        let has_gate = gate.is_some_and(|gate| inquiry.read(|machine| machine.contains(&gate)));
+        let has_lock_names = own.iter().any(|contender| is_lock_name(contender.path.name()));
+        let recipe = if has_gate || has_lock_names { Recipe::Queue } else { Recipe::Unknown };
+
+        inquiry.is_partial |= !is_complete;
         Self { path: path.clone(), recipe, contenders: with_gate(own, at_gate), is_complete }
     }
 
-    fn single(ask: &Inquiry<'_>, owner: Contender) -> Self {
+    /// The lock that consists of the single znode of `owner`.
+    fn single(inquiry: &Inquiry<'_>, owner: Contender) -> Self {
         let path = owner.path.clone();
-        let waiting: BTreeSet<_> = ask
+        let waiting: BTreeSet<_> = inquiry
             .read(|machine| other_watchers(machine, &path, owner.session).take(LOCK_CHILDREN_MAX).collect());
         let waiter =
             |session| Contender { path: path.clone(), session, since: None, created: 0, holds: false };
@@ -100,18 +107,22 @@ impl Lock {
     }
 
     /// Whether a session other than its owner watches a znode.
-    pub(super) fn is_watched_by_others(ask: &Inquiry<'_>, path: &ZnodePath, owner: SessionId) -> bool {
-        ask.read(|machine| other_watchers(machine, path, owner).next().is_some())
+    pub(super) fn is_watched_by_others(inquiry: &Inquiry<'_>, path: &ZnodePath, owner: SessionId) -> bool {
+        inquiry.read(|machine| other_watchers(machine, path, owner).next().is_some())
     }
 
-    /// The sessions that hold it.
+    /// The sessions that hold the lock.
     pub(super) fn holders(&self) -> BTreeSet<SessionId> {
-        self.contenders.iter().take_while(|it| it.holds).map(|it| it.session).collect()
+        self.contenders
+            .iter()
+            .take_while(|contender| contender.holds)
+            .map(|contender| contender.session)
+            .collect()
     }
 
-    /// Those that wait for it, in order.
+    /// The contenders that wait for the lock, in order.
     pub(super) fn waiters(&self) -> impl Iterator<Item = &Contender> {
-        self.contenders.iter().filter(|it| !it.holds)
+        self.contenders.iter().filter(|contender| !contender.holds)
     }
 }
 
@@ -120,20 +131,21 @@ fn other_watchers(machine: &Machine, path: &str, owner: SessionId) -> impl Itera
     watchers.filter(move |(id, watch)| *id != owner && watch.fired.is_none()).map(|(id, _)| id)
 }
 
-/// The word before the counter of a sequential name, with which recipes mark their znodes.
+/// The word before the counter in a sequential name, such as `lock` in `_c_9f-lock-0000000001`. It
+/// identifies the recipe.
 fn mark(name: &str) -> &str {
     let start = sequence_number(name).map_or("", |_| &name[..name.len() - 10]);
     start.rsplit(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty()).unwrap_or_default()
 }
 
-/// Whether a name is that of a recipe for locks or elections. Lists of services and of tasks are
-/// queues too, but nobody waits there.
+/// Whether a name comes from a lock or election recipe. Service registries and task lists also look
+/// like queues, but nobody waits in them.
 pub(super) fn is_lock_name(name: &str) -> bool {
     ["lock", "rlock", "READ", "WRIT", "lease", "latch", "leader", "elect", "election", "n"]
         .contains(&mark(name))
 }
 
-/// Whether a name may be that of a lease of a semaphore.
+/// Whether a name could belong to a semaphore's lease.
 pub(super) fn is_lease(name: &str) -> bool {
     is_uuid(name) || mark(name) == "lease"
 }
@@ -149,25 +161,26 @@ fn is_uuid(name: &str) -> bool {
     name.len() == 32 && name.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
-/// Whether an ephemeral child belongs to a queue. Digits that its parent's counter has not given
-/// are something else, such as a time.
+/// Whether an ephemeral child belongs to a queue. Trailing digits that the parent's counter cannot
+/// have issued are something else, such as a timestamp.
 pub(super) fn is_queued(machine: &Machine, path: &ZnodePath) -> bool {
     let is_counted = |number| {
-        let parent = path.parent().and_then(|it| machine.stat_at(it));
-        parent.is_some_and(|it| {
-            number < u64::from(it.cversion.wrapping_add(it.num_children).cast_unsigned() / 2)
+        let parent = path.parent().and_then(|parent| machine.stat_at(parent));
+        parent.is_some_and(|parent| {
+            number < u64::from(parent.cversion.wrapping_add(parent.num_children).cast_unsigned() / 2)
         })
     };
     is_uuid(path.name()) || is_lock_name(path.name()) || sequence_number(path.name()).is_some_and(is_counted)
 }
 
 /// The ephemeral children of a queue, and whether all children were read.
-fn read_contenders(ask: &Inquiry<'_>, parent: &ZnodePath) -> (Vec<Contender>, bool) {
+fn read_contenders(inquiry: &Inquiry<'_>, parent: &ZnodePath) -> (Vec<Contender>, bool) {
     let mut found = Vec::new();
     let mut after = Some(String::new());
     let mut seen = 0;
+
     while let Some(name) = after.take_if(|_| seen < LOCK_CHILDREN_MAX) {
-        ask.read(|machine| {
+        inquiry.read(|machine| {
             let children = machine.children_from(parent, &name).filter(|child| child.name() != name);
             let children: Vec<_> = children.take(ITEMS_PER_LOCK_MAX).collect();
             after = children.get(ITEMS_PER_LOCK_MAX - 1).map(|last| last.name().to_owned());
@@ -179,24 +192,27 @@ fn read_contenders(ask: &Inquiry<'_>, parent: &ZnodePath) -> (Vec<Contender>, bo
     (found, after.is_none())
 }
 
-/// Sorts a queue and marks its holders: all leases, the readers before the first writer, or else
-/// the first.
+/// Sorts a queue and marks its holders: all leases, or the readers ahead of the first writer, or
+/// else the first contender.
 fn ordered(mut queue: Vec<Contender>) -> Vec<Contender> {
-    queue.sort_by_key(|it| (it.number(), it.created));
+    queue.sort_by_key(|contender| (contender.number(), contender.created));
+
     let is_shared = |name: &&str| is_lease(name) || matches!(mark(name), "READ" | "rlock");
-    let holders = queue.iter().map(|it| it.path.name()).take_while(is_shared).count().max(1);
-    // A writer of Curator that also takes the read lock gives both znodes the same number.
+    let holders = queue.iter().map(|contender| contender.path.name()).take_while(is_shared).count().max(1);
+
+    // When a Curator writer also takes the read lock, both of its znodes have the same number.
     let first = queue.first().and_then(Contender::number);
-    for (place, it) in queue.iter_mut().enumerate() {
-        it.holds = place < holders || first.is_some() && it.number() == first;
+    for (index, contender) in queue.iter_mut().enumerate() {
+        let shares_first_number = first.is_some() && contender.number() == first;
+        contender.holds = index < holders || shares_first_number;
     }
     queue
 }
 
 /// Adds the sessions at the gate of a semaphore as waiters.
 fn with_gate(mut leases: Vec<Contender>, gate: Vec<Contender>) -> Vec<Contender> {
-    let mut gate = gate.into_iter().map(|it| Contender { holds: false, ..it }).peekable();
-    // Curator creates its lease first, and then waits at the gate until there is room for it.
+    let mut gate = gate.into_iter().map(|contender| Contender { holds: false, ..contender }).peekable();
+    // Curator creates its lease first, and then waits at the gate until the semaphore has room.
     if let [_, .., last] = &mut leases[..]
         && last.number().is_some()
         && gate.next_if(|first| first.session == last.session && first.created < last.created).is_some()
@@ -211,8 +227,8 @@ fn with_gate(mut leases: Vec<Contender>, gate: Vec<Contender>) -> Vec<Contender>
 mod tests {
     use super::*;
 
-    /// Znodes in the order of their creation, each as `session:name`. A name that begins with `+`
-    /// is at the gate. Returns the sessions in order, with a star for each that holds.
+    /// Takes znodes in creation order, each as `session:name`, where a name that starts with `+` is
+    /// at the gate. Returns the sessions in queue order, with a star after each holder.
     fn judged(znodes: &str) -> String {
         let contenders = znodes.split(' ').zip(0..).map(|(znode, created)| {
             let (session, name) = znode.split_once(':').unwrap();
@@ -220,10 +236,12 @@ mod tests {
             let session = SessionId::from_wire(session.parse().unwrap());
             Contender { path, session, since: None, created, holds: false }
         });
-        let (gate, own) = contenders.partition(|it| it.path.starts_with("/+"));
+
+        let (gate, own) = contenders.partition(|contender| contender.path.starts_with("/+"));
         let queue = with_gate(ordered(own), ordered(gate));
-        let sessions =
-            queue.iter().map(|it| format!("{}{}", it.session.to_wire(), if it.holds { "*" } else { "" }));
+        let sessions = queue.iter().map(|contender| {
+            format!("{}{}", contender.session.to_wire(), if contender.holds { "*" } else { "" })
+        });
         Vec::from_iter(sessions).join(" ")
     }
 

@@ -1,11 +1,13 @@
-//! Copies the archive to a file, and reads that file after a start.
+//! Saves the archive to a file, and loads that file at startup.
 //!
-//! Each line is the CRC-32 of a record in hexadecimal, a blank, and the record as JSON. New records
-//! are appended without an fsync, so they do not compete with the log. After a thinning the file is
-//! replaced. A line that is damaged, or that only a later release knows, costs that line.
+//! Each line has the CRC-32 of a record in hexadecimal, a space, and the record as JSON. New
+//! records are appended without an fsync, so they do not compete with the log. After the archive is
+//! thinned, the file is rewritten. A line that is damaged, or that only a later release
+//! understands, is skipped.
 //!
-//! The file is in the directory of the state, and has the member's id in its name. So it goes
-//! wherever its history goes: a restore or a repair moves it aside, and a copied disk ignores it.
+//! The file is in the state directory, and has the member's id in its name. It therefore stays with
+//! the data that it describes: a restore or a repair moves it aside, and a member that starts from
+//! a copied disk ignores it.
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::path::PathBuf;
@@ -18,12 +20,12 @@ use super::record::Record;
 use super::thinning::{Entry, thin};
 use super::{Archive, Position};
 
-/// The file of an archive. Its methods block as long as the disk does.
+/// The file of an archive. Its methods block on disk I/O.
 #[derive(Debug)]
 pub struct ArchiveFile {
     path: PathBuf,
     is_read: bool,
-    /// What the file contains; `None` if it must be replaced.
+    /// How much of the archive the file contains; `None` if the file must be rewritten.
     copied: Option<Position>,
 }
 
@@ -37,12 +39,13 @@ impl ArchiveFile {
         }
     }
 
-    /// Its path.
+    /// The path of the file.
     pub fn path(&self) -> &std::path::Path {
         &self.path
     }
 
-    /// Adds the records of earlier runs to the archive, unless that is done.
+    /// Adds the records of earlier runs to the archive. After one success, further calls do
+    /// nothing.
     ///
     /// # Errors
     /// Errors of the file system.
@@ -66,7 +69,7 @@ impl ArchiveFile {
         Ok(())
     }
 
-    /// Writes what the file lacks. It never replaces a file that it could not read.
+    /// Writes the records that the file lacks. A file that could not be read is never overwritten.
     ///
     /// # Errors
     /// Errors of the file system. The next call then replaces the file.
@@ -80,7 +83,8 @@ impl ArchiveFile {
 
         let must_replace = copied.is_none_or(|copied| copied.thinnings != position.thinnings);
         if must_replace {
-            // A draft must not keep the last space of a full disk.
+            // On failure, remove the staging file, so that it does not hold the last space of a
+            // full disk.
             let remove_staged = |_: &_| drop(fs::remove_file(self.path.with_added_extension("new")));
             durable::replace(&self.path, &lines).inspect_err(remove_staged)?;
         } else if !lines.is_empty() {
@@ -98,7 +102,7 @@ struct FileContent {
     entries: Vec<Arc<Entry>>,
     /// The number of lines that cannot be read.
     skipped: usize,
-    /// Whether the file exists, and has nothing but these entries.
+    /// Whether the file exists and contains exactly these entries.
     is_whole: bool,
 }
 
@@ -129,7 +133,7 @@ fn read_entries(file: File, bytes_max: usize) -> io::Result<FileContent> {
     Ok(content)
 }
 
-/// The line of a record. Records have no maps, so this cannot fail.
+/// Encodes a record as a line. Records contain no maps, so this cannot fail.
 pub(super) fn encode(record: &Record) -> Vec<u8> {
     let json = serde_json::to_vec(record).unwrap_or_default();
     [format!("{:08x} ", crc32fast::hash(&json)).as_bytes(), &json, b"\n"].concat()

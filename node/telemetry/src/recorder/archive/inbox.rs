@@ -1,7 +1,8 @@
-//! Collects what apply has for the archive, cheaply and within a bound.
+//! Buffers the events that apply hands to the archive, cheaply and in bounded memory.
 //!
-//! A record costs about as much CPU time as a write. So the changes of a source that already has
-//! its share of the archive replace each other here, and only a few of them become records.
+//! Creating a record costs about as much CPU time as a write. So once a source of changes has used
+//! up its share of the archive, its new changes replace its older ones in the inbox, and only a few
+//! of them become records.
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -17,31 +18,31 @@ use crate::recorder::ring::{ALLOCATION_BYTES, HeapSize};
 use crate::recorder::series::MemberEvent;
 use crate::recorder::sessions::SessionEvent;
 
-/// The number of groups that tell sources apart while the inbox is crowded: the kind, and the
-/// top-level znode.
-const CROWDED_DEPTH: usize = 2;
+/// While the inbox is more than half full, only this many groups distinguish sources: the kind and
+/// the top-level znode.
+const COARSE_SOURCE_DEPTH: usize = 2;
 
-/// Where changes come from: their kind, their parent and their author.
+/// The source of a change: hashes of its kind, its parent and its author.
 type Source = [u32; SOURCE_DEPTH];
 
-/// What has arrived since the archive last settled.
+/// Everything that has been added since the last call of `Archive::settle`.
 #[derive(Debug)]
 pub(in crate::recorder) struct Inbox {
-    arrived: Arrived,
-    /// They wait for their testimony.
+    pending: PendingRecords,
+    /// Expiries that are waiting for their session report.
     expiries: VecDeque<SessionEvent>,
     expiry_bytes: usize,
     /// The first rejected attach of each session.
     returns: BTreeMap<SessionId, SessionEvent>,
-    /// The sources that have lost records in the last thinning.
+    /// The sources that lost records in the last thinning.
     frequent: HashSet<Source, Hashing>,
-    /// The limit for each kind.
+    /// The size limit, which applies separately to each kind of item.
     bytes_max: usize,
 }
 
-/// The part of the inbox that becomes records as it is.
+/// The items that become records without further information.
 #[derive(Debug, Default)]
-pub(super) struct Arrived {
+pub(super) struct PendingRecords {
     changes: HashMap<Source, Vec<NewChange>, Hashing>,
     member_events: Vec<MemberEvent>,
     bytes: usize,
@@ -56,7 +57,7 @@ struct NewChange {
     path: ZnodePath,
     is_deletion: bool,
     author: Arc<Author>,
-    /// A hash of its name without the counter.
+    /// A hash of the znode's name without its counter.
     stem_hash: u32,
     path_hash: u32,
 }
@@ -64,7 +65,7 @@ struct NewChange {
 impl Inbox {
     pub(super) fn new(bytes_max: usize) -> Self {
         Self {
-            arrived: Arrived::default(),
+            pending: PendingRecords::default(),
             expiries: VecDeque::new(),
             expiry_bytes: 0,
             returns: BTreeMap::new(),
@@ -73,7 +74,7 @@ impl Inbox {
         }
     }
 
-    /// Adds a deletion, or else a change of an ACL.
+    /// Adds a deletion or an ACL change.
     pub(in crate::recorder) fn add_change(
         &mut self,
         at: Moment,
@@ -81,11 +82,11 @@ impl Inbox {
         is_deletion: bool,
         author: &Arc<Author>,
     ) {
-        let arrived = &mut self.arrived;
-        arrived.count += 1;
+        let pending = &mut self.pending;
+        pending.count += 1;
         let [mut source @ .., stem_hash, path_hash] = groups_of_change(path, is_deletion, author);
         let change = NewChange {
-            number: arrived.count,
+            number: pending.count,
             at,
             path: path.clone(),
             is_deletion,
@@ -94,32 +95,32 @@ impl Inbox {
             path_hash,
         };
 
-        // The second half of the space is for the parts of the tree that are not part of a burst.
-        let is_crowded = arrived.bytes > self.bytes_max / 2;
-        if is_crowded {
-            source[CROWDED_DEPTH..].fill(0);
+        // Reserve the second half of the space for the parts of the tree that are not in the burst.
+        let is_half_full = pending.bytes > self.bytes_max / 2;
+        if is_half_full {
+            source[COARSE_SOURCE_DEPTH..].fill(0);
         }
 
-        let is_limited = is_crowded || self.frequent.contains(&source);
+        let is_limited = is_half_full || self.frequent.contains(&source);
         if is_limited
-            && let Some(earlier) = arrived.changes.get_mut(&source)
+            && let Some(earlier) = pending.changes.get_mut(&source)
             && let Some(replaced) = change_to_replace(earlier, &change)
         {
-            arrived.bytes = arrived.bytes + change.bytes() - replaced.bytes();
+            pending.bytes = pending.bytes + change.bytes() - replaced.bytes();
             *replaced = change;
             return;
         }
 
-        if arrived.bytes < self.bytes_max {
-            arrived.bytes += change.bytes();
-            arrived.changes.entry(source).or_default().push(change);
+        if pending.bytes < self.bytes_max {
+            pending.bytes += change.bytes();
+            pending.changes.entry(source).or_default().push(change);
         }
     }
 
     /// Adds an event of this member.
     pub(in crate::recorder) fn add_member_event(&mut self, event: MemberEvent) {
-        if self.arrived.member_events.len() * size_of::<MemberEvent>() < self.bytes_max {
-            self.arrived.member_events.push(event);
+        if self.pending.member_events.len() * size_of::<MemberEvent>() < self.bytes_max {
+            self.pending.member_events.push(event);
         }
     }
 
@@ -134,7 +135,7 @@ impl Inbox {
         }
     }
 
-    /// Takes the oldest expiries up to a number, and all rejected attaches.
+    /// Takes up to `expiries` of the oldest expiries, and all rejected attaches.
     pub(in crate::recorder) fn take_session_events(&mut self, expiries: usize) -> Vec<SessionEvent> {
         let mut taken: Vec<_> = self.expiries.drain(..expiries.min(self.expiries.len())).collect();
         self.expiry_bytes -= taken.iter().map(bytes_of).sum::<usize>();
@@ -142,8 +143,8 @@ impl Inbox {
         taken
     }
 
-    pub(super) fn take(&mut self) -> Arrived {
-        std::mem::take(&mut self.arrived)
+    pub(super) fn take(&mut self) -> PendingRecords {
+        std::mem::take(&mut self.pending)
     }
 
     pub(super) fn set_frequent(&mut self, dropped: Vec<Groups>) {
@@ -151,8 +152,8 @@ impl Inbox {
     }
 }
 
-impl Arrived {
-    /// The records, each kind in the order of its arrival.
+impl PendingRecords {
+    /// Converts the items to records, each kind in arrival order.
     pub(super) fn into_records(self) -> impl Iterator<Item = Record> {
         let mut changes: Vec<NewChange> = self.changes.into_values().flatten().collect();
         changes.sort_unstable_by_key(|change| change.number);
@@ -169,8 +170,8 @@ impl NewChange {
     }
 }
 
-/// The recent change of a source that is most like the `new` one, so that a rare name outlasts the
-/// others. `None` if the source does not have its share yet.
+/// The recent change of a source that is most similar to `new`, so that a rare name outlasts the
+/// frequent ones. `None` if the source has not used up its share yet.
 fn change_to_replace<'a>(earlier: &'a mut [NewChange], new: &NewChange) -> Option<&'a mut NewChange> {
     let recent = earlier.last_chunk_mut::<ARCHIVE_FREQUENT_RECORDS_MAX>()?;
 

@@ -1,18 +1,19 @@
-//! Keeps rare records for a week, also through restarts.
+//! Keeps rare records, such as deletions and expiries, for a week and across restarts.
 //!
-//! A ring drops its oldest record, so light load displaces last night's deletion within an hour.
-//! The archive drops records of the group that has the most instead: a queue whose items are
-//! deleted all day displaces only its own items.
+//! A ring buffer drops its oldest record, so even light load would evict last night's deletion
+//! within an hour. The archive instead drops records from the group that has the most. A queue
+//! whose items are deleted all day therefore evicts only its own records.
 //!
 //! 1. Apply puts a deletion, an ACL change or an expiry into the [`inbox`], which only appends.
-//! 2. Every second, and before each search, [`Archive::settle`] makes [`record`]s of the inbox.
-//!    If they no longer fit, [`thinning`] chooses those that stay.
-//! 3. A thread of its own copies the records to the [`mod@file`], and reads it after a start.
+//! 2. Every second, and before each search, [`Archive::settle`] turns the inbox into [`record`]s.
+//!    If the archive is then too large, [`thinning`] chooses the records to keep.
+//! 3. A dedicated thread saves the records to the [`mod@file`], and loads it at startup.
 //!
-//! Searches read the memory, and nobody waits for the file. So a disk that is slow, full or damaged
-//! costs records after a restart, and nothing else.
+//! Searches read from memory, and nothing waits for the file. A slow, full or damaged disk can only
+//! cause records to be missing after a restart.
 //!
-//! Any record may be missing here. So a record proves what it says, and its absence proves nothing.
+//! Any record may be missing here. So a record proves what it says, but a missing record proves
+//! nothing.
 
 pub mod file;
 mod inbox;
@@ -32,7 +33,7 @@ use thinning::Entry;
 #[derive(Debug)]
 pub struct Archive {
     inbox: Mutex<Inbox>,
-    /// Lock it before the inbox. Apply never locks it.
+    /// Lock this before the inbox. Apply never locks it.
     kept: Mutex<Kept>,
     bytes_max: usize,
 }
@@ -45,7 +46,7 @@ struct Kept {
     thinnings: u64,
 }
 
-/// How far a copy of the archive reaches.
+/// How much of the archive has been copied to the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Position {
     thinnings: u64,
@@ -62,16 +63,19 @@ impl Archive {
         self.inbox.lock()
     }
 
-    /// Keeps the content of the inbox and these records. It blocks while it thins the archive.
+    /// Moves the content of the inbox, and `records`, into the archive. Blocks while it thins the
+    /// archive.
     pub fn settle(&self, records: Vec<Record>, now: Millis) {
         let mut kept = self.kept.lock();
-        let arrived = self.inbox().take();
-        for entry in arrived.into_records().chain(records).map(Entry::new) {
+        let pending = self.inbox().take();
+        for entry in pending.into_records().chain(records).map(Entry::new) {
             kept.bytes += entry.bytes;
             kept.entries.push(Arc::new(entry));
         }
+
         if kept.bytes > self.bytes_max {
-            // The free quarter spreads the cost of thinning, and of a new file, over many records.
+            // Freeing a quarter amortizes the cost of thinning and rewriting the file over many
+            // records.
             let frequent = thinning::thin(&mut kept.entries, self.bytes_max / 4 * 3, now);
             kept.bytes = kept.entries.iter().map(|entry| entry.bytes).sum();
             kept.thinnings += 1;
@@ -79,14 +83,14 @@ impl Archive {
         }
     }
 
-    /// Returns what `select` makes of at most `count` records, newest first. It blocks. After a
-    /// crash, a record may occur twice.
+    /// Returns up to `count` values that `select` extracts from the records, newest first. It
+    /// blocks. After a crash, a record may occur twice.
     pub fn search<T>(&self, count: usize, mut select: impl FnMut(&Record) -> Option<T>) -> Vec<T> {
         self.settle(Vec::new(), consensus::wall());
         self.kept.lock().entries.iter().rev().filter_map(|entry| select(&entry.record)).take(count).collect()
     }
 
-    /// Puts the entries of earlier runs before those of this one, and returns where they end.
+    /// Inserts the entries of earlier runs before those of this run, and returns where they end.
     fn restore(&self, earlier: Vec<Arc<Entry>>) -> Position {
         let mut kept = self.kept.lock();
         let position = Position { thinnings: kept.thinnings, entries: earlier.len() };
@@ -95,11 +99,12 @@ impl Archive {
         position
     }
 
-    /// Returns the entries that a copy lacks, and where they end. They are all entries if the copy
-    /// has some that were dropped.
+    /// Returns the entries that a copy lacks, and the position after them. If the archive has been
+    /// thinned since the copy was made, it returns all entries.
     fn entries_after(&self, copied: Option<Position>) -> (Vec<Arc<Entry>>, Position) {
         let kept = self.kept.lock();
-        let first = copied.filter(|it| it.thinnings == kept.thinnings).map_or(0, |it| it.entries);
+        let first =
+            copied.filter(|copied| copied.thinnings == kept.thinnings).map_or(0, |copied| copied.entries);
         (kept.entries[first..].to_vec(), Position { thinnings: kept.thinnings, entries: kept.entries.len() })
     }
 }

@@ -1,7 +1,7 @@
 //! Defines the records of the archive, and the groups that share its space.
 //!
-//! The file has them as JSON, and later releases read it. So rename nothing here or in the types
-//! that they contain, and add fields only with a default.
+//! The file stores records as JSON, which later releases must be able to read. So do not rename
+//! anything here or in the types that records contain, and give new fields a default.
 use std::hash::{BuildHasher as _, Hash};
 
 use foldhash::fast::FixedState;
@@ -37,12 +37,12 @@ pub struct RareChange {
     pub path: ZnodePath,
     /// Whether the znode was deleted. Otherwise its ACL was changed.
     pub is_deletion: bool,
-    /// Who has made the change.
+    /// Who made the change.
     pub author: Author,
 }
 
-/// An expired session, with all that this member knew about it. The facts stay or go together,
-/// because one without the others would suggest a wrong cause.
+/// An expired session, with everything that this member knew about it. These facts are kept or
+/// dropped together, because a subset could suggest the wrong cause.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Expiry {
     pub end: SessionEvent,
@@ -50,7 +50,7 @@ pub struct Expiry {
     pub session_report: SessionReport,
 }
 
-/// An expired session whose address has opened new sessions, which lacked its watches.
+/// An expired session whose address has since opened new sessions that lack its watches.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StaleClient {
     /// The end of the session that had the watches.
@@ -59,10 +59,12 @@ pub struct StaleClient {
     pub successors: Vec<SessionId>,
 }
 
-/// The groups of a record, as hashes, from the widest to the narrowest. The first is its kind.
+/// The nested groups that a record belongs to, as hashes, from the widest to the narrowest. The
+/// first is its kind.
 pub(super) type Groups = [u32; 8];
 
-/// The number of groups up to the author of a change: kind, four for the parent, and author.
+/// The number of groups that identify the source of a change: one for the kind, four for the
+/// parent's path, and one for the author.
 pub(super) const SOURCE_DEPTH: usize = 6;
 
 impl Record {
@@ -110,7 +112,7 @@ pub(super) fn groups_of_change(path: &str, is_deletion: bool, author: &Author) -
     let mut groups = Groups::default();
     groups[0] = hash((is_deletion, std::mem::discriminant(author)));
 
-    // All deeper names of a long path share one group.
+    // All deeper components of a long path share one group.
     let (parent, name) = path.rsplit_once('/').unwrap_or_default();
     for (depth, name) in parent.split('/').enumerate().skip(1) {
         let group = &mut groups[depth.min(DEEPEST_PARENT)];
@@ -124,8 +126,8 @@ pub(super) fn groups_of_change(path: &str, is_deletion: bool, author: &Author) -
     groups
 }
 
-/// A name without its counter or random id, which would make a group of each znode: `task-` for
-/// `task-0000000017`, and `_c_` for Curator's `_c_af3e…-lock-0000000002`.
+/// A name without its counter or random id, which would put each znode in a group of its own. For
+/// example, `task-` for `task-0000000017`, and `_c_` for Curator's `_c_af3e…-lock-0000000002`.
 fn stem(name: &str) -> &str {
     match name.bytes().position(|byte| byte.is_ascii_digit()) {
         Some(digit) => name[..digit].trim_end_matches(|c: char| c.is_ascii_hexdigit() || c == '-'),
@@ -133,7 +135,7 @@ fn stem(name: &str) -> &str {
     }
 }
 
-/// Two groups with the same hash only share their space.
+/// A collision is harmless: the two groups merely share their space.
 fn hash(value: impl Hash) -> u32 {
     FixedState::default().hash_one(value) as u32
 }

@@ -30,8 +30,9 @@ fn delete(archive: &Archive, path: &str) {
 
 /// The paths of all changes, oldest first.
 fn paths(archive: &Archive) -> Vec<String> {
-    let path =
-        |record: &Record| if let Record::Change(it) = record { Some(it.path.to_string()) } else { None };
+    let path = |record: &Record| {
+        if let Record::Change(change) = record { Some(change.path.to_string()) } else { None }
+    };
     archive.search(usize::MAX, path).into_iter().rev().collect()
 }
 
@@ -64,6 +65,7 @@ fn no_flood_displaces_rare_records_or_exceeds_the_space() {
         &mut |number| format!("/app/tenant-{number}/locks/lock-0000000001"),
         &mut |_| format!("/cache/{}/{}", word(), word()),
     ];
+
     for (case, flood) in floods.into_iter().enumerate() {
         let archive = Archive::new(SHARE);
         let election = MemberEventKind::Leader { leader: MemberId::new(1), term: 2 };
@@ -71,22 +73,24 @@ fn no_flood_displaces_rare_records_or_exceeds_the_space() {
         delete(&archive, "/app/config");
         // An operator deletes what the application also deletes all day.
         delete_at(&archive, consensus::wall(), "/app/task-0000000007", "10.0.0.9");
+
         for number in 100..40_000 {
             delete(&archive, &flood(number));
             if number == 30_100 {
                 delete(&archive, "/app/tenant-7");
             }
-            // Calm seconds, and bursts that exceed the inbox.
+            // First a steady rate, and then bursts that overflow the inbox.
             if number % if number < 30_000 { 100 } else { 2_000 } == 0 {
                 archive.settle(Vec::new(), consensus::wall());
                 assert!(archive.kept.lock().bytes <= archive.bytes_max);
             }
         }
+
         let kept = paths(&archive);
         for rare in ["/app/config", "/app/task-0000000007", "/app/tenant-7"] {
             assert!(kept.iter().any(|path| path == rare), "flood {case} has displaced {rare}");
         }
-        assert_eq!(archive.search(9, |it| matches!(it, Record::Member(_)).then_some(())).len(), 1);
+        assert_eq!(archive.search(9, |record| matches!(record, Record::Member(_)).then_some(())).len(), 1);
         assert!(archive.kept.lock().thinnings > 0, "flood {case} has not filled the archive");
     }
 }
@@ -99,6 +103,7 @@ fn frequent_changes_cost_few_records() {
         let before = archive.kept.lock().entries.len();
         paths(&archive).len().saturating_sub(before)
     });
+
     assert_eq!(
         (counts.next(), counts.last()),
         (Some(100), Some(proto::limits::ARCHIVE_FREQUENT_RECORDS_MAX))
@@ -110,6 +115,7 @@ fn top_of_a_large_subtree_stays_and_a_week_makes_room() {
     let archive = Archive::new(SHARE);
     delete_at(&archive, consensus::wall() - ARCHIVE_AGE.as_millis() as Millis - 1_000, "/old", "10.0.0.1");
     assert_eq!(paths(&archive), ["/old"]);
+
     for tenant in 0..100 {
         (0..100).for_each(|number| delete(&archive, &format!("/app/tenants/t{tenant}/{number}")));
         delete(&archive, &format!("/app/tenants/t{tenant}"));
@@ -117,6 +123,7 @@ fn top_of_a_large_subtree_stays_and_a_week_makes_room() {
     }
     (0..10_000).for_each(|number| delete(&archive, &format!("/app/tenants/u{number}")));
     delete(&archive, "/app/tenants");
+
     let kept = paths(&archive);
     assert!(kept.last().unwrap() == "/app/tenants" && kept.iter().all(|path| path != "/old"));
 }
@@ -128,6 +135,7 @@ fn file_follows_the_archive_through_restarts_and_thinnings() {
     for run in 0..5 {
         let (archive, mut file) = read(directory.path());
         assert_eq!(paths(&archive), expected);
+
         for second in 0..8 {
             (0..100)
                 .for_each(|number| delete(&archive, &format!("/{}/{second}-{number}", "r".repeat(run + 1))));
@@ -146,6 +154,7 @@ fn smaller_archive_keeps_the_rare_records_of_a_larger_file() {
     (0..10_000).for_each(|number| delete(&large, &format!("/queue/{number}")));
     assert_eq!(paths(&large).len(), 10_001);
     file_in(directory.path()).update(&large).unwrap();
+
     let (small, mut file) = read(directory.path());
     assert_eq!(paths(&small)[0], "/config");
     file.update(&small).unwrap();
@@ -157,10 +166,12 @@ fn damage_costs_only_its_lines_and_invents_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let mut random = fastrand::Rng::with_seed(59);
     let (archive, mut file) = read(directory.path());
+
     (0..20).for_each(|number| delete(&archive, &format!("/{number}")));
     let all = paths(&archive);
     file.update(&archive).unwrap();
     let intact = fs::read(file.path()).unwrap();
+
     for round in 0..300 {
         let mut bytes = intact.clone();
         let at = random.usize(..intact.len());
@@ -171,11 +182,13 @@ fn damage_costs_only_its_lines_and_invents_nothing() {
             _ => bytes.truncate(at),
         }
         fs::write(file.path(), bytes).unwrap();
+
         let (archive, mut file) = read(directory.path());
         let found = paths(&archive);
         let expected = if round % 3 == 2 { lines_before } else { all.len() - 2 };
         assert!(found.len() >= expected && found.iter().all(|path| all.contains(path)), "{found:?}");
-        // A new record must not join a torn line.
+
+        // A new record must not be appended to a torn line.
         delete(&archive, "/new");
         let found = paths(&archive);
         file.update(&archive).unwrap();
@@ -188,11 +201,14 @@ fn file_that_could_not_be_read_or_written_is_completed_later() {
     let directory = tempfile::tempdir().unwrap();
     let archive = Archive::new(SHARE);
     let mut file = file_in(directory.path());
+
     fs::create_dir(file.path()).unwrap();
     delete(&archive, "/a");
     assert!(file.update(&archive).is_err() && paths(&archive) == ["/a"]);
+
     fs::remove_dir(file.path()).unwrap();
     file.update(&archive).unwrap();
+
     fs::remove_file(file.path()).unwrap();
     delete(&archive, "/b");
     assert!(paths(&archive).len() == 2 && file.update(&archive).is_err());
@@ -224,6 +240,7 @@ fn file_of_the_first_format_opens_whole() {
             Record::Member(_) => "member",
         })
     });
+
     assert_eq!(kinds.len(), fs::read_to_string(file.path()).unwrap().lines().count());
     assert_eq!(std::collections::BTreeSet::from_iter(kinds).len(), 6);
 }

@@ -1,8 +1,9 @@
-//! Chooses the records that stay when the archive is full.
+//! Chooses the records to keep when the archive is full.
 //!
-//! Groups nest: a kind has top-level znodes, these have children, and so on. At each level, the
-//! groups take turns, each with its newest record first. So a group loses a record only if no group
-//! beside it has more bytes, and space that one does not need goes to the others.
+//! Records belong to nested groups: a kind contains top-level znodes, these contain their children,
+//! and so on. At each level, the groups are served round-robin, each with its newest record first.
+//! So a group loses a record only if no sibling group holds more bytes, and space that one group
+//! does not need goes to the others.
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use proto::limits::ARCHIVE_AGE;
 use super::file::encode;
 use super::record::{Groups, Record};
 
-/// What a record takes in memory beyond the length of its line in the file, roughly.
+/// The approximate memory that a record takes in addition to the length of its line in the file.
 const ENTRY_BYTES: usize = 128;
 
 /// A record in the archive.
@@ -24,12 +25,12 @@ pub(super) struct Entry {
     groups: Groups,
 }
 
-/// The place of an entry in the order in which entries stay.
+/// The priority of an entry when the archive is thinned.
 struct Rank {
     groups: Groups,
-    /// The bytes of the entries that come before it in its group of the present level.
+    /// The bytes of the entries that rank ahead of it within its group at the current level.
     ahead: usize,
-    /// Its index, which follows the order of arrival.
+    /// The index of the entry, which follows the arrival order.
     index: usize,
 }
 
@@ -39,8 +40,8 @@ impl Entry {
     }
 }
 
-/// Drops entries that are older than a week, and then others until the rest has at most `bytes`.
-/// Returns the groups of these others.
+/// Drops the entries older than a week, and then more until the rest fits into `bytes`. Returns the
+/// groups of the entries that were dropped for lack of space.
 pub(super) fn thin(entries: &mut Vec<Arc<Entry>>, bytes: usize, now: Millis) -> Vec<Groups> {
     entries.retain(|entry| now.saturating_sub(entry.record.time()) <= ARCHIVE_AGE.as_millis() as Millis);
 
@@ -53,13 +54,13 @@ pub(super) fn thin(entries: &mut Vec<Arc<Entry>>, bytes: usize, now: Millis) -> 
     dropped
 }
 
-/// Orders the entries by their claim to stay, the strongest first.
+/// Orders the entries by priority, highest first.
 fn rank_all(entries: &[Arc<Entry>]) -> Vec<Rank> {
     let ranks =
         entries.iter().enumerate().map(|(index, entry)| Rank { groups: entry.groups, ahead: 0, index });
     let mut ranks: Vec<Rank> = ranks.collect();
 
-    // After this, the members of each group of each level are neighbours.
+    // This makes every group contiguous, at every level.
     ranks.sort_unstable_by_key(|rank| rank.groups);
 
     // From the narrowest groups up to the one that has all entries.
@@ -71,7 +72,7 @@ fn rank_all(entries: &[Arc<Entry>]) -> Vec<Rank> {
     ranks
 }
 
-/// Lets the subgroups take turns by their bytes, and counts `ahead` again for the whole group.
+/// Interleaves the subgroups by their bytes, and recomputes `ahead` for the whole group.
 fn interleave_subgroups(group: &mut [Rank], entries: &[Arc<Entry>]) {
     group.sort_by_key(|rank| (rank.ahead, Reverse(rank.index)));
 
