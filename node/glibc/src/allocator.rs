@@ -1,21 +1,23 @@
-//! Replaces the allocator of the C library by jemalloc, also for RocksDB.
+//! Replaces the C library's allocator with jemalloc, for RocksDB as well as for Rust code.
 //!
-//! The kernel counts pages, and not the bytes that are in use. glibc mixes objects of all sizes in
-//! a page, so the few survivors of a deleted tree keep most of its pages.
+//! The kernel accounts for memory in pages, not in bytes in use. glibc mixes objects of all sizes
+//! in a page, so the few objects that survive the deletion of a tree pin most of its pages.
 //!
-//! * `narenas:1` lets each thread reuse what another has freed. One thread builds the state of a
-//!   snapshot, and another one changes it. Each thread still has a cache that needs no lock.
-//! * `background_thread` returns free pages even while the member is idle.
-//! * `dirty_decay_ms` is the time for which free pages wait for reuse.
-//! * `thp:never` keeps the kernel from filling returned pages up to huge pages again.
+//! jemalloc runs with these options:
+//!
+//! * `narenas:1` lets each thread reuse what another has freed. One thread builds the state from a
+//!   snapshot, and a different one modifies it. Each thread still has a lock-free cache.
+//! * `background_thread` returns free pages to the kernel even while the member is idle.
+//! * `dirty_decay_ms` is how long free pages are kept for reuse.
+//! * `thp:never` stops the kernel from refilling returned pages to form transparent huge pages.
 //!
 //! The environment variable `MALLOC_CONF` takes precedence.
 
 use std::ffi::c_char;
 use std::sync::atomic::AtomicPtr;
 
-// It must stay beside the options. Nothing refers to those, so the linker takes them only as a part
-// of the same object file.
+// This must stay in the same file as the options. Nothing refers to them, so the linker includes
+// them only because they share an object file with the allocator.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

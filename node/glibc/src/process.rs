@@ -1,7 +1,7 @@
-//! Ends the process without the exit handlers of its libraries.
+//! Exits the process without running the exit handlers of its libraries.
 
-/// Ends the process now. An ordinary exit runs the destructors of C++, and those of RocksDB wait
-/// for its threads, which may wait for a disk that hangs.
+/// Exits immediately. A normal exit runs C++ destructors, and RocksDB's wait for its threads, which
+/// may be blocked on a hung disk.
 #[expect(unsafe_code, reason = "the standard library has no exit without handlers")]
 pub fn exit_at_once(code: u8) -> ! {
     // SAFETY: `_exit` takes a number, touches no memory of the process and does not return.

@@ -1,4 +1,4 @@
-//! Accepts the tickets for one principal, and names the cause of each refusal.
+//! Verifies Kerberos tickets for one service principal, and explains each rejection.
 use std::env;
 use std::io::{self, ErrorKind};
 
@@ -19,14 +19,14 @@ const NO_KEY: i32 = 45;
 /// MIT's `KRB5_NOPERM_ETYPE`, in the same table.
 const TYPE_NOT_PERMITTED: i32 = 236;
 
-/// The library, with the member's principal.
+/// The loaded library, and the member's principal.
 pub(crate) struct Acceptor {
     gss: Gss,
     service: Service,
 }
 
 impl Acceptor {
-    /// Loads the library, and checks that the keytab has a key of `principal`.
+    /// Loads the library, and checks that the keytab has a key for `principal`.
     pub(crate) fn open(principal: &str) -> Result<Self, String> {
         let gss = Gss::load()?;
         let krb5_conf = env::var("KRB5_CONFIG").unwrap_or_else(|_| "/etc/krb5.conf".to_owned());
@@ -37,6 +37,7 @@ impl Acceptor {
                 "the principal `{principal}` has no realm, and {krb5_conf} gives no default realm"
             ));
         }
+
         let principal = gss
             .principal(principal)
             .and_then(|name| name.text())
@@ -54,6 +55,7 @@ impl Acceptor {
         let principal = &self.service.principal;
         let keys = self.gss.keys(principal);
         let keys = keys.map_err(|error| Failure::Unchecked(no_key(principal, &error)))?;
+
         let Established { context, client, reply } = keys.accept(token)?;
         Ok(Accepted {
             client: client.text()?,
@@ -64,7 +66,7 @@ impl Acceptor {
         })
     }
 
-    /// Returns the message in a token, if the client of this context has signed it.
+    /// Returns the message in a token, if the client of this security context signed it.
     pub(crate) fn unwrap(&self, context: &[u8], token: &[u8]) -> Result<Vec<u8>, Failure> {
         let context = self.gss.import(context).map_err(|error| Failure::Unchecked(error.text))?;
         let cause = "malformed token: the last token lacks the client's signature";
@@ -74,7 +76,7 @@ impl Acceptor {
     }
 }
 
-/// The library's words often lack the file.
+/// The error for a missing key. It names the keytab, which the library's own message often omits.
 fn no_key(principal: &str, error: &Error) -> String {
     let keytab = env::var("KRB5_KTNAME").unwrap_or_else(|_| "/etc/krb5.keytab".to_owned());
     let keytab = keytab.trim_start_matches("FILE:");
@@ -110,7 +112,8 @@ impl From<Error> for Failure {
     }
 }
 
-/// Whether a system call has failed, for example on a replay cache that the operator has named.
+/// Whether the error comes from a failed system call, for example on a replay cache that the
+/// operator has configured.
 fn is_fault_of_host(error: &Error) -> bool {
     use ErrorKind::{
         NotFound, OutOfMemory, PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull,

@@ -1,21 +1,22 @@
-//! Runs the client's side of SASL GSSAPI (RFC 4752) for a command, with the ticket of its user.
+//! Runs the client side of SASL GSSAPI (RFC 4752) for a `corral` command, with the user's ticket.
 use std::io::{self, BufRead};
 use std::os::unix::net::UnixStream;
 
 use crate::gss::{Error, Gss};
 use crate::protocol::{ClientToken, receive, send};
 
-/// The choice of no security layer, and so of no buffer.
+/// The client's choice of no security layer, and therefore a buffer size of 0.
 const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
 
-/// Sends each token of a login at `service`, and receives the server's answers to all but the last.
+/// Logs in to `service`. Sends each token to the parent process, and reads the server's answer to
+/// every token but the last.
 pub(crate) fn log_in(socket: &UnixStream, answers: &mut impl BufRead, service: &str) -> io::Result<()> {
     let exchange = |token| send(socket, &ClientToken::Ok(token)).and_then(|()| receive(answers));
     let last = Gss::load().and_then(|gss| negotiate(&gss, service, exchange).map_err(|error| error.text));
     send(socket, &last)
 }
 
-/// Returns the last token.
+/// Runs the token exchange, and returns the client's last token.
 fn negotiate(
     gss: &Gss,
     service: &str,
@@ -23,6 +24,7 @@ fn negotiate(
 ) -> Result<Vec<u8>, Error> {
     let mut exchange = |token| exchange(token).map_err(|error| Error { minor: 0, text: error.to_string() });
     let service = gss.principal(service)?;
+
     let (mut context, ticket) = gss.initiate(&service)?;
     let proof = exchange(ticket)?;
     let offer = exchange(context.continue_login(&service, &proof)?)?;

@@ -1,17 +1,18 @@
-//! Checks Kerberos tickets, as the child process `corral-kerberos` of the server.
+//! Verifies Kerberos tickets in `corral-kerberos`, a child process of the server.
 //!
-//! The system's MIT library does all cryptography, so it gets the system's security updates. It
-//! runs in a process of its own for two reasons: a static server cannot load it, and it parses
-//! bytes from strangers in C. The library is loaded at run time, so a build needs nothing of it.
+//! The system's MIT library does all cryptography, so it receives the system's security updates. It
+//! runs in a separate process for two reasons: a statically linked server cannot load it, and it
+//! parses bytes from unauthenticated callers in C. The library is loaded at run time, so it is not
+//! a build dependency.
 //!
-//! * [`protocol`] has the messages. It is the only part that the server uses.
-//! * `acceptor` answers them, and names the cause of each refusal.
-//! * `initiator` logs a command in, with the ticket of its user.
-//! * `gss` wraps the library's functions, and has all `unsafe` code.
+//! * [`protocol`] defines the messages. It is the only part that the server uses.
+//! * `acceptor` answers them, and explains each rejection.
+//! * `initiator` logs a `corral` command in, with the user's ticket.
+//! * `gss` wraps the library's functions, and contains all `unsafe` code.
 //!
-//! The process keeps nothing between two requests. The security context of a login travels to the
+//! The process keeps no state between requests. The security context of a login is passed to the
 //! server and back, the keytab is read for each login, and the replay cache is a file that the
-//! server names. So the server can replace the process at any time.
+//! server specifies. The server can therefore replace the process at any time.
 
 mod acceptor;
 #[allow(unsafe_code)]
@@ -27,12 +28,12 @@ use std::process::ExitCode;
 use acceptor::Acceptor;
 use protocol::{Greeting, Request, receive, send};
 
-/// Answers the server, whose socket is standard input, until it closes the socket.
+/// Answers the server's requests on the socket that is standard input, until the server closes it.
 pub fn run() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     match &*arguments {
         [version, principal] if version == protocol::VERSION => {
-            // Each error means that the server has ended or has given this process up.
+            // Any error means that the server has exited or has abandoned this process.
             let _ = serve(&principal.to_string_lossy());
             ExitCode::SUCCESS
         }
@@ -59,6 +60,7 @@ fn serve(principal: &str) -> io::Result<()> {
     let acceptor = Acceptor::open(principal);
     let greeting: Greeting = acceptor.as_ref().map(Acceptor::service).map_err(String::clone);
     send(&socket, &greeting)?;
+
     let Ok(acceptor) = acceptor else { return Ok(()) };
     let mut requests = BufReader::new(&socket);
     loop {

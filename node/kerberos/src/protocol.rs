@@ -1,27 +1,30 @@
-//! Defines the messages between the server and its child. Each is one line of JSON.
+//! Defines the messages between the server and its Kerberos child process.
 //!
-//! The child begins with a [`Greeting`]. Then it answers one [`Request`] after the other.
+//! Each message is one line of JSON. The child first sends a [`Greeting`], and then answers one
+//! [`Request`] at a time.
 use std::io::{self, BufRead, Read as _, Write};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The first argument of the child; the second is the member's principal. After an upgrade of the
-/// files, a running server starts the child of the next release, which must still know this value.
+/// The child's first argument; the second is the member's principal. After the binaries are
+/// upgraded, a running server starts the child of the next release, which must still accept this
+/// value.
 pub const VERSION: &str = "accept-1";
 
-/// The first argument of a child that logs a command in; the second is the server's principal. It
-/// sends [`CLIENT_TOKENS`] messages of type [`ClientToken`], and reads a server's token between
-/// two.
+/// The first argument of a child that logs a command in; the second is the server's principal. This
+/// child sends [`CLIENT_TOKENS`] messages of type [`ClientToken`], and reads a server token after
+/// each one but the last.
 pub const LOG_IN: &str = "initiate-1";
 
-/// The tokens of a client: its ticket, an empty one, and its choice of a security layer.
+/// The number of tokens that a client sends: its ticket, an empty token, and its choice of a
+/// security layer.
 pub const CLIENT_TOKENS: usize = 3;
 
 /// The next token of a client, or why it has none.
 pub type ClientToken = Result<Vec<u8>, String>;
 
-/// Bytes of one line: many times what the largest token and its context need.
+/// The size limit of one line, which is many times what the largest token and its context need.
 const LINE_BYTES_MAX: u64 = 4 << 20;
 
 /// The service whose tickets the child accepts, or why it can accept none.
@@ -55,7 +58,7 @@ pub enum Request {
     },
 }
 
-/// A valid ticket. It has no `Debug`, because it contains the session key.
+/// A valid ticket. It does not implement `Debug`, because it contains the session key.
 #[derive(Serialize, Deserialize)]
 pub struct Accepted {
     /// The client's principal.
@@ -75,7 +78,7 @@ pub struct Accepted {
 pub enum Failure {
     /// The token is not valid.
     Refused(Refusal),
-    /// This host cannot tell whether the token is valid, for this reason.
+    /// This host could not check the token, for the given reason.
     Unchecked(String),
 }
 
@@ -84,7 +87,7 @@ pub enum Failure {
 pub struct Refusal {
     /// One of a few fixed sentences for the operator.
     pub cause: String,
-    /// The library's words, if it has any. They may quote the token.
+    /// The library's error message, if any. It may quote the token.
     pub detail: String,
 }
 
@@ -97,7 +100,7 @@ impl From<&str> for Refusal {
 /// Writes one message.
 ///
 /// # Errors
-/// Those of `writer`.
+/// Errors of `writer`.
 pub fn send(mut writer: impl Write, message: &impl Serialize) -> io::Result<()> {
     let mut line = serde_json::to_vec(message)?;
     line.push(b'\n');
@@ -107,7 +110,7 @@ pub fn send(mut writer: impl Write, message: &impl Serialize) -> io::Result<()> 
 /// Reads one message.
 ///
 /// # Errors
-/// Those of `reader`, its end, or a line that is not such a message.
+/// Errors of `reader`, the end of the input, or a line that is not a valid message.
 pub fn receive<T: DeserializeOwned>(reader: &mut impl BufRead) -> io::Result<T> {
     let mut line = Vec::new();
     reader.take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;

@@ -1,4 +1,4 @@
-//! Speaks the client protocol over one connection, to Corral or to ZooKeeper.
+//! Speaks the ZooKeeper client protocol over one connection, to Corral or to ZooKeeper.
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use tokio::time::{Instant, timeout};
 /// The largest reply that is accepted, in bytes.
 const REPLY_BYTES_MAX: usize = 256 << 20;
 
-/// The start of an alert, with which a port for TLS answers plain text.
+/// The first bytes of a TLS alert, which is how a TLS port answers plaintext.
 pub(crate) const TLS_ALERT: [u8; 2] = [0x15, 3];
 
-/// The usual timeout of a new session. The server may grant another.
+/// The default timeout of a new session. The server may grant a different one.
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A watch event. Servers before ZooKeeper 3.9 send no zxid, which reads as zero.
@@ -27,15 +27,15 @@ pub struct RemoteConnection<S> {
     stream: S,
     received: BytesMut,
     last_xid: Xid,
-    /// The request that continues the session on another connection.
+    /// The request that resumes the session on another connection.
     resume: ConnectRequest,
     events: VecDeque<RemoteEvent>,
-    /// For how long the server may be silent, if that is longer than usual.
-    patience: Duration,
+    /// How long the server may be silent, if that is longer than the usual limit.
+    reply_timeout: Duration,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
-    /// Opens a session, or continues the one that `resume` names. Returns `None` if it has expired.
+    /// Opens a session, or resumes the one in `resume`. Returns `None` if that session has expired.
     ///
     /// # Errors
     /// Errors of the stream.
@@ -49,8 +49,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
             last_xid: Xid::default(),
             resume,
             events: VecDeque::new(),
-            patience: Duration::ZERO,
+            reply_timeout: Duration::ZERO,
         };
+
         new.stream.write_all(&out).await?;
         new.stream.flush().await?;
         let response = new.frame().await;
@@ -60,16 +61,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
             true => {
                 error.context("the server needs a client certificate that it trusts: set CORRAL_KEY_STORE")
             }
-            // ZooKeeper's port for TLS closes the connection without an alert.
+            // ZooKeeper's TLS port closes the connection without an alert.
             false => error.context("no session: does the server have a leader, or need --tls?"),
         })?;
+
         let Some(timeout_ms) = connect::read_connect_response(response.clone())? else { return Ok(None) };
         new.resume.timeout_ms = timeout_ms.cast_signed();
         (new.resume.session, new.resume.password) = connect::read_session(response)?;
         Ok(Some(new))
     }
 
-    /// The request that continues the session on another connection.
+    /// The request that resumes the session on another connection.
     pub fn resume_request(&self) -> ConnectRequest {
         self.resume.clone()
     }
@@ -84,7 +86,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
         self.reply_to(xid).await
     }
 
-    /// The same for several requests, which are sent without waiting for their replies.
+    /// Like [`Self::call`], but pipelines several requests.
     ///
     /// # Errors
     /// The connection has failed.
@@ -92,11 +94,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
         let mut xids = Vec::new();
         let mut replies = Vec::new();
         let mut out = BytesMut::new();
+
         for request in requests {
             let xid = self.next_xid(request);
             request.put(&mut out, xid.get());
             xids.push(xid);
         }
+
         self.write(&out).await?;
         for xid in xids {
             replies.push(self.reply_to(xid).await?);
@@ -104,10 +108,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
         Ok(replies)
     }
 
-    /// Waits at least this long for each reply. A server answers no ping while a request before it
-    /// is unfinished.
-    pub const fn set_reply_timeout(&mut self, patience: Duration) {
-        self.patience = patience;
+    /// Waits at least this long for each reply. A server does not answer a ping while an earlier
+    /// request is still in progress.
+    pub const fn set_reply_timeout(&mut self, reply_timeout: Duration) {
+        self.reply_timeout = reply_timeout;
     }
 
     /// Waits for the next watch event, and keeps the session alive meanwhile.
@@ -144,9 +148,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
         self.write(&out).await
     }
 
-    /// A frozen server takes no more bytes than its socket holds, so a write needs a limit too.
+    /// A frozen server accepts no more bytes once its socket buffer is full, so writes need a
+    /// timeout too.
     async fn write(&mut self, bytes: &[u8]) -> Result<()> {
-        let limit = self.patience.max(SESSION_TIMEOUT);
+        let limit = self.reply_timeout.max(SESSION_TIMEOUT);
         let write = async {
             self.stream.write_all(bytes).await?;
             self.stream.flush().await
@@ -154,13 +159,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
         Ok(timeout(limit, write).await.context("the server is not responding")??)
     }
 
-    /// Receives one packet. As other clients do, it pings after a third of the session timeout,
-    /// and gives up after another third. A long timeout does not delay that.
+    /// Receives one packet. Like other clients, it pings after a third of the session timeout, and
+    /// gives up after another third. A timeout above [`SESSION_TIMEOUT`] does not lengthen these
+    /// intervals.
     async fn receive(&mut self) -> Result<(Xid, i32, Bytes)> {
         let granted = Duration::from_millis(self.resume.timeout_ms.unsigned_abs().into());
         let third = granted.min(SESSION_TIMEOUT) / 3;
-        let deadline = Instant::now() + self.patience;
+        let deadline = Instant::now() + self.reply_timeout;
         let mut has_pinged = false;
+
         let frame = loop {
             if let Ok(frame) = timeout(third, self.frame()).await {
                 break frame?;
@@ -169,12 +176,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
             self.send(Xid::PING, &Op::ping()).await?;
             has_pinged = true;
         };
+
         let zxid = reply::read_zxid(&frame).unwrap_or_default();
         let (xid, error, body) = reply::read_header(frame.clone())?;
         if xid == Xid::NOTIFICATION {
             self.events.extend(reply::read_event(&frame).map(|(kind, path)| (zxid, kind, path.to_owned())));
         }
-        // A transaction may have further events, so an event covers only the ones before it.
+
+        // A transaction may have more events, so an event confirms only the earlier transactions.
         let seen = if xid == Xid::NOTIFICATION { Zxid::new(zxid.get().saturating_sub(1)) } else { zxid };
         self.resume.last_zxid = self.resume.last_zxid.max(seen);
         Ok((xid, error, body))
@@ -202,7 +211,7 @@ pub fn new_session(timeout: Duration) -> ConnectRequest {
     }
 }
 
-/// Says what an error code of a request for a znode means.
+/// Describes the error code of a failed znode request.
 pub fn explain_error(error: i32) -> String {
     let explanations = [
         (Code::NoNode, "the znode or its parent does not exist"),

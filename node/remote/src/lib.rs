@@ -1,7 +1,8 @@
-//! Talks to a server as its client, for the commands, the console and migrations.
+//! Implements the ZooKeeper client that the commands, the console and migrations use.
 //!
-//! The server may be Corral or ZooKeeper. [`RemoteConnection`] has a session, and [`send_word`]
-//! sends a four-letter word. Pass what they receive through [`text`] before it reaches a terminal.
+//! The server may be Corral or ZooKeeper. [`RemoteConnection`] holds a session, and [`send_word`]
+//! sends a four-letter word. Pass anything that they receive through [`text`] before it reaches a
+//! terminal.
 
 mod connection;
 pub mod text;

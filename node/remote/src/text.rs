@@ -1,21 +1,20 @@
-//! Makes the text and the times that a server has sent safe to show.
+//! Makes text and timestamps from a server safe to display.
 use std::fmt::{self, Write as _};
 use std::time::{Duration, SystemTime};
 
 use machine::Millis;
 
-/// Returns the text with escapes for all characters that could move a terminal's cursor, hide text
-/// or reverse it.
+/// Escapes all characters that could move a terminal's cursor, hide text or reverse its direction.
 pub fn visible(text: &str) -> String {
     escaped(text, |_| true, |out, c| write!(out, "{}", c.escape_default()))
 }
 
-/// As [`visible`], but line feeds and tabs stay.
+/// Like [`visible`], but keeps line feeds and tabs.
 pub fn visible_lines(text: &str) -> String {
     escaped(text, |c| !matches!(c, '\n' | '\t'), |out, c| write!(out, "{}", c.escape_default()))
 }
 
-/// Returns the same JSON with escapes for those of these characters that JSON allows in a string.
+/// Like [`visible`], but for JSON: uses `\u` escapes, so that the result has the same value.
 pub fn visible_json(json: &str) -> String {
     escaped(
         json,
@@ -30,6 +29,7 @@ fn escaped(text: &str, applies: fn(char) -> bool, escape: fn(&mut String, char) 
             || matches!(c, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
             || matches!(c, '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{e0000}'..='\u{e007f}')
     };
+
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         // Writing to a string cannot fail.
@@ -38,7 +38,7 @@ fn escaped(text: &str, applies: fn(char) -> bool, escape: fn(&mut String, char) 
     out
 }
 
-/// A time as in `2026-03-01T09:14:02.125Z`.
+/// Formats a time, as in `2026-03-01T09:14:02.125Z`.
 pub fn rfc3339(time: Millis) -> String {
     // The formatter fails after the year 9999, and imported znodes can have any time.
     const LAST: Millis = 253_402_300_799_999;

@@ -1,15 +1,15 @@
-//! Declares the C functions of RFC 2744 that a login needs, and finds them in MIT's library.
+//! Declares the GSS-API functions (RFC 2744) for a login, and loads them from MIT's library.
 use std::ffi::{c_char, c_int, c_void};
 use std::marker::PhantomData;
 
 use libloading::Library;
 
-/// Heimdal's library has another name.
+/// MIT's library. Heimdal's has a different name.
 const LIBRARY: &str = "libgssapi_krb5.so.2";
 
 /// An opaque object of the library, or null.
 pub(super) type Handle = *mut c_void;
-/// A result that the caller does not want. Always null.
+/// An optional argument or result that the caller does not need. Always null.
 type Unwanted = *mut c_void;
 /// The mechanism's own error code.
 type Minor = *mut u32;

@@ -1,8 +1,9 @@
 //! Selects the keys of one principal from the keytab.
 //!
-//! Nothing protects the name and the key version in a ticket, and keytabs for Active Directory
-//! often have the right key under other labels. So each key of the principal is tried, as in Java.
-//! The library does that only for a whole keytab, and therefore gets a copy with just these keys.
+//! The name and the key version in a ticket are not integrity-protected, and keytabs for Active
+//! Directory often have the right key under different labels. So every key of the principal is
+//! tried, as in Java. The library can do that only for a whole keytab, so it is given an in-memory
+//! copy with just these keys.
 
 use std::ffi::{CStr, CString};
 use std::ptr::null_mut;
@@ -10,10 +11,10 @@ use std::ptr::null_mut;
 use super::abi::{Handle, KeytabEntry};
 use super::{Error, Gss, Keys};
 
-/// The library empties it when its last user closes it.
+/// The name of the in-memory copy. The library clears it when its last user closes it.
 const COPY: &CStr = c"MEMORY:own";
 
-/// The objects of one copy. Each is null or live, and belongs to `context`.
+/// The library objects needed to make one copy. Each is null or live, and belongs to `context`.
 struct Selection<'a> {
     gss: &'a Gss,
     context: Handle,
@@ -23,15 +24,17 @@ struct Selection<'a> {
 }
 
 impl Gss {
-    /// Reads the keys of a principal. They serve only Kerberos, and not SPNEGO for example.
+    /// Reads the keys of a principal. They work only for Kerberos itself, not for SPNEGO for
+    /// example.
     pub(crate) fn keys(&self, principal: &str) -> Result<Keys<'_>, Error> {
         let krb5 = &self.0;
         let no = null_mut();
         let name = CString::new(principal).unwrap_or_default();
         let mut own = Selection { gss: self, context: no, principal: no, file: no, copy: no };
         let mut keys = Keys(self, no);
-        // SAFETY: Each handle is used only after the call that sets it has succeeded. The keys open
-        // the copy again by its name, so it outlives `own`.
+
+        // SAFETY: Each handle is used only after the call that sets it has succeeded. `keys`
+        // reopens the copy by name, so the copy outlives `own`.
         unsafe {
             self.check((krb5.krb5_init_context)(&mut own.context))?;
             self.check((krb5.krb5_parse_name)(own.context, name.as_ptr(), &mut own.principal))?;
@@ -55,7 +58,7 @@ impl Gss {
 }
 
 impl Selection<'_> {
-    /// Returns the number of copied entries.
+    /// Copies the principal's entries from the keytab file, and returns their number.
     ///
     /// # Safety
     /// All handles must be live.
@@ -64,6 +67,7 @@ impl Selection<'_> {
         let mut cursor = null_mut();
         let mut entry = KeytabEntry::default();
         let mut count = 0;
+
         // SAFETY: Cursor and entry are used only after the calls that fill them, and freed once.
         unsafe {
             gss.check((gss.0.krb5_kt_start_seq_get)(context, file, &mut cursor))?;

@@ -1,4 +1,4 @@
-//! Wraps the library's objects in types that free them.
+//! Wraps the objects of the GSS-API library in Rust types that free them when dropped.
 //!
 //! All `unsafe` blocks rely on one invariant: the handle in a [`Name`], [`Keys`] or [`Context`] is
 //! null or a live object of that kind, which nothing else owns. The library accepts null for each
@@ -21,10 +21,10 @@ const MUTUAL_WITH_INTEGRITY: u32 = 2 | 32;
 /// `GSS_S_CONTINUE_NEEDED`.
 const CONTINUE_NEEDED: u32 = 1;
 
-/// The library's code for error 0 of Kerberos.
+/// The base of the library's Kerberos error table: its code for error 0.
 const KERBEROS_ERRORS: i32 = -1_765_328_384;
 
-/// A call has failed.
+/// A failed library call.
 #[derive(Debug)]
 pub(crate) struct Error {
     /// The library's own code, or an `errno`.
@@ -33,7 +33,7 @@ pub(crate) struct Error {
 }
 
 impl Error {
-    /// The number that Kerberos has for the error. Other errors give numbers outside of its table.
+    /// The Kerberos protocol's number for this error. Other errors give numbers outside its table.
     pub(crate) const fn kerberos_code(&self) -> i32 {
         self.minor.wrapping_sub(KERBEROS_ERRORS)
     }
@@ -73,6 +73,7 @@ impl Gss {
     pub(crate) fn default_realm(&self) -> Result<Option<String>, String> {
         let mut context = null_mut();
         let mut realm = null_mut();
+
         // SAFETY: Context and realm are used only after the calls that set them have succeeded,
         // and are freed once.
         unsafe {
@@ -108,7 +109,7 @@ impl Gss {
         Ok(name)
     }
 
-    /// Begins a login at a service with the user's ticket. Returns the first token too.
+    /// Starts a login to a service with the user's ticket. Returns the context and the first token.
     pub(crate) fn initiate(&self, service: &Name<'_>) -> Result<(Context<'_>, Vec<u8>), Error> {
         let mut context = Context(self, null_mut());
         let token = context.continue_login(service, &[])?;
@@ -125,15 +126,16 @@ impl Gss {
         Ok(context)
     }
 
-    /// Runs a function of the library. Only status 0 is a success: the others include "continue",
-    /// which plain Kerberos never needs, and the warnings about repeated tokens.
+    /// Calls a library function. Only status 0 counts as success. The other statuses include
+    /// "continue", which plain Kerberos never needs, and the warnings about replayed tokens.
     fn call(&self, function: impl FnOnce(&mut u32) -> u32) -> Result<(), Error> {
         let mut minor = 0;
         let major = function(&mut minor);
         if major == 0 {
             return Ok(());
         }
-        // The library numbers the minor codes that say nothing from 100,000 on.
+
+        // The library assigns codes from 100,000 on to minor statuses that carry no information.
         let has_minor = minor != 0 && !(100_000..200_000).contains(&minor);
         let (code, kind) = if has_minor { (minor, MINOR_CODE) } else { (major, MAJOR_CODE) };
         let mut text = Buffer::null();
@@ -145,7 +147,8 @@ impl Gss {
         })
     }
 
-    /// Runs a function that fills a buffer, which it may also do if it fails.
+    /// Calls a function that fills a buffer. The buffer is freed even if the call fails, because
+    /// the function may fill it anyway.
     fn call_for_bytes(&self, function: impl FnOnce(&mut u32, &mut Buffer) -> u32) -> Result<Vec<u8>, Error> {
         let mut output = Buffer::null();
         let result = self.call(|minor| function(minor, &mut output));
@@ -168,7 +171,8 @@ impl Gss {
 }
 
 impl Name<'_> {
-    /// The name as text. Other encodings than UTF-8 fail, because two names must not become one.
+    /// The name as text. Invalid UTF-8 is an error, because a lossy conversion could map two names
+    /// to the same text.
     pub(crate) fn text(&self) -> Result<String, Error> {
         let Self(gss, name) = *self;
         // SAFETY: See the invariant.
@@ -183,10 +187,13 @@ impl Name<'_> {
 impl<'a> Keys<'a> {
     /// Checks the client's first token, and records it in the replay cache.
     pub(crate) fn accept(&self, token: &[u8]) -> Result<Established<'a>, Error> {
-        let (Self(gss, keys), token, no) = (self, Buffer::of(token), null_mut());
+        let Self(gss, keys) = self;
+        let token = Buffer::of(token);
+        let no = null_mut();
         let mut context = Context(gss, null_mut());
         let mut client = Name(gss, null_mut());
         let accept = gss.0.gss_accept_sec_context;
+
         // SAFETY: See the invariant.
         let reply = gss.call_for_bytes(|minor, reply| unsafe {
             accept(minor, &mut context.1, *keys, &token, no, &mut client.1, no, reply, no, no, no)
@@ -196,13 +203,14 @@ impl<'a> Keys<'a> {
 }
 
 impl Context<'_> {
-    /// Checks the token of a service, and returns the next one of the client.
+    /// Checks the service's token, and returns the client's next token.
     pub(crate) fn continue_login(&mut self, service: &Name<'_>, token: &[u8]) -> Result<Vec<u8>, Error> {
         let gss = self.0;
         let token = Buffer::of(token);
         let no = null_mut();
         let initiate = gss.0.gss_init_sec_context;
         let flags = MUTUAL_WITH_INTEGRITY;
+
         // SAFETY: See the invariant.
         gss.call_for_bytes(|minor, next| unsafe {
             initiate(
@@ -225,23 +233,26 @@ impl Context<'_> {
 
     /// Signs a message, without encryption.
     pub(crate) fn wrap(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
-        let (Self(gss, context), message) = (self, Buffer::of(message));
+        let Self(gss, context) = self;
+        let message = Buffer::of(message);
         // SAFETY: See the invariant.
         gss.call_for_bytes(|minor, token| unsafe {
             (gss.0.gss_wrap)(minor, *context, 0, 0, &message, null_mut(), token)
         })
     }
 
-    /// Checks a token of the other side, and returns its message.
+    /// Verifies a token from the other side, and returns its message.
     pub(crate) fn unwrap(&self, token: &[u8]) -> Result<Vec<u8>, Error> {
-        let (Self(gss, context), token, no) = (self, Buffer::of(token), null_mut());
+        let Self(gss, context) = self;
+        let token = Buffer::of(token);
+        let no = null_mut();
         // SAFETY: See the invariant.
         gss.call_for_bytes(|minor, message| unsafe {
             (gss.0.gss_unwrap)(minor, *context, &token, message, no, no)
         })
     }
 
-    /// Turns the context into bytes, for this or another process.
+    /// Serializes the context, so that this or another process can import it.
     pub(crate) fn export(mut self) -> Result<Vec<u8>, Error> {
         let gss = self.0;
         // SAFETY: See the invariant. The library frees the context, and sets the handle to null.
