@@ -1,7 +1,7 @@
-//! Carries out one order of the coordinator on the host of a member or of an old server.
+//! Executes one command of the coordinator on the host of a member or of a ZooKeeper server.
 //!
-//! The order is one line of JSON on standard input, so no text of it passes through a shell. A
-//! snapshot follows that line. The answer on standard output is one line of JSON, or a snapshot.
+//! The command is one line of JSON on standard input, so none of its text passes through a shell. A
+//! snapshot may follow that line. The reply on standard output is one line of JSON, or a snapshot.
 use proto::MemberId;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
@@ -20,29 +20,30 @@ use super::record::{Export, OldServer};
 use super::report::{Phase, Report, Request};
 use super::{export, old_servers};
 
-/// Longest wait for the end of ZooKeeper's majority. It outlasts the operator's stop command.
+/// How long to wait for ZooKeeper to lose its majority. It outlasts the operator's stop command.
 pub(super) const DRAIN_WAIT: Duration = Duration::from_secs(150);
 
-/// Longest wait for a retiring member to close the client port that it has from ZooKeeper.
+/// How long to wait for a retiring member to close the client port that it took over from
+/// ZooKeeper.
 const CLOSE_WAIT: Duration = Duration::from_secs(3);
 
-/// What the coordinator wants on one host.
+/// A command from the coordinator to the agent on one host.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum AgentCommand {
-    /// Answer the member's report, with what this host sees of the old servers.
+    /// Return the member's report, with what this host sees of the old servers.
     Report,
-    /// Answer it after this request.
+    /// Send this request to the member, and return its report afterwards.
     Request(Request),
-    /// Answer it as soon as the member is no longer in the phase `Ready`.
+    /// Return the report as soon as the member has left the phase `Ready`.
     AwaitDrain,
-    /// Answer the snapshot of the retired member.
+    /// Return the snapshot of the retired member.
     SendExport,
-    /// Act on the data of an old server, and answer its id and the export that it has. The agent's
-    /// `zoo.cfg` is that of a member or of the server.
+    /// Act on the data of an old server, and return its id and the export that it has. `is_member`
+    /// tells whether the agent's `zoo.cfg` is that of a member or of the old server.
     Install { installation: Installation, is_member: bool },
 }
 
-/// The answer to [`AgentCommand::Install`]. Older builds know only the first form.
+/// The reply to [`AgentCommand::Install`]. Older builds know only the first variant.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(super) enum InstallReply {
@@ -52,30 +53,30 @@ pub(super) enum InstallReply {
     DeletesTtlZnodes { zoo_cfg: String },
 }
 
-/// Part of the error that stands for [`InstallReply::DeletesTtlZnodes`] if either side is an older
-/// build. So it must not change.
+/// Part of the error message that replaces [`InstallReply::DeletesTtlZnodes`] if either side is an
+/// older build. The coordinator matches this text, so it must not change.
 pub(super) const DELETES_TTL_ZNODES: &str = "ZooKeeper would delete the TTL znodes";
 
-/// Words that refusal.
+/// The error message for [`InstallReply::DeletesTtlZnodes`].
 pub(super) fn ttl_refusal(zoo_cfg: &str) -> String {
     format!("{DELETES_TTL_ZNODES}: add `extendedTypesEnabled=true` to {zoo_cfg}")
 }
 
-/// What is to be done with the data of an old server.
+/// What to do with the data of an old server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Installation {
-    /// Nothing.
+    /// Change nothing, and only report the export that is installed.
     Look,
-    /// Check that a state of this epoch could replace it.
+    /// Check that a state of this epoch could replace the data.
     Check {
         epoch: Option<u64>,
         #[serde(default)]
         has_ttl_znodes: bool,
-        /// Whether the coordinator reads each form of [`InstallReply`].
+        /// Whether the coordinator understands every variant of [`InstallReply`].
         #[serde(default)]
         reads_refusal: bool,
     },
-    /// Replace it by the snapshot that follows the order, unless that has been done.
+    /// Replace the data with the snapshot that follows the command, unless it is already installed.
     Write(Export),
 }
 
@@ -95,23 +96,27 @@ pub fn request(config: &Config, request: &Request) -> Result<Report> {
     let control = Control::of(config);
     let is_switch = matches!(request, Request::Switch { .. });
     let before = control.report()?;
-    if before.has_data && (is_switch || *request == Request::Cancel && !before.record.is_retired) {
+    let cancels_switch = *request == Request::Cancel && !before.record.is_retired;
+    if before.has_data && (is_switch || cancels_switch) {
         bail!("this member has taken over already");
     }
+
     let report = control.request(request)?;
     if is_switch && !matches!(report.phase, Phase::Ready | Phase::Drained | Phase::Deciding) {
         bail!("no switch   {}", report.refusal.as_deref().unwrap_or("the member has restarted"));
     }
-    if matches!(request, Request::Cancel | Request::Resume) && report.has_data && report.record.is_retired {
+
+    let asks_to_resume = matches!(request, Request::Cancel | Request::Resume);
+    if asks_to_resume && report.has_data && report.record.is_retired {
         bail!("this member stays retired, because ZooKeeper serves or may have its export");
     }
     Ok(report)
 }
 
-/// Reads an order and answers it. `load` reads `zoo_cfg` as the configuration of a member.
+/// Reads one command and answers it. `load` reads `zoo_cfg` as the configuration of a member.
 ///
 /// # Errors
-/// The order cannot be read, or has failed.
+/// The command cannot be read, or has failed.
 pub fn run(
     zoo_cfg: Option<&Path>,
     load: impl Fn() -> Result<Config>,
@@ -120,10 +125,11 @@ pub fn run(
 ) -> Result<()> {
     let mut line = String::new();
     input.read_line(&mut line)?;
-    let order = serde_json::from_str(&line).context(
+    let command = serde_json::from_str(&line).context(
         "no command on standard input. The command of --via must pass it on, and all hosts need the same Corral",
     )?;
-    let answer = match order {
+
+    let answer = match command {
         AgentCommand::Report => serde_json::to_string(&with_old_servers(report(&load()?)?)?),
         AgentCommand::Request(wanted) => serde_json::to_string(&request(&load()?, &wanted)?),
         AgentCommand::AwaitDrain => serde_json::to_string(&await_drain(&Control::of(&load()?))?),
@@ -140,8 +146,9 @@ pub fn run(
     Ok(writeln!(output, "{}", answer?)?)
 }
 
-/// Adds what the member's process does not know: a stopped member sees nothing, and one that
-/// follows sees only the leader, which stays for a tick after the end of its majority.
+/// Adds the state of the old servers, which the member's process may not know. A stopped member
+/// sees nothing. A following member sees only the leader, which remains for a tick after it has
+/// lost its majority.
 fn with_old_servers(mut report: Report) -> Result<Report> {
     let servers = &report.record.old_servers;
     if report.follows() {
@@ -173,6 +180,7 @@ fn install(
     let server = ZooKeeperConfig::load(zoo_cfg, &LocalHost)?;
     let id = old_servers::id_of(&server);
     let installed = export::installed(&server);
+
     match installation {
         Installation::Look => {}
         Installation::Check { epoch, has_ttl_znodes, reads_refusal } => {
@@ -192,11 +200,13 @@ fn install(
             export::install(&server, export, &snapshot)?;
         }
     }
+
     let id = id.with_context(|| format!("{} has no valid `myid`", server.data_dir.display()))?;
     Ok(InstallReply::Done(id, installed))
 }
 
-/// Also asks the `known` addresses, because the server may run in another container.
+/// Waits until the old server has stopped. Also probes its `known` addresses, because it may run in
+/// another container.
 async fn ensure_stopped(server: &ZooKeeperConfig, known: Option<&OldServer>) -> Result<()> {
     let addresses = known.map_or(&[][..], |known| &known.addresses);
     let start = Instant::now();
@@ -208,6 +218,7 @@ async fn ensure_stopped(server: &ZooKeeperConfig, known: Option<&OldServer>) -> 
         let running =
             old_servers::running_at(server).await.or_else(|| answers.then(|| addresses.join(" or ")));
         let Some(address) = running else { return Ok(()) };
+
         ensure!(start.elapsed() < CLOSE_WAIT, "a server runs at {address}: stop it");
         tokio::time::sleep(10 * POLL_INTERVAL).await;
     }

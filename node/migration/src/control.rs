@@ -1,6 +1,7 @@
-//! Connects the operator's commands with the process of a member, through files in `dataDir`.
+//! Passes requests and reports between the operator's commands and the process of a member.
 //!
-//! So only a user who may change the member's data can switch it.
+//! They are exchanged as files in `dataDir`, so only a user who may change the member's data can
+//! switch it.
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt as _;
@@ -22,12 +23,12 @@ use super::report::{Phase, Report, Request};
 const RECORD: &str = "record";
 /// The last [`Report`] of the process.
 const REPORT: &str = "report";
-/// An open [`Request`]. The process deletes it when its report shows the result.
+/// A pending [`Request`]. The process deletes the file once its report shows the result.
 const REQUEST: &str = "request";
-/// Says, in place of a record, that an earlier build has taken over.
+/// The marker that earlier builds wrote after a takeover, instead of a record.
 const TAKEN_OVER: &str = "taken-over";
 
-/// Pause between two looks at a file.
+/// How often to poll a file.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const LOCK_WAIT: Duration = Duration::from_secs(1);
 const ANSWER_WAIT: Duration = Duration::from_secs(15);
@@ -36,7 +37,7 @@ const ANSWER_WAIT: Duration = Duration::from_secs(15);
 pub(super) struct Control {
     pub(super) directory: PathBuf,
     pub(super) data: DataDirs,
-    /// The report of this member without a process.
+    /// The report to return when the member has no process.
     stopped: Report,
 }
 
@@ -49,16 +50,17 @@ impl Control {
         }
     }
 
-    /// Whether the member has had no data when it began to follow. Then any data that it has now
-    /// comes from ZooKeeper.
+    /// Whether the member has begun a migration. It had no data at that point, so any data that it
+    /// has comes from ZooKeeper.
     pub(super) fn has_begun(&self) -> bool {
         [RECORD, TAKEN_OVER].iter().any(|name| self.directory.join(name).exists())
     }
 
-    /// Takes the lock, and forgets the report and the request of an earlier process.
+    /// Takes the lock, and deletes the report and the request of an earlier process.
     pub(super) fn lock(&self) -> Result<File> {
         let lock = fs::create_dir_all(&self.directory).and_then(|()| File::open(&self.directory));
         let lock = lock.with_context(|| format!("cannot create {}", self.directory.display()))?;
+
         // A reader of the report holds the lock for a moment.
         let start = Instant::now();
         while lock.try_lock().is_err() {
@@ -68,6 +70,7 @@ impl Control {
             );
             sleep(POLL_INTERVAL);
         }
+
         [REPORT, REQUEST].into_iter().try_for_each(|name| self.remove(name))?;
         Ok(lock)
     }
@@ -78,34 +81,34 @@ impl Control {
 
     /// Replaces the record. It is durable on return.
     pub(super) fn save(&self, record: &MigrationRecord) -> Result<()> {
-        let saved = self.write_staged(RECORD, record).and_then(|draft| {
-            durable::rename(&draft, &self.directory.join(RECORD))?;
+        let saved = self.write_staged(RECORD, record).and_then(|staged| {
+            durable::rename(&staged, &self.directory.join(RECORD))?;
             // The directory itself may be new.
             self.directory.parent().map_or(Ok(()), durable::fsync)
         });
         saved.with_context(|| format!("cannot write {}", self.directory.join(RECORD).display()))
     }
 
-    /// Replaces the report. A member with a full disk goes on without one.
+    /// Replaces the report. If the disk is full, the member continues without publishing it.
     pub(super) fn publish(&self, report: &Report) {
-        let draft = self.write_staged(REPORT, report);
-        if let Err(error) = draft.and_then(|draft| fs::rename(draft, self.directory.join(REPORT))) {
+        let staged = self.write_staged(REPORT, report);
+        if let Err(error) = staged.and_then(|staged| fs::rename(staged, self.directory.join(REPORT))) {
             tracing::debug!(%error, "`corral migrate --status` will show an old state");
         }
     }
 
-    /// The request that waits for the process. One that cannot be read is left to its timeout.
+    /// The pending request. An unreadable one is ignored, so that its sender times out.
     pub(super) fn open_request(&self) -> Option<Request> {
         self.read(REQUEST).ok().flatten()
     }
 
-    /// Publishes the result of the open request.
+    /// Publishes the result of the pending request, and marks it as answered.
     pub(super) fn answer(&self, report: &Report) -> io::Result<()> {
         self.publish(report);
         self.remove(REQUEST)
     }
 
-    /// The state of the member, for another process.
+    /// Reads the state of the member from outside its process.
     pub(super) fn report(&self) -> Result<Report> {
         let is_running = match File::open(&self.directory) {
             Err(error) if error.kind() == ErrorKind::NotFound => false,
@@ -115,16 +118,19 @@ impl Control {
                 matches!(directory.try_lock_shared(), Err(TryLockError::WouldBlock))
             }
         };
-        // A loss of power may leave half a report.
+
+        // A power loss may leave a partial report.
         let published = self.read::<Report>(REPORT).ok().flatten();
         let record = self.record()?;
         let has_data = self.has_begun() && self.data.exist() && !record.discards_data;
+
         let first_phase = if has_data { Phase::Starting } else { Phase::Searching };
         let report = match published {
             Some(report) if is_running => report,
             None if is_running => Report { phase: first_phase, ..self.stopped.clone() },
             last => Report { refusal: last.and_then(|last| last.refusal), ..self.stopped.clone() },
         };
+
         let is_ordinary = !self.has_begun() && self.data.exist();
         Ok(Report { has_data, is_ordinary, record, ..report })
     }
@@ -134,17 +140,20 @@ impl Control {
         ensure!(self.report()?.phase != Phase::Stopped, "no `corral migrate --from` runs for this member");
         let file = self.directory.join(REQUEST);
         let start = Instant::now();
-        let draft = self.write_staged(&format!("{REQUEST}.{}", std::process::id()), request);
-        let draft = draft.with_context(|| format!("cannot write to {}", self.directory.display()))?;
+        let staged = self.write_staged(&format!("{REQUEST}.{}", std::process::id()), request);
+        let staged = staged.with_context(|| format!("cannot write to {}", self.directory.display()))?;
+
         let is_answered = || {
             while file.exists() && start.elapsed() < ANSWER_WAIT {
                 sleep(POLL_INTERVAL);
             }
             !file.exists()
         };
-        // A link, unlike a rename, does not replace the open request of another command.
-        let is_sent = is_answered() && fs::hard_link(&draft, &file).is_ok();
-        fs::remove_file(draft)?;
+
+        // A hard link, unlike a rename, does not replace the pending request of another command.
+        let is_sent = is_answered() && fs::hard_link(&staged, &file).is_ok();
+        fs::remove_file(staged)?;
+
         if !is_sent || !is_answered() {
             self.remove(REQUEST)?;
             bail!("the member does not answer");
@@ -162,11 +171,11 @@ impl Control {
     }
 
     fn write_staged(&self, name: &str, value: &impl Serialize) -> io::Result<PathBuf> {
-        let draft = self.directory.join(format!("{name}.part"));
-        fs::write(&draft, serde_json::to_vec(value)?)?;
-        // The member must read a request of root, whatever the umask of root is.
-        fs::set_permissions(&draft, Permissions::from_mode(0o644))?;
-        Ok(draft)
+        let staged = self.directory.join(format!("{name}.part"));
+        fs::write(&staged, serde_json::to_vec(value)?)?;
+        // The member must be able to read a request written by root, whatever root's umask is.
+        fs::set_permissions(&staged, Permissions::from_mode(0o644))?;
+        Ok(staged)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {

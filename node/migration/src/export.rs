@@ -1,4 +1,7 @@
-//! Writes the data of a stopped member in ZooKeeper's format, and gives it to a server.
+//! Exports a stopped member's state as a ZooKeeper snapshot, and installs it on a ZooKeeper server.
+//!
+//! ZooKeeper keeps its files in a directory named `version-2`. An export is such a directory with
+//! one snapshot. It is written under a staging name, and then renamed.
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown};
@@ -18,13 +21,13 @@ use super::Print;
 use super::control::{Control, ignore_missing};
 use super::record::Export;
 
-/// The snapshot of a retired member, in its directory for the migration.
+/// The directory with a retired member's snapshot, inside its migration directory.
 const OWN_SNAPSHOT: &str = "export";
 
-/// Describes the export from which a `version-2` has begun. ZooKeeper ignores the file.
+/// The file that describes the export from which a `version-2` was created. ZooKeeper ignores it.
 const INSTALLED: &str = "from-corral";
 
-/// Has the last zxid of that export, in decimal. `corral export` writes it too.
+/// The file with the last zxid of that export, in decimal. `corral export` writes it too.
 const EXPORTED_ZXID: &str = "from-corral-zxid";
 
 /// Writes the directory `version-2` in `parent`, and prints what ZooKeeper needs for it.
@@ -35,9 +38,10 @@ pub fn run(config: &Config, parent: &Path, print: Print) -> Result<()> {
     let directory = parent.join(DIRECTORY);
     ensure!(!directory.exists(), "{} exists: move it away", directory.display());
     let (machine, LogPosition { term, index }) = offline::last_state(&config.consensus)?;
+
     let write = |file: &File| write_snapshot(&machine, BufWriter::new(file));
-    let draft = write_staged(parent, machine.last_zxid(), None, write);
-    let written = draft.and_then(|draft| durable::rename(&draft, &directory));
+    let staged = write_staged(parent, machine.last_zxid(), None, write);
+    let written = staged.and_then(|staged| durable::rename(&staged, &directory));
     written.with_context(|| format!("cannot write {}", directory.display()))?;
 
     let StateStats { znodes, sessions, .. } = machine.stats();
@@ -57,6 +61,7 @@ pub(super) fn write_own(config: &Config, control: &Control, cluster: Option<u64>
     write_snapshot(&machine, &mut snapshot)?;
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
     fs::write(directory.join("snapshot"), &snapshot)?;
+
     Ok(Export {
         cluster,
         position: (term, index),
@@ -74,12 +79,12 @@ pub(super) fn delete_own(control: &Control) -> io::Result<()> {
     ignore_missing(fs::remove_dir_all, &control.directory.join(OWN_SNAPSHOT))
 }
 
-/// The export with which the data of this server has begun. It may have served since.
+/// The export from which this server's data was created. The server may have served since.
 pub(super) fn installed(server: &ZooKeeperConfig) -> Option<Export> {
     serde_json::from_slice(&fs::read(server.data_dir.join(DIRECTORY).join(INSTALLED)).ok()?).ok()
 }
 
-/// The zxid up to which the `version-2` in `data_dir` has its data from Corral, or zero.
+/// The zxid up to which the `version-2` in `data_dir` came from Corral, or zero.
 pub(super) fn installed_zxid(data_dir: &Path) -> Zxid {
     let text = fs::read_to_string(data_dir.join(DIRECTORY).join(EXPORTED_ZXID)).unwrap_or_default();
     text.parse().map_or(Zxid::ZERO, Zxid::new)
@@ -89,7 +94,7 @@ pub(super) fn installed_zxid(data_dir: &Path) -> Zxid {
 /// of `epoch`.
 pub(super) fn check_installable(server: &ZooKeeperConfig, epoch: Option<u64>) -> Result<()> {
     let entries = fs::read_dir(&server.data_dir).into_iter().flatten().flatten();
-    // An interrupted installation has moved the directory aside.
+    // Match a prefix, because an interrupted installation may have moved the directory aside.
     let mut names = entries.map(|entry| entry.file_name());
     let has_data = names.any(|name| name.to_string_lossy().starts_with(DIRECTORY));
     ensure!(
@@ -97,12 +102,14 @@ pub(super) fn check_installable(server: &ZooKeeperConfig, epoch: Option<u64>) ->
         "{} has no data of ZooKeeper on this host. Use --old-via for its hosts",
         server.data_dir.display()
     );
+
     let user = rustix::process::geteuid();
     for directory in [&server.data_dir, &server.log_dir] {
         let owner =
             fs::metadata(directory).with_context(|| format!("cannot read {}", directory.display()))?.uid();
         ensure!(user.is_root() || user.as_raw() == owner, "{} belongs to another user", directory.display());
     }
+
     let directory = server.data_dir.join(DIRECTORY);
     let own_epoch = fs::read_to_string(directory.join("currentEpoch")).unwrap_or_default().trim().parse();
     ensure!(
@@ -117,23 +124,26 @@ pub(super) fn check_installable(server: &ZooKeeperConfig, epoch: Option<u64>) ->
 /// Replaces the data of a stopped server. Its old directories are renamed.
 pub(super) fn install(server: &ZooKeeperConfig, export: &Export, snapshot: &[u8]) -> Result<()> {
     ensure!(crc32fast::hash(snapshot) == export.checksum, "the command of --via has changed the export");
+
     let write = |mut file: &File| file.write_all(snapshot);
-    let draft =
+    let staged =
         write_staged(&server.data_dir, Zxid::new(export.zxid), Some(&serde_json::to_string(export)?), write)?;
+
     let owner = fs::metadata(&server.data_dir)?;
     if rustix::process::geteuid().is_root() {
-        let files = fs::read_dir(&draft)?.flatten().map(|entry| entry.path());
+        let files = fs::read_dir(&staged)?.flatten().map(|entry| entry.path());
         files
-            .chain([draft.clone()])
+            .chain([staged.clone()])
             .try_for_each(|path| chown(path, Some(owner.uid()), Some(owner.gid())))?;
     }
+
     let aside = format!("{DIRECTORY}.aside-{}", consensus::wall());
     for parent in [&server.log_dir, &server.data_dir] {
         if parent.join(DIRECTORY).exists() {
             durable::rename(&parent.join(DIRECTORY), &parent.join(&aside))?;
         }
     }
-    Ok(durable::rename(&draft, &server.data_dir.join(DIRECTORY))?)
+    Ok(durable::rename(&staged, &server.data_dir.join(DIRECTORY))?)
 }
 
 fn warnings(config: &Config, machine: &Machine) -> Vec<String> {
@@ -143,27 +153,28 @@ fn warnings(config: &Config, machine: &Machine) -> Vec<String> {
     expire.into_iter().chain(export::warnings(machine)).collect()
 }
 
-/// Writes a `version-2` under another name. Only its owner can read it.
+/// Writes a `version-2` under a staging name, and returns its path. Only its owner can read it.
 fn write_staged(
     parent: &Path,
     zxid: Zxid,
     description: Option<&str>,
     write: impl FnOnce(&File) -> io::Result<()>,
 ) -> io::Result<PathBuf> {
-    let draft = parent.join(format!("{DIRECTORY}.{}.part", std::process::id()));
+    let staged = parent.join(format!("{DIRECTORY}.{}.part", std::process::id()));
     let zxid = zxid.get();
     fs::create_dir_all(parent)?;
-    DirBuilder::new().mode(0o700).create(&draft)?;
-    let snapshot = File::create(draft.join(format!("snapshot.{zxid:x}")))?;
+    DirBuilder::new().mode(0o700).create(&staged)?;
+    let snapshot = File::create(staged.join(format!("snapshot.{zxid:x}")))?;
     write(&snapshot)?;
     snapshot.sync_all()?;
+
     let epoch = (zxid >> 32).to_string();
     let files =
         [("currentEpoch", epoch.as_str()), ("acceptedEpoch", &epoch), (EXPORTED_ZXID, &zxid.to_string())];
     for (name, text) in files.into_iter().chain(description.map(|text| (INSTALLED, text))) {
-        let mut file = File::create(draft.join(name))?;
+        let mut file = File::create(staged.join(name))?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
     }
-    Ok(draft)
+    Ok(staged)
 }

@@ -1,12 +1,13 @@
 //! Moves an ensemble from ZooKeeper to Corral, and back.
 //!
 //! Each new member follows ZooKeeper's leader as an unlisted observer, and keeps a copy of the tree
-//! on disk. When ZooKeeper is stopped in the right order, each member proves by itself that its
-//! copy has the last acknowledged write, and turns the copy into the first state of the new
-//! ensemble. So Raft and the state machine have no part in a migration.
+//! on disk. When ZooKeeper is stopped in the right order, each member proves on its own that its
+//! copy has the last acknowledged write. It then *takes over*: it turns the copy into the first
+//! state of the new ensemble. Raft and the state machine therefore have no part in a migration.
 //!
 //! Two rules hold at all times: at most one ensemble accepts writes, and no acknowledged write is
-//! lost. Three pure functions decide, and `model` tests them together against these rules:
+//! lost. Three pure functions make the decisions, and `model` tests them together against these
+//! rules:
 //!
 //! | function | decides |
 //! |---|---|
@@ -18,20 +19,27 @@
 //!
 //! 1. [`prepare`] runs before each start of a member. Without data, the member follows (`follow`),
 //!    and publishes a [`Report`] in `dataDir/migration` (`control`).
-//! 2. The [`coordinator`] runs on any host. It reaches each member through a command of the
-//!    operator, such as ssh, which starts the [`agent`] there. So no port is opened, and only a
-//!    user who may change a member's data can switch it.
-//! 3. It arms the members, and stops ZooKeeper's followers. When a member has received the leader's
-//!    last commit, it stops the leader.
-//! 4. The members take over, and go on as ordinary members. One whose proof has failed joins
-//!    the others.
+//! 2. The [`coordinator`] runs on any host. It reaches each member through a command that the
+//!    operator supplies, such as ssh, which starts the [`agent`] there. So no port is opened, and
+//!    only a user who may change a member's data can switch it.
+//! 3. The coordinator *arms* the members, which tells them to take over when ZooKeeper stops. It
+//!    stops ZooKeeper's followers, and then, once a member has the last commit, the leader.
+//! 4. The members take over, and continue as ordinary members. A member whose proof has failed
+//!    joins the others.
 //! 5. While a member serves, [`Supervision`] raises an alarm if ZooKeeper serves again.
 //!
-//! The way back uses the same parts: the members retire (`retirement`) and [`export`] their state,
-//! and a majority promises not to serve again. Then the agents give the newest export to
-//! ZooKeeper's servers. [`import`] converts the files of stopped servers instead of following.
-//! [`finish`] ends the way back, and frees the member from ZooKeeper's package. If ZooKeeper has
-//! served from its old files in between, `seen_data` keeps the member from starting.
+//! # The way back
+//!
+//! A rollback to ZooKeeper uses the same parts. The members stop serving (`retirement`) and
+//! [`export`] their state, and a majority promises not to serve again. The agents then install the
+//! newest export on ZooKeeper's servers. [`finish`] gives up the option to go back, and frees the
+//! member from ZooKeeper's package.
+//!
+//! # Without following
+//!
+//! [`import`] converts the files of stopped servers instead of following a running ensemble. After
+//! either kind of migration, `seen_data` keeps a member from starting if ZooKeeper has served from
+//! its old files in the meantime.
 
 pub mod agent;
 mod control;

@@ -1,6 +1,6 @@
-//! Asks ZooKeeper's servers on their client ports what they do.
+//! Queries the state of ZooKeeper's servers on their client ports.
 //!
-//! The word `srvr` is the only one that all versions allow by default.
+//! It uses `srvr`, the only four-letter word that all versions allow by default.
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,7 +15,7 @@ use proto::server_line::{ServerLine, is_wildcard, with_brackets};
 
 use super::record::OldServer;
 
-/// Longest wait for an answer.
+/// The timeout of one query.
 pub(super) const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
 /// What `srvr` shows about the program at an old address.
@@ -82,7 +82,7 @@ pub(super) async fn find_serving(servers: &BTreeMap<MemberId, OldServer>) -> Opt
     join_all(questions).await.into_iter().flatten().max_by_key(|server| server.epoch)
 }
 
-/// The voters that do not serve. One that gives no answer is not among them.
+/// The voters that do not serve. A voter that does not answer is not included.
 pub(super) async fn voters_down(servers: &BTreeMap<MemberId, OldServer>) -> BTreeSet<MemberId> {
     let questions = servers.iter().filter(|(_, server)| server.is_voter).map(|(id, server)| async move {
         let state = ServerState::at_any(&server.addresses).await;
@@ -102,17 +102,22 @@ pub(super) async fn running_at(server: &ZooKeeperConfig) -> Option<String> {
     let port = server.client_port().or(line.map(|client| client.port))?;
     let host = server.text("clientPortAddress").or(line.map(|client| client.host.as_str()));
     let host = host.filter(|host| !is_wildcard(host)).unwrap_or("127.0.0.1");
-    // A copied file may name another host, whose server is no longer the one with these files.
+
+    // Binding fails if the address is not local. A copied `zoo.cfg` may name another host, whose
+    // server does not own these files.
     UdpSocket::bind((host, 0)).ok()?;
     let address = format!("{}:{port}", with_brackets(host));
     let state = ServerState::at(&address).await;
     (state != ServerState::Closed && state != ServerState::Corral).then_some(address)
 }
 
-/// The client port at the host of the quorum port, and at its own host if the line names another.
-/// A loopback address there would lead to this host instead. `port` counts if the line has none.
+/// The addresses at which a server's client port may be reachable.
 ///
-/// A wildcard stands for the server of this host, whose client port may be bound to `bound_host`.
+/// These are the host of its quorum port, and also the host of its client port if the line names a
+/// different one. A loopback address is skipped there, because it would lead to this host. `port`
+/// applies if the line has no client port.
+///
+/// A wildcard host means the server on this host, whose client port may be bound to `bound_host`.
 pub(super) fn client_addresses(
     line: &ServerLine,
     port: Option<u16>,
@@ -122,15 +127,18 @@ pub(super) fn client_addresses(
     let host = &line.address().host;
     let port = client.map(|client| client.port).or(port).unwrap_or(2181);
     let own_host = client.map(|client| &client.host);
-    let bound_host = own_host.map(String::as_str).into_iter().chain(bound_host).find(|it| !is_wildcard(it));
+
+    let bound_host =
+        own_host.map(String::as_str).into_iter().chain(bound_host).find(|name| !is_wildcard(name));
     if let Some(bound_host) = bound_host.filter(|_| is_wildcard(host)) {
         return vec![format!("{}:{port}", with_brackets(bound_host))];
     }
+
     let own_host = own_host.filter(|own| *own != host && !is_wildcard(own) && !is_loopback(own));
     [host].into_iter().chain(own_host).map(|host| format!("{}:{port}", with_brackets(host))).collect()
 }
 
-/// Whether a host name means the host on which it is used.
+/// Whether a host name is `localhost` or a loopback address.
 pub(super) fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }

@@ -1,5 +1,7 @@
-//! Keeps what a member must remember about its migration across restarts, and decides by it whether
-//! the member joins a takeover.
+//! Defines what a member must remember about its migration across restarts.
+//!
+//! The record holds the member's promises to the operator. From them, the member decides whether to
+//! join the takeover of another member.
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -18,15 +20,15 @@ pub(super) struct MigrationRecord {
     /// ZooKeeper's servers by id.
     pub(super) old_servers: BTreeMap<MemberId, OldServer>,
     /// The newest epoch in which this member has followed ZooKeeper. A takeover ends its epoch, so
-    /// one of an earlier epoch lacks what ZooKeeper has accepted after a restart.
+    /// a takeover from an earlier epoch lacks the writes that ZooKeeper accepted after a restart.
     pub(super) epoch: u64,
     pub(super) consent: Consent,
     /// Where log and state come from; `None` after an import, and without data.
     pub(super) origin: Option<Origin>,
     /// Whether the member has stopped serving for the way back.
     pub(super) is_retired: bool,
-    /// Whether the retired member has promised not to serve again by itself. ZooKeeper gets an
-    /// export only after a majority has promised that, so it may be started from then on.
+    /// Whether the retired member has promised not to serve again on its own. ZooKeeper gets an
+    /// export only after a majority has promised that, so it may safely be started from then on.
     pub(super) is_released: bool,
     /// Whether log and state are to be moved aside at the next start.
     pub(super) discards_data: bool,
@@ -65,11 +67,12 @@ pub(super) struct Origin {
     pub(super) at: String,
 }
 
-/// Describes the state of a retired member, written as a snapshot of ZooKeeper.
+/// Describes the state of a retired member, exported as a ZooKeeper snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Export {
     pub(super) cluster: Option<u64>,
-    /// Term and index of the last log entry. The highest one of a majority has all commits.
+    /// Term and index of the last log entry. Among a majority, the export with the highest position
+    /// has all commits.
     pub(super) position: (u64, u64),
     pub(super) zxid: u64,
     /// CRC-32 of the snapshot, which passes through the operator's commands.
@@ -82,67 +85,77 @@ impl Export {
         self.warnings.iter().any(|warning| warning == zookeeper_data::export::TTL_WARNING)
     }
 
-    /// Whether both exports are of one state. Their bytes may differ.
+    /// Whether both exports describe the same state. Their bytes may differ.
     pub(super) fn has_same_state(&self, other: &Self) -> bool {
         (self.cluster, self.position) == (other.cluster, other.position)
     }
 }
 
 impl MigrationRecord {
-    /// Records a handshake with the leader of `epoch`. That leader runs, so no member has taken
-    /// over in this epoch yet.
+    /// Records a handshake with the leader of `epoch`. That leader is running, so no member has
+    /// taken over in this epoch yet.
     pub(super) fn record_handshake(&mut self, epoch: u64) {
         if epoch != self.epoch || self.consent == Consent::Withdrawn {
             self.consent = Consent::Unasked;
         }
-        (self.epoch, self.origin, self.returned) = (epoch, None, None);
+        self.epoch = epoch;
+        self.origin = None;
+        self.returned = None;
     }
 
-    /// Records that the operator wants this member to join a takeover. A promise is kept.
+    /// Records that the operator wants this member to join a takeover. An earlier promise not to
+    /// join takes precedence.
     pub(super) fn give_consent(&mut self) {
         if self.consent == Consent::Unasked {
             self.consent = Consent::Given;
         }
     }
 
-    /// Records that the operator has cancelled the switch. A member that follows promises nothing,
-    /// because it could not join a later takeover in this epoch.
+    /// Records that the operator has cancelled the switch. A following member makes no promise,
+    /// because that would keep it from joining a later takeover in this epoch.
     pub(super) fn cancel(&mut self, is_following: bool) {
         self.consent = if is_following { Consent::Unasked } else { Consent::Withdrawn };
     }
 
     /// Records that the member is about to get its data.
     pub(super) fn set_origin(&mut self, origin: Origin) {
-        (self.origin, self.returned) = (Some(origin), None);
-        (self.is_retired, self.is_released) = (false, false);
+        self.origin = Some(origin);
+        self.returned = None;
+        self.is_retired = false;
+        self.is_released = false;
     }
 
-    /// Records the answer of a retired member to a request of the operator.
+    /// Applies an operator's request to the record of a retired member.
     pub(super) fn handle_while_retired(&mut self, request: &Request, zookeeper_serves: bool) {
         match request {
             Request::Release => self.is_released = true,
             Request::Cancel if self.is_released => {}
             Request::Cancel | Request::Resume if !zookeeper_serves => {
-                (self.is_retired, self.is_released) = (false, false);
+                self.is_retired = false;
+                self.is_released = false;
             }
             Request::Discard(returned) => self.discard(returned.clone()),
             _ => {}
         }
     }
 
-    /// Records that the member gives up its data, because ZooKeeper has `returned`, or because the
-    /// data is that of an abandoned attempt.
+    /// Records that the member gives up its data, either because ZooKeeper has received the export
+    /// `returned`, or because the data comes from an abandoned attempt.
     pub(super) fn discard(&mut self, returned: Option<Export>) {
         self.consent = if returned.is_some() { Consent::Withdrawn } else { Consent::Unasked };
-        // ZooKeeper's next epoch is a later one than that of the takeover.
+
+        // ZooKeeper's next epoch will be later than that of the takeover.
         let taken_over = self.origin.take().and_then(|origin| ClusterId::new(origin.cluster));
         self.epoch = taken_over.map_or(self.epoch, |cluster| self.epoch.max(epoch_of(cluster) + 1));
-        (self.discards_data, self.returned) = (true, returned);
-        (self.is_retired, self.is_released) = (false, false);
+
+        self.discards_data = true;
+        self.returned = returned;
+        self.is_retired = false;
+        self.is_released = false;
     }
 
-    /// The ensemble that this member joins while ZooKeeper does not serve, given the cluster ids of
-    /// the other voters and the number of all voters.
+    /// The ensemble that this member should join while ZooKeeper does not serve. `others` has the
+    /// cluster ids of the other voters, and `voters` is the total number of voters.
     pub(super) fn ensemble_to_join(
         &self,
         others: &BTreeMap<MemberId, ClusterId>,

@@ -18,7 +18,7 @@ pub enum Request {
         /// Whether to accept a tree that differs from the leader's digest.
         ignores_digest: bool,
     },
-    /// Review them, and take over when ZooKeeper stops.
+    /// Review the tree and the settings, and take over when ZooKeeper stops.
     Switch {
         /// Whether to switch even if the tree differs from the leader's digest.
         ignores_digest: bool,
@@ -31,25 +31,27 @@ pub enum Request {
     Retire,
     /// After `Retire`: promise to refuse `Cancel`.
     Release,
-    /// Serve again in spite of `Release`, because no majority has promised that.
+    /// Serve again despite `Release`, because no majority has made that promise.
     Resume,
     /// Move log and state aside. Names the export that ZooKeeper has received, if any.
     Discard(Option<Export>),
 }
 
-/// What the process of a member does.
+/// The phase that a member's process is in.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Phase {
     /// There is no process.
     #[default]
     Stopped,
-    /// It has no data and does not follow: it only joins.
+    /// It has no data and does not follow ZooKeeper, so it can only join a takeover.
     Waiting,
     /// It looks for ZooKeeper's leader.
     Searching,
+    /// It copies ZooKeeper's tree.
     Copying,
+    /// It has a copy, and applies new transactions.
     Following,
-    /// It is armed.
+    /// It is armed: it takes over when ZooKeeper stops.
     Ready,
     /// ZooKeeper has lost its majority, and the member has the last commit.
     Drained,
@@ -60,6 +62,7 @@ pub(super) enum Phase {
     Serving,
     /// It has stopped serving, and writes its export.
     Exporting,
+    /// It has finished its export, and waits for the way back to be completed or cancelled.
     Retired,
 }
 
@@ -79,17 +82,18 @@ pub struct Report {
     pub(super) zxid: Option<u64>,
     /// ZooKeeper's leader, while the member follows it or is armed.
     pub(super) leader: Option<MemberId>,
-    /// The address of an old server that accepts writes. It is asked while the member follows none.
+    /// The address of an old server that accepts writes. The member checks this only while it is
+    /// not following.
     pub(super) zookeeper_serves_at: Option<String>,
     /// The epoch of that server. Only a retired member reports it.
     pub(super) zookeeper_epoch: Option<u64>,
-    /// The old voters that do not serve. Only the agent asks for them, while the member follows.
+    /// The old voters that do not serve. Only the agent fills this in, while the member follows.
     pub(super) old_voters_down: BTreeSet<MemberId>,
     /// The upper 32 bits of the member's zxids, while it serves.
     pub(super) epoch: Option<u64>,
     /// Whether its state has TTL znodes, while its server runs.
     pub(super) has_ttl_znodes: bool,
-    /// Why the last attempt or the process has failed, until the next attempt.
+    /// Why the last attempt or the process has failed. The next attempt clears it.
     pub(super) refusal: Option<String>,
     /// The results of the last `Check` or `Switch`.
     pub(super) findings: Vec<Finding>,
@@ -97,8 +101,8 @@ pub struct Report {
     pub(super) export: Option<Export>,
     /// Whether the member has log or state.
     pub(super) has_data: bool,
-    /// Whether it has log or state but no migration, as after the end of one. Then nothing else is
-    /// known about it.
+    /// Whether it has log or state but no migration, for example after one was finished. In that
+    /// case nothing else is known about it.
     pub(super) is_ordinary: bool,
     pub(super) record: MigrationRecord,
 }
@@ -114,7 +118,7 @@ impl Report {
         }
     }
 
-    /// Why the operator must act although the member may serve.
+    /// A problem that needs the operator's attention even though the member may be serving.
     pub fn alarm(&self) -> Option<String> {
         let address = self.zookeeper_serves_at.as_ref().filter(|_| self.has_data)?;
         Some(format!("ZooKeeper serves again at {address}, beside the data of this member"))
@@ -140,7 +144,7 @@ impl Report {
         ClusterId::new(self.record.origin.as_ref()?.cluster)
     }
 
-    /// The first line: one word for the phase, and its facts.
+    /// The first line of the report: one word for the phase, and its details.
     pub(super) fn summary(&self) -> String {
         let (word, state) = match self.phase {
             _ if self.is_ordinary => return "ordinary    it has data, and no migration".to_owned(),
@@ -155,6 +159,7 @@ impl Report {
             Phase::Serving => ("", "it serves"),
             Phase::Exporting | Phase::Retired => ("retired", ""),
         };
+
         if !self.has_data || self.record.is_retired {
             return format!("{word:<12}{}", self.details).trim_end().to_owned();
         }

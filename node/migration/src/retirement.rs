@@ -1,11 +1,11 @@
-//! Runs a member that has stopped serving for the way back.
+//! Runs a retired member, which has stopped serving for the way back to ZooKeeper.
 //!
-//! It exports its state, and waits until the way back is complete or cancelled. The process stays,
-//! because a service manager would only start it again. It also keeps asking the old servers: an
-//! operator whose command was interrupted may start ZooKeeper by hand.
+//! The member exports its state, and waits until the way back is completed or cancelled. The
+//! process keeps running, because a service manager would only restart it. It also keeps polling
+//! the old servers, because an operator whose command was interrupted may start ZooKeeper by hand.
 //!
 //! ZooKeeper receives an export only after a majority has durably promised not to serve again.
-//! Asking whether ZooKeeper serves is not enough for a `--cancel`, because a server that is just
+//! Checking whether ZooKeeper serves would not make `--cancel` safe, because a server that is just
 //! starting does not answer yet.
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -18,16 +18,17 @@ use super::old_servers::find_serving;
 use super::report::{Phase, Report, Request};
 use super::start::Process;
 
-/// Pause between two looks for a request.
+/// How often to check for a request.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Pause between two questions to the old servers.
-const QUESTION_INTERVAL: Duration = Duration::from_secs(1);
+/// How often to poll the old servers.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns when the member must stop, or start anew to serve or to discard its data.
+/// Returns when the member must stop, or must restart to serve or to discard its data.
 pub(super) fn run(mut process: Process<'_>) -> Result<()> {
     let mut report = Report::new(process.config, Phase::Exporting);
     process.control.publish(&report);
+
     let cluster = process.record.origin.as_ref().map(|origin| origin.cluster);
     match export::write_own(process.config, process.control, cluster) {
         Ok(export) => {
@@ -36,21 +37,24 @@ pub(super) fn run(mut process: Process<'_>) -> Result<()> {
         }
         Err(error) => report.details = format!("there is no export: {error:#}"),
     }
+
     report.phase = Phase::Retired;
     process.control.publish(&report);
     (process.print)(&report.summary());
 
-    let mut next_question = Instant::now();
+    let mut next_poll = Instant::now();
     while !(process.is_stopped)() && process.record.is_retired {
         sleep(REQUEST_INTERVAL);
         let request = process.control.open_request();
-        if matches!(request, Some(Request::Cancel | Request::Resume)) || Instant::now() >= next_question {
+        let asks_to_resume = matches!(request, Some(Request::Cancel | Request::Resume));
+        if asks_to_resume || Instant::now() >= next_poll {
             let serving = process.runtime.block_on(find_serving(&process.record.old_servers));
             (report.zookeeper_serves_at, report.zookeeper_epoch) =
-                serving.map(|it| (it.address, it.epoch)).unzip();
+                serving.map(|server| (server.address, server.epoch)).unzip();
             process.control.publish(&report);
-            next_question = Instant::now() + QUESTION_INTERVAL;
+            next_poll = Instant::now() + POLL_INTERVAL;
         }
+
         let Some(request) = request else { continue };
         process
             .update(|record| record.handle_while_retired(&request, report.zookeeper_serves_at.is_some()))?;

@@ -1,12 +1,12 @@
-//! Keeps a member from serving beside data of ZooKeeper that it has not seen.
+//! Keeps a member from starting if ZooKeeper's files contain writes that it does not have.
 //!
 //! An operator may go back to ZooKeeper by starting it with its old files, and try Corral again
 //! later. Corral would then serve the tree of the first attempt, without ZooKeeper's later writes.
-//! So each member records the zxid up to which ZooKeeper's files are accounted for, and a start
-//! refuses if they contain a later write.
+//! So each member records the zxid up to which ZooKeeper's files are accounted for, and refuses to
+//! start if they contain a later write.
 //!
-//! The record lies in the directory of the state, so it goes wherever that state goes. A member
-//! without one takes the files as it finds them at its first start.
+//! The record is stored in the state directory, so it moves with the state. A member without a
+//! record accepts the files as it finds them at its first start.
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -32,8 +32,8 @@ const FILE: &str = "ZOOKEEPER_SEEN";
 struct SeenData {
     /// ZooKeeper's last transaction that is accounted for.
     zxid: u64,
-    /// The files that the last start has read in vain, with their sizes and times. They are read
-    /// again only if they have changed.
+    /// The files in which the last start found no later write, with their sizes and modification
+    /// times. They are read again only if they have changed.
     checked: BTreeMap<PathBuf, (u64, i64, i64)>,
 }
 
@@ -55,8 +55,8 @@ pub(crate) fn record(state_dir: &Path, zxid: Zxid) -> Result<()> {
     SeenData { zxid: zxid.get(), ..SeenData::default() }.save(state_dir)
 }
 
-/// Gives a member that has started a record, unless it has one. It may be new, or may have its data
-/// from a backup, from other members or from an older build.
+/// Creates the record for a started member that has none. Such a member may be new, or may have its
+/// data from a backup, from other members or from an older build.
 pub fn record_present_files(config: &consensus::Config) {
     let state_dir = DataDirs::of(config).state;
     if SeenData::load(&state_dir).is_some() {
@@ -72,7 +72,7 @@ pub fn record_present_files(config: &consensus::Config) {
     }
 }
 
-/// Fails if the member's directories have a write of ZooKeeper that its state does not account for.
+/// Fails if the member's directories contain a ZooKeeper write that its state does not account for.
 pub(crate) fn check(config: &Config) -> Result<()> {
     let dirs = DataDirs::of(&config.consensus);
     let Some(seen) = SeenData::load(&dirs.state).filter(|_| dirs.exist()) else { return Ok(()) };
@@ -89,7 +89,7 @@ pub(crate) fn check(config: &Config) -> Result<()> {
 
     let directories = [&config.consensus.data_dir, &config.consensus.log_dir].map(|dir| dir.join(DIRECTORY));
     let mut directories =
-        Vec::from_iter(directories.iter().filter(|it| it.exists()).map(|it| it.display().to_string()));
+        Vec::from_iter(directories.iter().filter(|dir| dir.exists()).map(|dir| dir.display().to_string()));
     directories.dedup();
     bail!(
         "ZooKeeper has taken writes that member {} does not have: {} shows a change of {:?} at zxid {zxid}. \
@@ -109,7 +109,8 @@ fn find_unseen_write(
     seen: &SeenData,
     state_dir: &Path,
 ) -> Result<Option<LaterWrite>> {
-    // What Corral has exported there is not new, even if the operator has not gone back after all.
+    // Data that Corral itself has exported there is not new, even if the operator did not go back
+    // after all.
     let zxid = Zxid::new(seen.zxid).max(export::installed_zxid(&config.data_dir));
     let files = ServerFiles::list(&config.data_dir, &config.log_dir)?;
 
@@ -124,7 +125,7 @@ fn find_unseen_write(
 
     let write = files.find_write_after(zxid)?;
     if write.is_none() {
-        // Without the list, the next start only takes longer.
+        // Ignore a failure: without the list, the next start merely takes longer.
         let _ = SeenData { zxid: seen.zxid, checked: present }.save(state_dir);
     }
     Ok(write)

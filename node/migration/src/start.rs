@@ -26,14 +26,14 @@ pub struct Source<'a> {
 pub enum Prepared {
     /// It starts the member.
     Serve {
-        /// Exists after a migration.
+        /// Present if the member has migrated.
         supervision: Option<Box<Supervision>>,
         /// The state, if the member has just taken over.
         in_memory: Option<Box<Machine>>,
     },
-    /// It starts anew with the same command line.
+    /// It restarts with the same command line.
     Restart,
-    /// It ends, because it has received SIGTERM.
+    /// It exits, because it has received SIGTERM.
     Stop,
 }
 
@@ -56,20 +56,26 @@ impl Process<'_> {
     }
 }
 
-/// Returns at once for a member that can serve. One without data follows `source`. If it has
-/// followed before, it never founds an ensemble: ZooKeeper's clients would find an empty tree
-/// there.
+/// Prepares a member for its start.
+///
+/// Returns at once if the member can serve. A member without data follows `source`. If it has
+/// followed before, it never bootstraps an ensemble, because ZooKeeper's clients would find an
+/// empty tree there.
 ///
 /// # Errors
-/// A configuration that cannot be followed, data from before the migration, and faults of the disk.
+/// The configuration cannot be followed, the member has data from before the migration, or the disk
+/// fails.
 pub fn prepare(
     config: &Config,
     source: Option<Source<'_>>,
     runtime: &Runtime,
     print: Print,
 ) -> Result<Prepared> {
-    let (from, ignores_digest) = (source.map(|it| it.zoo_cfg), source.is_some_and(|it| it.ignores_digest));
+    let from = source.map(|source| source.zoo_cfg);
+    let ignores_digest = source.is_some_and(|source| source.ignores_digest);
     let control = Control::of(config);
+
+    // Without a live migration, only an import can be pending.
     let has_foreign_data = control.data.exist() && !control.has_begun();
     if from.is_none() && (has_foreign_data || !control.directory.exists()) {
         seen_data::check(config)?;
@@ -83,12 +89,15 @@ pub fn prepare(
         control.data.log.display(),
         control.data.state.display()
     );
+
     let mut record = control.record()?;
     let will_follow = !control.data.exist() || record.discards_data;
     let load = |from| OldEnsemble::new(ZooKeeperConfig::load(from, &LocalHost)?, config.member);
-    // Before the directory exists, so that a file that cannot be followed leaves no trace.
+    // Load this before the directory is created, so that a configuration that cannot be followed
+    // leaves no trace.
     let old = from.filter(|_| will_follow).map(load).transpose()?;
     let lock = control.lock()?;
+
     let serve = |in_memory: Option<Machine>| {
         let control = Control::of(config);
         let report = Report::new(config, Phase::Starting);
@@ -96,32 +105,40 @@ pub fn prepare(
             Supervision { record: control.record()?, control, report, _lock: lock.try_clone()? };
         Ok(Prepared::Serve { supervision: Some(Box::new(supervision)), in_memory: in_memory.map(Box::new) })
     };
+
+    // A member that has migrated and is not retired serves.
     if !will_follow && !record.is_retired {
         seen_data::check(config)?;
         return serve(None);
     }
+
+    // A member that is about to follow starts from scratch.
     if record.discards_data {
         for directory in control.data.vacate()? {
             print(&format!("discarded   {} is no longer used", directory.display()));
         }
     }
     if will_follow {
-        (record.discards_data, record.is_retired, record.origin) = (false, false, None);
+        record.discards_data = false;
+        record.is_retired = false;
+        record.origin = None;
         record.from = from.map(path::absolute).transpose()?.unwrap_or(record.from);
         control.save(&record)?;
         export::delete_own(&control)?;
     }
 
-    // The first process of a container ignores signals that it does not handle.
+    // PID 1 in a container ignores signals for which it has no handler.
     let mut terminate = runtime.block_on(async { signal(SignalKind::terminate()) })?;
     let stopped = runtime.spawn(async move { terminate.recv().await });
     let is_stopped = &|| stopped.is_finished();
+
     let process = Process { config, control: &control, record, runtime, print, is_stopped };
     let result = if will_follow {
         follow::run(process, old, ignores_digest)
     } else {
         retirement::run(process).map(|()| None)
     };
+
     if let Err(error) = &result {
         control.publish(&Report { refusal: Some(format!("{error:#}")), ..Report::default() });
     }

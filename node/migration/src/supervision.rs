@@ -1,7 +1,8 @@
-//! Accompanies a serving member after its migration, until `dataDir/migration` is deleted.
+//! Watches over a serving member after its migration, until `dataDir/migration` is deleted.
 //!
 //! Nothing can fence ZooKeeper: a reboot may start it with its old data, and clients may still list
-//! it. So the member keeps asking the old addresses, and raises an alarm.
+//! its addresses. So the member keeps polling those addresses, and raises an alarm if ZooKeeper
+//! serves again.
 use std::fs::File;
 use std::time::Duration;
 
@@ -17,13 +18,13 @@ use super::old_servers::find_serving;
 use super::record::MigrationRecord;
 use super::report::{Phase, Report, Request};
 
-/// Pause between two questions to the old servers.
+/// How often to poll the old servers.
 const ALARM_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Pause between two looks for a request.
+/// How often to check for a request.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Reports on a member that has its data, and takes the operator's requests.
+/// Publishes the reports of a member that has its data, and handles the operator's requests.
 pub struct Supervision {
     pub(super) control: Control,
     pub(super) record: MigrationRecord,
@@ -32,9 +33,10 @@ pub struct Supervision {
 }
 
 impl Supervision {
-    /// Returns when the member must shut down and start anew, to retire or to discard its data.
+    /// Returns when the member must restart, either to retire or to discard its data.
     pub async fn run(&mut self, server: &Server) {
-        let (old_servers, (alarm, serves_at)) = (self.record.old_servers.clone(), watch::channel(None));
+        let old_servers = self.record.old_servers.clone();
+        let (alarm, serves_at) = watch::channel(None);
         let ask_old_servers = async {
             let log_limiter = LogLimiter::default();
             loop {
@@ -51,6 +53,7 @@ impl Supervision {
                 sleep(ALARM_INTERVAL).await;
             }
         };
+
         let restarts = tokio::select! {
             restarts = self.answer_requests(server, &serves_at) => restarts,
             () = ask_old_servers => false,
@@ -78,6 +81,7 @@ impl Supervision {
                 self.control.publish(&report);
                 self.report = report;
             }
+
             self.follow_cluster_id(server);
             if let Some(request) = self.control.open_request() {
                 match self.handle(request) {
@@ -91,8 +95,8 @@ impl Supervision {
         false
     }
 
-    /// A restore or a forced new ensemble changes the cluster id, by which the way back finds its
-    /// majority.
+    /// Keeps the cluster id in the record current. A restore or a forced new ensemble changes it,
+    /// and the way back uses it to find its majority.
     fn follow_cluster_id(&mut self, server: &Server) {
         let cluster = server.status().borrow().cluster_id.map(ClusterId::get);
         if let Some((origin, cluster)) = self.record.origin.as_mut().zip(cluster)
@@ -103,6 +107,7 @@ impl Supervision {
         }
     }
 
+    /// Answers a request. Returns whether the member must restart.
     fn handle(&mut self, request: Request) -> anyhow::Result<bool> {
         let mut record = self.record.clone();
         match request {
@@ -110,11 +115,13 @@ impl Supervision {
             Request::Discard(returned) => record.discard(returned),
             _ => {}
         }
+
         let restarts = record != self.record;
         let saved = if restarts { self.control.save(&record) } else { Ok(()) };
         if restarts && saved.is_ok() {
             self.report.phase = if record.is_retired { Phase::Exporting } else { Phase::Starting };
         }
+
         self.control.answer(&self.report)?;
         saved.map(|()| restarts)
     }

@@ -1,4 +1,4 @@
-//! Joins the findings of all members into one list.
+//! Merges the findings of all members into one list for the check before a switch.
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +16,7 @@ pub(super) fn findings(overview: &Overview, are_clients_prepared: bool) -> Vec<F
             members_by_finding.entry(finding).or_default().push(report.member);
         }
     }
+
     let mut findings = Vec::new();
     for (Finding { kind, text }, members) in members_by_finding {
         let is_common = members.len() == overview.reports.len();
@@ -32,6 +33,7 @@ pub(super) fn findings(overview: &Overview, are_clients_prepared: bool) -> Vec<F
         });
     }
 
+    // Add the problems that only a view of all members reveals.
     let change = |text| FindingKind::Change.with(text);
     let builds: BTreeSet<&str> = overview.reports.values().map(|report| report.build.as_str()).collect();
     if builds.len() > 1 {
@@ -39,23 +41,27 @@ pub(super) fn findings(overview: &Overview, are_clients_prepared: bool) -> Vec<F
             "the members differ: {builds:?}. Give them one version and `corral.featureLevelMax`"
         )));
     }
+
     let voters = overview.voters();
     if overview.reports.values().any(|report| report.voters != voters) {
         findings
             .push(change("the members name different voters: give them the same server lines".to_owned()));
     }
+
     let down = overview.members_except(Report::runs);
     if !down.is_empty() {
         findings.push(change(format!(
             "the members {down:?} do not answer: start them with `corral.migrateFrom`"
         )));
     }
+
     for (id, server) in overview.old_servers().iter().filter(|(_, server)| is_wildcard(&server.host)) {
         findings.push(change(format!(
             "ZooKeeper's server {id} is known only as {}: name its host in the file of `corral.migrateFrom`",
             server.host
         )));
     }
+
     findings.sort();
     findings
 }
@@ -66,7 +72,7 @@ mod tests {
     use crate::record::OldServer;
     use crate::report::Phase;
 
-    /// The changes after member 3 of a healthy ensemble was altered.
+    /// The required changes after `alter` has modified member 3 of a healthy ensemble.
     fn changes(alter: impl Fn(&mut Report)) -> Vec<String> {
         let report = |member| Report {
             member,
@@ -76,19 +82,26 @@ mod tests {
         };
         let mut overview =
             Overview { reports: [1, 2, 3].map(MemberId::new).map(|id| (id, report(id))).into() };
+
         alter(overview.reports.get_mut(&MemberId::new(3)).unwrap());
-        let changes = findings(&overview, false).into_iter().filter(|it| it.kind == FindingKind::Change);
+        let changes =
+            findings(&overview, false).into_iter().filter(|finding| finding.kind == FindingKind::Change);
         changes.map(|finding| finding.text).collect()
     }
 
     #[test]
     fn only_differences_and_missing_members_are_to_be_changed() {
         assert_eq!(changes(|_| {}), [""; 0]);
-        assert_eq!(changes(|it| it.findings = vec![FindingKind::NewAddress.with("")]), [""; 0]);
-        assert_eq!(changes(|it| it.findings = vec![FindingKind::Change.with("a")]), ["members [3]: a"]);
-        assert!(changes(|it| it.build = "other".to_owned())[0].starts_with("the members differ"));
-        assert!(changes(|it| it.voters = [3].map(MemberId::new).into())[0].contains("different voters"));
-        assert!(changes(|it| it.phase = Phase::Stopped)[0].contains("[3] do not answer"));
+        assert_eq!(changes(|report| report.findings = vec![FindingKind::NewAddress.with("")]), [""; 0]);
+        assert_eq!(
+            changes(|report| report.findings = vec![FindingKind::Change.with("a")]),
+            ["members [3]: a"]
+        );
+        assert!(changes(|report| report.build = "other".to_owned())[0].starts_with("the members differ"));
+        assert!(
+            changes(|report| report.voters = [3].map(MemberId::new).into())[0].contains("different voters")
+        );
+        assert!(changes(|report| report.phase = Phase::Stopped)[0].contains("[3] do not answer"));
     }
 
     #[test]
@@ -102,6 +115,7 @@ mod tests {
             };
             Overview { reports: (1..).map(MemberId::new).zip(hosts).map(report).collect() }
         };
+
         assert_eq!(overview(&["0.0.0.0", "zoo1", "::"]).old_servers()[&MemberId::new(1)].host, "zoo1");
         assert_eq!(overview(&["zoo1", "localhost"]).old_servers()[&MemberId::new(1)].host, "zoo1");
         assert!(findings(&overview(&["0.0.0.0"; 2]), false)[0].text.contains("known only as 0.0.0.0"));

@@ -1,7 +1,7 @@
-//! Gives the export of a retired member to the servers of ZooKeeper.
+//! Installs the export of a retired member on ZooKeeper's servers, for the way back.
 //!
-//! A majority of them is enough. Each election then includes a server with the export, whose epoch
-//! is the highest, and the other servers receive its data.
+//! A majority of the servers is enough. Every election then includes a server with the export,
+//! whose epoch is the highest, and the other servers receive its data.
 use proto::MemberId;
 use std::collections::BTreeMap;
 
@@ -15,14 +15,14 @@ use crate::agent::{AgentCommand, DELETES_TTL_ZNODES, InstallReply, Installation,
 use crate::record::Export;
 use crate::report::Request;
 
-/// The answers of the old servers to one installation.
+/// The replies of the old servers to one `Install` command.
 #[derive(Default)]
 struct Replies {
     /// For each server that has answered, the export that it had before.
     exports: BTreeMap<MemberId, Option<Export>>,
-    /// A line for each other host.
+    /// One error message for each host that has failed or refused.
     failures: Vec<String>,
-    /// Whether one of those would delete the TTL znodes.
+    /// Whether one of those hosts would delete the TTL znodes.
     deletes_ttl_znodes: bool,
 }
 
@@ -42,7 +42,8 @@ impl Coordinator {
                 has_ttl_znodes: reports().any(|report| report.has_ttl_znodes),
                 reads_refusal: true,
             },
-            // Clients could write after that check. Now the state is final, and Corral can resume.
+            // Clients may have written since the first check. At this point the state is final, and
+            // Corral can still resume.
             Request::Release if reports().flat_map(|report| &report.export).any(Export::has_ttl_znodes) => {
                 Installation::Check { epoch: None, has_ttl_znodes: true, reads_refusal: true }
             }
@@ -53,8 +54,8 @@ impl Coordinator {
 
     /// Installs the export of `member`. Only then do the members give up their data.
     ///
-    /// An interrupted command may have installed the export of another member. That one is kept: it
-    /// has all commits too, and ZooKeeper may have served from it since.
+    /// An interrupted command may have installed the export of another member. That export is kept:
+    /// it has all commits too, and ZooKeeper may have served from it since.
     pub(super) async fn hand_over(
         &self,
         answers: &Answers,
@@ -65,11 +66,12 @@ impl Coordinator {
         let before = self.ask_old_servers(answers, old_via, Installation::Look, &[]).await?.exports;
         let installed = before.values().flatten().filter(|export| export.cluster == newest.cluster);
         let is_complete = |export: &&Export| {
-            let has_it = |id: &MemberId| {
-                before.get(id).and_then(Option::as_ref).is_some_and(|it| it.has_same_state(export))
+            let has_export = |id: &MemberId| {
+                before.get(id).and_then(Option::as_ref).is_some_and(|other| other.has_same_state(export))
             };
-            lacking_majority(answers, has_it).is_none()
+            lacking_majority(answers, has_export).is_none()
         };
+
         let export = if let Some(export) = installed.clone().find(is_complete) {
             self.say("copied", &format!("ZooKeeper has received zxid {} already", Zxid::new(export.zxid)));
             export
@@ -78,8 +80,13 @@ impl Coordinator {
                 !answers.overview.zookeeper_serves(),
                 "ZooKeeper serves, but no majority of its servers is known to have Corral's data"
             );
-            let mut own =
-                answers.overview.reports.values().filter_map(|it| Some((it.member, it.export.as_ref()?)));
+
+            // Prefer an export whose installation has already begun.
+            let mut own = answers
+                .overview
+                .reports
+                .values()
+                .filter_map(|report| Some((report.member, report.export.as_ref()?)));
             let begun = own.find(|(_, own)| installed.clone().any(|export| export.has_same_state(own)));
             let (member, export) = begun.unwrap_or((member, newest));
             self.say(
@@ -91,6 +98,7 @@ impl Coordinator {
             self.install(answers, old_via, Installation::Write(export.clone()), &snapshot).await?;
             export
         };
+
         export.warnings.iter().for_each(|warning| self.say("warning", warning));
         let holders = answers.overview.members(|report| report.has_data && report.runs());
         self.ask_and_report(answers, &holders, Request::Discard(Some(export.clone()))).await;
@@ -107,7 +115,8 @@ impl Coordinator {
     ) -> Result<()> {
         let replies = self.ask_old_servers(answers, old_via, installation, snapshot).await?;
         replies.failures.iter().for_each(|line| self.say("warning", line));
-        // One such server is too many: its tree would differ from those of the others.
+
+        // Even one such server is too many, because its tree would differ from the others.
         ensure!(
             !replies.deletes_ttl_znodes,
             "each server of ZooKeeper needs `extendedTypesEnabled=true`: add it, and repeat the command"
@@ -129,8 +138,9 @@ impl Coordinator {
             Some(old_via) => (old_via, old_hosts(answers, |_| true)?),
             None => (&self.via, answers.hosts.values().cloned().collect()),
         };
-        let order = AgentCommand::Install { installation, is_member: old_via.is_none() };
-        let results = join_all(hosts.iter().map(|host| via.ask(host, &order, snapshot))).await;
+
+        let command = AgentCommand::Install { installation, is_member: old_via.is_none() };
+        let results = join_all(hosts.iter().map(|host| via.ask(host, &command, snapshot))).await;
         let mut replies = Replies::default();
         for (host, result) in hosts.iter().zip(results) {
             let (reason, deletes_ttl_znodes) = match result {
@@ -139,7 +149,7 @@ impl Coordinator {
                     continue;
                 }
                 Ok(InstallReply::DeletesTtlZnodes { zoo_cfg }) => (ttl_refusal(&zoo_cfg), true),
-                // The agent of an older build has only the text.
+                // The agent of an older build reports this only as an error message.
                 Err(error) => (format!("{error:#}"), error.to_string().contains(DELETES_TTL_ZNODES)),
             };
             replies.deletes_ttl_znodes |= deletes_ttl_znodes;
@@ -149,7 +159,8 @@ impl Coordinator {
     }
 }
 
-/// The old voters that do not fulfil a condition, unless a majority does.
+/// Returns `None` if a majority of the old voters satisfies `condition`, and otherwise the voters
+/// that do not.
 fn lacking_majority(answers: &Answers, condition: impl Fn(&MemberId) -> bool) -> Option<Vec<MemberId>> {
     let voters = answers.overview.old_servers().into_iter().filter(|(_, server)| server.is_voter);
     let (fulfilling, others): (Vec<MemberId>, Vec<MemberId>) = voters.map(|(id, _)| id).partition(condition);

@@ -1,8 +1,9 @@
-//! Checks, switches and returns a whole ensemble from one host.
+//! Drives the check, the switch and the way back for a whole ensemble, from one host.
 //!
-//! The coordinator asks all members for their reports (`survey`), takes the step that `plan`
-//! chooses, and asks again. It reaches members and old servers only through the operator's commands
-//! (`remote`). Each command ends with a `verdict`.
+//! The coordinator is a loop. It collects the reports of all members (`overview`), takes the step
+//! that `plan` chooses, and collects them again. It reaches members and old servers only through
+//! commands that the operator supplies, such as ssh (`remote`). Each run ends with a `verdict`: one
+//! line that says who serves and what to do next.
 
 mod check;
 mod hand_over;
@@ -31,19 +32,19 @@ use super::agent::AgentCommand;
 use super::report::{Phase, Report, Request};
 use super::review::FindingKind;
 
-/// Longest time in which no member may change its phase before the verdict is printed.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// How long to wait for any member to change its phase before giving up with a verdict.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The same before the advice to start ZooKeeper, which may only be electing a leader.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
+/// How long to wait before advising a start of ZooKeeper, which may only be electing a leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Longest wait for a leader without a majority to step down. It does so within a tick.
+/// How long to wait for a leader without a majority to step down. It does so within a tick.
 const STEP_DOWN_WAIT: Duration = Duration::from_secs(5);
 
-/// Pause between two surveys.
+/// Pause between two rounds of reports.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Time in which a member that starts anew shows its next report.
+/// How long a restarting member may take to publish its next report.
 const RESTART_TIME: Duration = Duration::from_millis(500);
 
 /// The operator's commands for one ensemble.
@@ -52,7 +53,7 @@ pub struct Coordinator {
     via: CommandTemplate,
     start: Option<CommandTemplate>,
     print: Print,
-    /// Since when the members follow a leader that seems to have no majority.
+    /// Since when the members have been following a leader that seems to have no majority.
     leader_alone_since: Cell<Option<Instant>>,
 }
 
@@ -67,17 +68,17 @@ pub struct SwitchOptions {
     pub ignores_digest: bool,
 }
 
-/// The answers to one order.
+/// The reports from one round over all members.
 #[derive(Default)]
 struct Answers {
     overview: Overview,
     /// The host of each report.
     hosts: BTreeMap<MemberId, Host>,
-    /// A line for each host without a report.
+    /// One error message for each host without a report.
     failures: Vec<String>,
 }
 
-/// Where a command leads.
+/// The ensemble that should serve when a command ends.
 #[derive(Clone, Copy)]
 enum Goal<'a> {
     Corral { stop: &'a CommandTemplate, options: SwitchOptions },
@@ -106,6 +107,8 @@ impl Coordinator {
             self.conclude(&answers);
             return Ok(false);
         }
+
+        // Let the members review their settings, and collect the findings.
         let following = answers.overview.members(|report| report.runs() && !report.has_data);
         let request = Request::Check { ignores_digest: options.ignores_digest };
         answers.failures.extend(self.ask(&answers, &following, request).await);
@@ -113,9 +116,12 @@ impl Coordinator {
         answers = self.overview().await?;
         let mut findings = check::findings(&answers.overview, options.are_clients_prepared);
         findings.extend(
-            stop::old_hosts(&answers, |_| true).err().map(|it| FindingKind::Change.with(format!("{it:#}"))),
+            stop::old_hosts(&answers, |_| true)
+                .err()
+                .map(|error| FindingKind::Change.with(format!("{error:#}"))),
         );
         findings.extend(failures.iter().map(|line| FindingKind::Change.with(line)));
+
         for report in answers.overview.reports.values() {
             self.say(&format!("member {}", report.member), &report.summary());
         }
@@ -127,6 +133,7 @@ impl Coordinator {
             };
             self.say(word, &finding.text);
         }
+
         let changes = findings.iter().filter(|finding| finding.kind == FindingKind::Change).count();
         match changes {
             0 => self.say("go", "nothing is to be changed before the switch"),
@@ -139,20 +146,22 @@ impl Coordinator {
     /// serves.
     ///
     /// # Errors
-    /// The same as those of [`Self::check`].
+    /// As for [`Self::check`].
     pub async fn status(&self) -> Result<bool> {
         Ok(matches!(self.conclude(&self.overview().await?), Serves::Corral | Serves::ZooKeeper))
     }
 
-    /// Withdraws a switch or a way back, and then does the same as [`Self::status`].
+    /// Cancels a switch or a way back, and then does the same as [`Self::status`].
     ///
     /// # Errors
-    /// The same as those of [`Self::check`].
+    /// As for [`Self::check`].
     pub async fn cancel(&self) -> Result<bool> {
         let mut answers = self.overview().await?;
-        let followers = answers.overview.members(|it| it.runs() && !it.has_data);
+        let followers = answers.overview.members(|report| report.runs() && !report.has_data);
         self.ask_and_report(&answers, &followers, Request::Cancel).await;
-        let retired = answers.overview.members(|it| it.runs() && it.has_data && it.record.is_retired);
+
+        let retired =
+            answers.overview.members(|report| report.runs() && report.has_data && report.record.is_retired);
         if answers.overview.can_resume() {
             self.ask_and_report(&answers, &retired, Request::Resume).await;
         } else if !retired.is_empty() {
@@ -160,17 +169,20 @@ impl Coordinator {
             self.conclude(&answers);
             return Ok(false);
         }
+
         answers = self.overview().await?;
-        // Members that still followed the leader have promised nothing.
+        // Members that were still following the leader have not promised anything yet.
         if let Step::Ask(Request::Cancel, members) = plan::switch(&answers.overview) {
             self.ask_and_report(&answers, &members, Request::Cancel).await;
         }
+
+        // Give resuming members time to serve again before the verdict.
         let start = Instant::now();
         loop {
             answers = self.overview().await?;
             let is_starting =
                 verdict(&answers.overview).0 == Serves::Nobody && answers.overview.is_established();
-            if !is_starting || start.elapsed() >= PATIENCE {
+            if !is_starting || start.elapsed() >= PROGRESS_TIMEOUT {
                 return Ok(matches!(self.conclude(&answers), Serves::Corral | Serves::ZooKeeper));
             }
             sleep(PAUSE).await;
@@ -180,9 +192,10 @@ impl Coordinator {
     /// Makes one attempt to switch, or completes an earlier one. Returns whether Corral serves.
     ///
     /// # Errors
-    /// The same as those of [`Self::check`].
+    /// As for [`Self::check`].
     pub async fn switch(&self, stop: &CommandTemplate, options: SwitchOptions) -> Result<bool> {
         let mut answers = self.pursue(Goal::Corral { stop, options }).await?;
+
         let armed = answers.overview.members(|report| report.phase == Phase::Ready);
         if !armed.is_empty() {
             // An armed member would take over at the next ordinary stop of ZooKeeper.
@@ -196,11 +209,11 @@ impl Coordinator {
     /// the members' hosts. Returns whether ZooKeeper serves.
     ///
     /// # Errors
-    /// The same as those of [`Self::check`].
+    /// As for [`Self::check`].
     pub async fn go_back(&self, old_via: Option<&CommandTemplate>) -> Result<bool> {
         let before = self.overview().await?;
         let answers = self.pursue(Goal::ZooKeeper { old_via }).await?;
-        // An earlier command may not have reached all hosts.
+        // An earlier run may not have started ZooKeeper on all hosts.
         if before.overview.zookeeper_serves() && verdict(&answers.overview).0 == Serves::ZooKeeper {
             let down = answers.overview.old_voters_down();
             self.start_old_servers(&answers, |id| down.contains(&id)).await?;
@@ -208,7 +221,7 @@ impl Coordinator {
         Ok(self.conclude(&answers) == Serves::ZooKeeper)
     }
 
-    /// Takes steps until there is none left or one fails. Returns the last answers.
+    /// Takes steps towards `goal` until none is left or one fails. Returns the last reports.
     async fn pursue(&self, goal: Goal<'_>) -> Result<Answers> {
         let mut taken = Vec::new();
         let mut phases = Vec::new();
@@ -227,28 +240,31 @@ impl Coordinator {
                 changed_at = Instant::now();
             }
 
-            // How long to wait for a change instead of taking the step. `MAX` takes the step.
-            let patience = match step {
+            // How long to wait for a change instead of taking the step. `Duration::MAX` means: take
+            // the step now.
+            let wait_limit = match step {
                 Step::Done => Duration::ZERO,
                 Step::Arm if taken.contains(&step) => Duration::ZERO,
-                Step::StartZooKeeper if self.start.is_none() => ELECTION_PATIENCE,
-                Step::Wait => PATIENCE,
-                // The command has reported a success, and the leader still runs.
+                Step::StartZooKeeper if self.start.is_none() => ELECTION_TIMEOUT,
+                Step::Wait => PROGRESS_TIMEOUT,
+                // The stop command reported success, but the leader is still running.
                 Step::StopLeader(_) if taken.contains(&step) && self.start.is_some() => {
                     if changed_at.elapsed() >= STOP_WAIT {
                         self.abandon_switch(&mut taken).await?;
                         changed_at = Instant::now();
                     }
-                    PATIENCE
+                    PROGRESS_TIMEOUT
                 }
-                // A request may have to be repeated, but a command of the operator runs only once.
-                Step::Ask(..) if taken.iter().filter(|earlier| **earlier == step).count() >= 3 => PATIENCE,
+                // A request may have to be repeated, but an operator's command runs only once.
+                Step::Ask(..) if taken.iter().filter(|earlier| **earlier == step).count() >= 3 => {
+                    PROGRESS_TIMEOUT
+                }
                 Step::Ask(..) => Duration::MAX,
-                _ if taken.contains(&step) => PATIENCE,
+                _ if taken.contains(&step) => PROGRESS_TIMEOUT,
                 _ => Duration::MAX,
             };
 
-            if changed_at.elapsed() >= patience {
+            if changed_at.elapsed() >= wait_limit {
                 if step == Step::StartZooKeeper && taken.contains(&step) {
                     self.say(
                         "warning",
@@ -257,7 +273,7 @@ impl Coordinator {
                 }
                 return Ok(answers);
             }
-            if patience < Duration::MAX {
+            if wait_limit < Duration::MAX {
                 sleep(PAUSE).await;
                 continue;
             }
@@ -270,7 +286,7 @@ impl Coordinator {
         }
     }
 
-    /// Takes a step, and adds to `taken` what need not be done again.
+    /// Takes a step, and records in `taken` the steps that need not be repeated.
     async fn take(&self, step: Step, goal: Goal<'_>, answers: &Answers, taken: &mut Vec<Step>) -> Result<()> {
         match (&step, goal) {
             (Step::Ask(request, members), _) => {
@@ -309,6 +325,7 @@ impl Coordinator {
         if !self.check(options).await? && !options.ignores_changes {
             bail!("the check has found something to change. --force switches anyway");
         }
+
         let request = Request::Switch { ignores_digest: options.ignores_digest };
         if !self.ask_and_report(answers, &answers.overview.members(|_| true), request).await {
             bail!("not all members are ready");
@@ -317,7 +334,8 @@ impl Coordinator {
     }
 
     /// Asks all members for their reports. If they follow a leader that seems to have no majority,
-    /// it waits whether that leader steps down: the client ports may only be out of their reach.
+    /// waits to see whether it steps down: the members may simply be unable to reach the client
+    /// ports of its followers.
     async fn overview(&self) -> Result<Answers> {
         loop {
             let answers = self.ask_for_reports().await?;
@@ -340,6 +358,7 @@ impl Coordinator {
             sleep(RESTART_TIME).await;
             self.via.ask(host, &AgentCommand::Report, &[]).await
         };
+
         let mut answers = Answers::default();
         for (host, report) in self.members.iter().zip(join_all(self.members.iter().map(ask)).await) {
             match report {
@@ -360,9 +379,9 @@ impl Coordinator {
 
     /// Sends a request to these members. Returns a line for each failure.
     async fn ask(&self, answers: &Answers, members: &[MemberId], request: Request) -> Vec<String> {
-        let order = &AgentCommand::Request(request);
+        let command = &AgentCommand::Request(request);
         let ask = |host| async move {
-            let error = self.via.ask::<Report>(host, order, &[]).await.err()?;
+            let error = self.via.ask::<Report>(host, command, &[]).await.err()?;
             Some(format!("member {host}: {error:#}"))
         };
         join_all(members.iter().filter_map(|id| answers.hosts.get(id)).map(ask))
@@ -372,7 +391,7 @@ impl Coordinator {
             .collect()
     }
 
-    /// The same, and prints request and failures. Returns whether there was no failure.
+    /// Like `ask`, but prints the request and the failures. Returns whether all members succeeded.
     async fn ask_and_report(&self, answers: &Answers, members: &[MemberId], request: Request) -> bool {
         let (word, text) = match request {
             Request::Check { .. } | Request::Switch { .. } => ("arming", "take over when ZooKeeper stops"),
@@ -383,6 +402,7 @@ impl Coordinator {
             Request::Resume => ("resuming", "serve again"),
             Request::Discard(_) => ("discarding", "move their log and state aside"),
         };
+
         if !members.is_empty() {
             self.say(word, &format!("the members {members:?} {text}"));
         }
@@ -391,6 +411,7 @@ impl Coordinator {
         failures.is_empty()
     }
 
+    /// Prints the reports and the verdict, and returns who serves.
     fn conclude(&self, answers: &Answers) -> Serves {
         for report in answers.overview.reports.values() {
             report.to_string().lines().for_each(|line| self.say(&format!("member {}", report.member), line));

@@ -22,12 +22,13 @@ impl Overview {
         self.reports.values().flat_map(|report| &report.voters).copied().collect()
     }
 
-    /// The members whose report fulfils a condition.
+    /// The members whose report satisfies `condition`.
     pub(super) fn members(&self, condition: impl Fn(&Report) -> bool) -> Vec<MemberId> {
         self.reports.values().filter(|report| condition(report)).map(|report| report.member).collect()
     }
 
-    /// The other members, including voters that have not answered.
+    /// The members whose report does not satisfy `condition`, including voters that have not
+    /// answered.
     pub(super) fn members_except(&self, condition: impl Fn(&Report) -> bool) -> Vec<MemberId> {
         let all: BTreeSet<MemberId> = self.voters().into_iter().chain(self.reports.keys().copied()).collect();
         all.into_iter().filter(|id| !self.reports.get(id).is_some_and(&condition)).collect()
@@ -43,10 +44,13 @@ impl Overview {
         self.reports.values().any(|report| report.follows() || report.zookeeper_serves_at.is_some())
     }
 
-    /// The old voters that serve for none of the members that follow.
+    /// The old voters that every following member reports as not serving.
     pub(super) fn old_voters_down(&self) -> BTreeSet<MemberId> {
-        let seen =
-            self.reports.values().filter(|report| report.follows()).map(|it| it.old_voters_down.clone());
+        let seen = self
+            .reports
+            .values()
+            .filter(|report| report.follows())
+            .map(|report| report.old_voters_down.clone());
         seen.reduce(|one, other| &one & &other).unwrap_or_default()
     }
 
@@ -54,7 +58,8 @@ impl Overview {
     /// has noticed that yet.
     pub(super) fn follows_a_lone_leader(&self) -> bool {
         let voters = self.old_servers().values().filter(|server| server.is_voter).count();
-        let has_noticed = |it: &Report| it.has_data || matches!(it.phase, Phase::Drained | Phase::Deciding);
+        let has_noticed =
+            |report: &Report| report.has_data || matches!(report.phase, Phase::Drained | Phase::Deciding);
         2 * self.old_voters_down().len() >= voters.max(1) && !self.reports.values().any(has_noticed)
     }
 
@@ -67,23 +72,26 @@ impl Overview {
         records.any(|record| record.is_retired || record.returned.as_ref().is_some_and(is_current))
     }
 
-    /// Whether a majority has its data and has not released it. Then ZooKeeper has no export.
+    /// Whether a majority still has its data and has not released it. In that case, ZooKeeper
+    /// cannot have received an export.
     pub(crate) fn can_resume(&self) -> bool {
         self.is_majority(|report| report.has_data && !report.record.is_released)
     }
 
-    /// Whether ZooKeeper serves in the epoch of an export or a later one. With its data from before
-    /// the switch it is at least 16 epochs behind.
+    /// Whether ZooKeeper serves in the epoch of an export, or a later one. With its data from
+    /// before the switch, it would be at least 16 epochs behind.
     pub(super) fn zookeeper_serves_an_export(&self) -> bool {
-        let mut pairs = self.reports.values().filter_map(|it| it.zookeeper_epoch.zip(it.export.as_ref()));
+        let mut pairs =
+            self.reports.values().filter_map(|report| report.zookeeper_epoch.zip(report.export.as_ref()));
         pairs.any(|(epoch, export)| epoch >= export.zxid >> 32) && !self.can_resume()
     }
 
-    /// ZooKeeper's servers, as the member with the newest knowledge has them. A server often knows
-    /// itself as `0.0.0.0` or `localhost`, so its host may come from another member.
+    /// ZooKeeper's servers, according to the most up-to-date member. A server often lists itself as
+    /// `0.0.0.0` or `localhost`, so its host name may come from another member.
     pub(super) fn old_servers(&self) -> BTreeMap<MemberId, OldServer> {
         let newest = self.reports.values().max_by_key(|report| (report.zxid, report.record.epoch));
         let mut servers = newest.map(|report| report.record.old_servers.clone()).unwrap_or_default();
+
         for (id, server) in &mut servers {
             let known = self.reports.values().filter_map(|report| report.record.old_servers.get(id));
             let hosts = [&server.host].into_iter().chain(known.map(|other| &other.host));
@@ -105,7 +113,7 @@ impl Overview {
         self.is_majority(|report| !report.has_data && report.record.consent == Consent::Withdrawn)
     }
 
-    /// Whether all members answer, and none has taken over or can still do so.
+    /// Whether all members answer, and none of them has taken over or still could.
     pub(super) fn is_disarmed(&self) -> bool {
         let is_idle = |report: &Report| matches!(report.phase, Phase::Following | Phase::Searching);
         self.members_except(|report| is_idle(report) && !report.has_data).is_empty()
@@ -122,7 +130,7 @@ impl Overview {
         })
     }
 
-    /// Whether a member has data that may still count.
+    /// Whether a member has data that is not outdated.
     pub(super) fn holds_data(&self, report: &Report) -> bool {
         report.has_data && !self.is_outdated(report)
     }

@@ -1,4 +1,7 @@
-//! Runs the operator's commands for one host at a time.
+//! Runs the operator's command templates, such as `ssh {host} ...`, against individual hosts.
+//!
+//! The coordinator has no network protocol of its own. It fills in a template's placeholders, and
+//! runs the result as a child process without a shell.
 use proto::MemberId;
 use std::fmt;
 use std::process::Stdio;
@@ -14,10 +17,10 @@ use tokio::time::timeout;
 
 use crate::agent::{AgentCommand, DRAIN_WAIT};
 
-/// Longest wait for a command that stops or starts a server. systemd gives a service 90 s.
+/// The timeout of a command that stops or starts a server. systemd gives a service 90 s.
 const COMMAND_WAIT: Duration = Duration::from_secs(120);
 
-/// Longest wait for an agent that only asks its member.
+/// The timeout of an agent that only queries its member.
 const AGENT_WAIT: Duration = Duration::from_secs(20);
 
 /// A member or an old server, as the operator's commands name it.
@@ -28,10 +31,10 @@ pub struct Host {
 }
 
 impl Host {
-    /// Checks a name, which may come from ZooKeeper's leader.
+    /// Validates a host name, which may come from ZooKeeper's leader.
     ///
     /// # Errors
-    /// A program could take the name for an option, or a shell behind ssh for a command.
+    /// A program could mistake the name for an option, or a shell behind ssh for a command.
     pub fn new(id: MemberId, name: &str) -> Result<Self> {
         let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "._-:".contains(c));
         ensure!(is_plain && !name.is_empty() && !name.starts_with('-'), "{name:?} is not a host name");
@@ -68,8 +71,10 @@ impl FromStr for CommandTemplate {
         if words.iter().any(|word| ["&&", "||", "|", ";"].contains(&word.as_str())) {
             return Err("the command runs without a shell: put several commands into a script");
         }
-        let names_host =
-            ["{host}", "{name}", "{id}"].iter().any(|it| words.iter().any(|word| word.contains(it)));
+
+        let names_host = ["{host}", "{name}", "{id}"]
+            .iter()
+            .any(|placeholder| words.iter().any(|word| word.contains(placeholder)));
         names_host.then_some(Self(words)).ok_or("the command must name the server by {host}, {name} or {id}")
     }
 }
@@ -88,25 +93,25 @@ impl CommandTemplate {
         execute(&self.words(host), &[], COMMAND_WAIT).await.map(drop)
     }
 
-    /// Gives an order and its payload to the agent on a host, and returns its output.
-    pub(super) async fn send(&self, host: &Host, order: &AgentCommand, payload: &[u8]) -> Result<Vec<u8>> {
+    /// Sends a command and its payload to the agent on a host, and returns the agent's output.
+    pub(super) async fn send(&self, host: &Host, command: &AgentCommand, payload: &[u8]) -> Result<Vec<u8>> {
         let words = [self.words(host), vec!["--agent".to_owned()]].concat();
-        let limit = if matches!(order, AgentCommand::Report | AgentCommand::Request(_)) {
+        let limit = if matches!(command, AgentCommand::Report | AgentCommand::Request(_)) {
             AGENT_WAIT
         } else {
             DRAIN_WAIT
         };
-        execute(&words, &[&serde_json::to_vec(order)?, b"\n", payload], limit).await
+        execute(&words, &[&serde_json::to_vec(command)?, b"\n", payload], limit).await
     }
 
-    /// The same for an answer in JSON. A login script may have printed lines before it.
+    /// Like `send`, but parses the reply as JSON. A login script may have printed lines before it.
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
         host: &Host,
-        order: &AgentCommand,
+        command: &AgentCommand,
         payload: &[u8],
     ) -> Result<T> {
-        let output = self.send(host, order, payload).await?;
+        let output = self.send(host, command, payload).await?;
         let answer = output.trim_ascii_end().rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
         serde_json::from_slice(answer)
             .context("the command of --via has not run `corral migrate` of this version")
@@ -114,16 +119,18 @@ impl CommandTemplate {
 }
 
 async fn execute(words: &[String], input: &[&[u8]], limit: Duration) -> Result<Vec<u8>> {
-    let (text, (program, arguments)) =
-        (words.join(" "), words.split_first().context("the command is empty")?);
+    let text = words.join(" ");
+    let (program, arguments) = words.split_first().context("the command is empty")?;
+
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.kill_on_drop(true).spawn().with_context(|| format!("cannot run `{text}`"))?;
+
     let stdin = child.stdin.take();
     let write = async {
         let mut stdin = stdin?;
         for part in input {
-            // A command that does not read shows that by its result.
+            // Ignore write errors: if the command does not read its input, its result shows why.
             stdin.write_all(part).await.ok()?;
         }
         Some(())
@@ -131,6 +138,7 @@ async fn execute(words: &[String], input: &[&[u8]], limit: Duration) -> Result<V
     let ended = timeout(limit, async { tokio::join!(write, child.wait_with_output()).1 }).await;
     let output =
         ended.ok().with_context(|| format!("`{text}` did not finish within {} s", limit.as_secs()))??;
+
     let errors = String::from_utf8_lossy(&output.stderr);
     let lines = errors.lines().map(|line| line.trim_start_matches("corral: ").replace(char::is_control, " "));
     let reason = lines.filter(|line| !line.is_empty()).take(3).collect::<Vec<_>>().join(" ");

@@ -1,4 +1,7 @@
-//! Stops and starts the servers of ZooKeeper, by the operator's commands.
+//! Stops and starts ZooKeeper's servers with the operator's `--stop` and `--start` commands.
+//!
+//! The order matters. The followers stop first, so that the leader can commit nothing more. The
+//! leader stops only once a member has *drained* it, that is, has received its last commit.
 use proto::MemberId;
 use std::pin::pin;
 use std::time::Duration;
@@ -14,11 +17,11 @@ use super::{Answers, CommandTemplate, Coordinator, Host};
 use crate::agent::AgentCommand;
 use crate::report::{Phase, Report, Request};
 
-/// Longest wait for the other members after the first has the leader's last commit. One that comes
-/// too late joins the others.
+/// How long to wait for the other members once the first has the leader's last commit. A member
+/// that misses this joins the others afterwards.
 const STRAGGLER_WAIT: Duration = Duration::from_millis(100);
 
-/// Longest time between the end of the stop commands and the end of ZooKeeper's majority.
+/// How long ZooKeeper may keep its majority after the stop commands have finished.
 pub(super) const STOP_WAIT: Duration = Duration::from_secs(10);
 
 /// The result of an operator's command for some old servers.
@@ -34,7 +37,7 @@ pub(super) enum CommandOutcome {
 
 /// How the wait for the last commit of ZooKeeper's leader has ended.
 enum DrainOutcome {
-    /// A member has that commit, so the leader may go.
+    /// A member has that commit, so the leader may be stopped.
     Drained,
     /// The members have refused, or cannot be asked.
     Refused,
@@ -45,8 +48,9 @@ enum DrainOutcome {
 impl Coordinator {
     /// Stops all old servers, the leader last. Returns the outcome for the leader.
     ///
-    /// Clients wait from the first stop on. So the members are asked at once to tell when the
-    /// leader may go, which can be before the commands for the followers have ended.
+    /// Clients are blocked from the first stop on. So the members are asked right away to report
+    /// when the leader may be stopped, which can be before the commands for the followers have
+    /// finished.
     pub(super) async fn stop_zookeeper(
         &self,
         answers: &Answers,
@@ -59,6 +63,7 @@ impl Coordinator {
             stopping_followers.as_mut().await;
             sleep(STOP_WAIT).await;
         };
+
         let drain = tokio::select! {
             drain = self.await_drain(answers) => drain,
             () = deadline => DrainOutcome::TimedOut,
@@ -70,7 +75,7 @@ impl Coordinator {
                 outcome
             }
             DrainOutcome::Refused => {
-                // The next survey shows what is left to do.
+                // The next round of reports shows what is left to do.
                 stopping_followers.await;
                 Ok(CommandOutcome::NotRun)
             }
@@ -106,8 +111,8 @@ impl Coordinator {
         Ok(self.run_all("stopping", stop, &old_hosts(answers, |id| id == leader)?).await)
     }
 
-    /// Gives ZooKeeper its followers back, because its leader cannot be stopped. Does nothing if
-    /// that leader has ended after all.
+    /// Restarts ZooKeeper's followers, because its leader cannot be stopped. Does nothing if that
+    /// leader has exited after all.
     pub(super) async fn abandon_switch(&self, taken: &mut Vec<Step>) -> Result<()> {
         let answers = self.ask_for_reports().await?;
         if !matches!(plan::switch(&answers.overview), Step::StopLeader(_)) {
@@ -151,7 +156,8 @@ impl Coordinator {
     }
 }
 
-/// The selected servers of ZooKeeper. All names are checked, so that no switch ends halfway.
+/// The selected ZooKeeper servers. The names of all servers are validated, so that an invalid one
+/// cannot abort a switch halfway.
 pub(super) fn old_hosts(answers: &Answers, selects: impl Fn(MemberId) -> bool) -> Result<Vec<Host>> {
     let mut hosts = Vec::new();
     for (id, server) in answers.overview.old_servers() {

@@ -1,4 +1,4 @@
-//! Says in one line who serves, at which zxid, and what to do.
+//! Summarizes a migration in one line: who serves, at which zxid, and what to do next.
 use proto::Zxid;
 
 use super::overview::Overview;
@@ -11,7 +11,7 @@ pub(super) enum Serves {
     ZooKeeper,
     Both,
     Nobody,
-    /// The reports do not tell, or the way back must be completed first.
+    /// The reports are inconclusive, or the way back must be completed first.
     Undecided,
 }
 
@@ -58,7 +58,9 @@ fn with_corral(overview: &Overview) -> String {
     let serving = overview.reports.values().filter(|report| report.phase == Phase::Serving);
     let zxid = serving.filter_map(|report| report.record.origin.as_ref()?.zxid).max().map(Zxid::new);
     let since = zxid.map(|zxid| format!(", with all that ZooKeeper had at zxid {zxid}")).unwrap_or_default();
-    let todo = match &overview.members_except(|it| it.phase == Phase::Serving || it.is_ordinary)[..] {
+
+    let todo = match &overview.members_except(|report| report.phase == Phase::Serving || report.is_ordinary)[..]
+    {
         [] => "Nothing is left to do for the switch".to_owned(),
         others => format!(
             "The members {others:?} do not serve, or were not reached: start them, or read their logs"
@@ -70,10 +72,11 @@ fn with_corral(overview: &Overview) -> String {
 fn with_zookeeper(overview: &Overview) -> String {
     let zxid = overview.reports.values().filter_map(|report| report.zxid).max().map(Zxid::new);
     let at = zxid.map(|zxid| format!(", at zxid {zxid}")).unwrap_or_default();
+
     let holders = overview.members(|report| report.has_data);
     let follows = |report: &Report| matches!(report.phase, Phase::Following | Phase::Ready);
     let others = overview.members_except(follows);
-    let armed = overview.members(|it| it.phase == Phase::Ready);
+    let armed = overview.members(|report| report.phase == Phase::Ready);
     let todo = if !holders.is_empty() {
         format!("The members {holders:?} have data of an earlier attempt, which --switch and --back discard")
     } else if !armed.is_empty() {
@@ -83,6 +86,7 @@ fn with_zookeeper(overview: &Overview) -> String {
     } else {
         "All members follow it".to_owned()
     };
+
     let down = match &Vec::from_iter(overview.old_voters_down())[..] {
         [] => String::new(),
         down => format!(". Its servers {down:?} do not serve yet: see that they run"),
@@ -91,9 +95,10 @@ fn with_zookeeper(overview: &Overview) -> String {
 }
 
 fn without_service(overview: &Overview) -> String {
-    let holders = overview.members(|it| overview.holds_data(it));
+    let holders = overview.members(|report| overview.holds_data(report));
     let down = overview.members_except(Report::runs);
     let drained = overview.reports.values().find(|report| report.phase == Phase::Drained);
+
     if let Some(leader) = drained.and_then(|report| report.leader) {
         format!(
             "Stop ZooKeeper's server {leader}, and the members take over. Or run --cancel, and start its followers"
@@ -126,7 +131,7 @@ mod tests {
     use super::*;
     use crate::record::{Export, MigrationRecord, OldServer};
 
-    /// The verdict about three members that have followed three servers, and are altered alike.
+    /// The verdict for three members that have followed three servers, each modified by `alter`.
     fn verdict_of(alter: impl Fn(&mut Report)) -> String {
         let server = OldServer { host: String::new(), addresses: Vec::new(), is_voter: true };
         let old_servers = [1, 2, 3].map(MemberId::new).map(|id| (id, server.clone())).into();
@@ -148,10 +153,14 @@ mod tests {
     fn nobody_is_said_to_serve_only_if_that_is_known() {
         assert!(verdict_of(|_| {}).starts_with("NOBODY SERVES"));
         assert!(
-            verdict_of(|it| it.zookeeper_serves_at = Some(String::new())).starts_with("ZooKeeper serves")
+            verdict_of(|report| report.zookeeper_serves_at = Some(String::new()))
+                .starts_with("ZooKeeper serves")
         );
-        assert!(verdict_of(|it| it.is_ordinary = it.member == MemberId::new(1)).starts_with("UNKNOWN"));
-        assert!(verdict_of(|it| it.record = MigrationRecord::default()).starts_with("UNKNOWN"));
+        assert!(
+            verdict_of(|report| report.is_ordinary = report.member == MemberId::new(1))
+                .starts_with("UNKNOWN")
+        );
+        assert!(verdict_of(|report| report.record = MigrationRecord::default()).starts_with("UNKNOWN"));
         assert!(verdict(&Overview::default()).1.starts_with("UNKNOWN"));
     }
 
@@ -166,10 +175,14 @@ mod tests {
             (Some(18), false, "keep them"),
             (Some(18), true, "still hold. Repeat --back"),
         ] {
-            let text = verdict_of(|it| {
-                (it.phase, it.has_data, it.export) = (Phase::Retired, true, Some(export.clone()));
-                (it.zookeeper_serves_at, it.zookeeper_epoch) = (epoch.map(|_| String::new()), epoch);
-                (it.record.is_retired, it.record.is_released) = (true, is_released);
+            let text = verdict_of(|report| {
+                report.phase = Phase::Retired;
+                report.has_data = true;
+                report.export = Some(export.clone());
+                report.zookeeper_serves_at = epoch.map(|_| String::new());
+                report.zookeeper_epoch = epoch;
+                report.record.is_retired = true;
+                report.record.is_released = is_released;
             });
             assert!(text.ends_with(expected), "{text}");
         }
@@ -177,8 +190,9 @@ mod tests {
 
     #[test]
     fn old_server_is_named_if_it_serves_for_no_member() {
-        let text = verdict_of(|it| {
-            (it.phase, it.old_voters_down) = (Phase::Following, [it.member, MemberId::new(3)].into())
+        let text = verdict_of(|report| {
+            report.phase = Phase::Following;
+            report.old_voters_down = [report.member, MemberId::new(3)].into();
         });
         assert!(text.contains("Its servers [3] do not serve"), "{text}");
     }

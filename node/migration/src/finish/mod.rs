@@ -1,11 +1,11 @@
 //! Ends the migration of one member, so that ZooKeeper can be removed.
 //!
 //! A member that Corral's package has installed beside ZooKeeper uses ZooKeeper's `zoo.cfg`, user
-//! and `dataDir`. A removal of that package would take them away. So `own_files` finds new places
+//! and `dataDir`. Removing ZooKeeper's package would delete them. So `own_files` finds new places
 //! for all of them, and this module moves the member there while its `service` is stopped.
 //!
-//! Nothing of the old installation changes until the new one is complete and has passed a check.
-//! So the command can fail or be interrupted at any point, and be repeated.
+//! The old installation is not changed until the new one is complete and has passed a check. The
+//! command can therefore fail or be interrupted at any point, and then be repeated.
 
 mod own_files;
 mod service;
@@ -39,12 +39,11 @@ pub fn run(config: &Config, zoo_cfg: Option<&Path>, print: Print) -> Result<()> 
     if let Some(alarm) = report.alarm() {
         bail!("{alarm}: stop it first");
     }
+
     let installed = container::installed_file(&LocalHost).filter(|_| zoo_cfg.is_none());
     let own_files = installed.map(OwnFiles::plan).transpose()?;
-    match (
-        own_files.filter(|files| files.moves_anything() || Service::runs_as_zookeeper()),
-        config.file.as_deref(),
-    ) {
+    let files_to_move = own_files.filter(|files| files.moves_anything() || Service::runs_as_zookeeper());
+    match (files_to_move, config.file.as_deref()) {
         (Some(files), _) => leave_package(config, &files, print)?,
         (None, Some(file)) => edit_in_place(config, file, print)?,
         (None, None) => ensure!(
@@ -52,9 +51,12 @@ pub fn run(config: &Config, zoo_cfg: Option<&Path>, print: Print) -> Result<()> 
             "remove `corral.migrateFrom` from the variables of this container, and repeat the command in the new one"
         ),
     }
-    // After the key, with which a member without this directory would refuse its data.
+
+    // This must follow the removal of `corral.migrateFrom`. With that key and without this
+    // directory, a member would refuse its own data.
     ignore_missing(fs::remove_dir_all, &control.directory)
         .with_context(|| format!("cannot delete {}", control.directory.display()))?;
+
     if config.zookeeper_passwords != RolloutStage::Off {
         print("note        when all members run with `corral.zookeeperPasswords=accept`, remove that key");
     }
@@ -64,7 +66,7 @@ pub fn run(config: &Config, zoo_cfg: Option<&Path>, print: Print) -> Result<()> 
     Ok(())
 }
 
-/// The value of a key after the migration; `None` if the key ends with it.
+/// The value of a key after the migration, or `None` if the key is to be removed.
 fn final_value(key: &str, value: &str) -> Option<String> {
     match (key, value) {
         ("corral.migrateFrom", _) => None,
@@ -73,6 +75,7 @@ fn final_value(key: &str, value: &str) -> Option<String> {
     }
 }
 
+/// Removes the migration keys from a configuration that does not depend on ZooKeeper's package.
 fn edit_in_place(config: &Config, file: &Path, print: Print) -> Result<()> {
     let files = OwnFiles::plan(file)?;
     ensure!(
@@ -81,11 +84,13 @@ fn edit_in_place(config: &Config, file: &Path, print: Print) -> Result<()> {
          if Corral's package starts this member. Otherwise move the file and what it names",
         file.display()
     );
+
     if config.migrate_from.is_some() || config.zookeeper_passwords == RolloutStage::Send {
         rewrite::replace_file(file, &files.zoo_cfg)
             .with_context(|| format!("cannot write {}", file.display()))?;
         print(&format!("edited      {}, which counts from the next start", file.display()));
     }
+
     let edited = load(file, &LocalHost)?.config;
     ensure!(
         edited.migrate_from.is_none(),
@@ -94,14 +99,18 @@ fn edit_in_place(config: &Config, file: &Path, print: Print) -> Result<()> {
     Ok(())
 }
 
+/// Moves the member out of ZooKeeper's package. A running service is stopped for that, and started
+/// again even if the move fails.
 fn leave_package(config: &Config, files: &OwnFiles, print: Print) -> Result<()> {
     ensure!(rustix::process::geteuid().is_root(), "this command changes /etc/corral: run it with sudo");
+
     let service = Service::find()?;
     if service.is_active {
         service::check_in_sync(config).context("no member may be stopped now")?;
         print("stopping    corral.service");
         Service::systemctl(&["stop", "corral"])?;
     }
+
     let old = DataDirs::of(&config.consensus);
     let new = files.data_dirs(&old);
     let moved = move_member(&old, &new, files, &service, print);
@@ -109,6 +118,7 @@ fn leave_package(config: &Config, files: &OwnFiles, print: Print) -> Result<()> 
         print("starting    corral.service");
         Service::systemctl(&["start", "corral"])?;
     }
+
     moved.context("the member keeps its old files")?;
     if service.is_active {
         service::wait_until_in_sync(config).context("the member was moved: see `journalctl -u corral`")?;
@@ -129,25 +139,28 @@ fn move_member(
 ) -> Result<()> {
     let before = fs::metadata(&old.state).with_context(|| format!("cannot read {}", old.state.display()))?;
     let parents = || [&new.state, &new.log].into_iter().filter_map(|dir| dir.parent());
-    let give = |dirs: &DataDirs, owner: (u32, u32)| {
+    let relocate_to = |dirs: &DataDirs, owner: (u32, u32)| {
         offline::relocate(old, dirs, owner)?;
         anyhow::Ok(parents().try_for_each(|parent| chown(parent, Some(owner.0), Some(owner.1)))?)
     };
-    // This also fails if a member runs that is not the service.
+
+    // This also fails if the member is running outside the service.
     offline::relocate(old, old, (before.uid(), before.gid()))?;
-    let prepared = files.write(new, service.owner).and_then(|draft| {
-        give(new, service.owner)?;
-        service.check_configuration(&draft)
+
+    let prepared = files.write(new, service.owner).and_then(|staged| {
+        relocate_to(new, service.owner)?;
+        service.check_configuration(&staged)
     });
     if let Err(error) = prepared {
-        give(old, (before.uid(), before.gid()))?;
+        relocate_to(old, (before.uid(), before.gid()))?;
         return Err(error);
     }
 
     Service::run_as_corral()?;
     OwnFiles::activate()?;
     print(&format!("moved       the configuration is {}, and the user is corral", own_files::ZOO_CFG));
-    // A second copy of the data must not start by accident.
+
+    // Rename the old directories, so that nobody starts a second copy of the data by mistake.
     for (old, new) in [(&old.state, &new.state), (&old.log, &new.log)] {
         if fs::canonicalize(old)? != fs::canonicalize(new)? {
             fs::rename(old, old.with_added_extension(format!("aside-{}", consensus::wall() / 1_000)))?;

@@ -1,4 +1,4 @@
-//! Finds a place of Corral's own for each file that ZooKeeper's package would take with it.
+//! Finds a new place for each file of a member that ZooKeeper's package would delete.
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -13,9 +13,9 @@ use node_config::{LocalHost, rewrite};
 use super::final_value;
 use crate::control::ignore_missing;
 
-/// The configuration of Corral's package, and its next version until that is checked.
+/// The configuration file of Corral's package, and its staging file.
 pub(super) const ZOO_CFG: &str = "/etc/corral/zoo.cfg";
-const DRAFT: &str = "/etc/corral/zoo.cfg.new";
+const STAGED_ZOO_CFG: &str = "/etc/corral/zoo.cfg.new";
 
 const CONFIG_DIR: &str = "/etc/corral";
 const DATA_DIR: &str = "/var/lib/corral";
@@ -28,22 +28,23 @@ const PACKAGE_DIRS: [&str; 5] =
 /// The configuration of a member without ZooKeeper.
 #[derive(Debug, Default)]
 pub(super) struct OwnFiles {
-    /// The text of its file.
+    /// The new text of its `zoo.cfg`.
     pub(super) zoo_cfg: String,
     /// The Java flags of ZooKeeper's scripts, as `-Dname=value`.
     flags: Vec<String>,
     /// The new path for each old one.
     paths: BTreeMap<PathBuf, PathBuf>,
     is_file_in_package: bool,
-    /// Whether all users may read the present file.
+    /// Whether the current file is readable by all users.
     is_public: bool,
 }
 
 impl OwnFiles {
-    /// Reads the present configuration, and changes nothing.
+    /// Reads the current configuration and plans the moves, without changing anything.
     pub(super) fn plan(file: &Path) -> Result<Self> {
         let is_public = fs::metadata(file).is_ok_and(|found| found.permissions().mode() & 0o004 != 0);
         let mut files = Self { is_file_in_package: is_in_package(file), is_public, ..Self::default() };
+
         let mut change =
             |key: &str, value: &str| final_value(key, value).map(|value| files.relocate(key, value));
         let zoo_cfg = rewrite::with_values(file, &LocalHost, &mut change)?;
@@ -59,25 +60,26 @@ impl OwnFiles {
         self.is_file_in_package || !self.paths.is_empty()
     }
 
-    /// Gives a value that ends in a path of the package another path.
+    /// If `value` ends in a path inside ZooKeeper's package, returns it with the new path.
     fn relocate(&mut self, key: &str, value: String) -> String {
         let (scheme, path) = value.split_at(value.find('/').unwrap_or(0));
         let old = Path::new(path);
         if !is_in_package(old) {
             return value;
         }
+
         let name = old.file_name().unwrap_or_default();
         let new = match key {
-            // A link may lead to a disk of its own.
+            // A symlink may lead to a dedicated disk, where the data can stay.
             "dataDir" | "dataLogDir" => fs::canonicalize(old)
                 .ok()
                 .filter(|real| !is_in_package(real))
                 .unwrap_or_else(|| DATA_DIR.into()),
             "dynamicConfigFile" => Path::new(DATA_DIR).join(name),
             "corral.auditFile" => Path::new(LOG_DIR).join(name),
-            // Such as the directory of ZooKeeper's own log.
+            // Other directories are left alone, such as that of ZooKeeper's own log.
             _ if !old.is_file() => return value,
-            // Two stores in different directories may have one name.
+            // Two key stores in different directories may have the same name.
             _ => {
                 let first = Path::new(CONFIG_DIR).join(name);
                 let is_taken = self.paths.iter().any(|(other, new)| *new == first && other != old);
@@ -94,7 +96,8 @@ impl OwnFiles {
         DataDirs { member: old.member, log, state }
     }
 
-    /// Writes all files for the member with these directories. Returns the draft of `zoo.cfg`.
+    /// Writes all files for the member with these directories. Returns the path of the staged
+    /// `zoo.cfg`.
     pub(super) fn write(&self, dirs: &DataDirs, owner: (u32, u32)) -> Result<PathBuf> {
         let data_dir = dirs.state.parent().unwrap_or(Path::new(DATA_DIR));
         let create = |file: &Path, bytes: &[u8]| {
@@ -103,6 +106,7 @@ impl OwnFiles {
             create_file(file, bytes, (user, owner.1))
                 .with_context(|| format!("cannot write {}", file.display()))
         };
+
         for (old, new) in self.paths.iter().filter(|(old, _)| old.is_file()) {
             create(new, &fs::read(old).with_context(|| format!("cannot read {}", old.display()))?)?;
         }
@@ -110,24 +114,26 @@ impl OwnFiles {
             fs::create_dir_all(LOG_DIR)?;
             std::os::unix::fs::chown(LOG_DIR, Some(owner.0), Some(owner.1))?;
         }
-        // The old one may be a link into the package.
+
+        // The old `myid` may be a symlink into the package.
         create(&data_dir.join("myid"), format!("{}\n", dirs.member).as_bytes())?;
         if !self.flags.is_empty() {
             let words = shlex::try_join(self.flags.iter().map(String::as_str))?;
             let script = format!("JVMFLAGS={}\n", shlex::try_quote(&words)?);
             create(&Path::new(CONFIG_DIR).join("java.env"), script.as_bytes())?;
         }
-        create(Path::new(DRAFT), self.zoo_cfg.as_bytes())?;
-        // Commands of all users find the member's ports there.
+
+        create(Path::new(STAGED_ZOO_CFG), self.zoo_cfg.as_bytes())?;
+        // Every user's commands read the member's ports from this file.
         if self.is_public {
-            fs::set_permissions(DRAFT, fs::Permissions::from_mode(0o644))?;
+            fs::set_permissions(STAGED_ZOO_CFG, fs::Permissions::from_mode(0o644))?;
         }
-        Ok(DRAFT.into())
+        Ok(STAGED_ZOO_CFG.into())
     }
 
-    /// Makes the draft the installed configuration.
+    /// Makes the staged `zoo.cfg` the installed configuration.
     pub(super) fn activate() -> Result<()> {
-        fs::rename(DRAFT, ZOO_CFG).with_context(|| format!("cannot write {ZOO_CFG}"))?;
+        fs::rename(STAGED_ZOO_CFG, ZOO_CFG).with_context(|| format!("cannot write {ZOO_CFG}"))?;
         ignore_missing(fs::remove_file, Path::new(ZOOKEEPER_LINK))?;
         Ok(File::open(CONFIG_DIR)?.sync_all()?)
     }
@@ -139,15 +145,16 @@ fn is_in_package(path: &Path) -> bool {
 
 /// Replaces a file or a link by a file that only its owner and its group can read.
 fn create_file(file: &Path, bytes: &[u8], (user, group): (u32, u32)) -> std::io::Result<()> {
-    let draft = file.with_added_extension("part");
+    let staged = file.with_added_extension("part");
     let parent = file.parent().unwrap_or(file);
     fs::create_dir_all(parent)?;
-    ignore_missing(fs::remove_file, &draft)?;
-    let mut new = File::options().write(true).create_new(true).mode(0o600).open(&draft)?;
+    ignore_missing(fs::remove_file, &staged)?;
+
+    let mut new = File::options().write(true).create_new(true).mode(0o600).open(&staged)?;
     new.write_all(bytes)?;
     fchown(&new, Some(user), Some(group))?;
     new.set_permissions(fs::Permissions::from_mode(0o640))?;
-    consensus::durable::rename(&draft, file)
+    consensus::durable::rename(&staged, file)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Controls the unit `corral.service` of Corral's package, and asks its member.
+//! Controls the systemd unit `corral.service`, and checks whether its member is in sync.
 use std::fs;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -15,8 +15,9 @@ use crate::control::ignore_missing;
 
 const UNITS: [&str; 2] = ["corral", "corral-backup"];
 
-/// Longest wait for one answer, and for a restarted member to be in sync.
+/// The timeout of one query.
 const ANSWER_WAIT: Duration = Duration::from_secs(4);
+/// How long a restarted member may take to be in sync, and how often to check.
 const SYNC_WAIT: Duration = Duration::from_secs(120);
 const SYNC_PAUSE: Duration = Duration::from_millis(200);
 
@@ -42,7 +43,7 @@ impl Service {
         output(Command::new("systemctl").args(arguments)).map(drop)
     }
 
-    /// Whether the package has given the service ZooKeeper's user.
+    /// Whether Corral's package has configured the service to run as ZooKeeper's user.
     pub(super) fn runs_as_zookeeper() -> bool {
         user_setting(UNITS[0]).exists()
     }
@@ -53,7 +54,8 @@ impl Service {
         if Path::new("/run/systemd/system").exists() { Self::systemctl(&["daemon-reload"]) } else { Ok(()) }
     }
 
-    /// Checks that the user `corral` can start with a configuration, and read all that it names.
+    /// Checks that the user `corral` can start with a configuration, and can read all files that it
+    /// names.
     pub(super) fn check_configuration(&self, file: &Path) -> Result<()> {
         let mut check = Command::new(std::env::current_exe()?);
         check.arg("serve").arg("--check").arg(file).current_dir("/").uid(self.owner.0).gid(self.owner.1);
@@ -61,7 +63,7 @@ impl Service {
     }
 }
 
-/// The file with `User=zookeeper`.
+/// The systemd drop-in with `User=zookeeper`.
 fn user_setting(unit: &str) -> PathBuf {
     format!("/etc/systemd/system/{unit}.service.d/zookeeper.conf").into()
 }
@@ -80,6 +82,7 @@ pub(super) fn check_in_sync(config: &Config) -> Result<()> {
         "this command cannot ask a member that has only a TLS port. Check with `corral status` that all \
          voters are in sync, run `systemctl stop corral`, and repeat the command",
     )?;
+
     let host = if is_wildcard(&listen.host) { "localhost".to_owned() } else { with_brackets(&listen.host) };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let answer = runtime.block_on(send_word("iall", &format!("{host}:{}", listen.port), ANSWER_WAIT))?;

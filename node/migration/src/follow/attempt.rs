@@ -1,4 +1,4 @@
-//! Collects the proof for one switch.
+//! Feeds a member's observations of ZooKeeper into the proof for one attempt to switch.
 use proto::MemberId;
 use std::time::Instant;
 
@@ -11,7 +11,7 @@ use super::proof::{Decision, Event, Proof, Refusal};
 use super::quorum_watch::QuorumWatch;
 use crate::review::check_digest;
 
-/// Exists while the member is armed.
+/// One attempt to take over. It exists while the member is armed.
 pub(super) struct Attempt {
     pub(super) leader: MemberId,
     pub(super) watch: QuorumWatch,
@@ -20,7 +20,7 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    /// Begins to watch ZooKeeper. The follower's events since `progress` must be observed.
+    /// Begins to watch ZooKeeper. The caller must pass all events after `progress` to `advance`.
     ///
     /// # Errors
     /// Why the member cannot switch now.
@@ -31,6 +31,7 @@ impl Attempt {
         };
         check_digest(mirror, ignores_digest)?;
         ensure!(connection.is_open(), "this member has no connection to ZooKeeper's leader");
+
         let leader = connection.leader;
         let watch = runtime.block_on(QuorumWatch::start(servers, leader, *epoch))?;
         let voters = servers.values().filter(|server| server.is_voter).count();
@@ -38,7 +39,7 @@ impl Attempt {
         Ok(Self { leader, watch, proof, ignores_digest })
     }
 
-    /// Adds the follower's new events, which have led to this mirror.
+    /// Adds the follower's new events, which have produced `mirror`, and returns the decision.
     ///
     /// # Errors
     /// The reason why this attempt has ended.
@@ -47,6 +48,7 @@ impl Attempt {
         for event in events.iter().copied().chain(self.watch.events.try_iter()) {
             self.proof.observe(event);
         }
+
         match self.proof.decide(Instant::now()) {
             Decision::Refuse(refusal @ Refusal::EnsembleChanged) => bail!("{refusal}. Repeat --switch"),
             Decision::Refuse(refusal) => bail!(

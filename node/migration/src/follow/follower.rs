@@ -1,4 +1,8 @@
-//! Keeps the mirror up to date, with whichever server leads ZooKeeper.
+//! Follows ZooKeeper's leader as an observer, and applies its transactions to the mirror.
+//!
+//! The *mirror* is an in-memory copy of ZooKeeper's state. To learn how current it is, the follower
+//! sends *barriers*: once the leader has answered one, the mirror has everything that the leader
+//! had committed when the barrier was sent.
 use proto::MemberId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,11 +36,11 @@ const RETRY_DOUBLINGS_MAX: u32 = 4;
 pub(super) struct Progress {
     /// The last consistent state.
     pub(super) mirror: Option<Mirror>,
-    /// Whether a snapshot has replaced the mirror since the supervisor last reset this.
+    /// Whether a snapshot has replaced the mirror since the supervisor last cleared this flag.
     pub(super) is_replaced: bool,
-    /// The highest epoch of a leader.
+    /// The highest epoch of any leader seen so far.
     pub(super) epoch: u64,
-    /// Whether a leader sends its tree.
+    /// Whether a leader is sending its snapshot.
     pub(super) is_receiving_snapshot: bool,
     lines: ServerLines,
     /// The servers of `lines`.
@@ -45,9 +49,9 @@ pub(super) struct Progress {
     pub(super) publishes_client_ports: bool,
     /// The last connection that has completed its handshake.
     pub(super) connection: Option<LeaderConnection>,
-    /// What has happened since the supervisor last took this.
+    /// The events that the supervisor has not taken yet.
     pub(super) events: Vec<Event>,
-    /// Who serves; `None` while the member follows.
+    /// Which ensemble serves, or `None` while the member follows.
     pub(super) sighting: Option<Sighting>,
     /// Whether the member has its data, so that the follower must end.
     pub(super) has_ended: bool,
@@ -67,7 +71,7 @@ pub(super) struct LeaderConnection {
     pub(super) lag: Duration,
     /// When the last answered barrier was sent.
     complete_until: Instant,
-    /// `None` after the end.
+    /// `None` once the connection is closed.
     sender: Option<PacketSender>,
     barrier_sent_at: Option<Instant>,
 }
@@ -84,7 +88,7 @@ impl LeaderConnection {
             && self.complete_until.elapsed() >= interval
         {
             self.barrier_sent_at = Some(Instant::now());
-            // The follower notices the end of the connection.
+            // If this fails, the follower thread notices the closed connection itself.
             let _ = sender.send(learner::barrier());
         }
     }
@@ -100,8 +104,8 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// Starts the thread. It ends with the following, or with an error that another attempt cannot
-    /// fix.
+    /// Starts the thread. It ends when the member stops following, or with an error that a retry
+    /// cannot fix.
     pub(super) fn spawn(
         old: Arc<OldEnsemble>,
         process: &Process<'_>,
@@ -118,24 +122,31 @@ impl Follower {
         let mut failures = 0;
         let mut mismatches = 0;
         let log_limiter = LogLimiter::default();
+
         loop {
             let lines = self.progress.lock().lines.clone();
             for (id, voter) in lines.iter().filter(|(_, line)| !line.observer) {
                 if self.progress.lock().has_ended {
                     return anyhow!("the member is no longer following ZooKeeper");
                 }
-                // One mismatch is mostly a race: a leader sends transactions before applying them.
+
+                // A single mismatch is usually a race, because a leader sends transactions before
+                // it applies them. Request a snapshot only after the second.
                 let Err(error) = self.follow(*id, voter, mismatches > 1) else { continue };
                 if error.is::<ConfigError>() || error.is::<InvalidPath>() {
                     return ConfigError::general(format!("{error:#}")).into();
                 }
+
                 let is_closed = is_closed_by_leader(&error);
                 let was_following = self.end_connection(is_closed);
-                (failures, mismatches) = if was_following {
-                    (0, 0)
+                if was_following {
+                    failures = 0;
+                    mismatches = 0;
                 } else {
-                    (failures + 1, mismatches + u32::from(error.is::<Mismatch>()))
-                };
+                    failures += 1;
+                    mismatches += u32::from(error.is::<Mismatch>());
+                }
+
                 let reason =
                     if is_closed { "it closed the connection".to_owned() } else { format!("{error:#}") };
                 let is_new = was_following || log_limiter.allows(&(*id, reason.clone()));
@@ -147,13 +158,14 @@ impl Follower {
         }
     }
 
-    /// Returns whether a connection had completed its handshake.
+    /// Marks the connection as closed. Returns whether it had completed its handshake.
     fn end_connection(&self, is_closed_by_leader: bool) -> bool {
         let mut progress = self.progress.lock();
         progress.is_receiving_snapshot = false;
         let Some(connection) = progress.connection.as_mut().filter(|connection| connection.is_open()) else {
             return false;
         };
+
         connection.sender = None;
         let at = Instant::now();
         progress.events.push(if is_closed_by_leader {
@@ -170,6 +182,7 @@ impl Follower {
         let Some(stream) = self.runtime.block_on(self.old.connect(voter))? else { return Ok(()) };
         let (link, sender) =
             self.runtime.block_on(async { LeaderLink::start(stream, self.old.config.silence_max()) });
+
         let last_zxid = self
             .progress
             .lock()
@@ -179,7 +192,8 @@ impl Follower {
             .map_or(Zxid::ZERO, Mirror::last_zxid);
         let mut learner =
             Learner::start(link, |packet| drop(sender.send(packet)), self.old.observer_id.get(), last_zxid);
-        // It is discarded if the connection ends before the state is consistent.
+
+        // A fuzzy snapshot is discarded if the connection ends before the state is consistent.
         let mut fuzzy = None;
         loop {
             let message = learner.receive()?;
@@ -187,8 +201,10 @@ impl Follower {
             if progress.has_ended {
                 return Ok(());
             }
+
             if matches!(message, LeaderMessage::UpToDate) {
-                (progress.is_receiving_snapshot, progress.sighting) = (false, None);
+                progress.is_receiving_snapshot = false;
+                progress.sighting = None;
                 progress.connection = Some(LeaderConnection {
                     leader,
                     epoch: progress.epoch,
@@ -211,7 +227,8 @@ impl Follower {
         match message {
             LeaderMessage::Epoch(epoch) => {
                 ensure!(epoch >= progress.epoch, "it leads the old epoch {epoch}");
-                (progress.epoch, progress.is_receiving_snapshot) = (epoch, true);
+                progress.epoch = epoch;
+                progress.is_receiving_snapshot = true;
                 progress.events.push(Event::LeaderFound);
             }
             LeaderMessage::Snapshot(mirror) => *fuzzy = Some(*mirror),
@@ -234,14 +251,16 @@ impl Follower {
                 if let Some(mirror) = fuzzy.take() {
                     review_state(&mirror, &self.old.config, &self.new)
                         .map_err(|error| ConfigError::general(error.to_string()))?;
-                    (progress.mirror, progress.is_replaced) = (Some(mirror), true);
+                    progress.mirror = Some(mirror);
+                    progress.is_replaced = true;
                 }
             }
             LeaderMessage::Barrier => {
                 if let Some(connection) = &mut progress.connection
                     && let Some(sent_at) = connection.barrier_sent_at.take()
                 {
-                    (connection.complete_until, connection.lag) = (sent_at, sent_at.elapsed());
+                    connection.complete_until = sent_at;
+                    connection.lag = sent_at.elapsed();
                     progress.events.push(Event::BarrierAnswered { sent_at });
                 }
             }
@@ -249,7 +268,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Takes the servers from the leader's lines, or without any from the file.
+    /// Takes the servers from the leader's server lines, or from `zoo.cfg` if there are none.
     fn set_servers(&self, progress: &mut Progress, lines: &str) -> Result<()> {
         progress.lines = self.old.server_lines(lines)?;
         progress.servers = progress.lines.iter().map(|(id, line)| (*id, self.old.server(line))).collect();

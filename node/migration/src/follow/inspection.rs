@@ -1,4 +1,4 @@
-//! Asks the running servers of ZooKeeper for what their `zoo.cfg` cannot tell.
+//! Queries the running ZooKeeper servers for facts that their `zoo.cfg` does not show.
 use proto::MemberId;
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
@@ -29,6 +29,7 @@ pub(super) async fn inspect(
     let known = old.effective();
     let of_servers = join_all(servers.iter().map(|(id, server)| inspect_server(*id, server, &known, new)));
     let mut findings = of_servers.await.concat();
+
     let addresses = servers.values().flat_map(|server| &server.addresses);
     let ports = addresses.filter_map(|address| address.rsplit(':').next()?.parse().ok());
     findings.extend(review_start(new, &ports.chain(old.ports()).chain(file.ports()).collect::<Vec<_>>()));
@@ -39,6 +40,7 @@ pub(super) async fn inspect(
              and `jute.maxbuffer` yourself",
         )
     }));
+
     if !takes_over_an_address(servers, new).await {
         let mut text =
             "clients do not find Corral at ZooKeeper's addresses. Add the members to each connect \
@@ -50,6 +52,7 @@ pub(super) async fn inspect(
         }
         findings.push(FindingKind::NewAddress.with(text));
     }
+
     findings.sort();
     findings.dedup();
     findings
@@ -65,12 +68,17 @@ async fn inspect_server(
     let ask_settings =
         join_all(server.addresses.iter().map(|address| send_word("conf", address, ANSWER_WAIT)));
     let (state, answers) = tokio::join!(ServerState::at_any(&server.addresses), ask_settings);
-    // Most servers do not allow this word. Then the file and the local process stand for them.
+
+    // Most servers do not allow `conf`. For those, assume the settings of the file and of the local
+    // process.
     let lines = answers.iter().flatten().flat_map(|answer| answer.lines());
     let settings = known.clone().into_iter().chain(lines.filter_map(|line| line.split_once('='))).collect();
     let mut findings = review_settings(&settings, new);
+
     findings.push(match state {
-        ServerState::Serving { version, .. } if !KNOWN_VERSIONS.iter().any(|it| version.starts_with(it)) => {
+        ServerState::Serving { version, .. }
+            if !KNOWN_VERSIONS.iter().any(|prefix| version.starts_with(prefix)) =>
+        {
             FindingKind::Change.with(format!("{name} has the version {version}; only 3.4 to 3.9 are known"))
         }
         ServerState::Serving { version, is_leader, .. } => FindingKind::Fact
@@ -87,7 +95,7 @@ async fn inspect_server(
     findings
 }
 
-/// Whether an old server is on this host, and has a client port of this member.
+/// Whether an old server runs on this host, with one of this member's client ports.
 async fn takes_over_an_address(servers: &BTreeMap<MemberId, OldServer>, new: &Config) -> bool {
     let own = [new.client_listen.as_ref(), new.tls.as_ref().and_then(|tls| tls.listen.as_ref())];
     let lookups = servers.values().flat_map(|server| &server.addresses).map(lookup_host);

@@ -1,7 +1,8 @@
 //! Moves bytes between the leader's socket and the thread that decodes them.
 //!
-//! During a snapshot the leader queues all new transactions in its heap, without a limit. So the
-//! socket has a task of its own, which closes it when the decoder stalls.
+//! During a snapshot, ZooKeeper's leader queues all new transactions on its heap, without a limit.
+//! A stalled decoder would endanger it. So a separate task owns the socket, and closes it when the
+//! decoder stalls.
 use std::io::{self, ErrorKind, Read};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-/// Longest time in which the decoder takes nothing from a full buffer.
+/// How long the decoder may leave a full buffer untouched.
 const STALL_MAX: Duration = Duration::from_secs(5);
 
 const CHUNK_BYTES: usize = 64 << 10;
@@ -20,7 +21,7 @@ const BUFFERED_CHUNKS_MAX: usize = 1_024;
 /// Sends packets to the leader.
 pub(super) type PacketSender = mpsc::UnboundedSender<Bytes>;
 
-/// The received bytes, for a thread that may block. The connection closes when it and all
+/// A blocking reader of the bytes from the leader. The connection closes when this reader and all
 /// senders are dropped.
 pub(super) struct LeaderLink {
     chunks: mpsc::Receiver<Bytes>,
@@ -33,7 +34,9 @@ impl LeaderLink {
     pub(super) fn start(stream: Box<dyn PeerStream>, silence_max: Duration) -> (Self, PacketSender) {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let (sender, mut packets) = mpsc::unbounded_channel::<Bytes>();
-        let ((received, chunks), (ended, end)) = (mpsc::channel(BUFFERED_CHUNKS_MAX), oneshot::channel());
+        let (received, chunks) = mpsc::channel(BUFFERED_CHUNKS_MAX);
+        let (ended, end) = oneshot::channel();
+
         tokio::spawn(async move {
             let stalled = |reason| io::Error::new(ErrorKind::TimedOut, reason);
             let read = async {
@@ -52,14 +55,16 @@ impl LeaderLink {
                         .map_err(|_| stalled("this host is too slow"))?;
                 }
             };
+
             let write = async {
                 while let Some(packet) = packets.recv().await
                     && writer.write_all(&packet).await.is_ok()
                     && writer.flush().await.is_ok()
                 {}
-                // The leader's last transactions may still be unread.
+                // Keep reading, because the leader's last transactions may still be unread.
                 received.closed().await;
             };
+
             tokio::select! {
                 result = read => drop(ended.send(result)),
                 () = write => {}

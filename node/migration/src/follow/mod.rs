@@ -1,15 +1,17 @@
 //! Runs a member that has no data yet, until it has taken over or has joined a takeover.
 //!
-//! [`follower`] is a thread that applies the leader's transactions to a mirror in memory. It finds
-//! the leader by [`old_ensemble`], and reads from it through [`leader_link`]. [`supervisor`] writes
-//! the mirror's changes to disk, answers the operator, and acts on the decisions.
+//! The [`follower`] is a thread that applies the leader's transactions to an in-memory mirror. It
+//! finds the leader through [`old_ensemble`], and reads from it through [`leader_link`]. The
+//! [`supervisor`] writes the mirror's changes to disk, answers the operator, and acts on the
+//! decisions.
 //!
-//! While the member is armed, it has an [`attempt`]. That gives the events of the follower and of
-//! the [`quorum_watch`] to the [`proof`]. While the member has no leader, [`takeover_search`] asks
-//! the other members whether one of them has taken over.
+//! A member is *armed* when the operator has told it to take over as soon as ZooKeeper stops. It
+//! then has an [`attempt`], which feeds the events of the follower and of the [`quorum_watch`] into
+//! the [`proof`]. While the member has no leader, [`takeover_search`] asks the other members
+//! whether one of them has taken over.
 //!
-//! Each member follows by itself. If one member passed the transactions on through Raft, they would
-//! be part of the log's format and of apply for ever.
+//! Each member follows ZooKeeper on its own. If one member relayed the transactions through Raft,
+//! they would be part of the log format and of apply forever.
 
 mod attempt;
 mod follower;

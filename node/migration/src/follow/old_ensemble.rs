@@ -1,4 +1,4 @@
-//! Knows the voters of the ZooKeeper ensemble, and connects to its leader.
+//! Tracks the servers of the ZooKeeper ensemble, and connects to its leader.
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ use crate::old_servers::{ServerState, client_addresses};
 use crate::record::OldServer;
 use crate::review::special_quorum_key;
 
-/// An observer's id is this plus that of its member.
+/// A member follows ZooKeeper as the observer with this id plus its own.
 const OBSERVER_ID_BASE: u64 = 1_000;
 
 const CONNECT_WAIT: Duration = Duration::from_secs(1);
 const LOGIN_WAIT: Duration = Duration::from_secs(10);
 
-/// Longest wait for a new leader to begin serving, and the pause between two questions.
+/// How long to wait for a new leader to begin serving, and how often to check.
 const ELECTION_WAIT: Duration = Duration::from_secs(5);
 const ELECTION_PAUSE: Duration = Duration::from_millis(50);
 
@@ -43,6 +43,7 @@ impl OldEnsemble {
         let stores = config.quorum_tls(&LocalHost)?.and_then(|tls| Some((tls.trust_store?, tls.key_store)));
         let tls = stores.map(|(trusted, own)| Connector::load(&trusted, Some(&own))).transpose()?;
         let login = config.quorum_login(&LocalHost)?;
+
         let ensemble = Self {
             config,
             observer_id: MemberId::new((OBSERVER_ID_BASE + member.get()) % (1 << 63)),
@@ -59,35 +60,40 @@ impl OldEnsemble {
         OldServer { host: line.address().host.clone(), addresses, is_voter: !line.observer }
     }
 
-    /// The servers by the leader's server lines, or without any by the file. A server in the file
-    /// keeps its addresses from there: the leader may know itself as `0.0.0.0`.
+    /// Parses the leader's server lines, or uses those of `zoo.cfg` if there are none. A server
+    /// that is in `zoo.cfg` keeps the addresses given there, because the leader may list itself as
+    /// `0.0.0.0`.
     ///
     /// # Errors
-    /// A server has the observer's id, so the leader would count the observer in its place. Or
-    /// a minority may commit, so the end of a majority would prove nothing.
+    /// A server has the observer's id, so the leader would count the observer in its place. Or a
+    /// minority can commit, so the loss of a majority would prove nothing.
     pub(super) fn server_lines(&self, lines: &str) -> Result<ServerLines> {
         let mut servers = ServerLines::new();
         for (id, text) in lines.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('=')) {
             let id = id.parse()?;
             let reported = ServerLine::parse(text).map_err(anyhow::Error::msg)?;
             let mut line = self.config.servers.get(&id).unwrap_or(&reported).clone();
-            (line.observer, line.client) = (reported.observer, line.client.take().or(reported.client));
+            line.observer = reported.observer;
+            line.client = line.client.take().or(reported.client);
             servers.insert(id, line);
         }
         if servers.is_empty() {
             servers.clone_from(&self.config.servers);
         }
+
         let id = self.observer_id;
         ensure!(
             !servers.contains_key(&id),
             ConfigError::general(format!("ZooKeeper has a server {id}: choose another `myid`"))
         );
+
         let voters: BTreeSet<MemberId> =
             servers.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect();
         ensure!(
             voters.len() > 1,
             ConfigError::general("ZooKeeper has only one voter: stop it, and use `corral import`")
         );
+
         let reported = lines.lines().filter_map(|line| line.split_once('='));
         if let Some(key) =
             special_quorum_key(self.config.entries(), &voters).or(special_quorum_key(reported, &voters))
@@ -99,13 +105,15 @@ impl OldEnsemble {
         Ok(servers)
     }
 
-    /// Connects to a voter's quorum port. `None` if that is closed: only a leader listens there.
+    /// Connects to a voter's quorum port. Returns `None` if it is closed, because only a leader
+    /// listens there.
     pub(super) async fn connect(&self, voter: &ServerLine) -> Result<Option<Box<dyn PeerStream>>> {
         let Ok(Ok(stream)) = timeout(CONNECT_WAIT, TcpStream::connect(voter.address().host_and_port())).await
         else {
             return Ok(None);
         };
         stream.set_nodelay(true)?;
+
         if timeout(ELECTION_WAIT, self.is_established(voter)).await != Ok(true) {
             return Ok(None);
         }
@@ -131,12 +139,14 @@ impl OldEnsemble {
             .config
             .text("ssl.quorum.hostnameVerification")
             .is_none_or(|value| !value.eq_ignore_ascii_case("false"));
+
         let mut stream: Box<dyn PeerStream> = match &self.tls {
             Some(tls) => {
                 Box::new(tls.connect(stream, checks_name.then_some(host)).await.context("TLS failed")?)
             }
             None => Box::new(stream),
         };
+
         if let Some((user, password)) = &self.login {
             quorum_login::log_in(&mut stream, user, password).await.context("SASL failed")?;
         }

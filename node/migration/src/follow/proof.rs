@@ -1,11 +1,14 @@
 //! Decides from observed events whether a copy has the last write that ZooKeeper has acknowledged.
 //!
-//! The proof has four parts, in this order:
+//! A member may take over only if ZooKeeper can commit nothing more and all its commits have
+//! arrived. A *barrier* shows the latter: the leader answers it after everything that it had
+//! committed before. The proof has four parts, in this order:
 //!
-//! 1. So many followers have ended that the leader has no majority. They stay down.
+//! 1. Enough followers have exited that the leader has no majority, and they stay down.
 //! 2. The leader has answered a later barrier, so all its commits are here.
-//! 3. It has closed the connection, and has answered barriers until shortly before.
-//! 4. Its process has ended. Until then, one restarted follower would make a majority.
+//! 3. The leader has closed the connection, and answered barriers until shortly before that.
+//! 4. The leader's process has exited. Until then, one restarted follower would restore its
+//!    majority.
 //!
 //! Silence proves nothing, because it may be a partition.
 use proto::MemberId;
@@ -16,17 +19,18 @@ use std::time::{Duration, Instant};
 /// arrives, unless the connection ends while the commit waits in the leader's queue.
 pub(crate) const SETTLE_TIME: Duration = Duration::from_millis(20);
 
-/// Longest time in which the member may hear nothing of the leader before its end, or may not look
-/// at a follower. In a longer one, commits could pile up, or a server could return and end again.
+/// The longest tolerated gap in the observations: in the leader's answers before it closes the
+/// connection, or between two probes of a follower. In a longer gap, commits could pile up, or a
+/// server could restart and exit again unnoticed.
 pub(crate) const BLIND_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Time after the leader's end in which the end of a follower may still be noticed.
+/// How long after the leader's end the exit of a follower may still be noticed.
 const NOTICE_TIME_MAX: Duration = Duration::from_millis(800);
 
 /// What a member observes about ZooKeeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// A voter has closed a client connection at `since`, and has accepted no new one `at`.
+    /// A voter closed a client connection at `since`, and still accepted no new one at `at`.
     ServerDown { id: MemberId, since: Instant, at: Instant },
     /// A voter runs again, or a follower has dropped its clients and may follow another leader.
     ServerReturned { id: MemberId },
@@ -46,14 +50,14 @@ pub(crate) enum Event {
     VotersChanged,
 }
 
-/// What follows from the events so far.
+/// The conclusion from the events so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// The followers are to be stopped.
+    /// The operator may stop the followers.
     Ready,
-    /// The leader is to be stopped.
+    /// All commits have arrived, so the operator may stop the leader.
     Drained,
-    /// Observations are outstanding.
+    /// More observations are needed.
     Deciding,
     TakeOver,
     Refuse(Refusal),
@@ -80,13 +84,14 @@ pub(crate) enum Refusal {
 #[derive(Clone, Debug)]
 pub(crate) struct Proof {
     leader: MemberId,
-    /// The followers whose end would be noticed.
+    /// The followers whose exit would be noticed.
     watched: BTreeSet<MemberId>,
-    /// The number of ended followers that leaves no majority.
+    /// How many followers must exit for the leader to lose its majority.
     needed: usize,
-    /// For each ended follower: since when it is down, and when that was last seen.
+    /// For each follower that is down: since when, and when that was last confirmed.
     down: BTreeMap<MemberId, (Instant, Instant)>,
     last_commit: Instant,
+    /// When the last answered barrier was sent.
     complete_until: Instant,
     closed_at: Option<Instant>,
     leader_ended_at: Option<Instant>,
@@ -142,14 +147,20 @@ impl Proof {
         if let Some(refusal) = self.refusal {
             return Decision::Refuse(refusal);
         }
+
+        // Parts 1 and 2: the majority is gone, and a later barrier was answered.
         let mut ends: Vec<Instant> = self.down.values().map(|(since, _)| *since).collect();
         ends.sort_unstable();
         let majority_lost_at = ends.get(self.needed - 1).copied();
         let is_drained =
             majority_lost_at.is_some_and(|at| self.complete_until >= at.max(self.last_commit) + SETTLE_TIME);
+
+        // Part 3: the leader has closed the connection.
         let Some(closed_at) = self.closed_at else {
             return if is_drained { Decision::Drained } else { Decision::Ready };
         };
+
+        // Part 4: the followers are still down after the leader's process has exited.
         let stay_down =
             |ended_at| self.down.values().filter(|(_, seen)| *seen >= ended_at).count() >= self.needed;
         match self.leader_ended_at {
@@ -173,6 +184,7 @@ mod tests {
         let start = Instant::now();
         let mut proof = Proof::new(MemberId::new(3), [1, 2].map(MemberId::new).into(), 3, start);
         let mut now = start;
+
         for (what, millis) in events.split(' ').filter_map(|event| event.split_once('@')) {
             now = start + Duration::from_millis(millis.parse().unwrap());
             let id = what.trim_start_matches(char::is_alphabetic).parse().unwrap_or_default();
@@ -204,6 +216,8 @@ mod tests {
         ] {
             assert_eq!(decision(events), expected, "{events}");
         }
+
+        // These continue after both followers are down and the leader is drained.
         for (events, expected) in [
             ("", Drained),
             ("close@60 down1@70 down2@70", Drained),

@@ -4,7 +4,7 @@ use node_config::Secret;
 use node_security::auth::respond_to_sasl;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// Each packet has this number, a status and a token.
+/// Each packet consists of this magic number, a status and a token.
 const MAGIC: u64 = 0x5f24_3501_3501_edcc;
 const IN_PROGRESS: i32 = 0;
 const SUCCESS: i32 = 1;
@@ -12,7 +12,7 @@ const SUCCESS: i32 = 1;
 /// The limit of RFC 2831.
 const TOKEN_BYTES_MAX: u32 = 4_096;
 
-/// Performs the exchange by DIGEST-MD5.
+/// Authenticates with DIGEST-MD5.
 ///
 /// # Errors
 /// Network errors, and a login that either side rejects.
@@ -31,6 +31,7 @@ pub(super) async fn log_in(
     Ok(())
 }
 
+/// Sends one token, and returns the leader's next one. The reply must have the `expected` status.
 async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     token: &str,
@@ -43,6 +44,7 @@ async fn exchange(
         )
         .await?;
     stream.flush().await?;
+
     let magic = stream.read_u64().await?;
     let status = stream.read_i32().await?;
     let length = stream.read_u32().await?;
@@ -50,6 +52,7 @@ async fn exchange(
         (magic, status) == (MAGIC, expected) && length <= TOKEN_BYTES_MAX,
         "the leader rejected user or password"
     );
+
     let mut answer = vec![0; length as usize];
     stream.read_exact(&mut answer).await?;
     Ok(answer)

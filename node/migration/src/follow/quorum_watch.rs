@@ -1,7 +1,7 @@
-//! Observes when the voters of ZooKeeper end.
+//! Detects when the processes of ZooKeeper's voters exit.
 //!
-//! It keeps a connection to the client port of each. A voter counts as down while that connection
-//! is closed and no new one opens.
+//! The watch keeps a connection to the client port of each voter. A voter counts as down while that
+//! connection is closed and no new one can be opened.
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{self, Receiver, Sender};
@@ -18,21 +18,22 @@ use super::proof::Event;
 use crate::old_servers::ServerState;
 use crate::record::OldServer;
 
-/// Longest wait for a connection. The address of a stopped container refuses nothing.
+/// The connect timeout. The address of a stopped container drops connections instead of refusing
+/// them.
 const CONNECT_WAIT: Duration = Duration::from_millis(400);
 
 /// ZooKeeper closes a connection without a session after ten seconds, so it is renewed earlier.
 const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Age at which a connection that could not be renewed is given up. Its end by ZooKeeper's limit
-/// must not count as the end of the server.
+/// The age at which a connection that could not be renewed is given up. If ZooKeeper closed it
+/// after ten seconds, that would look like the exit of the server.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(6);
 
 /// Pause between two attempts to connect to a server that is down.
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A process that ends may accept one more connection. One that stays open for this time shows a
-/// running server.
+/// An exiting process may accept one more connection. Only a connection that stays open this long
+/// proves that the server is running.
 const RUNNING_AFTER: Duration = Duration::from_millis(250);
 
 /// Watches the voters until it is dropped.
@@ -47,8 +48,8 @@ impl QuorumWatch {
     /// Connects to the voters among `servers`, whose leader has this epoch.
     ///
     /// # Errors
-    /// Too few can be reached to see the end of the majority, two have one address, or one does not
-    /// follow this leader.
+    /// Too few voters can be reached to detect the loss of the majority, two have the same address,
+    /// or one does not follow this leader.
     pub(super) async fn start(
         servers: &BTreeMap<MemberId, OldServer>,
         leader: MemberId,
@@ -56,6 +57,7 @@ impl QuorumWatch {
     ) -> Result<Self> {
         let voters: Vec<_> = servers.iter().filter(|(_, server)| server.is_voter).collect();
         let connections = join_all(voters.iter().map(|(_, server)| connect_and_ask(&server.addresses))).await;
+
         let mut owners = BTreeMap::new();
         let mut tasks = JoinSet::new();
         let mut unreachable = Vec::new();
@@ -66,13 +68,15 @@ impl QuorumWatch {
                 unreachable.push(format!("server {id} at {}", server.addresses.join(" or ")));
                 continue;
             };
-            // The end of one process would otherwise count as that of several.
+
+            // The exit of one process would otherwise count as the exit of several.
             if let Some(other) = owners.insert(stream.peer_addr()?, id) {
                 bail!(
                     "the servers {other} and {id} both lead to {address}: add each client port to its \
                      server line in the copy of zoo.cfg, as `;PORT`, and start the member again"
                 );
             }
+
             // From here on, a follower that leaves its leader closes the connection.
             let follows = match state {
                 ServerState::Serving { is_leader, epoch: own, .. } => {
@@ -85,9 +89,11 @@ impl QuorumWatch {
                 ServerWatch { id, is_leader: id == leader, address, events: sender.clone() }.run(stream),
             );
         }
+
         if let Some(id) = stray {
             bail!("server {id} is not in the quorum of the leader {leader}: try again when it is");
         }
+
         let mut followers: BTreeSet<MemberId> = owners.into_values().collect();
         ensure!(
             followers.remove(&leader) && followers.len() >= voters.len().div_ceil(2),
@@ -114,7 +120,7 @@ impl ServerWatch {
                 break Event::ServerSilent { id };
             }
             let (was_down, next) = self.wait_for_return().await;
-            // A leader that steps down closes its connections, and runs on.
+            // A leader that steps down closes its connections, but keeps running.
             if was_down || !self.is_leader {
                 break Event::ServerReturned { id };
             }
@@ -123,7 +129,7 @@ impl ServerWatch {
         let _ = self.events.send(last);
     }
 
-    /// Returns `false` if the server becomes silent instead.
+    /// Waits until the server closes the connection. Returns `false` if it goes silent instead.
     async fn wait_for_close(&self, mut stream: TcpStream) -> bool {
         let mut opened_at = Instant::now();
         while timeout(RENEW_INTERVAL, stream.read_u8()).await.is_err() {
@@ -156,7 +162,7 @@ impl ServerWatch {
     }
 }
 
-/// Connects to the first open address, and then asks what the server does.
+/// Connects to the first open address, and then queries the server's state.
 async fn connect_and_ask(addresses: &[String]) -> Option<(String, TcpStream, ServerState)> {
     for address in addresses {
         if let Some(stream) = connect(address).await {
@@ -199,6 +205,7 @@ mod tests {
         let stream = TcpStream::connect(&address).await.unwrap();
         let _open = listener.accept().await.unwrap();
         drop(listener);
+
         let (events, received) = mpsc::channel();
         ServerWatch { id: MemberId::new(1), is_leader: false, address, events }.run(stream).await;
         assert_eq!(received.iter().collect::<Vec<_>>(), [Event::ServerSilent { id: MemberId::new(1) }]);

@@ -1,4 +1,4 @@
-//! Reports phase, lag and digest comparison, in the output and for `--status`.
+//! Reports a following member's phase, lag and digest comparison, in its output and for `--status`.
 use std::time::{Duration, Instant};
 
 use super::attempt::Attempt;
@@ -9,7 +9,7 @@ use crate::report::{Phase, Report};
 use crate::review::describe;
 use crate::start::Process;
 
-/// How often the report is renewed within a phase, and how often it is printed.
+/// How often the report is refreshed within a phase, and how often it is printed.
 pub(super) const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 const PRINT_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -45,6 +45,7 @@ impl Status {
         if !has_changed && !is_urgent && self.published_at.elapsed() < STATUS_INTERVAL {
             return;
         }
+
         let connection = progress.connection.as_ref().filter(|connection| connection.is_open());
         report.phase = phase;
         report.zookeeper_serves_at = serves_at.cloned();
@@ -53,7 +54,9 @@ impl Status {
             attempt.map(|attempt| attempt.leader).or(connection.map(|connection| connection.leader));
 
         let mut facts = Vec::from_iter(progress.mirror.as_ref().map(describe));
-        facts.extend(connection.map(|it| format!("leader {}, lag {} ms", it.leader, it.lag.as_millis())));
+        facts.extend(connection.map(|connection| {
+            format!("leader {}, lag {} ms", connection.leader, connection.lag.as_millis())
+        }));
         if phase == Phase::Searching {
             let hosts: Vec<_> = progress.servers.values().map(|server| server.host.as_str()).collect();
             facts.push(format!("no leader among {}", hosts.join(", ")));

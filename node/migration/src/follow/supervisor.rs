@@ -1,4 +1,8 @@
-//! Writes the mirror to disk while it changes, answers the operator, and takes over or joins.
+//! Runs the main loop of a member that follows ZooKeeper, until it takes over or joins a takeover.
+//!
+//! Each step writes the mirror's latest changes to disk, advances the proof, and answers the
+//! operator's requests. The same changes also build the state in memory, so that little work is
+//! left when ZooKeeper stops and clients are waiting.
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -32,10 +36,11 @@ use crate::start::Process;
 /// Pause between two steps, and between two barriers while the member is armed.
 const STEP: Duration = Duration::from_millis(5);
 
-/// Records that are converted while the follower waits for the lock.
+/// How many records are converted at a time. The follower waits for the lock meanwhile.
 const RECORDS_PER_STEP: usize = 8_192;
 
-/// Time after a takeover until the mirror is freed. That takes CPU time from returning clients.
+/// How long after a takeover the mirror is freed. Freeing it earlier would take CPU time from
+/// reconnecting clients.
 const FREE_DELAY: Duration = Duration::from_secs(5);
 
 /// How the member gets its data.
@@ -53,17 +58,19 @@ struct Supervisor<'a> {
     status: Status,
 }
 
-/// Returns when the member has data and a free client port, or must stop. After a takeover it
-/// returns the state too, because clients would wait while a million znodes are read from disk.
+/// Returns when the member has data and a free client port, or must stop. After a takeover it also
+/// returns the state, because clients would otherwise wait while a million znodes are read from
+/// disk.
 pub(crate) fn run(
     process: Process<'_>,
     old: Option<OldEnsemble>,
     ignores_digest: bool,
 ) -> Result<Option<Machine>> {
-    // After the switch, an unusable file would be an outage.
+    // Load the server's files up front. After the switch, an unusable file would be an outage.
     let probe = Server::prepare(process.config)?;
     let mut member = NewMember::create(&process.config.consensus)?;
-    let mut draft = MachineBuilder::default();
+    let mut builder = MachineBuilder::default();
+
     let old = old.map(Arc::new);
     let shared = Arc::new(Mutex::new(Progress::default()));
     shared.lock().servers.clone_from(&process.record.old_servers);
@@ -77,26 +84,31 @@ pub(crate) fn run(
             let error = follower.and_then(|follower| follower.join().ok());
             return Err(error.unwrap_or_else(|| anyhow!("the follower has failed")));
         }
+
+        // A new snapshot invalidates everything written so far.
         let mut progress = shared.lock();
         if std::mem::take(&mut progress.is_replaced) {
             drop(member);
-            (member, draft) =
-                (NewMember::create(&supervisor.process.config.consensus)?, MachineBuilder::default());
+            member = NewMember::create(&supervisor.process.config.consensus)?;
+            builder = MachineBuilder::default();
         }
+
         let changes = progress.mirror.as_mut().map(|mirror| mirror.take_changes(RECORDS_PER_STEP));
         let changes = changes.unwrap_or_default();
         let is_copying = changes.len() == RECORDS_PER_STEP;
         let was_armed = supervisor.attempt.is_some();
+
         if let Some(outcome) = supervisor.step(&mut progress, is_copying, &member)? {
             member.write(&changes)?;
-            draft.write(changes);
+            builder.write(changes);
             search.abort();
-            return supervisor.finish(&outcome, &mut progress, member, draft);
+            return supervisor.finish(&outcome, &mut progress, member, builder);
         }
+
         drop(progress);
         member.write(&changes)?;
         let pause = if was_armed || !changes.is_empty() { STEP } else { 4 * STEP };
-        draft.write(changes);
+        builder.write(changes);
         if !is_copying {
             thread::sleep(pause);
         }
@@ -105,6 +117,8 @@ pub(crate) fn run(
 }
 
 impl Supervisor<'_> {
+    /// Processes the follower's events and the operator's request. Returns an outcome once the
+    /// member can get its data.
     fn step(
         &mut self,
         progress: &mut Progress,
@@ -120,6 +134,8 @@ impl Supervisor<'_> {
                 }
             })?;
         }
+
+        // Advance the proof, and look for the takeover of another member.
         let armed = self.attempt.as_mut().zip(progress.mirror.as_ref());
         let decision = armed.map(|(attempt, mirror)| attempt.advance(&events, mirror));
         let has_failed = matches!(decision, Some(Err(_)));
@@ -130,6 +146,7 @@ impl Supervisor<'_> {
         if let Some(outcome) = self.find_takeover(progress) {
             return Ok(Some(outcome));
         }
+
         let request = self.process.control.open_request();
         if let Some(request) = &request {
             self.handle(request, progress, is_copying, member)?;
@@ -137,6 +154,7 @@ impl Supervisor<'_> {
         if let Some(connection) = &mut progress.connection {
             connection.send_barrier(if self.attempt.is_some() { STEP } else { STATUS_INTERVAL });
         }
+
         let phase = match (&self.attempt, decision) {
             (Some(_), Some(Decision::Drained)) => Phase::Drained,
             (Some(_), Some(Decision::Deciding)) => Phase::Deciding,
@@ -146,6 +164,7 @@ impl Supervisor<'_> {
             _ if progress.is_following() => Phase::Following,
             _ => Phase::Searching,
         };
+
         self.status.update(
             &self.process,
             phase,
@@ -167,7 +186,7 @@ impl Supervisor<'_> {
         member: &NewMember,
     ) -> Result<()> {
         match *request {
-            // An armed member must not be kept from its barriers.
+            // An armed member skips the review, which would delay its barriers.
             Request::Check { .. } | Request::Switch { .. } if self.attempt.is_some() => {}
             Request::Check { ignores_digest } => {
                 let ignores_digest = ignores_digest || self.ignores_digest;
@@ -182,13 +201,14 @@ impl Supervisor<'_> {
             }
             Request::Switch { ignores_digest } => {
                 let ignores_digest = ignores_digest || self.ignores_digest;
-                // Whatever is on disk by now does not lengthen the pause for clients.
+                // Whatever is flushed here does not lengthen the clients' pause at the switch.
                 member.flush()?;
                 let reviewed = self.review(progress, is_copying);
                 match reviewed.and_then(|()| Attempt::begin(progress, ignores_digest, self.process.runtime)) {
                     Ok(attempt) => {
                         self.process.update(|record| record.consent = Consent::Given)?;
-                        (self.attempt, self.status.report.refusal) = (Some(attempt), None);
+                        self.attempt = Some(attempt);
+                        self.status.report.refusal = None;
                     }
                     Err(reason) => self.refuse(&reason),
                 }
@@ -203,12 +223,13 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    /// Renews the findings. The tree may have changed for days since it was copied.
+    /// Refreshes the findings. The tree may have been changing for days since it was copied.
     fn review(&mut self, progress: &Progress, is_copying: bool) -> Result<()> {
         let old = self.old.as_ref().context("this member does not follow: set `corral.migrateFrom`")?;
         let mirror =
             progress.mirror.as_ref().filter(|_| !is_copying).context("the tree is not copied yet")?;
         ensure!(progress.is_following(), "this member has no connection to ZooKeeper's leader");
+
         let Process { config, runtime, .. } = self.process;
         let of_servers =
             inspection::inspect(&progress.servers, progress.publishes_client_ports, &old.config, config);
@@ -219,10 +240,11 @@ impl Supervisor<'_> {
 
     fn refuse(&mut self, reason: &anyhow::Error) {
         (self.process.print)(&format!("no switch   {reason}"));
-        (self.attempt, self.status.report.refusal) = (None, Some(reason.to_string()));
+        self.attempt = None;
+        self.status.report.refusal = Some(reason.to_string());
     }
 
-    /// Decides whether to follow the takeover of another member.
+    /// Decides whether to join the takeover of another member.
     fn find_takeover(&self, progress: &Progress) -> Option<Outcome> {
         let others = match progress.sighting.as_ref()? {
             Sighting::Members(others) => others,
@@ -230,6 +252,7 @@ impl Supervisor<'_> {
             Sighting::Forced(cluster) => return Some(Outcome::Join(*cluster)),
             Sighting::ZooKeeper(_) => return None,
         };
+
         let Process { config, record, .. } = &self.process;
         let mut record = record.clone();
         // An operator who runs `corral serve` wants the member to join.
@@ -237,6 +260,7 @@ impl Supervisor<'_> {
             record.give_consent();
         }
         let cluster = record.ensemble_to_join(others, config.consensus.members.len())?;
+
         // A member with the same state needs no snapshot, and can vote at once. It has never been
         // part of that ensemble, because its mirror is older.
         let own = progress.mirror.as_ref().zip(progress.connection.as_ref());
@@ -245,27 +269,30 @@ impl Supervisor<'_> {
         Some(if own == Some(cluster) { Outcome::TakeOver } else { Outcome::Join(cluster) })
     }
 
+    /// Gives the member its data: its own copy after a takeover, or an empty log after a join.
     fn finish(
         mut self,
         outcome: &Outcome,
         progress: &mut Progress,
         member: NewMember,
-        mut draft: MachineBuilder,
+        mut builder: MachineBuilder,
     ) -> Result<Option<Machine>> {
         let now = UNIX_EPOCH + Duration::from_millis(consensus::wall().try_into().unwrap_or_default());
         let at = humantime::format_rfc3339_seconds(now).to_string();
         let process = &mut self.process;
         progress.has_ended = true;
-        // A member that joins may lack the last transactions, but its deletions are still true.
+
+        // A joining member may lack the last transactions, but the deletions that it has seen are
+        // still valid.
         if let Some(mirror) = &progress.mirror {
             let until = match outcome {
-                Outcome::TakeOver => {
-                    mirror.first_zxid(progress.connection.as_ref().map_or(0, |it| it.epoch))?
-                }
+                Outcome::TakeOver => mirror
+                    .first_zxid(progress.connection.as_ref().map_or(0, |connection| connection.epoch))?,
                 Outcome::Join(_) => mirror.last_zxid(),
             };
             imported_deletions::write(&process.config.consensus.data_dir, &mirror.deletions(until))?;
         }
+
         let state = if let Outcome::Join(cluster) = *outcome {
             process.update(|record| record.set_origin(Origin { cluster: cluster.get(), zxid: None, at }))?;
             member.join(cluster)?;
@@ -278,7 +305,7 @@ impl Supervisor<'_> {
                 progress.mirror.take().zip(progress.connection.take()).context("there is no copy")?;
             let (changes, globals) = mirror.finish(connection.epoch, feature_level(process.config))?;
             member.write(&changes)?;
-            draft.write(changes);
+            builder.write(changes);
             let cluster = globals.cluster.map_or(0, ClusterId::get);
             let zxid = Some(mirror.last_zxid().get());
             process.update(|record| record.set_origin(Origin { cluster, zxid, at }))?;
@@ -293,16 +320,18 @@ impl Supervisor<'_> {
                 thread::sleep(FREE_DELAY);
                 drop(mirror);
             });
-            // Without a state, the start reads the one on disk, and names its fault.
-            draft.finish().ok()
+            // If this fails, the start reads the state from disk and reports the problem.
+            builder.finish().ok()
         };
+
         process.control.publish(&Report::new(process.config, Phase::Starting));
         wait_for_client_port(process);
         Ok(state)
     }
 }
 
-/// The member may take over the port of a ZooKeeper server that has not ended yet.
+/// Waits until the client port is free. It may still belong to a ZooKeeper server that has not
+/// exited yet.
 fn wait_for_client_port(process: &Process<'_>) {
     let listen =
         process.config.client_listen.as_ref().or_else(|| process.config.tls.as_ref()?.listen.as_ref());

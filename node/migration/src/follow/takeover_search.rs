@@ -1,4 +1,6 @@
-//! Asks who serves while a member has no connection to ZooKeeper's leader.
+//! Finds out which ensemble serves while a member has no connection to ZooKeeper's leader.
+//!
+//! The member may have missed the switch, and must then join the members that have taken over.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,9 +22,10 @@ const PAUSE_BESIDE_ZOOKEEPER: Duration = Duration::from_secs(1);
 pub(super) enum Sighting {
     /// ZooKeeper serves at this address.
     ZooKeeper(String),
-    /// It does not, and these voters of the new ensemble have data.
+    /// ZooKeeper does not serve, and these voters of the new ensemble have data.
     Members(BTreeMap<MemberId, ClusterId>),
-    /// It does not, and the operator has forced one member to go on alone, as this ensemble.
+    /// ZooKeeper does not serve, and the operator has forced one member to continue alone, with
+    /// this cluster id.
     Forced(ClusterId),
 }
 
@@ -32,17 +35,19 @@ pub(super) async fn run(probe: ClusterProbe, shared: Arc<Mutex<Progress>>) {
     let with_progress = |change: &mut dyn FnMut(&mut Progress)| {
         tokio::task::block_in_place(|| change(&mut shared.lock()));
     };
+
     loop {
         let mut servers = None;
         with_progress(&mut |progress| servers = (!progress.is_following()).then(|| progress.servers.clone()));
         let sighting = match servers {
             None => None,
-            // The members are asked only afterwards, because their ports may be those of ZooKeeper.
+            // Query ZooKeeper first, because the members' ports may still belong to it.
             Some(servers) => Some(match find_serving(&servers).await {
                 Some(server) => Sighting::ZooKeeper(server.address),
                 None => ask_members(&probe).await,
             }),
         };
+
         with_progress(&mut |progress| {
             progress.sighting = sighting.clone().filter(|_| !progress.is_following());
         });

@@ -1,10 +1,11 @@
-//! Completes an import at the start of the members, if each has only the files of its own server.
+//! Completes an import when the members start, if each has only the files of its own server.
 //!
-//! `corral import` checks those files and leaves a [`Consent`]. A member that finds it asks the
-//! voters how far their files reach. The one that ZooKeeper would elect converts its files and
-//! starts. The others then find its ensemble, and receive its data like any empty member.
+//! `corral import` checks those files and leaves a [`Consent`]. A member that finds it at its start
+//! asks the voters how far their files reach. The member that ZooKeeper would elect converts its
+//! files and starts. The others then find its ensemble, and receive its data like any empty member.
 //!
-//! The newest waits for all voters, because two majorities could each have another newest.
+//! That member waits for all voters, because two different majorities could each have a different
+//! newest member.
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
@@ -31,10 +32,10 @@ use zookeeper_data::later_writes::{ServerFiles, end_of_epoch};
 use super::Import;
 use crate::{Prepared, Print, seen_data};
 
-/// Pause between two rounds of questions.
+/// Pause between two rounds of queries.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The operator's order to import a member's own files, with the options of that command.
+/// The operator's request to import a member's own files, with the options of `corral import`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Consent {
     pub(super) accepts_data_loss: bool,
@@ -112,7 +113,7 @@ fn take(role: Role, import: &Import<'_>, data: ServerData, config: &Config) -> R
             let deletions = data.mirror.deletions(data.mirror.last_zxid());
             imported_deletions::write(&config.consensus.data_dir, &deletions)?;
             member.join(cluster)?;
-            // Another server's files may reach further than this member's, within that epoch.
+            // Within that epoch, another server's files may reach further than this member's.
             let seen = end_of_epoch(epoch_of(cluster)).max(data.mirror.last_zxid());
             seen_data::record(&DataDirs::of(&config.consensus).state, seen)?;
 
@@ -122,7 +123,7 @@ fn take(role: Role, import: &Import<'_>, data: ServerData, config: &Config) -> R
     }
 }
 
-/// Refuses to join the ensemble of an earlier import, if ZooKeeper has taken writes since.
+/// Refuses to join the ensemble of an earlier import if ZooKeeper has accepted writes since.
 fn check_no_later_write(cluster: ClusterId, config: &Config) -> Result<()> {
     let files = ServerFiles::list(&config.consensus.data_dir, &config.consensus.log_dir)?;
     let Some(write) = files.find_write_after(end_of_epoch(epoch_of(cluster)))? else { return Ok(()) };
@@ -139,19 +140,20 @@ fn check_no_later_write(cluster: ClusterId, config: &Config) -> Result<()> {
 /// How a member gets its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
-    /// It converts its own files, and continues after the highest epoch of all.
-    Origin {
-        accepted_epoch: u64,
-    },
+    /// It converts its own files, and continues after the highest epoch of any voter.
+    Origin { accepted_epoch: u64 },
+    /// It joins the ensemble of the member that has converted its files.
     Joiner(ClusterId),
 }
 
 /// Why a member has no role yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Obstacle {
+    /// These voters have not answered.
     Silent(Vec<MemberId>),
-    /// This voter has answered, but is of no use for this reason.
+    /// This voter has answered, but cannot take part for this reason.
     Unusable(MemberId, String),
+    /// Another voter has newer files.
     NewerFiles,
     /// Only these voters have files.
     Minority(Vec<MemberId>),
@@ -222,7 +224,9 @@ impl Comparison {
 
         let is_silent = |id: &MemberId| *id != MemberId::new(own.member) && !peers.contains_key(id);
         let silent = Vec::from_iter(self.voters.iter().copied().filter(is_silent));
-        let newest = positions.iter().max_by_key(|it| (it.current_epoch, it.last_zxid, it.member));
+        let newest = positions
+            .iter()
+            .max_by_key(|position| (position.current_epoch, position.last_zxid, position.member));
         let is_majority = 2 * positions.len() > self.voters.len();
 
         if let Some(unusable) = unusable {
@@ -235,7 +239,7 @@ impl Comparison {
             Err(Obstacle::Minority(positions.iter().map(|position| MemberId::new(position.member)).collect()))
         } else {
             Ok(Role::Origin {
-                accepted_epoch: positions.iter().map(|it| it.accepted_epoch).fold(0, u64::max),
+                accepted_epoch: positions.iter().map(|position| position.accepted_epoch).fold(0, u64::max),
             })
         }
     }

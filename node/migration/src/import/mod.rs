@@ -1,7 +1,8 @@
 //! Creates the data of a member from the files of stopped ZooKeeper servers.
 //!
-//! One server of an ensemble may lack acknowledged writes. So the operator brings the files of a
-//! majority to one host, or else the members compare their own files when they start (`deferred`).
+//! A single server of an ensemble may lack acknowledged writes. So either the operator brings the
+//! files of a majority to one host, or the members compare their own files when they start
+//! (`deferred`).
 pub(super) mod deferred;
 
 use proto::MemberId;
@@ -25,7 +26,7 @@ use super::review::{
 };
 use super::{Print, seen_data};
 
-/// Records that are written at a time.
+/// How many records are written at a time.
 const RECORDS_PER_WRITE: usize = 10_000;
 
 /// One run of `corral import`.
@@ -66,8 +67,8 @@ impl Import<'_> {
 
         let result = self.import(new);
         if result.is_err() && !self.is_rehearsal {
-            // A draft keeps the member from starting, but a voter without files must start empty.
-            // The first error names the cause.
+            // Staged data would keep the member from starting, but a voter without files must start
+            // empty. A failure to discard it is ignored, because the first error names the cause.
             let _discarded = dirs.discard_staged();
         }
         result
@@ -120,34 +121,39 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Writes the data of the member. A rehearsal has none.
+    /// Converts the data, and writes it to `member`. A rehearsal has no member, and only checks.
     fn convert(&self, data: ServerData, member: Option<NewMember>, new: &Config) -> Result<()> {
         let ServerData { mut mirror, accepted_epoch, .. } = data;
         let (changes, globals) = mirror.finish(accepted_epoch, feature_level(new))?;
         let records = changes.iter().filter_map(|(_, record)| record.clone());
         Machine::restore(records).context("the data is inconsistent")?;
+
         let Some(member) = member else {
             (self.print)(&format!("checked     {}; nothing was written", describe(&mirror)));
             return Ok(());
         };
+
         let chunks = changes.chunks(RECORDS_PER_WRITE);
-        for some in (self.progress_bar)("writing", chunks.len() as u64).wrap_iter(chunks) {
-            member.write(some)?;
+        for chunk in (self.progress_bar)("writing", chunks.len() as u64).wrap_iter(chunks) {
+            member.write(chunk)?;
         }
         imported_deletions::write(&new.consensus.data_dir, &mirror.deletions(globals.last_zxid))?;
         seen_data::record(&member.state_dir(), mirror.last_zxid())?;
         member.finish(globals.cluster)?;
+
         (self.print)(&format!("imported    {}", describe(&mirror)));
         let ensemble = globals.cluster.context("the state has no cluster id")?;
         (self.print)(&format!("ensemble    {ensemble}, which must be the same on all members"));
         Ok(())
     }
 
-    /// The data that an election among these servers would choose, with the highest epoch of all.
+    /// The data that an election among these servers would choose, with the highest accepted epoch
+    /// of any of them.
     fn newest_server(&self, old: &ZooKeeperConfig) -> Result<ServerData> {
         let mut newest = None::<ServerData>;
         let mut accepted_epoch = 0;
         let mut ids = BTreeSet::new();
+
         for source in self.from {
             let server = (!source.is_dir()).then(|| ZooKeeperConfig::load(source, &LocalHost)).transpose()?;
             let (data_dir, log_dir) =
@@ -157,6 +163,7 @@ impl Import<'_> {
                 fs::read_to_string(data_dir.join("myid")).unwrap_or_default().trim().parse::<MemberId>(),
             );
             accepted_epoch = accepted_epoch.max(data.accepted_epoch);
+
             let contradicts = |other: &ServerData| other.mirror.contradicts(&data.mirror);
             ensure!(
                 self.ignores_digest || !newest.as_ref().is_some_and(contradicts),
@@ -165,9 +172,11 @@ impl Import<'_> {
                 source.display(),
                 data.mirror.last_zxid()
             );
+
             let candidates = newest.into_iter().chain([data]);
             newest = candidates.max_by_key(|data| (data.current_epoch, data.mirror.last_zxid()));
         }
+
         if !self.is_rehearsal {
             self.check_quorum(old, &ids)?;
         }
@@ -209,8 +218,9 @@ impl Import<'_> {
         Ok(data)
     }
 
-    /// ZooKeeper takes no lock. Its open files show neither a server of another user nor one that
-    /// has not written since its start, so its port is asked too.
+    /// Checks that the server is not running. ZooKeeper takes no lock. A search of open files
+    /// misses a server of another user, and one that has not written since its start, so its port
+    /// is probed too.
     fn check_stopped(&self, server: Option<&ZooKeeperConfig>, log_dir: &Path) -> Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         if is_in_use(&log_dir.join(DIRECTORY)) {
@@ -222,7 +232,7 @@ impl Import<'_> {
         }
     }
 
-    /// Checks that one of the servers `ids` has each acknowledged write.
+    /// Checks that every acknowledged write is on at least one of the servers `ids`.
     fn check_quorum(&self, old: &ZooKeeperConfig, ids: &BTreeSet<MemberId>) -> Result<()> {
         let voters: BTreeSet<MemberId> =
             old.servers.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect();

@@ -1,4 +1,4 @@
-//! Models the process of a member around the real proof and the real record.
+//! Models the process of a member, around the real `Proof` and the real `MigrationRecord`.
 use std::collections::BTreeMap;
 use std::time::Instant;
 
@@ -9,7 +9,7 @@ use crate::follow::proof::{Decision, Event, Proof};
 use crate::record::{Consent, Export, MigrationRecord, Origin};
 use crate::report::{Phase, Report, Request};
 
-/// Log and state.
+/// A member's log and state.
 pub(super) struct Data {
     pub(super) cluster: ClusterId,
     /// `None` until a leader has sent the state.
@@ -36,7 +36,7 @@ struct Process {
 
 struct Link {
     epoch: u64,
-    /// Nothing arrives before this time. What is queued at the leader's end is lost.
+    /// Nothing arrives before this time. Whatever is still queued when the leader exits is lost.
     stalls_until: Instant,
 }
 
@@ -62,7 +62,9 @@ impl Member {
     pub(super) fn crash(&mut self) {
         self.process = None;
         let report = &mut self.report;
-        (report.phase, report.zookeeper_serves_at, report.export) = (Phase::Stopped, None, None);
+        report.phase = Phase::Stopped;
+        report.zookeeper_serves_at = None;
+        report.export = None;
     }
 
     pub(super) fn stall_link(&mut self, until: Instant) {
@@ -71,7 +73,7 @@ impl Member {
         }
     }
 
-    /// Something between member and leader closes the connection.
+    /// Closes the connection somewhere between the member and the leader.
     pub(super) fn cut_link(&mut self, at: Instant) {
         let Some(process) = &mut self.process else { return };
         if let (Some(_), Some(attempt)) = (process.link.take(), &mut process.attempt) {
@@ -111,14 +113,15 @@ impl Member {
             (Request::Retire, Some(_)) => record.is_retired = true,
             (Request::Discard(returned), Some(_)) => {
                 record.discard(returned.clone());
-                (self.data, self.report.has_data) = (None, false);
+                self.data = None;
+                self.report.has_data = false;
                 *process = Process { follows: process.follows, ..Process::default() };
             }
             _ => {}
         }
     }
 
-    /// Does one step of the supervisor. Returns the name of a decision.
+    /// Performs one step of the supervisor. Returns the name of its decision, if it has made one.
     pub(super) fn advance(
         &mut self,
         now: Instant,
@@ -128,6 +131,8 @@ impl Member {
         let process = self.process.as_mut().filter(|_| now >= self.stalls_until)?;
         let report = &mut self.report;
         report.zookeeper_serves_at = zookeeper.serves().then(String::new);
+
+        // A member with data either serves or is retired.
         if let Some(Data { cluster, writes }) = self.data {
             let is_retired = report.record.is_retired;
             report.phase = if is_retired { Phase::Retired } else { Phase::Serving };
@@ -140,6 +145,8 @@ impl Member {
             });
             return None;
         }
+
+        // A member without data follows ZooKeeper, and advances its proof.
         let events = process.follow(now, zookeeper, &mut report.record);
         let decision = process.attempt.as_mut().map(|attempt| attempt.advance(events, now, zookeeper));
         report.leader = process.attempt.as_ref().map(|attempt| attempt.leader);
@@ -151,6 +158,8 @@ impl Member {
             _ if process.link.is_some() => Phase::Following,
             _ => Phase::Searching,
         };
+
+        // Decide whether to take over or to join.
         let own = process.mirror.and_then(|(epoch, writes)| ClusterId::new(epoch << 32 | writes));
         let mut record = report.record.clone();
         if !process.follows {
@@ -165,9 +174,12 @@ impl Member {
                 (cluster, if own == Some(cluster) { "adopted" } else { "joined" })
             }
         };
+
         let writes = process.mirror.filter(|_| own == Some(cluster)).map(|(_, writes)| writes);
         report.record.set_origin(Origin { cluster: cluster.get(), zxid: writes, at: String::new() });
-        (self.data, report.has_data, report.phase) = (Some(Data { cluster, writes }), true, Phase::Starting);
+        self.data = Some(Data { cluster, writes });
+        report.has_data = true;
+        report.phase = Phase::Starting;
         *process = Process { follows: process.follows, ..Process::default() };
         Some(name)
     }
@@ -189,8 +201,8 @@ impl Process {
                 commit.into_iter().chain([Event::BarrierAnswered { sent_at: now }]).collect()
             }
             None if self.follows && zookeeper.leader.is_some() => {
-                (self.link, self.mirror) =
-                    (Some(Link { epoch: zookeeper.epoch, stalls_until: now }), Some(state));
+                self.link = Some(Link { epoch: zookeeper.epoch, stalls_until: now });
+                self.mirror = Some(state);
                 record.record_handshake(zookeeper.epoch);
                 vec![Event::LeaderFound]
             }
@@ -206,12 +218,14 @@ impl Attempt {
                 (false, _) => {
                     events.push(Event::ServerDown { id, since: *closed_at.get_or_insert(now), at: now });
                 }
-                // The watch takes a leader that has restarted unseen for one that has stepped down.
+                // If the leader has restarted unnoticed, the watch assumes that it has merely
+                // stepped down.
                 (true, _) if id == self.leader && closed_at.is_none() => {}
                 (true, since) if since >= *opened_at => events.push(Event::ServerReturned { id }),
                 (true, _) => {}
             }
         }
+
         events.into_iter().for_each(|event| self.proof.observe(event));
         self.proof.decide(now)
     }

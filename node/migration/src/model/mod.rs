@@ -1,12 +1,13 @@
-//! Runs the decisions of a migration through generated orders of events.
+//! Tests the decisions of a migration against random sequences of events.
 //!
-//! Proof, record and plan are the real ones. Around them stand models of ZooKeeper, of the members'
-//! processes and of an operator, who interrupts, repeats and omits commands. A state is the number
-//! of writes in it, so an ensemble that accepts a write must have all acknowledged ones.
+//! The proof, the record and the plan are the real code. Around them are models of ZooKeeper, of
+//! the members' processes, and of an operator who interrupts, repeats and omits commands. A state
+//! is modeled as the number of writes in it, so an ensemble that accepts a write must have as many
+//! as were acknowledged.
 //!
 //! The operator starts ZooKeeper's servers only when the plan says so, after they have received an
-//! export, or while the old leader still runs. Nothing can protect against a start at another time,
-//! and an alarm reports it.
+//! export, or while the old leader is still running. Nothing can protect against a start at any
+//! other time; an alarm reports it.
 
 mod member;
 mod zookeeper;
@@ -25,7 +26,7 @@ use super::report::Request;
 
 const STEP: Duration = Duration::from_millis(10);
 
-struct World {
+struct Model {
     rng: Rng,
     now: Instant,
     zookeeper: ZooKeeper,
@@ -33,13 +34,13 @@ struct World {
     /// The number of writes that either ensemble has acknowledged.
     acknowledged: u64,
     goes_back: bool,
-    /// The ensemble that serves, and its state.
+    /// The cluster id and the number of writes of the Corral ensemble that serves, if any.
     corral: Option<(u64, u64)>,
     /// The situations that have occurred.
     seen: BTreeSet<&'static str>,
 }
 
-impl World {
+impl Model {
     fn new(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         let now = Instant::now();
@@ -56,12 +57,12 @@ impl World {
         }
     }
 
-    /// Whether something happens in this step that happens once in so many.
+    /// Returns `true` once in this many steps, on average.
     fn once_in(&mut self, steps: u32) -> bool {
         self.rng.u32(..steps) == 0
     }
 
-    /// Lets time pass, and checks both rules.
+    /// Advances time by one step, and checks both rules.
     fn advance(&mut self) -> Result<(), String> {
         self.now += STEP;
         self.zookeeper.advance(self.now, &mut self.rng);
@@ -70,6 +71,8 @@ impl World {
         for member in self.members.values_mut() {
             self.seen.extend(member.advance(self.now, &self.zookeeper, &holders));
         }
+
+        // Corral serves if a majority of the members answers with the same cluster id.
         let majority =
             |id: &&_| 2 * holders.values().filter(|other| other == id).count() > self.members.len();
         let serving = holders.values().find(majority).map(|cluster| cluster.get());
@@ -81,6 +84,9 @@ impl World {
             .collect();
         // A member that has joined is empty until one with the data leads.
         self.corral = serving.iter().filter_map(|data| Some((data.cluster.get(), data.writes?))).max();
+
+        // Whichever ensemble serves must be the only one, and must have all writes. It then accepts
+        // another.
         let zookeeper = self.zookeeper.serves().then_some(self.zookeeper.writes);
         match (self.corral.map(|(_, writes)| writes), zookeeper) {
             (Some(_), Some(_)) => return Err("both ensembles accept writes".to_owned()),
@@ -101,12 +107,13 @@ impl World {
         Ok(())
     }
 
-    fn cause_accident(&mut self) {
+    fn inject_fault(&mut self) {
         let now = self.now;
         let server = self.rng.u64(1..=self.zookeeper.voters());
         let id = MemberId::new(self.rng.u64(1..=self.members.len() as u64));
         let until = now + STEP * self.rng.u32(1..300);
         let member = self.members.get_mut(&id).unwrap();
+
         match self.rng.u8(..13) {
             0 => member.crash(),
             1 => member.stalls_until = until,
@@ -137,8 +144,8 @@ impl World {
         }
     }
 
-    /// Takes one step of the plan. With `is_flaky`, members may not answer, and the command may be
-    /// interrupted between two hosts.
+    /// Takes one step of the plan, as the operator's command would. With `is_flaky`, members may
+    /// not answer, and the command may be interrupted between two hosts.
     fn operate(&mut self, is_flaky: bool) {
         let now = self.now;
         let mut reaches = |_: &MemberId| !is_flaky || self.rng.u8(..8) != 0;
@@ -148,6 +155,7 @@ impl World {
         let step = if self.goes_back { plan::back(&overview) } else { plan::switch(&overview) };
         let servers: Vec<MemberId> =
             (1..=self.zookeeper.voters()).map(MemberId::new).filter(&mut reaches).collect();
+
         let (request, members) = match step {
             Step::Ask(request, members) => (request, members),
             Step::Arm => (Request::Switch { ignores_digest: false }, self.members.keys().copied().collect()),
@@ -176,6 +184,7 @@ impl World {
             Step::Done if self.zookeeper.serves() => return self.goes_back = false,
             Step::Wait | Step::Done => return,
         };
+
         if request == Request::Discard(None) {
             self.seen.insert("an earlier attempt is discarded");
         }
@@ -188,23 +197,27 @@ impl World {
         for _ in 0..3_000 {
             self.advance()?;
             if self.once_in(25) {
-                self.cause_accident();
+                self.inject_fault();
             }
             if self.once_in(10) {
                 self.operate(true);
             }
             if self.once_in(100) {
-                // As after a reboot, which may start `corral serve` without the key.
+                // Start a member as after a reboot, which may run `corral serve` without
+                // `corral.migrateFrom`.
                 let id = MemberId::new(self.rng.u64(1..=self.members.len() as u64));
                 let follows = !self.once_in(4);
                 self.members.get_mut(&id).unwrap().start(follows);
             }
         }
-        // When all members run and the accidents end, the command leads to an ensemble that serves.
+
+        // Once all members run and the faults end, the command must lead to an ensemble that
+        // serves.
         for member in self.members.values_mut() {
             member.crash();
             member.start(true);
         }
+
         for step in 0..1_000 {
             self.advance()?;
             if step > 300 && (self.corral.is_some() || self.zookeeper.serves()) {
@@ -213,7 +226,10 @@ impl World {
             self.goes_back = self.overview().is_going_back();
             self.operate(false);
         }
-        Err(format!("nobody serves: {:#?}", self.members.values().map(|it| &it.report).collect::<Vec<_>>()))
+        Err(format!(
+            "nobody serves: {:#?}",
+            self.members.values().map(|member| &member.report).collect::<Vec<_>>()
+        ))
     }
 }
 
@@ -222,10 +238,11 @@ fn at_most_one_ensemble_accepts_writes_and_no_acknowledged_write_is_lost() {
     let seeds = std::env::var("CORRAL_SEEDS").map_or(50, |seeds| seeds.parse::<u64>().unwrap().max(50));
     let mut seen = BTreeSet::new();
     for seed in 0..seeds {
-        let mut world = World::new(seed);
-        world.run().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
-        seen.append(&mut world.seen);
+        let mut model = Model::new(seed);
+        model.run().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        seen.append(&mut model.seen);
     }
+
     let expected = [
         "Corral serves",
         "ZooKeeper is started again",

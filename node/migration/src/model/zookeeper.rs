@@ -8,24 +8,24 @@ use fastrand::Rng;
 use crate::follow::proof::BLIND_TIME_MAX;
 use crate::record::Export;
 
-/// Longest time in which a leader without a majority steps down.
+/// A leader without a majority steps down after about this many steps.
 const TICK_STEPS: u32 = 100;
 
-/// Shortest time from the start of a server to its first vote. The proof assumes that a server does
-/// not start, help to commit and end between two looks at it.
+/// The shortest time from the start of a server to its first vote. The proof assumes that a server
+/// cannot start, help to commit and exit between two probes.
 const START_TIME: Duration = BLIND_TIME_MAX.saturating_add(Duration::from_millis(50));
 
 pub(super) struct ZooKeeper {
-    /// For each server: whether it runs, and since when that is so.
+    /// For each server: whether it is running, and when that last changed.
     pub(super) servers: BTreeMap<MemberId, (bool, Instant)>,
     pub(super) leader: Option<MemberId>,
     pub(super) epoch: u64,
     pub(super) writes: u64,
-    /// The ensemble whose export it has last received.
+    /// The cluster id of the export that was installed last.
     pub(super) installed: Option<u64>,
-    /// Whether it has not had a leader since then.
+    /// Whether there has been no leader since that installation.
     pub(super) awaits_start: bool,
-    /// The last leader, until its process ends.
+    /// The last leader, until its process exits.
     last_leader: Option<MemberId>,
     now: Instant,
 }
@@ -69,8 +69,10 @@ impl ZooKeeper {
     pub(super) fn advance(&mut self, now: Instant, rng: &mut Rng) {
         self.now = now;
         if self.leader.is_none() && self.has_majority() {
-            (self.leader, self.epoch) = (rng.choice(self.voting()), self.epoch + 1);
-            (self.last_leader, self.awaits_start) = (self.leader, false);
+            self.leader = rng.choice(self.voting());
+            self.epoch += 1;
+            self.last_leader = self.leader;
+            self.awaits_start = false;
         } else if !self.has_majority() && rng.u32(..TICK_STEPS) == 0 {
             self.leader = None;
         }
@@ -92,7 +94,9 @@ impl ZooKeeper {
 
     /// Replaces the state, as the way back does.
     pub(super) fn install(&mut self, export: &Export) {
-        (self.writes, self.epoch) = (export.zxid, self.epoch + 16);
-        (self.installed, self.awaits_start) = (export.cluster, true);
+        self.writes = export.zxid;
+        self.epoch += 16;
+        self.installed = export.cluster;
+        self.awaits_start = true;
     }
 }

@@ -1,4 +1,4 @@
-//! Compares who must log in, by which schemes, and who is the super user.
+//! Compares the authentication settings: who must log in, with which schemes, and the super user.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,8 @@ use node_config::AuthConfig;
 use super::FindingKind::Change;
 use super::{Finding, Settings, is_on, set};
 
-/// The classes of providers that Corral has, without `AuthenticationProvider`.
+/// The authentication providers that Corral implements, without the suffix
+/// `AuthenticationProvider`.
 const PROVIDERS: [&str; 5] = ["SASL", "X509", "Ensemble", "IP", "Digest"];
 
 pub(super) fn review_logins(old: &Settings, new: &AuthConfig) -> Vec<Finding> {
@@ -15,6 +16,7 @@ pub(super) fn review_logins(old: &Settings, new: &AuthConfig) -> Vec<Finding> {
     if new.skip_acl && !is_on(old, "skipACL") {
         findings.push(Change.with("remove `skipACL`: ZooKeeper enforces ACLs, and Corral would not"));
     }
+
     let key = "DigestAuthenticationProvider.enabled";
     if !old.contains_key(key) || is_on(old, key) {
         let name = old.get("DigestAuthenticationProvider.digestAlg").unwrap_or(&"SHA1");
@@ -28,6 +30,7 @@ pub(super) fn review_logins(old: &Settings, new: &AuthConfig) -> Vec<Finding> {
             ));
         }
     }
+
     for (key, own) in [
         ("DigestAuthenticationProvider.superDigest", &new.super_digest),
         ("X509AuthenticationProvider.superUser", &new.x509_super),
@@ -36,9 +39,11 @@ pub(super) fn review_logins(old: &Settings, new: &AuthConfig) -> Vec<Finding> {
             findings.push(set(key, &"…", "ACLs will bind the super user"));
         }
     }
+
     if is_on(old, "allowSaslFailedClients") && new.sasl.as_ref().is_some_and(|sasl| !sasl.failed_may_stay) {
         findings.push(set("allowSaslFailedClients", &true, "clients whose login fails will be disconnected"));
     }
+
     for (key, class) in old.iter().filter(|(key, _)| key.starts_with("authProvider.")) {
         match class.rsplit('.').next().and_then(|name| name.strip_suffix("AuthenticationProvider")) {
             Some("SASL") if !new.sasl_acls => findings.push(set(key, class, "new ACLs cannot name `sasl`")),
@@ -55,6 +60,7 @@ pub(super) fn review_logins(old: &Settings, new: &AuthConfig) -> Vec<Finding> {
     findings
 }
 
+/// Compares the schemes with which clients are required to log in.
 fn review_requirement(old: &Settings, new: &AuthConfig) -> Option<Finding> {
     const SASL: &str = "sessionRequireClientSASLAuth";
     let listed = old.get("enforce.auth.schemes").filter(|_| is_on(old, "enforce.auth.enabled"));
@@ -63,6 +69,7 @@ fn review_requirement(old: &Settings, new: &AuthConfig) -> Option<Finding> {
     if schemes == new.required_schemes.iter().map(String::as_str).collect() {
         return None;
     }
+
     let consequence = if new.required_schemes.is_empty() {
         "clients without a login will be served"
     } else {

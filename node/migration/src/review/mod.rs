@@ -1,4 +1,7 @@
-//! Finds what would differ for clients after a member has taken over ZooKeeper's state.
+//! Finds what would change for clients once a member has taken over ZooKeeper's state.
+//!
+//! A review compares ZooKeeper's settings, files and tree with the member's configuration. Each
+//! difference is a `Finding`, which the operator sees before a switch or during an import.
 mod logins;
 mod sasl;
 mod start;
@@ -17,17 +20,17 @@ use zookeeper_data::{Mirror, Verification};
 
 pub(super) use start::review_start;
 
-/// The settings that a server of ZooKeeper reads, without prefix.
+/// The settings of a ZooKeeper server, with keys that lack the prefix `zookeeper.`.
 type Settings<'a> = BTreeMap<&'a str, &'a str>;
 
-/// The highest value of `jute.maxbuffer` that counts for a member.
+/// The highest value of `jute.maxbuffer` that a member honors.
 const FRAME_BYTES_MAX: u128 = proto::limits::PEER_MESSAGE_BYTES_MAX as u128 / 2;
 
 fn is_on(settings: &Settings, key: &str) -> bool {
     settings.get(key).is_some_and(|value| is_true_for_zookeeper(key, value))
 }
 
-/// The advice to give Corral a value of ZooKeeper.
+/// A finding that advises giving Corral the same value as ZooKeeper.
 fn set(key: &str, value: &dyn std::fmt::Display, consequence: &str) -> Finding {
     FindingKind::Change.with(format!("set `{key}={value}` as in ZooKeeper: {consequence}"))
 }
@@ -42,7 +45,7 @@ pub(super) struct Finding {
 /// What a finding means for the switch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum FindingKind {
-    /// Something that the operator may want to compare with what was expected.
+    /// Information that the operator may want to compare with expectations.
     Fact,
     /// A difference that most applications do not notice.
     Note,
@@ -70,6 +73,7 @@ impl Finding {
 /// The state cannot be converted.
 pub(super) fn review_state(mirror: &Mirror, old: &ZooKeeperConfig, new: &Config) -> Result<Vec<Finding>> {
     let notes = mirror.review(requirements(old, new))?.into_iter().map(|text| FindingKind::Note.with(text));
+
     let bytes = mirror.state_bytes_min();
     let memory = new.consensus.state_bytes_max.filter(|max| bytes > *max).map(|max| {
         FindingKind::Change.with(format!(
@@ -79,6 +83,7 @@ pub(super) fn review_state(mirror: &Mirror, old: &ZooKeeperConfig, new: &Config)
             max >> 20
         ))
     });
+
     let logins = [
         (
             "sasl",
@@ -95,13 +100,15 @@ pub(super) fn review_state(mirror: &Mirror, old: &ZooKeeperConfig, new: &Config)
         logins.into_iter().filter(|(scheme, is_offered, _)| !is_offered && mirror.uses_scheme(scheme));
     let logins = missing
         .map(|(scheme, _, text)| FindingKind::Change.with(format!("ACLs name `{scheme}`, but {text}")));
+
     let kerberos = new.auth.sasl.as_ref().and_then(|sasl| TicketChecker::find_service(sasl).err());
     let kerberos = kerberos
         .map(|error| FindingKind::Change.with(format!("no client can log in by Kerberos: {error:#}")));
+
     Ok(notes.chain(memory).chain(logins).chain(kerberos).collect())
 }
 
-/// Compares the settings of a server of ZooKeeper with those of a member.
+/// Compares the settings of a ZooKeeper server with those of a member.
 pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> Vec<Finding> {
     let old = |key: &str| settings.get(key).copied();
     let number = |key| match old(key)?.to_ascii_lowercase().strip_prefix("0x") {
@@ -121,6 +128,7 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
         findings
             .extend(differs.then(|| set(key, &bound, "returning clients may get other session timeouts")));
     }
+
     let per_address = number("maxClientCnxns").unwrap_or(60);
     let own = new.clients.per_address as u128;
     if own != 0 && (per_address == 0 || per_address > own) {
@@ -130,14 +138,17 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
     if new.clients.total != 0 && (total == 0 || total > new.clients.total as u128) {
         findings.push(set("maxCnxns", &total, "some clients may be turned away"));
     }
+
     let bytes = number("jute.maxbuffer").unwrap_or(0xf_ffff);
     if bytes.min(FRAME_BYTES_MAX) > new.clients.frame_bytes as u128 {
         findings.push(set("jute.maxbuffer", &bytes, "large writes will fail"));
     }
+
     let has = |flag| new.consensus.entry_flags.contains(flag);
     if has(EntryFlags::QUOTA_ENFORCED) && !is_on("enforceQuota") {
         findings.push(set("enforceQuota", &false, "writes beyond a quota will fail"));
     }
+
     let mut words = old("4lw.commands.whitelist").unwrap_or_default().split(',').map(str::trim);
     let lacks_word = words.any(|word| !word.is_empty() && !new.four_letter_words.allows(word));
     for (key, is_missing, consequence) in [
@@ -160,7 +171,7 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
         ),
         (
             "client.portUnification",
-            is_on("client.portUnification") && !new.tls.as_ref().is_some_and(|it| it.unified),
+            is_on("client.portUnification") && !new.tls.as_ref().is_some_and(|tls| tls.unified),
             "TLS clients use the plain port",
         ),
         (
@@ -171,6 +182,7 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
     ] {
         findings.extend(old(key).filter(|_| is_missing).map(|value| set(key, &value, consequence)));
     }
+
     findings.extend(logins::review_logins(settings, &new.auth));
     findings.extend(sasl::review_sasl(settings, new));
 
@@ -193,22 +205,25 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
     findings
 }
 
-/// Compares the files of a server of ZooKeeper with those of a member: spellings and stores.
+/// Compares the files of a ZooKeeper server with those of a member: misspelled settings that only
+/// Corral would accept, and key stores.
 pub(super) fn review_files(old: &ZooKeeperConfig, new: &Config) -> Vec<Finding> {
     let settings = old.effective();
     let shared = old.ignored_lines_in(new);
-    let lenient = new.lenient.iter().chain(&shared).filter(|it| !it.key.starts_with("corral."));
-    let ignored = lenient.filter(|it| settings.get(it.key.as_str()) != Some(&it.value.0.as_str()));
+    let lenient = new.lenient.iter().chain(&shared).filter(|setting| !setting.key.starts_with("corral."));
+    let ignored =
+        lenient.filter(|setting| settings.get(setting.key.as_str()) != Some(&setting.value.0.as_str()));
     let spellings = ignored.map(|LenientSetting { key, reason, .. }| {
         FindingKind::Change.with(format!(
             "`{key}` will take effect, although ZooKeeper ignores it ({reason}): remove it, or correct it \
              for both"
         ))
     });
+
     let own = &new.consensus;
     let address = own.members.get(&own.member).or(own.observers.get(&own.member));
-    let host = address.and_then(|it| it.rsplit_once(':')).map_or("", |(host, _)| host);
-    let passwords = new.auth.sasl.as_ref().filter(|it| !it.users.is_empty()).map(|_| {
+    let host = address.and_then(|address| address.rsplit_once(':')).map_or("", |(host, _)| host);
+    let passwords = new.auth.sasl.as_ref().filter(|sasl| !sasl.users.is_empty()).map(|_| {
         FindingKind::Note.with(
             "ZooKeeper uses the passwords that its JAAS file had at its start: a later edit takes effect \
              with the switch",
@@ -218,6 +233,7 @@ pub(super) fn review_files(old: &ZooKeeperConfig, new: &Config) -> Vec<Finding> 
         .java_monitoring()
         .iter()
         .map(|note| FindingKind::Note.with(format!("`{}`: {}", note.key, note.text)));
+
     spellings
         .chain(monitoring)
         .chain(passwords)
@@ -230,7 +246,8 @@ fn requirements(old: &ZooKeeperConfig, new: &Config) -> Requirements {
     Requirements { has_old_ttl_znodes: old.is_on("emulate353TTLNodes"), frame_bytes: new.clients.frame_bytes }
 }
 
-/// The key that lets other servers than a majority of the voters commit, if there is one.
+/// The key that makes ZooKeeper's quorum anything but a plain majority of the voters, if there is
+/// one.
 pub(super) fn special_quorum_key<'a>(
     entries: impl Iterator<Item = (&'a str, &'a str)>,
     voters: &BTreeSet<MemberId>,
@@ -240,6 +257,7 @@ pub(super) fn special_quorum_key<'a>(
     if let Some(key) = second_group.or(entries.keys().find(|key| **key == "oraclePath")) {
         return Some((*key).to_owned());
     }
+
     let weight = |key: &str| entries.get(key).map_or("1", |weight| weight.trim());
     let keys: Vec<String> = voters.iter().map(|id| format!("weight.{id}")).collect();
     let are_equal = keys.windows(2).all(|pair| weight(&pair[0]) == weight(&pair[1]));
@@ -262,7 +280,7 @@ pub(super) fn check_digest(mirror: &Mirror, is_ignored: bool) -> Result<()> {
     }
 }
 
-/// One line about the state.
+/// Describes the state in one line.
 pub(super) fn describe(mirror: &Mirror) -> String {
     let digest = match mirror.verification() {
         Verification::Unknown => "no digest to compare".to_owned(),
@@ -291,6 +309,7 @@ mod tests {
         let lines = "clientPort=2181\ntickTime=2000\ncorral.zookeeperPasswords=send";
         std::fs::write(&file, format!("dataDir={}\n{lines}", directory.path().display())).unwrap();
         let new = load(&file, &LocalHost).unwrap().config;
+
         for (lines, expected) in [
             ("", ""),
             ("minSessionTimeout=-1 maxSessionTimeout=40000 maxClientCnxns=10 jute.maxbuffer=1000", ""),

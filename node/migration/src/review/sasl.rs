@@ -8,13 +8,14 @@ use node_security::auth::name_of_password_user;
 use super::FindingKind::{Change, Note};
 use super::{Finding, Settings, is_on, set};
 
-/// Compares the settings of a server of ZooKeeper with those of a member.
+/// Compares the SASL settings of a ZooKeeper server with those of a member.
 pub(super) fn review_sasl(old: &Settings, new: &Config) -> Vec<Finding> {
     let section = old.get("sasl.serverconfig").unwrap_or(&"Server");
     let file = old.get("java.security.auth.login.config");
     let login = file.and_then(|file| ZooKeeperConfig::client_login(file, section, &LocalHost));
     let has_provider =
         old.iter().any(|(key, class)| key.starts_with("authProvider.") && class.contains("SASL"));
+
     let mut findings = match &new.auth.sasl {
         _ if login.is_none() && !has_provider => Vec::new(),
         None => {
@@ -33,6 +34,7 @@ pub(super) fn review_sasl(old: &Settings, new: &Config) -> Vec<Finding> {
             .chain(review_default_realm(old, sasl))
             .collect(),
     };
+
     let is_unprotected = new.peer_security.tls.is_none() && new.peer_security.secrets.is_empty();
     if is_on(old, "quorum.auth.enableSasl") && is_unprotected {
         findings.push(Note.with(
@@ -51,7 +53,7 @@ fn review_login(old: &ClientLogin, new: &SaslConfig) -> Option<Finding> {
             ))
         }
         (ClientLogin::Passwords(users), _) => {
-            // That of `super` may come from a flag.
+            // The password of `super` may come from a Java flag.
             let is_computed = |user: &str, password: &Secret| password.0.contains("${") || user == "super";
             let is_kept = |user: &str, old: &Secret| {
                 new.users.get(user).is_some_and(|own| own == old || is_computed(user, old))
@@ -88,7 +90,8 @@ fn review_login(old: &ClientLogin, new: &SaslConfig) -> Option<Finding> {
     }
 }
 
-/// ZooKeeper shortens the name of a user with a password only if it has the default realm.
+/// Compares the default realms. ZooKeeper shortens the name of a password user only if that name
+/// has the default realm.
 fn review_default_realm(old: &Settings, new: &SaslConfig) -> Option<Finding> {
     const REALM: &str = "java.security.krb5.realm";
     let in_file = || {
@@ -97,10 +100,12 @@ fn review_default_realm(old: &Settings, new: &SaslConfig) -> Option<Finding> {
         let mut entries = text.lines().filter_map(|line| line.split_once('='));
         entries.find(|(key, _)| key.trim() == "default_realm").map(|(_, realm)| realm.trim().to_owned())
     };
-    // An included file may name the realm, which only the operator can know.
+
+    // An included file may set the realm, which only the operator can know.
     let realm =
         old.get(REALM).map(ToString::to_string).or_else(in_file).or_else(|| new.default_realm.clone());
     let realm = realm.unwrap_or_else(|| "NONE".to_owned());
+
     let as_before = SaslConfig { default_realm: Some(realm.clone()), ..new.clone() };
     let is_renamed =
         |user: &&String| name_of_password_user(user, new) != name_of_password_user(user, &as_before);
@@ -118,11 +123,15 @@ fn review_names(old: &Settings, new: &SaslConfig) -> Vec<Finding> {
     const HOST: &str = "kerberos.removeHostFromPrincipal";
     const REALM: &str = "kerberos.removeRealmFromPrincipal";
     const OTHER_NAMES: &str = "users may get other names in ACLs";
+
     let rules = old.get(RULES).map_or(Ok(AuthToLocal::default()), |rules| rules.parse());
-    let lacks_realm =
-        new.kerberos.as_ref().is_some_and(|it| it.krb5_conf.is_none() && it.default_realm.is_none());
+    let lacks_realm = new
+        .kerberos
+        .as_ref()
+        .is_some_and(|kerberos| kerberos.krb5_conf.is_none() && kerberos.default_realm.is_none());
     let lacks_realm = lacks_realm && std::env::var_os("KRB5_CONFIG").is_none();
     let lacks = |key| lacks_realm && old.get(key).is_some_and(|value| *value != "/etc/krb5.conf");
+
     let differences = [
         (HOST, is_on(old, HOST) != new.strip_host),
         (REALM, is_on(old, REALM) != new.strip_realm),
@@ -139,6 +148,7 @@ fn review_names(old: &Settings, new: &SaslConfig) -> Vec<Finding> {
              of `corral.migrateFrom`"
         )),
     });
+
     let is_super_key = |key: &str| key == "superUser" || key.starts_with("superUser.");
     let lost = old.iter().filter(|(key, user)| is_super_key(key) && !new.super_users.contains(**user));
     let lost = lost.map(|(key, user)| {
@@ -156,7 +166,8 @@ mod tests {
     const KERBEROS: &str = "Server { Krb5LoginModule required useKeyTab=true principal=\"zk/a@R\"; };";
     const PASSWORDS: &str = "Server { Module required user_a=b; };";
 
-    /// Reviews two servers, each with a JAAS file, if that is not empty, and further lines.
+    /// Reviews an old and a new server. Each is given as its JAAS file (empty for none) and further
+    /// configuration lines.
     fn review((old_jaas, old_lines): (&str, &str), (new_jaas, new_lines): (&str, &str)) -> String {
         let directory = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
@@ -186,8 +197,10 @@ mod tests {
         let other_host = KERBEROS.replace("/a@", "/b@");
         let mail = PASSWORDS.replace("user_a", "\"user_a@R\"");
         let short = "kerberos.removeRealmFromPrincipal=true";
-        let [own_realm, other_realm] = ["R", "S"].map(|it| format!("{short}\njava.security.krb5.realm={it}"));
+        let [own_realm, other_realm] =
+            ["R", "S"].map(|realm| format!("{short}\njava.security.krb5.realm={realm}"));
         let no_realm = format!("{short}\njava.security.krb5.conf=/dev/null");
+
         for (old, new, expected) in [
             ((&*mail, ""), (&*mail, ""), ""),
             ((&mail, &own_realm), (&mail, short), ""),

@@ -1,4 +1,4 @@
-//! Tries now what the member will do when it starts after the switch.
+//! Rehearses the member's start, so that an unusable file or port is found before the switch.
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
@@ -9,10 +9,12 @@ use node_server::server::Server;
 use super::Finding;
 use super::FindingKind::{Change, Note};
 
-/// Opens the member's files and ports. `old_ports` are free only after the switch.
+/// Opens the member's files and ports. The `old_ports` may be in use, because ZooKeeper frees them
+/// only at the switch.
 pub(crate) fn review_start(new: &Config, old_ports: &[u16]) -> Vec<Finding> {
     let mut findings =
         Vec::from_iter(Server::check(new).err().map(|error| Change.with(format!("{error:#}"))));
+
     let clients = new.client_listen.iter().chain(new.tls.iter().flat_map(|tls| &tls.listen));
     let clients = clients.flat_map(|listen| {
         let ports = [listen.port].into_iter().chain(new.keeper_port);
@@ -28,6 +30,7 @@ pub(crate) fn review_start(new: &Config, old_ports: &[u16]) -> Vec<Finding> {
             )));
         }
     }
+
     if new.admin.is_none() {
         findings.push(Note.with(
             "with `admin.enableServer=false`, `corral status` and `corral backup` will not work: remove that line \

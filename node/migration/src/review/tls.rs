@@ -1,4 +1,4 @@
-//! Compares the TLS of ZooKeeper's client port with that of a member.
+//! Compares the TLS settings of ZooKeeper's client port with those of a member.
 
 use node_config::{ClientAuth, ClientTlsConfig, KeyStoreConfig, Secret};
 use node_security::tls::review::{host_names, keeps_issuer, lost_anchors, weaknesses};
@@ -6,18 +6,21 @@ use node_security::tls::review::{host_names, keeps_issuer, lost_anchors, weaknes
 use super::FindingKind::{Change, Note};
 use super::{Finding, Settings, is_on, set};
 
-/// `host` is that of the member's server line.
+/// Finds what would break TLS clients. `host` is the host in the member's server line.
 pub(super) fn review_tls(old: &Settings, new: &ClientTlsConfig, host: &str) -> Vec<Finding> {
     if !old.contains_key("secureClientPort") && !old.contains_key("ssl.keyStore.location") {
         return Vec::new();
     }
-    // The check of the start names the member's own unreadable stores.
+
+    // Errors are ignored here, because the review of the start reports the member's unreadable
+    // stores.
     let mut findings: Vec<_> =
         weaknesses(&new.tls).into_iter().flatten().map(|text| Change.with(text)).collect();
     findings.push(Note.with(
         "the clients' own certificates and settings cannot be seen: each needs TLS 1.2 or 1.3 with GCM or \
          ChaCha20, no RSA key below 2,048 bits, and no signature with SHA-1",
     ));
+
     let asks =
         old.get("ssl.clientAuth").map_or_else(|| "need".to_owned(), |value| value.to_ascii_lowercase());
     let own = match new.tls.client_auth {
@@ -28,15 +31,21 @@ pub(super) fn review_tls(old: &Settings, new: &ClientTlsConfig, host: &str) -> V
     if asks != own {
         findings.push(set("ssl.clientAuth", &asks, "other clients will be admitted, or have other names"));
     }
+
     if new.checks_names && !is_on(old, "ssl.clientHostnameVerification") {
         findings.push(set("ssl.clientHostnameVerification", &false, "certificates must name their hosts"));
     }
+
     let protocols = old.get("ssl.enabledProtocols").unwrap_or(&"TLSv1.2,TLSv1.3");
-    if !new.tls.tls12 && protocols.contains("TLSv1.2") || !new.tls.tls13 && *protocols == "TLSv1.3" {
+    let lacks_tls12 = !new.tls.tls12 && protocols.contains("TLSv1.2");
+    let lacks_tls13 = !new.tls.tls13 && *protocols == "TLSv1.3";
+    if lacks_tls12 || lacks_tls13 {
         findings.push(set("ssl.enabledProtocols", protocols, "clients may have no other version"));
     }
-    let has_all =
-        |listed: &&str| listed.split(',').all(|it| new.tls.cipher_suites.iter().any(|own| own == it.trim()));
+
+    let has_all = |listed: &&str| {
+        listed.split(',').all(|suite| new.tls.cipher_suites.iter().any(|own| own == suite.trim()))
+    };
     if !new.tls.cipher_suites.is_empty() && !old.get("ssl.ciphersuites").is_some_and(has_all) {
         findings.push(
             Change.with(
@@ -44,6 +53,7 @@ pub(super) fn review_tls(old: &Settings, new: &ClientTlsConfig, host: &str) -> V
             ),
         );
     }
+
     findings.extend(compare_stores(old, new, host).unwrap_or_else(|error| {
         vec![Note.with(format!(
             "ZooKeeper's stores cannot be compared ({error:#}): compare their authorities yourself"
@@ -64,22 +74,27 @@ fn compare_stores(old: &Settings, new: &ClientTlsConfig, host: &str) -> anyhow::
     };
     let keys = store("keyStore").ok_or_else(|| anyhow::anyhow!("its file names none"))?;
     let trusted = store("trustStore");
+
     let lost = trusted.as_ref().map(|old| lost_anchors(&new.tls, old)).transpose()?.unwrap_or_default();
     let mut findings: Vec<_> = lost
         .iter()
         .map(|name| Change.with(format!("add {name} to the trust store: ZooKeeper accepts its clients")))
         .collect();
+
     if !keeps_issuer(&new.tls, &keys, trusted.as_ref())? {
         findings.push(Change.with(
             "the key store's issuer differs from ZooKeeper's: use the old one, or add --force if all clients trust both",
         ));
     }
+
     let before = host_names(&keys)?;
     let after = host_names(&new.tls.key_store)?;
     if let Some(name) = before.difference(&after).next() {
         // A member on a new host has other names.
-        let is_plausible = after.iter().any(|it| {
-            before.contains(it) || host == it || it.strip_prefix('*').is_some_and(|it| host.ends_with(it))
+        let is_plausible = after.iter().any(|own| {
+            before.contains(own)
+                || host == own
+                || own.strip_prefix('*').is_some_and(|domain| host.ends_with(domain))
         });
         let text = format!(
             "the certificate lacks the name {name:?}: clients that use and verify that name will reject it"
