@@ -7,7 +7,7 @@ use crate::ElectionTimeouts;
 use crate::peer::simulated::NetworkFaults;
 use crate::runtime::rng::SimRng;
 
-/// The network round-trip times in the absence of faults.
+/// The network round-trip times without faults.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Distances {
     pub(super) between_voters: Duration,

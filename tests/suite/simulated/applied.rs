@@ -1,4 +1,6 @@
-//! Records every change of the watched znodes and every end of a session, as members apply them.
+//! Records every change to the watched znodes and every session end, as the members apply them.
+//!
+//! This is the ground truth against which the events that clients receive are checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -10,8 +12,8 @@ use consensus::{ApplyListener, Measurement};
 use machine::{Action, Applied, ChangeKind, Machine, Outcome};
 use tokio::time::Instant;
 
-/// The session timeout in the connect requests that a client abandons before a member reads them.
-/// No other request has it.
+/// The session timeout that marks the connect requests which a client abandons before a member
+/// reads them. No other request uses this value.
 pub(crate) const ABANDONED_TIMEOUT_MS: u32 = 7_777;
 
 /// All changes, by the zxid of their transaction. The first member that applies one records it.
@@ -20,13 +22,13 @@ pub(crate) struct AppliedChanges {
     paths: Paths,
     znodes: Vec<PathId>,
     changes: Mutex<BTreeMap<i64, Vec<Change>>>,
-    /// The newest transaction that the history lacks after each zxid.
+    /// For each zxid, the newest transaction that had been pruned from the history by then.
     pruned_to: Mutex<BTreeMap<i64, i64>>,
     /// The first zxid after the newest feature level was reached.
     pub(crate) newest_level_from: OnceLock<i64>,
     /// When the first member applied the end of each session.
     session_ends: Mutex<BTreeMap<i64, Instant>>,
-    /// Changes of a tree that were not reported, and commands that must not be in the log.
+    /// Changes to a tree that were not reported, and commands that must not be in the log.
     violations: Mutex<Vec<String>>,
 }
 
@@ -36,7 +38,7 @@ impl AppliedChanges {
         Self { paths, znodes, ..Self::default() }
     }
 
-    /// Returns the first violation that an apply has shown.
+    /// Returns the first violation that was found during an apply.
     pub(crate) fn first_violation(&self) -> Option<String> {
         self.violations.lock().unwrap().first().cloned()
     }
@@ -46,16 +48,17 @@ impl AppliedChanges {
         self.session_ends.lock().unwrap().get(&session).copied()
     }
 
-    /// Returns the newest transaction that the history lacked at this zxid.
+    /// Returns the newest transaction that had been pruned from the history at this zxid.
     pub(crate) fn pruned_to(&self, zxid: i64) -> i64 {
         self.pruned_to.lock().unwrap().range(..=zxid).next_back().map_or(0, |(_, pruned_to)| *pruned_to)
     }
 
-    /// Returns whether the whole history was ever newer than the last reply to a session, when it
-    /// received its next message.
+    /// Returns whether a session ever fell behind the history, that is, whether changes after its
+    /// last reply had been pruned by the time it received its next message.
     pub(crate) fn has_left_history(&self, observations: &[Observation]) -> bool {
         let mut seen = None;
         let mut has_later_events = false;
+
         for observation in observations {
             match *observation {
                 Observation::ReplyReceived { zxid, .. } => {
@@ -68,13 +71,16 @@ impl AppliedChanges {
                 _ => {}
             }
         }
+
         has_later_events && seen.is_some_and(|seen| seen < self.pruned_to(i64::MAX))
     }
 
+    /// Records the end of a session, and checks that no abandoned connect request reaches the log.
     fn check_session(&self, command: &machine::Command, applied: &Applied) {
         if let Outcome::Closed { session, .. } = applied.outcome {
             self.session_ends.lock().unwrap().entry(session.to_wire()).or_insert_with(Instant::now);
         }
+
         if let Action::Open { timeout_ms, .. } | Action::Attach { timeout_ms, .. } = command.action
             && timeout_ms == ABANDONED_TIMEOUT_MS
         {
@@ -108,6 +114,7 @@ impl AppliedChanges {
                 ChangeKind::DataChanged => {}
             }
         }
+
         if before != *after {
             let text =
                 format!("{applied:?} left the znodes {after:?}, but reported changes that give {before:?}");
@@ -130,13 +137,14 @@ impl AppliedChanges {
                 Some(Change { zxid, path, kind: convert(change.kind) })
             })
             .collect();
+
         if !found.is_empty() {
             self.changes.lock().unwrap().entry(zxid).or_insert(found);
         }
     }
 }
 
-/// Listens to what a member applies, and records it before the member's own listener is called.
+/// An apply listener that records each apply, and then calls the member's own listener.
 pub(crate) struct Recorder {
     pub(crate) applied: Arc<AppliedChanges>,
     pub(crate) listener: Arc<dyn ApplyListener>,
@@ -151,6 +159,7 @@ impl ApplyListener for Recorder {
         if let Some(before) = existing.replace(now.clone()) {
             self.applied.compare(before, applied, &now);
         }
+
         self.applied.add(applied);
         if machine.feature_level() == machine::FeatureLevel::NEWEST {
             self.applied.newest_level_from.get_or_init(|| applied.zxid.to_wire() + 1);
@@ -160,6 +169,7 @@ impl ApplyListener for Recorder {
             .lock()
             .unwrap()
             .insert(applied.zxid.to_wire(), machine.history_pruned_to().to_wire());
+
         self.applied.check_session(command, applied);
         self.listener.applied(machine, command, applied);
     }

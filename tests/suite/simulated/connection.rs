@@ -53,7 +53,7 @@ impl ClientConnection {
         self.write(&encode_request(xid, op), until).await.map(|()| xid)
     }
 
-    /// Returns the next packet, or `None` if none arrives until then.
+    /// Returns the next packet, or `None` if none arrives by `until`.
     pub(crate) async fn receive(&mut self, until: Instant) -> Result<Option<Packet>, ConnectionLost> {
         match self.frame(until).await? {
             Some(frame) => decode_packet(frame).map(Some).map_err(|_| ConnectionLost),

@@ -1,4 +1,7 @@
-//! Lets the passes of a member's connections take time, so that a crowd can overload it.
+//! Models the CPU time of a member's client connections, so that clients can overload it.
+//!
+//! In simulated time, computation is free. Here each *pass* of a connection, which tries one read
+//! and one write, and each byte that it sends, occupy the member's single simulated thread.
 
 use std::io;
 use std::pin::Pin;
@@ -10,16 +13,17 @@ use node_core::client::ClientStream;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// What the work of a connection costs.
+/// The CPU time that the work of a connection takes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CpuCosts {
     pub(crate) pass: Duration,
     pub(crate) sent_byte: Duration,
-    /// An injected bug: a connection does not read while it has a backlog that its stream takes.
+    /// An injected bug: a connection does not read for as long as it has output that its stream
+    /// accepts.
     pub(crate) write_starves_read: bool,
 }
 
-/// The one thread of a member. It runs the passes in the order in which they become ready.
+/// The single thread of a member. It runs the passes in the order in which they become ready.
 pub(crate) struct Cpu {
     costs: CpuCosts,
     busy_until: Mutex<Instant>,
@@ -30,7 +34,7 @@ impl Cpu {
         Arc::new(Self { costs, busy_until: Mutex::new(Instant::now()) })
     }
 
-    /// Queues work, and returns when it is done.
+    /// Queues work, and returns the time at which it will be done.
     fn spend(&self, time: Duration) -> Instant {
         let mut busy_until = self.busy_until.lock().unwrap();
         *busy_until = Instant::now().max(*busy_until) + time;
@@ -38,7 +42,7 @@ impl Cpu {
     }
 }
 
-/// The member's end of a stream.
+/// The member's end of a stream, which charges its work to the member's `Cpu`.
 pub(crate) struct MeteredStream {
     stream: DuplexStream,
     cpu: Arc<Cpu>,

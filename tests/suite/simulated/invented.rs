@@ -1,4 +1,7 @@
-//! Checks that each event reports a change that has happened, also beyond the history.
+//! Checks that no event is invented: each one must report a change that has really happened.
+//!
+//! This also holds for a client that has fallen behind the history. Its events are inferred from
+//! the tree, and carry no zxid.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +10,8 @@ use proto::EventKind;
 
 use super::applied::AppliedChanges;
 
-/// Returns the first event without a change that its client could have missed. Inferred deletions
-/// count only for clients that have seen the newest feature level.
+/// Describes the first event that matches no change which its client could have missed. Inferred
+/// deletions are checked only for clients that have seen the newest feature level.
 pub(crate) fn first_invented(
     applied: &AppliedChanges,
     changes: &[Change],
@@ -35,6 +38,7 @@ pub(crate) fn first_invented(
                 let lists_all = log.reconnect_behavior == ReconnectBehavior::SetWatches2;
                 let since =
                     if lists_all { one_shots.get(&path).copied().unwrap_or(seen) } else { first_watch };
+
                 let causes = |change: &&Change| match kind {
                     EventKind::ChildrenChanged => {
                         change.kind != ChangeKind::DataChanged && paths.parent(change.path) == Some(path)
@@ -44,22 +48,24 @@ pub(crate) fn first_invented(
                 let is_true = changes
                     .iter()
                     .filter(causes)
-                    .any(|it| if zxid > 0 { it.zxid == zxid } else { it.zxid > since });
+                    .any(|change| if zxid > 0 { change.zxid == zxid } else { change.zxid > since });
 
-                // A stale list does not say since when a znode is watched, so any change counts. So
-                // does a creation, if the client may have watched a predecessor of the znode.
+                // A stale list does not say since when a znode is watched, so any change justifies
+                // an event. So does a creation, if the client may have watched an earlier znode at
+                // that path.
                 let may_be_recreated = applied.pruned_to(i64::MAX) > 0
-                    || changes.iter().any(|it| it.path == path && it.kind == ChangeKind::Deleted);
+                    || changes.iter().any(|change| change.path == path && change.kind == ChangeKind::Deleted);
                 let is_comparison =
                     zxid <= 0 && matches!(kind, EventKind::DataChanged | EventKind::ChildrenChanged);
                 if has_stale_lists
                     && is_comparison
-                    && (may_be_recreated || changes.iter().any(|it| causes(&it)))
+                    && (may_be_recreated || changes.iter().any(|change| causes(&change)))
                 {
                     continue;
                 }
 
-                if !is_true && (zxid > 0 || kind != EventKind::Deleted || seen >= promised_from) {
+                let is_checked = zxid > 0 || kind != EventKind::Deleted || seen >= promised_from;
+                if is_checked && !is_true {
                     return Some(format!(
                         "{:#x}: event `{kind} {}` after {since:#x} is invented",
                         log.session,

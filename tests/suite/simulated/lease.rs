@@ -1,7 +1,8 @@
 //! Checks that a session lives for two thirds of its timeout after each packet to its client.
 //!
-//! A client trusts its locks for that long. A close does not count here, because a host that is
-//! switched off sends none. The opposite error is a disconnect while nothing fails.
+//! A client trusts its locks for that long. Closing the connection does not shorten this time,
+//! because a host that loses power closes nothing. The test also checks for the opposite error: a
+//! disconnect while nothing fails.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -20,12 +21,14 @@ use tokio::time::{Instant, sleep};
 use crate::connection::{ClientConnection, ConnectionLost};
 use crate::workload::SessionWorkload;
 
-/// The round trips to the voters that a session timeout must have at least.
+/// A session timeout is at least this many round trips to the voters.
 const ROUND_TRIPS_PER_TIMEOUT: u32 = 12;
 
-/// The search for the injected bug begins with this seed, which has found it.
+/// The search for the injected bug begins with this seed, which is known to find it.
 const REVEALING_SEED: u64 = 0;
 
+/// Members are crashed, frozen, stalled and isolated. No session may end while its client still
+/// trusts the last packet that it received.
 #[test]
 fn session_lease_outlasts_every_reply() {
     let bug = selected_bug(&LEASE_BUGS);
@@ -33,17 +36,19 @@ fn session_lease_outlasts_every_reply() {
     run_seeds(4, &|seed| run_seed(seed, target, |verbose| run(seed, bug, verbose)));
 }
 
+/// Tests the simulation itself: it must detect a member whose lease is too long.
 #[test]
 fn lease_of_three_eighths_is_found() {
     let mut seeds = [REVEALING_SEED].into_iter().chain(0..100).inspect(|seed| println!("seed {seed}"));
     let violation = seeds.find_map(|seed| run(seed, Some(Bug::LeaseTooLong), false).violation);
-    assert!(violation.as_ref().is_some_and(|it| it.contains("after a packet")), "{violation:?}");
+    assert!(violation.as_ref().is_some_and(|text| text.contains("after a packet")), "{violation:?}");
 }
 
 fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
     let workload = Arc::new(SessionWorkload::new(seed, false, false));
     // A short `syncLimit` ends most leases early, and would hide one that is too long.
-    let configuration = if seed.is_multiple_of(3) { Configuration::Patient } else { Configuration::Drawn };
+    let configuration =
+        if seed.is_multiple_of(3) { Configuration::LongSyncLimit } else { Configuration::Drawn };
     run_directed(seed, bug, verbose, configuration, workload.clone(), &|sim, controls| {
         let rng = sim.rng();
         let trial = Trial {
@@ -60,32 +65,35 @@ fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
     })
 }
 
-/// What a client does besides listening to the changes of the root.
+/// What a client does besides watching the root znode.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Habit {
-    /// It pings as seldom as a library may, and stays with its member.
+enum Behavior {
+    /// It pings as rarely as a library may, and stays on its member.
     Idles,
-    /// It gets a reply in the last moment of each lease, and stays with its member.
+    /// It pings so often that it gets a reply at the very end of each lease, and stays on its
+    /// member.
     Polls,
-    /// It returns at any member, after any time.
+    /// It writes, disconnects, and reconnects to a random member after a random time.
     WritesAndMoves,
 }
 
+/// One run of the simulation.
 struct Trial {
     sim: SimContext,
     controls: Controls,
     workload: Arc<SessionWorkload>,
     rng: SimRng,
     timeout: Duration,
-    /// When the client of each session has received its last packet.
+    /// When the client of each session received its last packet.
     last_packets: RefCell<BTreeMap<i64, Instant>>,
     has_faults: Cell<bool>,
 }
 
 impl Trial {
     async fn run(self) {
-        let habits = [Habit::Idles, Habit::Polls, Habit::WritesAndMoves];
-        let clients = (1..=self.sim.size()).flat_map(|member| habits.map(|it| self.run_client(member, it)));
+        let behaviors = [Behavior::Idles, Behavior::Polls, Behavior::WritesAndMoves];
+        let clients = (1..=self.sim.size())
+            .flat_map(|member| behaviors.map(|behavior| self.run_client(member, behavior)));
         tokio::select! {
             biased;
             () = self.inject_faults() => {}
@@ -118,7 +126,7 @@ impl Trial {
                 3 => controls.crash(victim),
                 _ => controls.isolate(&[victim]),
             }
-            // The others then replace a leader long before its own lease ends.
+            // With a reset, the others replace a leader long before its own lease ends.
             if rng.chance(500) {
                 controls.reset_connections(victim);
             }
@@ -132,7 +140,7 @@ impl Trial {
         sleep(self.timeout + Duration::from_secs(1)).await;
     }
 
-    async fn run_client(&self, mut member: u64, habit: Habit) {
+    async fn run_client(&self, mut member: u64, behavior: Behavior) {
         let mut request = ConnectRequest::new(self.timeout.as_millis().try_into().unwrap());
         loop {
             if let Some(stream) = self.workload.members.dial(member)
@@ -145,13 +153,13 @@ impl Trial {
                 self.sim.record("sessions attached", &[member, response.session.cast_unsigned()]);
                 request = ConnectRequest::resume(&response, 0);
 
-                let is_lost = self.use_connection(connection, response.session, habit).await.is_err();
+                let is_lost = self.use_connection(connection, response.session, behavior).await.is_err();
                 if is_lost && !self.has_faults.get() {
                     self.sim
                         .report_violation(&format!("member {member} disconnects, although nothing fails"));
                 }
             }
-            if habit != Habit::WritesAndMoves {
+            if behavior != Behavior::WritesAndMoves {
                 return;
             }
 
@@ -160,17 +168,19 @@ impl Trial {
         }
     }
 
-    /// Returns when the client leaves by itself.
+    /// Returns `Ok` when the client leaves of its own accord.
     async fn use_connection(
         &self,
         mut connection: ClientConnection,
         session: i64,
-        habit: Habit,
+        behavior: Behavior,
     ) -> Result<(), ConnectionLost> {
-        let (op, pause, count) = match habit {
-            Habit::Idles => (Op::ping(), self.timeout / 3, u64::MAX),
-            Habit::Polls => (Op::ping(), (self.timeout / 64).max(Duration::from_millis(100)), u64::MAX),
-            Habit::WritesAndMoves => (Op::set_data("/", b"", -1), self.timeout / 4, self.rng.in_range(0..4)),
+        let (op, pause, count) = match behavior {
+            Behavior::Idles => (Op::ping(), self.timeout / 3, u64::MAX),
+            Behavior::Polls => (Op::ping(), (self.timeout / 64).max(Duration::from_millis(100)), u64::MAX),
+            Behavior::WritesAndMoves => {
+                (Op::set_data("/", b"", -1), self.timeout / 4, self.rng.in_range(0..4))
+            }
         };
         let record_packet = || self.last_packets.borrow_mut().insert(session, Instant::now());
         let give_up_at = || self.last_packets.borrow()[&session] + self.timeout * 2 / 3;
@@ -179,7 +189,7 @@ impl Trial {
         connection.send(&Op::add_watch("/", 0), give_up_at()).await?;
         for _ in 0..count {
             connection.send(&op, give_up_at()).await?;
-            if habit == Habit::WritesAndMoves {
+            if behavior == Behavior::WritesAndMoves {
                 connection.send(&Op::ping(), give_up_at()).await?;
             }
 

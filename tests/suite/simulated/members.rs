@@ -1,4 +1,4 @@
-//! Keeps the running simulated members, to which clients connect.
+//! Runs the client-facing server on each simulated member, and connects clients to it in memory.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,7 +23,7 @@ const STREAM_BYTES: usize = 16 << 10;
 /// At least as many members as any simulation has.
 const MEMBERS_MAX: u64 = 9;
 
-/// The sizes of a member's records and buffers.
+/// The sizes of a member's stores and buffers.
 #[derive(Clone, Copy)]
 pub(crate) enum Stores {
     Usual,
@@ -52,12 +52,12 @@ impl Members {
         Self { stores, costs, members: Mutex::default(), snapshot_closes: Arc::default() }
     }
 
-    /// The connections that were closed because a snapshot hid the outcome of a write.
+    /// How many connections were closed because a snapshot hid the outcome of a write.
     pub(crate) fn snapshot_closes(&self) -> usize {
         self.snapshot_closes.load(Ordering::Relaxed)
     }
 
-    /// Creates a member process. Returns its listener for applied changes.
+    /// Creates a member process. Returns its apply listener.
     pub(crate) fn prepare(&self, member: MemberId, boot: u64) -> Arc<dyn ApplyListener> {
         let mut loaded = node_config::load(Path::new("zoo.cfg"), &SimulatedHost(member)).unwrap();
         loaded.config.consensus.boot = boot;
@@ -66,6 +66,7 @@ impl Members {
             Stores::Tiny => SimulatedServerBuilder::with_tiny_stores(loaded.config),
             Stores::PoolsOf(bytes) => SimulatedServerBuilder::with_pool_bytes(loaded.config, bytes),
         };
+
         let listener = builder.apply_listener();
         self.members.lock().unwrap().insert(member.get(), Member::Prepared(boot, Box::new(builder)));
         listener
@@ -97,6 +98,7 @@ impl Members {
             Some(Member::Open(_, server, connections)) => (server.clone(), connections.clone()),
             _ => return,
         };
+
         server.shut_down();
         let until = Instant::now() + SimulatedServer::SHUTDOWN_WAIT;
         // One reference belongs to the member state, and one to this function.
@@ -113,10 +115,11 @@ impl Members {
         self.dial_with_buffer(member, STREAM_BYTES)
     }
 
-    /// Does the same with a buffer of this size in each direction.
+    /// Like `dial`, with a buffer of this size in each direction.
     pub(crate) fn dial_with_buffer(&self, member: u64, bytes: usize) -> Option<DuplexStream> {
         let members = self.members.lock().unwrap();
         let Some(Member::Open(handle, server, cpu)) = members.get(&member) else { return None };
+
         let (client_end, server_end) = tokio::io::duplex(bytes);
         let serving = server.clone().serve(MeteredStream::new(server_end, cpu.clone()));
         let snapshot_closes = self.snapshot_closes.clone();

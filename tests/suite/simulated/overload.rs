@@ -1,4 +1,6 @@
-//! Overloads slow members with [random crowds](checkers::crowd), in half of the seeds with a fault.
+//! Overloads slow members with a random [mixed workload](checkers::mixed_workload).
+//!
+//! Half of the seeds also inject a fault.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,25 +24,27 @@ const TIMEOUT: Duration = Duration::from_secs(6);
 const POOL_BYTES: usize = 240 << 10;
 const VALUE_BYTES: usize = 50_000;
 
-/// The search for the injected bug begins with this seed, which has found it.
+/// The search for the injected bug begins with this seed, which is known to find it.
 const REVEALING_SEED: u64 = 12;
 
+/// Heavy and slow clients overload one member. No healthy client may lose its session or an event.
 #[test]
 fn overload_costs_no_healthy_client_its_session_or_an_event() {
     let target = "simulate-sessions SIMULATION=overload_costs";
     run_seeds(SEEDS / 4, &|seed| run_seed(seed, target, |verbose| run(seed, false, verbose)));
 }
 
+/// Tests the simulation itself: it must detect a connection whose writes starve its reads.
 #[test]
 fn connection_that_writes_instead_of_reading_is_found() {
     let is_found =
-        |seed| run(seed, true, false).violation.is_some_and(|it| it.contains("has lost its session"));
+        |seed| run(seed, true, false).violation.is_some_and(|text| text.contains("has lost its session"));
     let mut seeds = [REVEALING_SEED].into_iter().chain(0..SEEDS).inspect(|seed| println!("seed {seed}"));
     assert!(seeds.any(is_found));
 }
 
 #[test]
-fn same_seed_gives_the_same_crowd() {
+fn same_seed_gives_the_same_workload() {
     assert_eq!(run(1, false, false).trace_hash, run(1, false, false).trace_hash);
 }
 
@@ -64,11 +68,11 @@ async fn simulate(sim: SimContext, controls: Controls, members: Arc<Members>) {
     let draw = |range| rng.in_range(range) as usize;
     controls.set_fsync_time(rng.choose(&[1, 1, 20]));
 
-    let crowded = rng.in_range(1..sim.size() + 1);
+    let overloaded = rng.in_range(1..sim.size() + 1);
     let has_faults = rng.chance(500);
     let settings = WorkloadSettings {
         members: sim.size() as usize,
-        crowded_member: crowded as usize - 1,
+        crowded_member: overloaded as usize - 1,
         clients: draw(12..32),
         heavy_clients: draw(0..12),
         timeout: TIMEOUT,
@@ -78,27 +82,33 @@ async fn simulate(sim: SimContext, controls: Controls, members: Arc<Members>) {
         slow_bytes_per_second: 40_000..100_000,
         has_faults,
     };
+
     let faults = async {
         if has_faults {
-            inject_fault(&controls, &rng, crowded).await;
+            inject_fault(&controls, &rng, overloaded).await;
         }
     };
     let report =
         mixed_workload::run(rng.next_u64(), settings, Box::new(Streams(members.clone())), faults).await;
 
-    sim.record("crowds", &[report.events as u64, report.disconnects as u64, report.ended_sessions as u64]);
+    sim.record(
+        "mixed workloads",
+        &[report.events as u64, report.disconnects as u64, report.ended_sessions as u64],
+    );
 
-    // Some seeds keep so few entries that a follower needs a snapshot without any fault.
-    let disconnects = report.violations.iter().filter(|it| it.contains("has lost its connection")).count();
+    // Some seeds retain so few entries that a follower needs a snapshot without any fault. The
+    // connections that this closes are no violation.
+    let disconnects =
+        report.violations.iter().filter(|text| text.contains("has lost its connection")).count();
     if report.violations.len() > disconnects.min(members.snapshot_closes()) {
         sim.report_violation(&report.violations.join("\n"));
     }
 }
 
-/// Lets the crowded member or the leader fail, perhaps for longer than a session's timeout.
-async fn inject_fault(controls: &Controls, rng: &SimRng, crowded: u64) {
+/// Makes the overloaded member or the leader fail, possibly for longer than a session timeout.
+async fn inject_fault(controls: &Controls, rng: &SimRng, overloaded: u64) {
     sleep(rng.millis(0..2_000)).await;
-    let victim = controls.leader().filter(|_| rng.chance(300)).unwrap_or(crowded);
+    let victim = controls.leader().filter(|_| rng.chance(300)).unwrap_or(overloaded);
     match rng.in_range(0..4) {
         0 => controls.crash(victim),
         1 => controls.set_paused(victim, true),

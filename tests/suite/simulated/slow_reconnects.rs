@@ -1,4 +1,11 @@
 //! Checks reconnects while each fsync takes longer than a client waits for its connect response.
+//!
+//! A reconnect *attaches* the session to the new connection through the log, which needs an fsync.
+//! A client that had to wait for that would time out at every member, and lose its session. So a
+//! member may send an *early response* before the attach is committed. These tests check that
+//! clients get back in this way, and that an early response promises nothing false.
+//!
+//! Each test is a scenario for one client that has just lost its connection: see `run`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +21,11 @@ use crate::workload::SessionWorkload;
 const TIMEOUT: Duration = Duration::from_secs(3);
 const FSYNC_MILLIS: u64 = 700;
 
-/// That of a client which knows five servers.
+/// The connect timeout of a client that knows five servers: a fifth of its session timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(600);
 
+/// The client gets an early response that equals its first one, and no second response when the
+/// attach commits.
 #[test]
 fn client_returns_although_an_fsync_outlasts_its_connect_timeout() {
     check(async |client| {
@@ -31,6 +40,8 @@ fn client_returns_although_an_fsync_outlasts_its_connect_timeout() {
     });
 }
 
+/// The attach of an abandoned attempt commits before the second attempt begins. That attempt must
+/// succeed, and its write must be answered.
 #[test]
 fn client_returns_although_its_attach_is_committed_between_two_attempts() {
     check(async |client| {
@@ -41,31 +52,41 @@ fn client_returns_although_its_attach_is_committed_between_two_attempts() {
     });
 }
 
+/// All disks hang for longer than the session timeout. A client that keeps reconnecting must keep
+/// its session.
 #[test]
 fn session_outlives_one_stall_of_all_disks() {
     check(async |client| {
-        // Its write has no reply, so it reconnects after each read timeout.
+        // The client's write gets no reply, so it reconnects after each read timeout.
         client.controls.set_disks_stalled(true);
         for member in 1..=3 {
             client.connect(member, &client.request()).await.ok_or("no response during the stall")?;
             client.controls.set_disks_stalled(member < 3);
             sleep(TIMEOUT * 2 / 3).await;
         }
-        client.workload.applied.session_end(client.opened.session).map_or(Ok(()), |_| Err("it has expired"))
+        client
+            .workload
+            .applied
+            .session_end(client.opened.session)
+            .map_or(Ok(()), |_| Err("the session has expired"))
     });
 }
 
+/// The client reconnects while all disks hang. Its pings must be answered, while its read waits for
+/// the attach.
 #[test]
 fn client_that_returns_during_a_stall_stays_connected() {
     check(async |client| stays_connected_during_a_stall(client, Duration::from_secs(4)).await);
 }
 
+/// Such a connection must survive a stall that is shorter than `syncLimit` (30 s), but not a longer
+/// one.
 #[test]
 fn client_that_returns_during_a_stall_waits_as_long_as_the_members_do() {
     let violation = |seconds| {
         let stall = Duration::from_secs(seconds);
-        let story = async move |client: &Client| stays_connected_during_a_stall(client, stall).await;
-        run(0, None, Configuration::Patient, story)
+        let scenario = async move |client: &Client| stays_connected_during_a_stall(client, stall).await;
+        run(0, None, Configuration::LongSyncLimit, scenario)
     };
 
     assert_eq!(violation(25), None);
@@ -90,6 +111,8 @@ async fn stays_connected_during_a_stall(client: &Client, stall: Duration) -> Res
     if next_is_ping(&mut connection).await? { Err("a ping has two replies") } else { Ok(()) }
 }
 
+/// The client has used up two thirds of its timeout when the disks hang. It must still get a
+/// response in time.
 #[test]
 fn client_that_was_silent_before_a_stall_returns_within_its_timeout() {
     check(async |client| {
@@ -99,17 +122,19 @@ fn client_that_was_silent_before_a_stall_returns_within_its_timeout() {
     });
 }
 
+/// The same on a single server, where the first attempt must succeed.
 #[test]
 fn single_server_responds_at_once_during_a_stall() {
-    let story = async |client: &Client| {
+    let scenario = async |client: &Client| {
         sleep(TIMEOUT * 2 / 3).await;
         client.controls.set_disks_stalled(true);
         client.attempt_at(0).await.map(drop).ok_or("no response")
     };
-    assert_eq!(run(0, None, Configuration::Single, story), None);
+    assert_eq!(run(0, None, Configuration::Single, scenario), None);
 }
 
-/// The leader responds and dies, and no other member has received the attach.
+/// The leader sends an early response and dies before any other member has received the attach. The
+/// session must live for as long as the client trusts that response.
 async fn renewal_outlives_its_leader(client: &Client) -> Result<(), &'static str> {
     let leader = client.controls.leader().ok_or("no leader")?;
     client.controls.set_fsync_time(1);
@@ -124,9 +149,11 @@ async fn renewal_outlives_its_leader(client: &Client) -> Result<(), &'static str
         .workload
         .applied
         .session_end(client.opened.session)
-        .map_or(Ok(()), |_| Err("it ends while trusted"))
+        .map_or(Ok(()), |_| Err("the session ends while its client trusts it"))
 }
 
+/// Finds a seed on which the injected bug ends the session early. Without the bug, that seed and
+/// others must pass.
 #[test]
 fn next_leader_honours_an_early_response() {
     let violation = |seed, bug| run(seed, bug, Configuration::Usual, renewal_outlives_its_leader);
@@ -136,6 +163,7 @@ fn next_leader_honours_an_early_response() {
     check(renewal_outlives_its_leader);
 }
 
+/// An attach that is older than a third of the timeout must not justify an early response.
 #[test]
 fn attach_proves_nothing_after_a_third_of_the_timeout() {
     check(async |client| match client.second_attempt_at(FSYNC_MILLIS + 1_100).await {
@@ -144,16 +172,20 @@ fn attach_proves_nothing_after_a_third_of_the_timeout() {
     });
 }
 
+/// A follower applies an old attach late, after a partition. It must not take that attach for a
+/// recent one, and send an early response because of it.
 #[test]
 fn member_that_has_lagged_does_not_take_an_old_attach_for_a_recent_one() {
     check(async |client| {
         let leader = client.controls.leader().ok_or("no leader")?;
         let follower = if leader == 1 { 2 } else { 1 };
         let request = client.request();
+
         client.controls.isolate(&[follower]);
         tokio::join!(client.connect(leader, &request), sleep(Duration::from_millis(1_500)));
         client.controls.isolate(&[]);
         sleep(client.sim.rng().millis(300..1_200)).await;
+
         match client.connect(follower, &request).await {
             Some(_) => Err("the attach was dated by its apply"),
             None => Ok(()),
@@ -161,34 +193,44 @@ fn member_that_has_lagged_does_not_take_an_old_attach_for_a_recent_one() {
     });
 }
 
+/// The client reconnects around the time when its expiry is waiting for the disks. If it is
+/// accepted, its session must last for another full timeout.
 #[test]
 fn client_is_not_told_that_its_session_lives_while_the_expiry_waits_for_the_disks() {
     check(async |client| {
         sleep(TIMEOUT + client.sim.rng().millis(0..1_200)).await;
         let asked_at = Instant::now();
-        let is_accepted = client.reconnect(&client.request()).await.is_some_and(|(_, it)| it.session != 0);
+        let is_accepted =
+            client.reconnect(&client.request()).await.is_some_and(|(_, response)| response.session != 0);
         sleep(3 * TIMEOUT).await;
-        let end = client.workload.applied.session_end(client.opened.session).ok_or("it never ends")?;
+        let end =
+            client.workload.applied.session_end(client.opened.session).ok_or("the session never ends")?;
         if is_accepted && end < asked_at + TIMEOUT { Err("an accepted session has ended") } else { Ok(()) }
     });
 }
 
+/// While the owner of a session reconnects, other requests name that session with a wrong password
+/// or a zxid that the ensemble has never reached. Neither may be accepted.
 #[test]
 fn attach_of_the_owner_admits_no_wrong_password_and_no_foreign_zxid() {
     check(async |client| {
         let own = client.request();
         let wrong_password = ConnectRequest { password: vec![0; 16], ..client.request() };
         let foreign_zxid = ConnectRequest::resume(&client.opened, 1 << 40);
+
         let (_, first, second) = tokio::join!(
             client.reconnect(&own),
             client.reconnect(&wrong_password),
             client.reconnect(&foreign_zxid)
         );
-        let is_accepted = [first, second].into_iter().flatten().any(|(_, it)| it.session != 0);
+
+        let is_accepted = [first, second].into_iter().flatten().any(|(_, response)| response.session != 0);
         if is_accepted { Err("a wrong request was accepted") } else { Ok(()) }
     });
 }
 
+/// Two attempts overlap, and the attach of one overtakes the other. The connection with the early
+/// response must then be closed instead of having its write served.
 #[test]
 fn write_after_an_early_response_is_dropped_if_another_attach_overtakes_it() {
     check(async |client| {
@@ -201,6 +243,8 @@ fn write_after_an_early_response_is_dropped_if_another_attach_overtakes_it() {
     });
 }
 
+/// If the attach never commits and the client sends nothing, the connection must close within the
+/// session timeout.
 #[test]
 fn connection_closes_within_the_timeout_if_no_attach_follows_its_early_response() {
     check(async |client| {
@@ -211,6 +255,8 @@ fn connection_closes_within_the_timeout_if_no_attach_follows_its_early_response(
     });
 }
 
+/// Pings may overtake a write only right after an early response. Later replies must be in request
+/// order again.
 #[test]
 fn only_the_first_pings_after_an_early_response_overtake_a_write() {
     check(async |client| {
@@ -232,6 +278,8 @@ fn only_the_first_pings_after_an_early_response_overtake_a_write() {
     });
 }
 
+/// A client that sends no pings must receive nothing before the reply to its write, however slow
+/// that is.
 #[test]
 fn client_without_pings_receives_only_the_reply_to_its_write() {
     check(async |client| {
@@ -252,13 +300,14 @@ fn client_without_pings_receives_only_the_reply_to_its_write() {
     });
 }
 
+/// Logins are answered while the disks hang, and their identities must be in effect afterwards.
 #[test]
 fn logins_are_answered_during_a_stall_and_count_after_it() {
     check(async |client| {
         client.controls.set_disks_stalled(true);
         let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
 
-        // The second login comes when the first renewal has run out.
+        // The second login arrives after the first renewal of the session has run out.
         for (credentials, pause) in [(b"anna:secret", TIMEOUT / 2), (b"bert:secret", Duration::ZERO)] {
             call(&mut connection, &Op::auth("digest", credentials)).await?;
             sleep(pause).await;
@@ -267,11 +316,14 @@ fn logins_are_answered_during_a_stall_and_count_after_it() {
         client.controls.set_fsync_time(1);
         client.controls.set_disks_stalled(false);
         let identities = call(&mut connection, &Op::who_am_i()).await?.identities();
-        let has_both = ["digest:anna", "digest:bert"].iter().all(|id| identities.iter().any(|it| it == id));
+        let has_both =
+            ["digest:anna", "digest:bert"].iter().all(|id| identities.iter().any(|identity| identity == id));
         has_both.then_some(()).ok_or("an identity is missing")
     });
 }
 
+/// A reply to a login makes the client trust its session. So an isolated member, which cannot renew
+/// the session, must not send one.
 #[test]
 fn login_during_a_stall_is_not_answered_by_a_member_that_is_cut_off() {
     check(async |client| {
@@ -285,6 +337,8 @@ fn login_during_a_stall_is_not_answered_by_a_member_that_is_cut_off() {
     });
 }
 
+/// A list of watches is answered while the disks hang, with the zxid 0. The events that the client
+/// has missed must follow once the attach commits.
 #[test]
 fn list_is_answered_during_a_stall_and_its_events_follow_the_attach() {
     check(async |client| {
@@ -307,10 +361,12 @@ fn list_is_answered_during_a_stall_and_its_events_follow_the_attach() {
     });
 }
 
+/// A client waits for a write during a stall, and sends no pings. Its connection must survive one
+/// session timeout, but not two.
 #[test]
 fn client_that_waits_without_pings_keeps_its_connection_for_one_timeout_of_a_stall() {
     let violation = |stall: Duration| {
-        let story = async move |client: &Client| {
+        let scenario = async move |client: &Client| {
             client.controls.set_disks_stalled(true);
             let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
             let until = Instant::now() + 3 * TIMEOUT;
@@ -321,17 +377,18 @@ fn client_that_waits_without_pings_keeps_its_connection_for_one_timeout_of_a_sta
             client.controls.set_disks_stalled(false);
             connection.receive(until).await.ok().flatten().map(drop).ok_or("connection lost")
         };
-        run(0, None, Configuration::Patient, story)
+        run(0, None, Configuration::LongSyncLimit, scenario)
     };
 
     assert_eq!(violation(TIMEOUT), None);
     assert!(violation(2 * TIMEOUT).is_some(), "a dead client would keep its session");
 }
 
+/// The same for a connection that was fully attached before the stall began.
 #[test]
 fn client_without_pings_receives_the_reply_to_a_write_that_outlasts_its_timeout() {
     let violation = |stall: Duration| {
-        let story = async move |client: &Client| {
+        let scenario = async move |client: &Client| {
             client.controls.set_fsync_time(1);
             let (mut connection, _) = client.attempt_at(0).await.ok_or("no response")?;
             call(&mut connection, &Op::exists("/", false)).await?;
@@ -343,16 +400,18 @@ fn client_without_pings_receives_the_reply_to_a_write_that_outlasts_its_timeout(
             client.controls.set_disks_stalled(false);
             connection.receive(until).await.ok().flatten().map(drop).ok_or("connection lost")
         };
-        run(0, None, Configuration::Patient, story)
+        run(0, None, Configuration::LongSyncLimit, scenario)
     };
 
     assert_eq!(violation(TIMEOUT * 5 / 4), None);
     assert!(violation(2 * TIMEOUT).is_some(), "a dead client would keep its connection");
 }
 
+/// Each fsync takes longer than the client's read timeout. The client must still get a read
+/// answered within three attempts.
 #[test]
 fn client_is_served_again_although_each_fsync_outlasts_its_read_timeout() {
-    let story = async |client: &Client| {
+    let scenario = async |client: &Client| {
         // The attach of an abandoned attempt precedes that of the next one.
         client.controls.set_fsync_time(2_200);
         client.attempt_at(0).await.ok_or("no early response")?;
@@ -366,11 +425,12 @@ fn client_is_served_again_although_each_fsync_outlasts_its_read_timeout() {
         Err("the client reconnects for as long as the disks are slow")
     };
     for seed in 0..harness::size(3, 20) {
-        assert_eq!(run(seed, None, Configuration::Patient, story), None, "seed {seed}");
+        assert_eq!(run(seed, None, Configuration::LongSyncLimit, scenario), None, "seed {seed}");
     }
 }
 
-/// Waits for the reply to a read as kazoo does, which leaves if a ping is unanswered at the next.
+/// Waits for the reply to a read as kazoo does: it disconnects if a ping is still unanswered when
+/// the next one is due.
 async fn read_with_pings(connection: &mut ClientConnection) -> Result<(), ConnectionLost> {
     connection.send(&Op::exists("/", false), Instant::now() + TIMEOUT).await?;
     let mut has_open_ping = false;
@@ -398,7 +458,7 @@ async fn call(connection: &mut ClientConnection, op: &Op) -> Result<Reply, &'sta
     }
 }
 
-/// Waits for a reply as long as a client does, and returns whether it is that of a ping.
+/// Waits for a reply as long as a client does, and returns whether it is the reply to a ping.
 async fn next_is_ping(connection: &mut ClientConnection) -> Result<bool, &'static str> {
     match connection.receive(Instant::now() + TIMEOUT * 2 / 3).await {
         Ok(Some(Packet::Reply(reply))) => Ok(reply.xid == -2),
@@ -406,25 +466,26 @@ async fn next_is_ping(connection: &mut ClientConnection) -> Result<bool, &'stati
     }
 }
 
-fn check(story: impl AsyncFn(&Client) -> Result<(), &'static str> + Copy + 'static) {
+/// Runs a scenario with several seeds, and asserts that it passes.
+fn check(scenario: impl AsyncFn(&Client) -> Result<(), &'static str> + Copy + 'static) {
     for seed in 0..harness::size(3, 20) {
-        assert_eq!(run(seed, None, Configuration::Usual, story), None, "seed {seed}");
+        assert_eq!(run(seed, None, Configuration::Usual, scenario), None, "seed {seed}");
     }
 }
 
-/// Runs the story of a client that has lost its connection just when the disks became slow. Returns
-/// the violation.
+/// Runs a scenario for a client that has lost its connection just as the disks became slow. Returns
+/// the violation, if any.
 fn run(
     seed: u64,
     bug: Option<Bug>,
     configuration: Configuration,
-    story: impl AsyncFn(&Client) -> Result<(), &'static str> + Copy + 'static,
+    scenario: impl AsyncFn(&Client) -> Result<(), &'static str> + Copy + 'static,
 ) -> Option<String> {
     let workload = Arc::new(SessionWorkload::new(seed, false, false));
     let result = run_directed(seed, bug, false, configuration, workload.clone(), &|sim, controls| {
         let workload = workload.clone();
         Box::pin(async move {
-            // By then the disks have no entries of the start left.
+            // Wait until the entries from the start of the ensemble are on disk.
             sleep(TIMEOUT).await;
             let request = ConnectRequest::new(TIMEOUT.as_millis().try_into().unwrap());
             let stream = workload.members.dial_with_buffer(1, 1 << 16).unwrap();
@@ -433,7 +494,7 @@ fn run(
             sleep(Duration::from_millis(100)).await;
             controls.set_fsync_time(FSYNC_MILLIS);
             let client = Client { sim, controls, workload, opened };
-            if let Err(violation) = story(&client).await {
+            if let Err(violation) = scenario(&client).await {
                 client.sim.report_violation(violation);
             }
         })
@@ -453,7 +514,7 @@ impl Client {
         ConnectRequest::resume(&self.opened, 0)
     }
 
-    /// Tries the members in turn, and gives up after the session timeout, as Curator does.
+    /// Tries one member after another, and gives up after the session timeout, as Curator does.
     async fn reconnect(&self, request: &ConnectRequest) -> Option<(ClientConnection, ConnectResponse)> {
         let began = Instant::now();
         for member in (1..=self.sim.size()).cycle().take_while(|_| began.elapsed() < TIMEOUT) {
@@ -465,12 +526,14 @@ impl Client {
         None
     }
 
+    /// Connects to member 1 after this delay.
     async fn attempt_at(&self, millis: u64) -> Option<(ClientConnection, ConnectResponse)> {
         sleep(Duration::from_millis(millis)).await;
         self.connect(1, &self.request()).await
     }
 
-    /// Gives up at one member, and tries another one at this time.
+    /// Makes one attempt at member 1 and abandons it. Tries member 2 this many milliseconds after
+    /// the first attempt began.
     async fn second_attempt_at(&self, millis: u64) -> Option<ClientConnection> {
         tokio::join!(self.attempt_at(0), sleep(Duration::from_millis(millis)));
         Some(self.connect(2, &self.request()).await?.0)

@@ -1,4 +1,7 @@
-//! Runs simulated clients on simulated members, and checks the events that they received.
+//! Runs simulated clients on simulated members, and checks the watch events that they received.
+//!
+//! `start` spawns the clients. After the last fault, `finish` lets them catch up, and passes their
+//! logs and the applied changes to the watch checker.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -60,6 +63,7 @@ impl SessionWorkload {
         let own_znodes: Vec<Vec<PathId>> = (0..if has_bursts { BURST_CLIENTS } else { 0 })
             .map(|client| ["", "/a", "/b"].map(|child| paths.add(&format!("/own{client}{child}"))).to_vec())
             .collect();
+
         let (end, _) = watch::channel(0);
         let applied = Arc::new(AppliedChanges::new(paths, [znodes.clone(), own_znodes.concat()].concat()));
         Self {
@@ -110,6 +114,7 @@ impl Workload for SessionWorkload {
             drops_events: self.drops_events,
             sessions_with_stale_lists: self.sessions_with_stale_lists.clone(),
         });
+
         let clients = sim.rng().in_range(2..6);
         let mut state = self.state.lock().unwrap();
         let mut own_znodes = self.own_znodes.iter().cloned();
@@ -125,13 +130,15 @@ impl Workload for SessionWorkload {
             let sim = state.sim.take().expect("the clients were started");
             (sim, std::mem::take(&mut state.clients), std::mem::take(&mut state.crashes))
         };
+
         let last = self.applied.changes().last().map_or(1, |last| last.zxid);
         let applied = self.applied.clone();
         let sessions_with_stale_lists = self.sessions_with_stale_lists.clone();
         let faults_ended_at = Millis::try_from(sim.now()).unwrap();
-        // Until now, members may have been frozen or partitioned without a crash.
+        // At any time so far, members may have been frozen or partitioned without a crash.
         let freezes = FaultRecord { member: 0, is_kill: false, from: 0, until: faults_ended_at };
         self.end.send_replace(last);
+
         Box::pin(async move {
             let mut history = History { faults: vec![freezes], ..History::default() };
             history.faults.extend(crashes);
@@ -141,6 +148,7 @@ impl Workload for SessionWorkload {
                     Err(error) => sim.report_violation(&format!("a client panicked: {error}")),
                 }
             }
+
             history.changes = applied.changes();
             for log in &mut history.sessions {
                 let has_stale_lists = sessions_with_stale_lists.lock().unwrap().contains(&log.session);
@@ -153,13 +161,14 @@ impl Workload for SessionWorkload {
                     sim.record("sessions with stale lists", &[]);
                     log.observations.clear();
                 } else if applied.has_left_history(&log.observations) {
-                    // Beyond the history, the complete sequence of events is not promised.
+                    // A client that has fallen behind the history is not promised every event.
                     sim.record("sessions beyond the history", &[]);
                     log.observations.clear();
                 } else if applied.pruned_to(i64::MAX) > 0 {
                     sim.record("sessions within a wrapped history", &[]);
                 }
             }
+
             let verdict = check(applied.paths(), &history);
             if let Some(violation) = applied.first_violation() {
                 sim.report_violation(&violation);

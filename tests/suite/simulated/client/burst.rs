@@ -1,5 +1,4 @@
-//! Sends bursts of writes and reads without waiting, as the threads of an application do that share
-//! one session.
+//! Sends bursts of pipelined writes and reads, like application threads that share one session.
 
 use checkers::watch_checker::history::{Observation, ReconnectBehavior, Watch};
 use checkers::watch_checker::paths::PathId;
@@ -14,8 +13,8 @@ use crate::connection::ConnectionLost;
 /// Maximum number of requests in a burst.
 const REQUESTS_MAX: u64 = 24;
 
-/// Number of possible states of its znodes above which a client only reads, because each lost burst
-/// multiplies that number.
+/// A client stops writing when its znodes have more possible states than this, because each
+/// interrupted burst multiplies that number.
 const POSSIBLE_STATES_MAX: usize = 16;
 
 /// What a client keeps from one burst to the next.
@@ -37,10 +36,12 @@ impl Client {
         let count = self.rng.in_range(2..REQUESTS_MAX + 1);
         let requests: Vec<Request> = (0..count).map(|_| self.random_request()).collect();
         self.context.sim.record("bursts", &[self.number, count]);
+
         let mut unanswered = &requests[..];
         let result = self.exchange(&mut unanswered).await;
         let context = self.context.clone();
         self.burst_state().checker.end_burst(context.applied.paths(), unanswered);
+
         if result.is_err() {
             self.context.sim.record("bursts interrupted", &[self.number]);
             self.remember_unconfirmed(unanswered);
@@ -52,7 +53,7 @@ impl Client {
         self.bursts.as_mut().expect("only a client with its own znodes sends bursts")
     }
 
-    /// Sends all requests, and then removes one after the other as it is answered.
+    /// Sends all requests, and then removes each one from `unanswered` as its reply arrives.
     async fn exchange(&mut self, unanswered: &mut &[Request]) -> Result<(), ConnectionLost> {
         self.remove_fired_watches();
         for request in *unanswered {
@@ -62,6 +63,7 @@ impl Client {
                 self.log.observations.push(Observation::RemovingWatch(watch, path));
             }
         }
+
         // With pauses, requests also arrive while earlier writes are committed and applied.
         let pause_chance = self.rng.choose(&[0, 0, 300]);
         let mut sent = Vec::new();
@@ -74,6 +76,7 @@ impl Client {
                 sleep(self.rng.millis(1..8)).await;
             }
         }
+
         for (request, (sent, acknowledged)) in unanswered.iter().zip(sent) {
             let until = Instant::now() + self.rng.millis(300..2_000);
             let reply = self.wait_for_reply(sent, until).await?;
@@ -83,12 +86,15 @@ impl Client {
                 self.context.sim.report_violation(&text);
                 return Err(self.disconnect());
             }
+
             if matches!(request, Request::Ping) && super::is_early_reply(&reply) {
                 continue;
             }
             self.check_reply(request, &reply);
             self.record_reply(request, &reply, acknowledged);
-            // The client may rely on its watches from the reply to a write on, so it leaves there.
+
+            // From the reply to a write on, the client may rely on its watches. So it sometimes
+            // disconnects at exactly that point.
             if matches!(request, Request::Write(_)) && self.rng.chance(30) {
                 return Err(self.disconnect());
             }
@@ -118,8 +124,9 @@ impl Client {
         if let Some((watch, path)) = request.watch() {
             self.record_watch(watch, path, reply);
         }
+
         match *request {
-            // A write that fails is in the log too, so it also follows the earlier watches.
+            // A failed write is in the log too, so it is also ordered after the earlier watches.
             Request::Write(_) => self.log.observations.push(Observation::WriteAcknowledged),
             Request::Sync => self.check_sync(reply, acknowledged),
             Request::RemoveWatch(watch, path) => {
@@ -130,7 +137,7 @@ impl Client {
         }
     }
 
-    /// Remembers the unanswered requests about watches, to repeat them on the next connection.
+    /// Remembers the unanswered watch requests, to repeat them on the next connection.
     fn remember_unconfirmed(&mut self, unanswered: &[Request]) {
         for request in unanswered {
             if let Request::RemoveWatch(watch, path) = *request {
@@ -145,6 +152,7 @@ impl Client {
     fn random_request(&mut self) -> Request {
         let may_write = self.burst_state().checker.possible_states() <= POSSIBLE_STATES_MAX;
         let has_persistent_watches = self.log.reconnect_behavior != ReconnectBehavior::SetWatches;
+
         match self.rng.in_range(0..100) {
             0..35 if may_write => Request::Write(vec![self.random_write()]),
             35..42 if may_write => {
@@ -187,8 +195,8 @@ impl Client {
         }
     }
 
-    /// Prefers a persistent watch on the client's own znodes, because its events would hide that
-    /// those of a one-shot watch are missing.
+    /// Prefers a persistent watch on the client's own znodes, because its events would mask missing
+    /// events of a one-shot watch.
     fn watch_to_remove(&mut self) -> (Watch, PathId) {
         let path = self.random_own_znode();
         let is_set = |watch: &Watch| self.watches.contains_key(&(path, *watch));

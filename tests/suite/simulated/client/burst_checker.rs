@@ -1,13 +1,13 @@
-//! Checks that each request of a burst is answered at its place between the client's writes.
+//! Checks that the reply to each request of a burst reflects its position among the writes.
 //!
 //! * A reply shows the client's earlier writes, and none of its later ones.
-//! * The zxid of a reply is not below that of the reply before it. The zxid of a write is above it.
+//! * The zxid of a reply is at least that of the previous reply. For a write, it is higher.
 //! * A watch that a read sets fires for the next write that concerns it. The event comes after all
 //!   replies that do not show the write, and before the reply to the write.
 //!
-//! When a connection is lost, the first of its unanswered writes may have taken effect, but none
-//! does once the session is attached again. So the checker keeps one possible state for each prefix
-//! of those writes, and later replies rule out all but one.
+//! When a connection is lost, any prefix of its unanswered writes may have taken effect, but no
+//! more of them do once the session is attached again. So the checker keeps one possible state for
+//! each prefix, and later replies rule out all but one.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use proto::EventKind;
 use super::request::{Answer, Request, Write};
 use super::subtree::Subtree;
 
-/// A received event, with its zxid. The zxid is -1 if the member has derived the event.
+/// A received event, with its zxid. The zxid is -1 if the member has inferred the event.
 type Event = (i64, EventKind, PathId);
 
 /// The checker of one client, for all its sessions.
@@ -47,7 +47,7 @@ impl BurstChecker {
         self.states.len()
     }
 
-    /// Checks the next reply, and the events that came since the reply before it.
+    /// Checks the next reply, and the events that arrived since the previous reply.
     pub(super) fn check_reply(
         &mut self,
         paths: &Paths,
@@ -56,12 +56,14 @@ impl BurstChecker {
         (zxid, answer): (i64, &Answer),
     ) -> Result<(), String> {
         let previous = std::mem::replace(&mut self.last_zxid, zxid);
-        if zxid < previous || zxid == previous && matches!(request, Request::Write(_)) {
+        let is_write = matches!(request, Request::Write(_));
+        if zxid < previous || (zxid == previous && is_write) {
             return Err(format!("the reply before it has the zxid {previous:#x}"));
         }
         if let Some((later, kind, path)) = events.iter().find(|(event_zxid, ..)| *event_zxid > zxid) {
             return Err(format!("the event `{kind} {}` of {later:#x} came before it", paths.name(*path)));
         }
+
         match *request {
             Request::Write(ref writes) => {
                 self.keep_states_with(answer, |state| state.write(paths, writes))?;
@@ -109,6 +111,7 @@ impl BurstChecker {
                 expected => other_answers.push(expected),
             }
         }
+
         if self.states.is_empty() {
             return Err(format!("the client's earlier writes allow only {other_answers:?}"));
         }

@@ -1,4 +1,8 @@
 //! Simulates a client that watches, writes and reconnects, and records everything that it receives.
+//!
+//! The client runs one session after another. In each, it picks random actions (`next_action`) and
+//! appends what it observes to a `SessionLog`. At the end of the simulation, the watch checker
+//! compares these logs with the changes that were applied.
 
 mod burst;
 mod burst_checker;
@@ -35,7 +39,8 @@ const WATCHES_MAX: usize = 8;
 /// Share of the actions that are bursts, per mille, if the client sends any.
 const BURST_CHANCE: u64 = 150;
 
-/// How long after the end of a session its member may still answer: the end must reach it first.
+/// How long a member may still answer after a session has ended, because it must first learn of
+/// that.
 const SESSION_END_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Shared state of all clients of a simulation.
@@ -49,7 +54,7 @@ pub(crate) struct ClientContext {
     pub(crate) end: tokio::sync::watch::Receiver<i64>,
     /// Whether clients drop one event in fifty, as a test of the checker.
     pub(crate) drops_events: bool,
-    /// The sessions that have listed their watches with a stale zxid.
+    /// The sessions that have resent their watches with a stale zxid.
     pub(crate) sessions_with_stale_lists: Arc<Mutex<BTreeSet<i64>>>,
 }
 
@@ -64,7 +69,7 @@ enum End {
 struct SentRequest {
     xid: i32,
     opcode: i32,
-    /// Whether the session had ended so long before that no member may answer.
+    /// Whether the session ended so long ago that no member may answer.
     has_long_ended: bool,
 }
 
@@ -83,11 +88,12 @@ pub(crate) struct Client {
     connection: Option<ClientConnection>,
     /// The member of that connection.
     member: u64,
-    /// The zxid that all its lists of watches name, if that is not the last one that it has seen.
+    /// The stale zxid that it sends whenever it resends its watches, instead of the last one that
+    /// it has seen.
     stale_list_zxid: Option<i64>,
     /// Its watches, as far as it knows, with the zxid at which each was set.
     watches: BTreeMap<(PathId, Watch), (Watch, i64)>,
-    /// Watches whose setting was not answered.
+    /// Watches whose request was not answered.
     unconfirmed: Vec<(Watch, PathId)>,
     /// Watches whose removal was not answered.
     unconfirmed_removals: Vec<(Watch, PathId)>,
@@ -128,8 +134,7 @@ impl Client {
         }
     }
 
-    /// Runs one session after the other until the end of the simulation. Returns the record of
-    /// each.
+    /// Runs one session after another until the simulation ends. Returns the log of each.
     pub(crate) async fn run(mut self) -> Vec<SessionLog> {
         let mut logs = Vec::new();
         loop {
@@ -147,11 +152,14 @@ impl Client {
             };
             self.log = new_log;
             self.stale_list_zxid = self.draw_stale_list_zxid();
-            (self.response, self.connection, self.is_closing) = (None, None, false);
+            self.response = None;
+            self.connection = None;
+            self.is_closing = false;
             self.watches.clear();
             self.unconfirmed.clear();
             self.unconfirmed_removals.clear();
             self.events.clear();
+
             let end = self.run_session().await;
             self.disconnect();
             logs.push(std::mem::replace(
@@ -169,7 +177,8 @@ impl Client {
         }
     }
 
-    /// Some libraries name 0 in their lists of one-shot watches, or a zxid of an earlier session.
+    /// Some libraries resend their one-shot watches with the zxid 0, or with one from an earlier
+    /// session.
     fn draw_stale_list_zxid(&self) -> Option<i64> {
         let lists_one_shot_watches = self.log.reconnect_behavior == ReconnectBehavior::SetWatches;
         let earlier = self.rng.in_range(0..self.last_zxid.cast_unsigned() + 1).cast_signed();
@@ -181,6 +190,7 @@ impl Client {
             if self.context.sim.has_violation() {
                 return End::Simulation;
             }
+
             let end = *self.context.end.borrow();
             if self.connection.is_none() {
                 match self.connect().await {
@@ -196,6 +206,7 @@ impl Client {
                     continue;
                 }
             }
+
             if end != 0 {
                 if self.reach_end(end).await.is_ok() {
                     return End::Simulation;
@@ -223,17 +234,21 @@ impl Client {
                 ConnectRequest { last_zxid: self.last_zxid, ..ConnectRequest::new(millis) }
             }
         };
+
         if self.rng.chance(50) {
             let timeout_ms = ABANDONED_TIMEOUT_MS.cast_signed();
             ClientConnection::abandon(stream, &ConnectRequest { timeout_ms, ..request });
             return Ok(false);
         }
+
         let start = Instant::now();
         let Ok((connection, response)) =
             ClientConnection::connect(stream, &request, self.rng.millis(400..2_500)).await
         else {
             return Ok(false);
         };
+
+        // "Expired" must be true according to the log, and must not come before the timeout.
         if response.session == 0 {
             self.context.sim.record("sessions expired", &[self.number]);
             let session = self.response.as_ref().map(|previous| previous.session);
@@ -243,13 +258,13 @@ impl Client {
             }
             let Some(previous) = &self.response else { return Ok(false) };
             let silent = self.connected_at.elapsed();
-            if !self.is_closing
-                && silent < Duration::from_millis(u64::from(previous.timeout_ms.unsigned_abs()))
-            {
+            let timeout = Duration::from_millis(u64::from(previous.timeout_ms.unsigned_abs()));
+            if !self.is_closing && silent < timeout {
                 self.log.violations.push(format!("{previous:?} expired after {silent:?}"));
             }
             return Err(End::Session);
         }
+
         if self.response.as_ref().is_some_and(|previous| previous.session != response.session) {
             self.log.violations.push(format!("the member opened another session: {response:?}"));
         }
@@ -262,6 +277,7 @@ impl Client {
         self.response = Some(ConnectResponse { timeout_ms, ..response });
         self.connection = Some(connection);
         self.member = member;
+
         let last_zxid = self.last_zxid;
         let at = self.now();
         self.log.observations.push(Observation::Connected {
@@ -295,7 +311,7 @@ impl Client {
         Ok(SentRequest { xid, opcode: op.opcode, has_long_ended })
     }
 
-    /// Waits for the next reply, which must be the reply to this request. The client leaves if the
+    /// Waits for the next reply, which must belong to this request. The client disconnects if the
     /// reply to a later ping overtakes it.
     async fn wait_for_reply(&mut self, sent: SentRequest, until: Instant) -> Result<Reply, ConnectionLost> {
         let SentRequest { xid, opcode, has_long_ended } = sent;
@@ -324,6 +340,7 @@ impl Client {
     /// Receives the next packet. Returns `None` if it is an event, or if none arrives in time.
     async fn receive(&mut self, until: Instant) -> Result<Option<Reply>, ConnectionLost> {
         let received = self.connection.as_mut().ok_or(ConnectionLost)?.receive(until).await;
+
         let Ok(packet) = received else { return Err(self.disconnect()) };
         let at = self.now();
         match packet {
@@ -359,6 +376,7 @@ impl Client {
         }
     }
 
+    /// Receives events for this long, without sending anything.
     async fn listen(&mut self, time: Duration) -> Result<(), ConnectionLost> {
         let until = Instant::now() + time;
         while Instant::now() < until {
@@ -369,15 +387,18 @@ impl Client {
         Ok(())
     }
 
+    /// Performs one random action. Returns `Some` if it has ended the session.
     async fn next_action(&mut self) -> Result<Option<End>, ConnectionLost> {
         if let Some((watch, path)) = self.unconfirmed.pop() {
             self.set_watch(watch, path).await?;
             return Ok(None);
         }
+
         if self.bursts.is_some() && self.rng.chance(BURST_CHANCE) {
             self.burst().await?;
             return Ok(None);
         }
+
         let path = self.rng.choose(&self.context.znodes);
         match self.rng.in_range(0..1_000) {
             0..25 => drop(self.disconnect()),
@@ -437,8 +458,8 @@ impl Client {
         }
     }
 
-    /// Only pings for some seconds, as the holder of a lock does. Nothing but the member can then
-    /// tell the client that it is cut off.
+    /// Sends only pings for some seconds, as a lock holder does. During that time, only the member
+    /// can tell the client that it is cut off.
     async fn idle(&mut self) -> Result<(), ConnectionLost> {
         let timeout_ms = self.response.as_ref().map_or(1_000, |response| response.timeout_ms);
         let interval = Duration::from_millis(timeout_ms.unsigned_abs().min(6_000).into()) / 3;
@@ -459,9 +480,12 @@ impl Client {
             8 => Op::multi(&[Op::delete(&name), Op::create(&name, b"", PERSISTENT)]),
             _ => Op::multi(&[Op::create(&name, b"", PERSISTENT), Op::set_data(&name, b"y", -1)]),
         };
+
         let is_multi = op.opcode == 14;
         let reply = self.call(&op).await?;
-        if reply.err == 0 && !(is_multi && reply.body.starts_with(&[0xff; 4])) {
+        // All results of a failed multi have the type -1.
+        let is_failed_multi = is_multi && reply.body.starts_with(&[0xff; 4]);
+        if reply.err == 0 && !is_failed_multi {
             self.log.observations.push(Observation::WriteAcknowledged);
         } else if reply.err != 0 && !LOST_RACE.contains(&reply.err) {
             self.log.violations.push(format!("a write of {name} failed: {reply:?}"));
@@ -489,6 +513,7 @@ impl Client {
             self.log.observations.push(Observation::RequestFailed);
             return;
         };
+
         // Events before the reply belong to an earlier watch.
         self.remove_fired_watches();
         let zxid = reply.zxid;
@@ -544,6 +569,7 @@ impl Client {
     /// Sends the watches again on a new connection, as a client library does.
     async fn send_watches(&mut self) -> Result<(), ConnectionLost> {
         self.remove_fired_watches();
+
         let paths = self.context.applied.paths();
         let watches = self.watches.iter().map(|((path, _), (watch, _))| (*watch, paths.name(*path)));
         let request =
@@ -557,6 +583,7 @@ impl Client {
                 self.log.violations.push(format!("sending the watches failed: {reply:?}"));
             }
         }
+
         self.remove_fired_watches();
         while let Some((watch, path)) = self.unconfirmed_removals.pop() {
             self.remove_watch(watch, path).await?;
@@ -567,11 +594,12 @@ impl Client {
 
     /// Reads up to the zxid `end`, after waiting for events that may come late.
     async fn reach_end(&mut self, end: i64) -> Result<(), ConnectionLost> {
-        // In short steps, because a session may have a timeout of one second.
+        // Wait in short steps with pings, because a session may have a timeout of one second.
         for _ in 0..5 {
             self.listen(Duration::from_millis(300)).await?;
             self.call(&Op::ping()).await?;
         }
+
         let name = self.context.applied.paths().name(self.context.znodes[0]).to_owned();
         while self.call(&Op::sync(&name)).await?.zxid < end {
             sleep(Duration::from_millis(20)).await;
@@ -580,7 +608,8 @@ impl Client {
     }
 }
 
-/// Whether the member has answered a ping or a list ahead of its turn. Such a reply shows no state.
+/// Whether the member has answered a ping or a list of watches ahead of earlier requests. Such an
+/// early reply has the zxid 0, and shows no state.
 fn is_early_reply(reply: &Reply) -> bool {
     reply.zxid == 0
 }

@@ -1,4 +1,4 @@
-//! Defines the requests of a burst, and the part of their replies that is checked.
+//! Defines the requests of a burst, and the parts of their replies that are checked.
 
 use checkers::watch_checker::history::Watch;
 use checkers::watch_checker::paths::{PathId, Paths};

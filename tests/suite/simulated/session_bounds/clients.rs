@@ -1,4 +1,4 @@
-//! Simulates clients that live, with the timing of Java's library, and clients that die.
+//! Simulates live clients, with the timing of the Java library, and clients that die.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -12,8 +12,9 @@ use tokio::time::{Instant, sleep};
 use crate::connection::{ClientConnection, ConnectionLost};
 use crate::workload::SessionWorkload;
 
-/// Writes in a backlog. Each waits for the login before it, and so takes an fsync of its own. The
-/// member takes up the last of them, and the pings behind it, only after more than a timeout.
+/// The number of writes in a backlog. Each waits for the login before it, and so needs its own
+/// fsync. The member reaches the last write, and the pings behind it, only after more than a
+/// session timeout.
 const BACKLOG_WRITES: usize = 720;
 
 #[derive(Clone)]
@@ -22,6 +23,7 @@ pub(super) struct Clients {
     pub(super) workload: Arc<SessionWorkload>,
 }
 
+/// A client that has gone silent, and whose session must expire.
 pub(super) struct DeadClient {
     pub(super) session: i64,
     pub(super) timeout: Duration,
@@ -29,9 +31,9 @@ pub(super) struct DeadClient {
     /// When it sent its last request.
     pub(super) heard_at: Instant,
     pub(super) member_runs: bool,
-    /// For how long the ensemble has served since.
+    /// How long the ensemble has served since then.
     pub(super) served: Duration,
-    /// A host that loses its power closes no connection.
+    /// Kept open for a client whose host has lost power, because such a host closes no connection.
     _connection: Option<ClientConnection>,
 }
 
@@ -43,6 +45,7 @@ impl Clients {
         let heard_at = Instant::now();
         connection.send(&Op::ping(), heard_at + timeout).await.unwrap();
         connection.receive(heard_at + timeout).await.unwrap();
+
         let session = response.session;
         let _connection = (!closes).then_some(connection);
         DeadClient {
@@ -56,12 +59,14 @@ impl Clients {
         }
     }
 
-    /// Keeps a session, first at `member` and then at all in turn. Returns only after a violation.
+    /// Keeps a session alive, first on `member` and then on each member in rotation. With
+    /// `must_stay`, any disconnect is a violation. Returns only after a violation.
     pub(super) async fn live(self, member: u64, timeout: Duration, must_stay: bool, has_backlog: bool) {
         let mut request = new_session(timeout);
-        let patience = (timeout / u32::try_from(self.sim.size()).unwrap()).max(Duration::from_millis(800));
-        for member in (member - 1..).map(|turn| turn % self.sim.size() + 1) {
-            let Ok((connection, response)) = self.connect(member, &request, patience).await else {
+        let connect_timeout =
+            (timeout / u32::try_from(self.sim.size()).unwrap()).max(Duration::from_millis(800));
+        for member in (member - 1..).map(|attempt| attempt % self.sim.size() + 1) {
+            let Ok((connection, response)) = self.connect(member, &request, connect_timeout).await else {
                 sleep(Duration::from_millis(50)).await;
                 continue;
             };
@@ -70,9 +75,11 @@ impl Clients {
                     "too early: a living client has lost its session of {timeout:?}"
                 ));
             }
+
             self.sim
                 .record("sessions attached", &[member, response.session.cast_unsigned(), timeout.as_secs()]);
             request = ConnectRequest::resume(&response, 0);
+
             let Err(ConnectionLost) = self.ping(connection, response.session, timeout, has_backlog).await;
             self.sim.record("connections lost", &[member, response.session.cast_unsigned()]);
             if must_stay {
@@ -87,11 +94,11 @@ impl Clients {
         &self,
         member: u64,
         request: &ConnectRequest,
-        patience: Duration,
+        connect_timeout: Duration,
     ) -> Result<(ClientConnection, ConnectResponse), ConnectionLost> {
         // The buffer holds a whole backlog.
         let stream = self.workload.members.dial_with_buffer(member, 1 << 20).ok_or(ConnectionLost)?;
-        ClientConnection::connect(stream, request, patience).await
+        ClientConnection::connect(stream, request, connect_timeout).await
     }
 
     /// Pings after each third of the timeout, and gives up after two thirds without a reply.
@@ -108,6 +115,7 @@ impl Clients {
             connection.send(&Op::set_data("/", b"", -1), sent_at + timeout).await?;
             connection.send(&Op::auth("ip", b""), sent_at + timeout).await?;
         }
+
         loop {
             let give_up_at = received_at + timeout * 2 / 3;
             if connection.receive(give_up_at.min(sent_at + timeout / 3)).await?.is_some() {
@@ -115,6 +123,7 @@ impl Clients {
             } else if Instant::now() >= give_up_at {
                 return Err(ConnectionLost);
             }
+
             if self.workload.applied.session_end(session).is_some() {
                 self.sim
                     .report_violation(&format!("too early: a connected session of {timeout:?} has ended"));

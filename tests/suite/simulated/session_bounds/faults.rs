@@ -1,4 +1,4 @@
-//! Repeats one kind of fault, with a little service in between.
+//! Repeats one kind of fault, with a short period of service in between.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -12,15 +12,15 @@ const RECOVERY_MAX: Duration = Duration::from_millis(1_500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Only the disks are slow.
+    /// No fault, but the disks are slow.
     None,
-    /// No member reaches another.
+    /// A gap in the service: no member reaches any other.
     Gap,
     LeaderIsolation,
     LeaderPause,
-    /// One member after the other is frozen.
-    PausesInTurn,
-    /// All members are frozen together, as on one host.
+    /// One member after another is frozen.
+    RollingPauses,
+    /// All members are frozen together, as if they shared a host.
     CommonPause,
     LeaderRestart,
 }
@@ -37,14 +37,14 @@ pub(super) struct RecurringFault {
 
 impl RecurringFault {
     pub(super) fn draw(rng: &SimRng) -> Self {
-        use Kind::{CommonPause, Gap, LeaderIsolation, LeaderPause, LeaderRestart, PausesInTurn};
+        use Kind::{CommonPause, Gap, LeaderIsolation, LeaderPause, LeaderRestart, RollingPauses};
         let kind = rng.choose(&[
             Kind::None,
             Gap,
             Gap,
             LeaderIsolation,
             LeaderPause,
-            PausesInTurn,
+            RollingPauses,
             CommonPause,
             LeaderRestart,
         ]);
@@ -60,7 +60,7 @@ impl RecurringFault {
         }
     }
 
-    /// Whether no gap in the service reaches half of this timeout.
+    /// Whether every gap in the service is shorter than half of this timeout.
     pub(super) fn is_short_for(&self, timeout: Duration) -> bool {
         self.kind == Kind::None || self.length + RECOVERY_MAX < timeout / 2
     }
@@ -70,7 +70,7 @@ impl RecurringFault {
         self.kind != Kind::LeaderRestart && self.is_short_for(timeout * 3 / 4)
     }
 
-    /// How often it has begun.
+    /// How often the fault has begun.
     pub(super) fn count(&self) -> u32 {
         self.count.get()
     }
@@ -83,18 +83,20 @@ impl RecurringFault {
         self.restarted.borrow().contains(&member)
     }
 
-    /// Never returns.
+    /// Injects the fault again and again. Never returns.
     pub(super) async fn repeat(&self, sim: &SimContext, controls: &Controls) {
         sleep(self.interval / 2).await;
         if self.kind == Kind::None {
             return std::future::pending().await;
         }
+
         loop {
             let victims: Vec<u64> = match self.kind {
                 Kind::Gap | Kind::CommonPause => (1..=sim.size()).collect(),
-                Kind::PausesInTurn => vec![u64::from(self.count()) % sim.size() + 1],
+                Kind::RollingPauses => vec![u64::from(self.count()) % sim.size() + 1],
                 _ => controls.leader().into_iter().collect(),
             };
+
             self.count.set(self.count() + 1);
             self.set_active(true, &victims, controls);
             sleep(self.length).await;

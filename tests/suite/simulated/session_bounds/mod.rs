@@ -1,9 +1,11 @@
-//! Checks both bounds of a session while one fault recurs, with clients of mixed timeouts.
+//! Checks that sessions end neither early nor late while one fault recurs.
 //!
-//! * Never early: a living client keeps its session, and a dead one keeps it for its timeout.
-//! * Never late: a dead client's session ends after its timeout of service, even if its member died
-//!   with it. After a fault of half the timeout, that time may double.
-//! * No needless harm: a connection outlasts the faults that are short for its own timeout, and a
+//! The clients have a mix of session timeouts, and there are three promises:
+//!
+//! * Never early: a live client keeps its session, and a dead one keeps it for its timeout.
+//! * Never late: a dead client's session ends after its timeout, counted in time of service, even
+//!   if its member died with it. After a fault of half the timeout, that time may double.
+//! * No needless harm: a connection survives faults that are short compared with its timeout, and a
 //!   leader stays while nothing fails.
 
 mod clients;
@@ -28,10 +30,10 @@ const SEEDS: u64 = 16;
 
 const TIMEOUTS: [Duration; 3] = [Duration::from_secs(3), Duration::from_secs(6), Duration::from_secs(10)];
 
-/// Elections do not get quicker with a shorter tick, so the bounds count at least this one.
+/// Elections do not get faster with a shorter tick, so the bounds assume at least this tick.
 const TICK_MIN: Duration = Duration::from_millis(500);
 
-/// How often the oracle looks at the ensemble.
+/// How often the oracle checks the ensemble.
 const STEP: Duration = Duration::from_millis(20);
 
 #[test]
@@ -41,15 +43,19 @@ fn sessions_end_neither_early_nor_late_under_recurring_faults() {
     run_seeds(SEEDS / 2, &|seed| run_seed(seed, target, |verbose| run(seed, bug, verbose)));
 }
 
+/// Tests the simulation itself: it must detect both a session that ends early and one that ends
+/// late.
 #[test]
 fn injected_bug_of_each_bound_is_found() {
     for (bug, text) in SESSION_CLOCK_BUGS.into_iter().zip(["too early", "too late"]) {
         let violation = (0..SEEDS).find_map(|seed| run(seed, Some(bug), false).violation);
-        assert!(violation.as_ref().is_some_and(|it| it.contains(text)), "{bug:?}: {violation:?}");
+        assert!(violation.as_ref().is_some_and(|found| found.contains(text)), "{bug:?}: {violation:?}");
     }
 }
 
-/// A member has one report under way at a time, so a distant one reports only once in a round trip.
+/// A client pings a distant member, and both die. The session must last a full timeout from that
+/// ping, although the member has only one session report in flight at a time, and so reports only
+/// once per round trip.
 #[test]
 fn last_ping_at_a_distant_member_counts_whenever_that_member_dies() {
     let seed = 445;
@@ -93,12 +99,15 @@ async fn simulate(sim: SimContext, controls: Controls, workload: Arc<SessionWork
     controls.set_fsync_time(fault.fsync_millis);
     let clients = Clients { sim: sim.clone(), workload };
     let leader = controls.leader();
+
     // Only a majority that keeps running remembers when a member died.
     let victim = (rng.chance(400) && !matches!(fault.kind, Kind::None | Kind::LeaderRestart))
         .then(|| rng.in_range(1..sim.size() + 1));
+
+    // Start two live clients on each member.
     for member in 1..=sim.size() {
         for timeout in [rng.choose(&TIMEOUTS[..2]), draw_session_timeout(&rng).max(TIMEOUTS[2])] {
-            // As by default, a timeout has at least two ticks. The distance uses up a part of it.
+            // As by default, a timeout is at least two ticks. The round trips use up part of it.
             let timeout = timeout.max(2 * controls.tick());
             // A connection need not outlast a gap of more than half of `syncLimit`.
             let is_spared = fault.spares_connection(timeout.min(controls.sync_limit() * 3 / 2));
@@ -109,6 +118,8 @@ async fn simulate(sim: SimContext, controls: Controls, workload: Arc<SessionWork
             tokio::spawn(report_panic(sim.clone(), client));
         }
     }
+
+    // Let one client die on each member, and repeat the fault until their sessions have ended.
     sleep(rng.millis(1_500..2_500)).await;
     let dying = (1..=sim.size()).map(|member| clients.die(member, rng.choose(&TIMEOUTS), rng.chance(500)));
     let dead = futures_util::future::join_all(dying).await;
@@ -118,6 +129,7 @@ async fn simulate(sim: SimContext, controls: Controls, workload: Arc<SessionWork
         () = fault.repeat(&sim, &controls) => {}
         () = check_ends(&clients, &controls, &fault, dead) => {}
     }
+
     if fault.kind == Kind::None && controls.leader() != leader {
         sim.report_violation("the leader has changed, although nothing has failed");
     }
@@ -129,7 +141,8 @@ async fn report_panic(sim: SimContext, client: JoinHandle<()>) {
     }
 }
 
-/// Returns when the sessions of all dead clients have ended, and living ones could have.
+/// Checks when the sessions of the dead clients end. Returns once all of them have ended, and
+/// enough time has passed that those of live clients could have.
 async fn check_ends(
     clients: &Clients,
     controls: &Controls,
@@ -139,17 +152,21 @@ async fn check_ends(
     let sim = &clients.sim;
     let began = Instant::now();
     let tick = controls.tick().max(TICK_MIN);
+
     while (!dead.is_empty() || began.elapsed() < TIMEOUTS[2] + 2 * tick) && !sim.has_violation() {
         sleep(STEP).await;
         let serving = (1..=controls.voters()).filter(|voter| controls.serves(*voter)).count() as u64;
         let is_served = !fault.is_active() && controls.leader().is_some() && 2 * serving > controls.voters();
+
         dead.retain_mut(|client| {
             let DeadClient { session, timeout, heard_at, .. } = *client;
             if let Some(end) = clients.workload.applied.session_end(session) {
                 if end < heard_at + timeout {
                     sim.report_violation(&format!("too early: a session of {timeout:?} ended after {:?}", end - heard_at));
                 }
-                // The client might have tried to return during a gap.
+
+                // Time without service does not count, because the client might have tried to
+                // reconnect during it.
                 let is_total = matches!(fault.kind, Kind::Gap | Kind::CommonPause);
                 if is_total && client.served + (fault.count() + 1) * tick * 3 / 4 < timeout {
                     let served = client.served;
@@ -158,13 +175,16 @@ async fn check_ends(
                 sim.record("dead sessions ended", &[client.member]);
                 return false;
             }
-            // The silence counts from the death of the member that knew of it.
+
+            // If the client's member restarts, the silence counts from then, because only that
+            // member knew of it.
             if client.member_runs && fault.has_restarted(client.member) {
-                (client.member_runs, client.served) = (false, Duration::ZERO);
+                client.member_runs = false;
+                client.served = Duration::ZERO;
             }
             client.served += if is_served { STEP } else { Duration::ZERO };
             let timeouts = if fault.is_short_for(timeout) { 1 } else { 2 };
-            // A fault can delay the last report of the session, and the end needs a commit.
+            // A fault can delay the last report of the session, and the expiry needs a commit.
             let delays = fault.count().min(1) * fault.length + 2 * Duration::from_millis(fault.fsync_millis);
             let delays = delays + 4 * controls.round_trip(client.member);
             if client.served > timeouts * timeout + tick + fault.count() * tick / 2 + delays {
