@@ -17,12 +17,12 @@ pub const ABSENCE_MS: i32 = 1_800_000;
 
 /// A disconnected session that watches all znodes below `/topics`.
 #[derive(Debug)]
-pub struct AbsentListener {
+pub struct AbsentWatcher {
     session: ConnectResponse,
     seen_zxid: i64,
 }
 
-impl AbsentListener {
+impl AbsentWatcher {
     /// Makes more changes than the history holds. Then a watcher sets its watch and disconnects.
     #[track_caller]
     pub fn after_full_history(member: SocketAddr) -> Self {

@@ -212,13 +212,14 @@ fn find_or_build_corral() -> Result<PathBuf> {
             }
         }
 
+        build.args(["build", "--quiet", "--bins", "--profile", &profile]);
         // Only the development build is shared with the tests, and so has their features.
         if profile != "dev" {
             build.args(["--package", "corral"]);
         }
 
         let status = build
-            .args(["build", "--quiet", "--bins", "--profile", &profile, "--target-dir"])
+            .arg("--target-dir")
             .arg(directory.parent().unwrap_or(&directory))
             .current_dir(tests_directory().parent().unwrap_or(Path::new("/")))
             .status()

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use harness::containers::{root, run_successfully};
-use harness::full_history::{ABSENCE_MS, AbsentListener, churn, create};
+use harness::full_history::{ABSENCE_MS, AbsentWatcher, churn, create};
 use harness::load_check::check_load;
 use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, EnsembleOptions, Load, Op, ServerKind, output_text, run_corral, wait};
@@ -142,7 +142,7 @@ fn keeps_full_history() {
     let old = earlier_build("fourth");
     let ensemble = start_old(&old);
     let member = ensemble.address(1);
-    let watcher = AbsentListener::after_full_history(ensemble.address(2));
+    let watcher = AbsentWatcher::after_full_history(ensemble.address(2));
     create(member, "/topics/old-build");
 
     let (ensemble, load) = upgrade_and_return(ensemble, &old);

@@ -34,7 +34,7 @@ pub(crate) fn run(seed: u64) -> bool {
 
     let settings = WorkloadSettings {
         members: 3,
-        crowded_member: random.usize(..3),
+        overloaded_member: random.usize(..3),
         clients: random.usize(100..1_000),
         heavy_clients: random.usize(..60),
         timeout: TIMEOUT,

@@ -21,7 +21,7 @@ pub(super) const SESSION_TIMEOUT_MS: u64 = 12_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Library {
     /// The Java client with a persistent recursive watch, and no reads.
-    JavaListener,
+    JavaWatcher,
     /// The Java client with one-shot watches.
     Java,
     /// Curator's `CuratorCache`.
@@ -40,7 +40,7 @@ pub enum Library {
 
 impl Library {
     pub(super) const ALL: [Self; 8] = [
-        Self::JavaListener,
+        Self::JavaWatcher,
         Self::Java,
         Self::CuratorCache,
         Self::TreeCache,
@@ -77,7 +77,7 @@ impl Library {
                 python.arg(sources.join("audit.py"));
                 return Ok(python);
             }
-            Self::JavaListener => "listener",
+            Self::JavaWatcher => "listener",
             Self::Java => "one-shot",
             Self::CuratorCache => "curator-cache",
             Self::TreeCache => "tree-cache",

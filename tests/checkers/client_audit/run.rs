@@ -120,7 +120,7 @@ impl<'a> Audit<'a> {
             let mut application = program.application();
             let Program { library, tree, .. } = program;
             let counts = report.libraries.entry(*library).or_default();
-            if *library == Library::JavaListener {
+            if *library == Library::JavaWatcher {
                 let changes = self.writers.iter().flat_map(|writer| writer.changes(*tree)).collect();
                 counts.lost += application.lost_events(&changes);
             }
@@ -135,7 +135,7 @@ impl<'a> Audit<'a> {
     }
 
     fn listeners(&self) -> impl Iterator<Item = &Program> {
-        self.programs.iter().filter(|program| program.library == Library::JavaListener)
+        self.programs.iter().filter(|program| program.library == Library::JavaWatcher)
     }
 
     /// Returns the new and the repeated events of the listeners.
@@ -165,7 +165,7 @@ impl<'a> Audit<'a> {
 
         let is_settled = |program: &Program| {
             let application = program.application();
-            program.library == Library::JavaListener
+            program.library == Library::JavaWatcher
                 || application.failure.is_some()
                 || application.stale_paths(&trees[&program.tree]).is_empty()
         };
@@ -181,7 +181,7 @@ impl<'a> Audit<'a> {
                 let counts = self.report.libraries.entry(*library).or_default();
                 counts.stale_caches += 1;
                 // The listener's lost events are counted one by one.
-                counts.lost += if *library == Library::JavaListener { 0 } else { stale.len() as u64 };
+                counts.lost += if *library == Library::JavaWatcher { 0 } else { stale.len() as u64 };
                 application.repair(&trees[tree]);
             }
         }

@@ -60,7 +60,7 @@ pub struct WorkloadSettings {
     /// The number of members.
     pub members: usize,
     /// The member to which most clients connect first.
-    pub crowded_member: usize,
+    pub overloaded_member: usize,
     /// The number of clients.
     pub clients: usize,
     /// How many of them may have large values or many watches.

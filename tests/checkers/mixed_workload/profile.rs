@@ -56,7 +56,7 @@ impl Profile {
     /// The client that writes the burst.
     pub(super) fn writer(settings: &WorkloadSettings) -> Self {
         Self {
-            first_member: (settings.crowded_member + 1) % settings.members,
+            first_member: (settings.overloaded_member + 1) % settings.members,
             pace: Pace::Fast,
             fate: Fate::Lives,
             fate_after: Duration::ZERO,
@@ -82,7 +82,7 @@ impl Profile {
             first_member: if random.u8(..5) == 0 {
                 random.usize(..settings.members)
             } else {
-                settings.crowded_member
+                settings.overloaded_member
             },
             pace,
             fate: fates.get(random.usize(..16)).copied().unwrap_or(Fate::Lives),

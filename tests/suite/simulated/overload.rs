@@ -72,7 +72,7 @@ async fn simulate(sim: SimContext, controls: Controls, members: Arc<Members>) {
     let has_faults = rng.chance(500);
     let settings = WorkloadSettings {
         members: sim.size() as usize,
-        crowded_member: overloaded as usize - 1,
+        overloaded_member: overloaded as usize - 1,
         clients: draw(12..32),
         heavy_clients: draw(0..12),
         timeout: TIMEOUT,

@@ -16,7 +16,7 @@ const CHAPTERS: [&str; 6] = ["writes", "sessions", "watches", "elections", "stor
 fn accepted_bugs(line: &str) -> Vec<Bug> {
     if line.contains("SIMULATION=recurring") {
         SESSION_CLOCK_BUGS.to_vec()
-    } else if line.contains("SIMULATION=trusts") {
+    } else if line.contains("SIMULATION=session_lease") {
         LEASE_BUGS.to_vec()
     } else if line.contains("make simulate-sessions") {
         SESSION_BUGS.to_vec()

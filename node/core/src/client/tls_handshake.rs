@@ -31,7 +31,7 @@ pub(super) async fn accept(
     timeout_at(deadline, stream.peek(&mut first_bytes))
         .await
         .map_err(|_| ConnectionEnd::ConnectTimeout)??;
-    let permit = tls.queue.next_turn(&stream).await.ok_or(ConnectionEnd::ClientDisconnected)?;
+    let permit = tls.queue.next_permit(&stream).await.ok_or(ConnectionEnd::ClientDisconnected)?;
 
     // The time in the queue does not count.
     let deadline = Instant::now() + CONNECT_TIMEOUT;

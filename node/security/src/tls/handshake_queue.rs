@@ -46,7 +46,7 @@ impl HandshakeQueue {
 
     /// Waits for a permit for a client that has sent its first message. Returns `None` if the
     /// client disconnected while it waited.
-    pub async fn next_turn(&self, stream: &TcpStream) -> Option<HandshakePermit<'_>> {
+    pub async fn next_permit(&self, stream: &TcpStream) -> Option<HandshakePermit<'_>> {
         if let Ok(permit) = self.permits.try_acquire().or_else(|_| self.arrival_permits.try_acquire()) {
             return Some(HandshakePermit { permit });
         }
@@ -104,12 +104,12 @@ mod tests {
     async fn stalled_client_does_not_delay_the_next_one() {
         let queue = HandshakeQueue::with_permits(1);
         let (_client, stream) = connect().await;
-        let stalled = queue.next_turn(&stream).await.expect("the first permit");
-        let _second = queue.next_turn(&stream).await;
+        let stalled = queue.next_permit(&stream).await.expect("the first permit");
+        let _second = queue.next_permit(&stream).await;
 
         tokio::select! {
             () = stalled.perform(pending()) => panic!("the handshake never ends"),
-            next = queue.next_turn(&stream) => assert!(next.is_some()),
+            next = queue.next_permit(&stream) => assert!(next.is_some()),
         }
     }
 
@@ -117,7 +117,7 @@ mod tests {
     async fn permits_go_to_both_the_newest_client_and_the_oldest() {
         let queue = HandshakeQueue::with_permits(1);
         let (_client, stream) = connect().await;
-        let arrive = || Box::pin(queue.next_turn(&stream));
+        let arrive = || Box::pin(queue.next_permit(&stream));
         let begun = [poll_once(&mut arrive()), poll_once(&mut arrive())];
         let mut waiting = [arrive(), arrive()];
         assert!(waiting.iter_mut().all(|client| poll_once(client).is_pending()));
@@ -133,15 +133,15 @@ mod tests {
     async fn client_that_gave_up_in_the_queue_gets_no_permit() {
         let queue = HandshakeQueue::with_permits(1);
         let (client, stream) = connect().await;
-        let first = queue.next_turn(&stream).await.expect("the first permit");
-        let _second = queue.next_turn(&stream).await;
+        let first = queue.next_permit(&stream).await.expect("the first permit");
+        let _second = queue.next_permit(&stream).await;
 
         drop(client);
         while !stream.ready(Interest::READABLE).await.expect("a registered socket").is_read_closed() {
             tokio::task::yield_now().await;
         }
 
-        let (third, ()) = tokio::join!(queue.next_turn(&stream), async { drop(first) });
+        let (third, ()) = tokio::join!(queue.next_permit(&stream), async { drop(first) });
         assert!(third.is_none());
         assert!(queue.permits.try_acquire().is_ok(), "the permit was not returned");
     }

@@ -8,7 +8,7 @@
 //! Recording must be cheap, because some of it happens under the replica's lock. A counter takes
 //! one atomic addition, and a [`distribution`] a short lock of its own.
 //!
-//! For example, `consensus` measures an fsync of the log, and [`crate::apply_listener`] records it
+//! For example, `consensus` measures an fsync of the log, and `node_core` records it
 //! in `summaries.fsynctime`. When an operator asks, [`Metrics::samples`] copies each metric into a
 //! [`Sample`] with name, help text and value. `node_server` writes the samples for `mntr` or for
 //! Prometheus. It adds the request statistics of [`crate::stats`], and the gauges that it computes

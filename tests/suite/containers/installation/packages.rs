@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use harness::containers::{Container, Network, docker, root, run_successfully};
-use harness::full_history::{ABSENCE_MS, AbsentListener, create};
+use harness::full_history::{ABSENCE_MS, AbsentWatcher, create};
 use harness::load_check::check_load;
 use harness::{Load, wait};
 
@@ -140,7 +140,7 @@ fn deb_of_the_previous_release_is_upgraded_and_restored_under_load() {
     }
     hosts.iter().for_each(|host| host.wait_for(&IN_SYNC));
 
-    let watcher = AbsentListener::after_full_history(addresses[0]);
+    let watcher = AbsentWatcher::after_full_history(addresses[0]);
 
     let load = Load::start(&addresses, 3);
     let mut versions = Vec::new();

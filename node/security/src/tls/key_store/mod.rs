@@ -1,4 +1,7 @@
 //! Reads keys and certificates from PEM, PKCS#12 and JKS files.
+//!
+//! OpenSSL does not read the PKCS#12 files, although it is linked. Archives that use RC2, such as
+//! those of cert-manager, need its legacy provider, which a static binary does not contain.
 mod jks;
 mod pem;
 
