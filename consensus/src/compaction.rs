@@ -2,12 +2,13 @@
 //!
 //! openraft could limit the number by itself, but it ignores members that are receiving a snapshot;
 //! see `peer/log_holds.rs`. The newest entries before the durable state are kept for members that
-//! were away for a short time.
+//! were down for a short time.
 //!
 //! Entries may have any size, and openraft keeps every entry that it is still sending to a slow
 //! member. So when the log exceeds its size limit, the state on disk is flushed at once and the log
 //! is purged until half of the limit is left. Replication to members that still need purged entries
-//! is cut off; openraft then sends them a snapshot. The limit is lower while a disk is low.
+//! is cut off; openraft then sends them a snapshot. The limit is lower while a disk is low on
+//! space.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -61,6 +62,7 @@ impl LogCompaction {
         let metronome = self.peers.election().metronome;
         let mut flushes = self.node.raft.watch_snapshot_progress();
         let mut requested = 0;
+
         loop {
             self.limit_size().await?;
             requested = self.limit_entries(requested).await?;
@@ -103,7 +105,7 @@ impl LogCompaction {
         Ok(end)
     }
 
-    /// Smallest number of entries to purge at a time, because each purge costs a sync.
+    /// Smallest number of entries to purge at a time, because each purge costs an fsync.
     fn batch_min(&self) -> u64 {
         (self.retention.snapshot_every / 10).clamp(1, BATCH_MIN_MAX)
     }
@@ -118,7 +120,7 @@ impl LogCompaction {
         Ok(())
     }
 
-    /// Purges the log up to this entry. Returns whether that was done in time. `is_blocked` tells
+    /// Purges the log up to this entry. Returns whether that was done in time. `is_blocked` means
     /// that the last attempt was not.
     async fn purge_to(&self, upto: LogId, is_blocked: bool) -> Result<bool, Stopped> {
         if !is_blocked && self.peers.holds().lowest_index().is_some_and(|held| held < upto.index()) {

@@ -142,7 +142,7 @@ pub(crate) fn cluster_id_in(batch: &Bytes) -> Option<ClusterId> {
 }
 
 /// Encodes the outcome of the reconfiguration that a session has requested. A rejection has one
-/// error code, because released builds stop at any other.
+/// error code, because released builds stop on any other.
 pub(crate) fn encode_reconfig_result(request: &Reconfiguration, is_rejected: bool) -> Bytes {
     encode_transaction(transaction::Act::Reconfigured(log::Reconfigured {
         session: request.session.to_wire(),
@@ -205,11 +205,13 @@ pub(crate) fn decode_batch(batch: &Bytes) -> Result<DecodedBatch, Fault> {
     let batch = log::Batch::decode(batch.clone()).map_err(|error| decode_error(&error.to_string()))?;
     let time = batch.time_ms;
     let flags = EntryFlags::from_bits(batch.rules).ok_or_else(|| decode_error("an unknown entry flag"))?;
+
     // A loop, because `collect` into a `Result` cannot reserve the capacity.
     let mut commands = Vec::with_capacity(batch.transactions.len());
     for bytes in batch.transactions {
         commands.push(Command { time, flags, action: decode_action(bytes)? });
     }
+
     Ok(DecodedBatch { commands, digest_marker: NonZeroU64::new(batch.mark), comparison: batch.comparison })
 }
 
@@ -496,6 +498,7 @@ mod tests {
         assert_eq!(decode(&batch).unwrap()[1].action, Action::SetClusterId { cluster });
         assert_eq!(cluster_id_in(&batch), Some(cluster));
         assert_eq!(cluster_id_in(&encode_batch(1, FLAGS, vec![encode_member_list(&[])])), None);
+
         let zero_id = encode_transaction(transaction::Act::Name(log::Name { cluster: 0 }));
         assert!(decode(&encode_batch(1, FLAGS, vec![zero_id])).is_err());
     }
@@ -511,6 +514,7 @@ mod tests {
             let action = Action::FinishReconfig { session, attachment, seq, error };
             assert_eq!(decode(&batch).unwrap(), [Command { time: 1, flags: FLAGS, action }]);
         }
+
         let unknown = log::Reconfigured { refusal: -4, ..Default::default() };
         let transaction = encode_transaction(transaction::Act::Reconfigured(unknown));
         assert!(decode(&encode_batch(1, FLAGS, vec![transaction])).is_err());
@@ -547,9 +551,11 @@ mod tests {
             decode(&encode_batch(1, FLAGS, vec![Bytes::new()])).is_err(),
             "a transaction without content"
         );
+
         let unknown =
             encode_transaction(transaction::Act::Write(log::Write { op: 9_999, ..Default::default() }));
         assert!(decode(&encode_batch(1, FLAGS, vec![unknown])).is_err(), "an operation of a later release");
+
         let note = |path: &str, kind| log::WatchNote { path: path.to_owned(), kind, zxid: 1, armed: true };
         let invalid_path = transaction::Act::Reap(log::Reap { path: "a".to_owned(), never_used_ms: 0 });
         assert!(decode(&encode_batch(1, FLAGS, vec![encode_transaction(invalid_path)])).is_err());
@@ -560,12 +566,14 @@ mod tests {
                     .is_err()
             );
         }
+
         let short = encode_transaction(transaction::Act::Open(log::Open {
             home: Some(log::Home::default()),
             password: Bytes::from_static(b"short"),
             ..Default::default()
         }));
         assert!(decode(&encode_batch(1, FLAGS, vec![short])).is_err(), "a password of the wrong length");
+
         let unknown_flag = log::Batch { rules: 1 << 31, ..Default::default() }.encode_to_vec();
         assert!(decode(&unknown_flag.into()).is_err(), "a rule of a later release");
     }

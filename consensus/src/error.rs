@@ -9,7 +9,7 @@ use proto::MemberId;
 /// A local failure that stops this member. Invalid requests are not faults.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
-    /// A disk operation failed. It is repeated only if the disk was full. After other errors the
+    /// A disk operation failed. It is retried only if the disk was full. After other errors the
     /// data on disk is undefined.
     #[error("{doing}: {cause}")]
     Disk {
@@ -38,6 +38,7 @@ impl Fault {
         if let Some(error) = cause.downcast_ref::<io::Error>() {
             return matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
         }
+
         // RocksDB's C interface has only the text. It recovers from no other error.
         let text = cause.downcast_ref::<rocksdb::Error>().map(AsRef::<str>::as_ref);
         text.is_some_and(|text| text.contains("IO error: No space left on device"))
@@ -57,7 +58,7 @@ impl From<Fault> for io::Error {
     }
 }
 
-/// Why a member must stop, and start again after [`set_aside`](crate::offline::set_aside).
+/// Why a member must stop, and restart after [`set_aside`](crate::offline::set_aside).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Restart {
     /// The member may have writes that the ensemble has lost.
@@ -66,7 +67,7 @@ pub enum Restart {
     /// The ensemble has all writes of the member.
     #[error("its log is older than one that this member has had since")]
     Refill,
-    /// The member founds or joins an ensemble like a new member.
+    /// The member bootstraps or joins an ensemble like a new member.
     #[error("no client has written to its data, and the voters in its configuration do not share it")]
     Empty,
 }

@@ -33,11 +33,11 @@ pub trait ApplyListener: Send + Sync + 'static {
 pub enum Measurement {
     /// Log and state were opened; the time it took.
     Opened(Duration),
-    /// Log entries were written and synced.
+    /// Log entries were written and fsynced.
     LogSynced {
-        /// Duration of write and sync.
+        /// Duration of write and fsync.
         took: Duration,
-        /// Number of entries that one sync covered.
+        /// Number of entries that one fsync covered.
         entries: usize,
     },
     /// Time that the first transaction of an entry waited on this member, as the leader.
@@ -109,7 +109,7 @@ impl Replica {
     }
 
     /// Reads the state for a task of Raft's runtime. It blocks the writer, so `read` must be short.
-    /// While it waits for a long apply, the other tasks go on.
+    /// While it waits for a long apply, the runtime's other tasks keep running.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
         match self.machine.try_read() {
             Some(machine) => read(&machine),
@@ -117,8 +117,8 @@ impl Replica {
         }
     }
 
-    /// Reads the state for a client. It blocks the thread during a short apply, because that is
-    /// cheaper than a handover. During a long one, the other tasks of the thread go on.
+    /// Reads the state for a client. During a short apply it blocks the thread, which is cheaper
+    /// than handing the thread's other tasks over. During a long apply, those tasks keep running.
     pub(crate) fn read_blocking<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
         let machine = self.machine.try_read_for(CLIENT_LOCK_WAIT).unwrap_or_else(|| {
             let _waiting = self.read_gate.close();
@@ -132,8 +132,8 @@ impl Replica {
         self.machine.try_read().map(|machine| read(&machine))
     }
 
-    /// Waits until the state meets `condition`, by an apply or by a snapshot. It may miss a state
-    /// that does not last. `condition` blocks the writer, so it must be short.
+    /// Waits until an apply or a snapshot makes the state meet `condition`. It may miss a transient
+    /// state. `condition` blocks the writer, so it must be short.
     pub(crate) async fn wait_for(&self, condition: impl Fn(&Machine) -> bool) {
         loop {
             // Created before the read, so that a change right after the read is not missed.
@@ -148,8 +148,8 @@ impl Replica {
     /// Applies `commands`, and appends the records that they change to `changes`.
     ///
     /// All members apply an entry at about the same time. If a long apply stopped their heartbeats,
-    /// they would elect a new leader, so Raft's other tasks go on beside it. They also go on while
-    /// the apply waits for a long read.
+    /// they would elect a new leader. So Raft's other tasks keep running during the apply, and also
+    /// while it waits for a long read.
     pub(crate) fn apply(&self, commands: &[Command], changes: &mut Changes) {
         let mut rest = commands;
         let mut locked = self.machine.try_write_for(APPLY_LOCK_WAIT);
@@ -209,7 +209,7 @@ impl Replica {
         if commands.len() == 0 {
             drop(machine);
         } else {
-            // Otherwise this thread would have the lock again before a reader has woken up.
+            // Otherwise this thread would retake the lock before a waiting reader wakes up.
             RwLockWriteGuard::unlock_fair(machine);
         }
 
@@ -219,13 +219,13 @@ impl Replica {
 
     /// Frees the memory of the history. Only [`Self::replace`] may follow, and no apply.
     pub(crate) fn discard_history(&self) {
-        // Dropping it takes long, so that happens after the lock is released.
+        // Dropping the history is slow, so it happens after the lock is released.
         let _history = self.machine.write().discard_history();
     }
 
     /// Replaces the whole state by that of a snapshot.
     pub(crate) fn replace(&self, new: Machine) {
-        // Dropping a large state takes long, so it happens after the lock is released.
+        // Dropping a large state is slow, so it happens after the lock is released.
         let _old = {
             let mut machine = self.machine.write();
             let old = std::mem::replace(&mut *machine, new);
@@ -272,7 +272,7 @@ mod tests {
         fn replaced(&self, _old: &Machine, _new: &Machine) {}
     }
 
-    /// Makes each transaction as long as a lock may be held, and counts the holds.
+    /// Makes each transaction last as long as the lock may be held, and counts the acquisitions.
     #[derive(Default)]
     struct SlowApply {
         holds: Mutex<usize>,
@@ -332,7 +332,8 @@ mod tests {
     #[test]
     fn tasks_of_raft_go_on_during_a_long_apply_and_while_a_reader_waits_for_it() {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
-        let ((begun, has_begun), (release, is_released)) = (mpsc::channel(), mpsc::channel());
+        let (begun, has_begun) = mpsc::channel();
+        let (release, is_released) = mpsc::channel();
         let listener = HeldApply { begun: begun.clone(), release: Mutex::new(is_released) };
         let replica = Arc::new(Replica::new(Machine::new(), Vec::new(), Arc::new(listener)));
 
@@ -353,7 +354,8 @@ mod tests {
     #[test]
     fn clients_go_on_while_one_of_them_waits_for_a_long_apply() {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
-        let ((begun, has_begun), (release, is_released)) = (mpsc::channel(), mpsc::channel());
+        let (begun, has_begun) = mpsc::channel();
+        let (release, is_released) = mpsc::channel();
         let listener = HeldApply { begun: begun.clone(), release: Mutex::new(is_released) };
         let replica = Arc::new(Replica::new(Machine::new(), Vec::new(), Arc::new(listener)));
 

@@ -1,4 +1,8 @@
-//! Applies committed entries to the replica, and builds and installs snapshots, for openraft.
+//! Applies committed entries to the replica, and builds and installs snapshots.
+//!
+//! [`Applier`] is openraft's state machine. It decodes entries into commands, applies them to the
+//! [`Replica`] in memory, and queues the resulting changes for the [`StateStore`], which writes
+//! them in the background.
 
 use std::io;
 use std::num::NonZeroU64;
@@ -53,7 +57,7 @@ pub(crate) struct Applier {
 /// Why the state machine has stopped. openraft may report only that its worker is gone.
 pub(crate) type ApplyFailure = Arc<OnceLock<String>>;
 
-/// Whoever holds it sees a replica whose changes have all been given to the state store.
+/// While this lock is held, all of the replica's changes have been passed to the state store.
 pub(crate) type ApplyLock = Arc<tokio::sync::Mutex<()>>;
 
 impl Applier {
@@ -99,7 +103,7 @@ impl Applier {
         self.progress = progress;
     }
 
-    /// Shows on `store_waits` for how long apply has been waiting for the state store.
+    /// Records in `store_waits` how long apply has been waiting for the state store.
     pub(crate) fn with_store_waits(self, store_waits: WorkClock) -> Self {
         Self { store_waits, ..self }
     }
@@ -109,7 +113,7 @@ impl Applier {
         self.failure.clone()
     }
 
-    /// The lock that keeps this applier waiting.
+    /// The lock that pauses this applier.
     pub(crate) fn lock(&self) -> ApplyLock {
         self.lock.clone()
     }
@@ -165,6 +169,7 @@ impl Applier {
             Some(received) => received,
             None => copy_own_snapshot(&self.store, &data).await?,
         };
+
         let replica = self.replica.clone();
         let (machine, progress) = blocking(move || {
             // The history of the snapshot needs this memory.
@@ -179,7 +184,7 @@ impl Applier {
         self.advance(progress);
         tracing::info!(last_zxid = %machine.last_zxid(), "the state was replaced by a snapshot");
 
-        // Listeners and the drop of the old state may take long.
+        // Notifying the listeners and dropping the old state may take a long time.
         let replica = self.replica.clone();
         blocking(move || {
             replica.replace(machine);
@@ -227,7 +232,7 @@ impl Applier {
 #[derive(Default)]
 struct DecodedEntries {
     commands: Vec<Command>,
-    /// Bytes of their encoding. A decoded multi takes several times as many.
+    /// Their encoded size. A decoded multi is several times larger.
     bytes: usize,
     responders: Vec<ApplyResponder<TypeConfig>>,
     /// The log position after these entries; `None` if there are none.
@@ -320,6 +325,7 @@ impl RaftStateMachine<TypeConfig> for Applier {
         if self.progress.applied.is_none() {
             return Ok(None);
         }
+
         // openraft calls this between two applies, so it must not wait until the view is open.
         let meta = self.progress.meta();
         let snapshot = SnapshotHandle::pending(meta.clone(), self.store.view_after_queued().await?);
@@ -375,6 +381,7 @@ async fn copy_own_snapshot(
         receiver.finish(bytes, crc)
     })
     .await?;
+
     handle.take_received_snapshot().ok_or_else(|| Fault::Other("a snapshot was installed twice".to_owned()))
 }
 

@@ -1,4 +1,4 @@
-//! Runs openraft's own test suite for stores, and asks the stores for steps that they must refuse.
+//! Runs openraft's own test suite for stores, and checks that the stores refuse invalid steps.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,6 +55,7 @@ impl StoreBuilder<TypeConfig, LogStore, Applier, OpenLog> for StoreFactory {
         .unwrap();
         let (store, machine, progress) =
             StateStore::open(&dir.path().join("state"), Default::default()).unwrap();
+
         let replica = Arc::new(Replica::new(machine, Vec::new(), Arc::new(NoListener)));
         let log_store = log.store();
         let guard = OpenLog { log: Some(log), state: store.clone(), _dir: dir };

@@ -1,4 +1,4 @@
-//! Holds disk space in a file, so that no other program can take it.
+//! Reserves disk space in a file, so that no other program can take it.
 
 use std::fs::File;
 use std::path::Path;
@@ -10,7 +10,7 @@ use tracing::debug;
 const FILE_NAME: &str = "ballast";
 
 /// A file with allocated blocks and no content. It stays on disk after a stop, so that the member
-/// can also start on a full disk. No failure is an error: the member then has less to give up.
+/// can also start on a full disk. Failures are ignored: the member just has less space to release.
 #[derive(Debug, Default)]
 pub(super) struct Ballast(Mutex<Option<File>>);
 
@@ -21,7 +21,7 @@ impl Ballast {
         Self(Mutex::new(file.ok()))
     }
 
-    /// The space that it holds.
+    /// The space that the file holds.
     pub(super) fn bytes(&self) -> u64 {
         self.0.lock().as_ref().map_or(0, size)
     }

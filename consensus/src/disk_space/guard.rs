@@ -1,4 +1,4 @@
-//! Repeats a write that has found its disk full.
+//! Retries a write that has failed because the disk is full.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -54,8 +54,8 @@ impl SpaceGuard {
     }
 
     /// Calls `write` until it no longer fails for lack of space: first with space from the ballast,
-    /// then at intervals. `write` must write and sync all its data again each time, because a
-    /// failed sync leaves that data undefined.
+    /// then at intervals. `write` must write and fsync all its data again each time, because a
+    /// failed fsync leaves that data undefined.
     pub(crate) fn retry<T>(&self, mut write: impl FnMut() -> Result<T, Fault>) -> Result<T, Fault> {
         let _running = self.writes.begin();
         let mut result = write();
@@ -104,7 +104,7 @@ impl SpaceGuard {
         self.waiting_writes.load(Relaxed) > 0
     }
 
-    /// Lets present and future writes fail instead of waiting.
+    /// Makes current and future writes fail instead of waiting.
     pub(super) fn stop_waiting(&self) {
         self.may_wait.store(false, Relaxed);
     }
@@ -129,8 +129,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let guard = SpaceGuard::new(dir.path(), DISK_UNIT_BYTES_MAX);
         guard.ballast.resize(5 * RELEASE_BYTES);
+
         let fits = || guard.ballast.bytes() <= 3 * RELEASE_BYTES;
         guard.retry(|| if fits() { Ok(()) } else { failure(ErrorKind::StorageFull) }).unwrap();
+
         assert_eq!(guard.ballast.bytes(), 3 * RELEASE_BYTES);
     }
 
@@ -139,12 +141,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let guard = SpaceGuard::new(dir.path(), DISK_UNIT_BYTES_MAX);
         assert!(guard.retry(|| failure(ErrorKind::PermissionDenied)).is_err());
+
         let result = guard.retry(|| {
             if guard.is_waiting() {
                 guard.stop_waiting();
             }
             failure(ErrorKind::QuotaExceeded)
         });
+
         assert!(is_disk_full(&result) && !guard.is_waiting());
     }
 }

@@ -1,15 +1,15 @@
 //! Keeps a member running when its disks fill up.
 //!
 //! Each disk has a *reserve*: free space for what is in flight, for compactions and for deletes.
-//! Four defences follow each other as the free space shrinks.
+//! Four defenses take effect in turn as the free space shrinks.
 //!
 //! 1. Log and state are sized by their disk. The log takes at most a quarter of it, and RocksDB
 //!    works in steps that fit into the reserve ([`SpaceGuard::unit`]).
-//! 2. Below its reserve a disk is *low*. The member cuts its log, compacts deleted data away
+//! 2. Below its reserve a disk is *low*. The member compacts its log, compacts deleted data away
 //!    (`state/reclaim.rs`), and tells the leader, which may reject writes that add data
 //!    (`leader/disk_limit.rs`).
 //! 3. Another program can take the reserve too. So log and state each hold a [`ballast`] file,
-//!    and give its space up when they need it. That of the state grows with a compaction that
+//!    and release its space when they need it. The state's ballast grows when a compaction
 //!    is overdue.
 //! 4. A write that still finds no space waits for some ([`guard`]). It is not acknowledged
 //!    meanwhile, so nothing is lost.
@@ -39,7 +39,7 @@ use crate::{Config, LogRetention, runtime};
 /// never low.
 #[derive(Debug, Default)]
 pub(crate) struct DiskSpace {
-    /// The disk of the state, and then that of the log if it is another one.
+    /// The disk of the state, and then the log's disk if it is a different one.
     disks: Vec<Disk>,
     /// The configured reserve in bytes.
     reserve: u64,
@@ -149,7 +149,7 @@ impl DiskSpace {
             let _elapsed = timeout(DISK_CHECK_INTERVAL, self.log.wait_for_growth()).await;
             let space = self.clone();
             let state_size = state_size.clone();
-            // A disk that hangs blocks the call. Then the last values remain.
+            // A disk that hangs blocks the call. The last values then remain in effect.
             let measured = runtime::blocking(move || {
                 space.measure(state_size());
                 Ok(())
@@ -186,13 +186,13 @@ impl DiskSpace {
         disk.map_or(u64::MAX, |disk| disk.headroom.load(Ordering::Relaxed))
     }
 
-    /// Follows [`Self::is_low`].
+    /// Watches [`Self::is_low`].
     pub(crate) fn watch_low(&self) -> watch::Receiver<bool> {
         self.is_low.subscribe()
     }
 
     /// The size limit of the log in bytes. It is smaller while a disk is low, because old entries
-    /// serve only members that were away.
+    /// serve only members that were down.
     pub(crate) fn log_bytes_max(&self, retention: &LogRetention) -> u64 {
         let usual = retention.bytes_max.min(self.log_bytes_max.unwrap_or(u64::MAX));
         let while_low = (usual / LOW_DISK_LOG_DIVISOR).max(LOW_DISK_LOG_BYTES_MIN).min(usual);
@@ -221,12 +221,12 @@ impl DiskSpace {
     /// Resizes the ballasts on a disk. Returns the bytes that would be free if they were complete.
     fn fit_ballasts(&self, disk: &Disk, usage: &Usage, state: StateSize) -> u64 {
         let compaction_bytes = if disk.has_state { state.compaction_bytes } else { 0 };
-        // RocksDB takes seconds to recover from a failed write, so it gets its space before.
+        // RocksDB takes seconds to recover from a failed write, so it gets its space in advance.
         if disk.has_state && usage.is_nearly_full(compaction_bytes) {
             self.state.ballast.release(u64::MAX);
         }
 
-        // Space that was given up must not count as free, or it would end the low state.
+        // Space that was released must not count as free, or it would end the low state.
         let mut spare = usage.free;
         let mut fit = |guard: &SpaceGuard, wanted: u64| {
             let missing = wanted.saturating_sub(guard.ballast.bytes());
@@ -311,7 +311,7 @@ impl Usage {
     }
 }
 
-/// The gap between the two thresholds keeps a disk from changing its state every second.
+/// The two thresholds add hysteresis, so that a disk does not change its state every second.
 fn is_low(was_low: bool, free: u64, reserve: u64) -> bool {
     let threshold = if was_low { reserve + reserve / 8 } else { reserve };
     free < threshold

@@ -1,9 +1,10 @@
 //! Holds granted votes back until a quorum has granted them within a short time.
 //!
-//! A voter needs a sync for its vote, which may take any time. But a member that has lost its disk
-//! must know when its forgotten vote has stopped counting (`docs/internals/voter-recovery.md`). So
-//! a vote counts for `VOTE_TIMEOUT_MAX` after its request, and then the candidate asks again in the
-//! same term. A voter that has saved its vote meanwhile answers at once.
+//! A voter must fsync its vote, which can take arbitrarily long. But a member that has lost its
+//! disk must know when its forgotten vote has stopped counting
+//! (`docs/internals/voter-recovery.md`). So a vote is valid for `VOTE_TIMEOUT_MAX` after its
+//! request, and then the candidate asks again in the same term. A voter that has saved its vote
+//! meanwhile answers at once.
 //!
 //! An election thus takes three fsyncs in a row, and two shortcuts do not work. Votes that are
 //! stored for several terms in advance put a restarted member ahead of what candidates ask for.
@@ -80,8 +81,10 @@ mod tests {
             sleep(after).await;
             ballot.count(&voters, voter, term, Instant::now()).await
         };
+
         let early = VOTE_TIMEOUT_MAX / 10;
         let late = 2 * VOTE_TIMEOUT_MAX;
+
         assert_eq!(
             tokio::join!(vote(MemberId::new(2), 7, early), vote(MemberId::new(3), 7, late)),
             (false, false)

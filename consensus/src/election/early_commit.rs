@@ -82,8 +82,8 @@ impl EarlyCommit {
     pub(crate) fn committable(&self, term: u64, announced: Option<LogId>) -> Option<LogId> {
         let upto = common_prefix(term, self.log.durable(), announced);
 
-        // In a later term, the entries may have come from another leader. Then they count for no
-        // majority, as in figure 8 of the Raft paper. So the vote is read after the log.
+        // In a later term, the entries may have come from another leader. Then they do not count
+        // toward a majority, as in figure 8 of the Raft paper. So the vote is read after the log.
         upto.filter(|_| self.log.vote().leader_id.term == term)
     }
 }

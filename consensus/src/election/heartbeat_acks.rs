@@ -51,7 +51,7 @@ impl Default for HeartbeatAcks {
 }
 
 impl HeartbeatAcks {
-    /// Numbers and dates a heartbeat. The caller must not have begun to send it.
+    /// Assigns a number and a timestamp to a heartbeat. Call this before sending it.
     pub(crate) fn next_heartbeat(&self) -> SentHeartbeat {
         SentHeartbeat { number: self.last_sent.fetch_add(1, Ordering::SeqCst) + 1, at: Instant::now() }
     }
@@ -86,7 +86,7 @@ impl HeartbeatAcks {
         });
     }
 
-    /// Whether a member follows, but counts for no quorum.
+    /// Whether a member follows, but does not count toward a quorum.
     pub(crate) fn abstains(&self, member: MemberId) -> bool {
         self.acks.borrow().get(&member).is_some_and(|ack| ack.answer.health.abstains)
     }

@@ -1,10 +1,10 @@
-//! Detects a leader without a quorum, and a leader that this member cannot call.
+//! Detects a leader without a quorum, and a leader that this member cannot reach.
 //!
 //! Raft lets such a leader continue, and its followers keep following it. Their clients would keep
 //! their connections and believe in their sessions, while the majority has long expired them. So a
 //! leader without a quorum says so in each heartbeat. A member whose calls to the leader fail
 //! reports no leader, even if it receives heartbeats: name resolution and firewalls may work in one
-//! direction only. It says so in its answers, and the leader hands over if no quorum can call it.
+//! direction only. It says so in its answers, and the leader hands over if no quorum can reach it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,14 +35,14 @@ struct ContactState {
     transferred_term: AtomicU64,
 }
 
-/// For how long the leader of a term has not answered this member's calls.
+/// How long the leader of a term has not answered this member's calls.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Unanswered {
     term: u64,
     /// The commit index in its last answer.
     committed: u64,
     pub(super) total: Duration,
-    /// The part since its heartbeats have last begun to arrive, which shows a one-way link.
+    /// The part of that time in which its heartbeats kept arriving, which indicates a one-way link.
     pub(super) while_heard: Duration,
 }
 
@@ -56,7 +56,7 @@ pub(crate) struct ReceivedHeartbeat {
     pub(crate) has_no_quorum: bool,
     /// Whether the leader reports that a quorum does better without this member.
     pub(crate) is_spare: bool,
-    /// When the stream broke on which the next heartbeat would have come.
+    /// When the stream that would have carried the next heartbeat broke.
     pub(crate) stream_broke_at: Option<Instant>,
 }
 
@@ -82,9 +82,9 @@ impl LeaderContact {
 
     /// Records a heartbeat. Returns the one before it in the same term.
     ///
-    /// Calls that failed during a silence of more than `silence_max` show no one-way link. A
-    /// partition ends in one direction a moment before the other, and the leader would hand over
-    /// just then.
+    /// Calls that failed during a silence of more than `silence_max` do not indicate a one-way
+    /// link. A partition ends in one direction a moment before the other, and the leader would hand
+    /// over just then.
     pub(super) fn record_heartbeat(
         &self,
         heartbeat: ReceivedHeartbeat,
@@ -102,8 +102,8 @@ impl LeaderContact {
         previous
     }
 
-    /// Records that a stream from `member` has broken, which was last heard at `heard_at`. That
-    /// means nothing if a later heartbeat has come by another way.
+    /// Records that a stream from `member` has broken, whose last message arrived at `heard_at`. It
+    /// is ignored if a later heartbeat has arrived by another route.
     pub(super) fn record_broken_stream(&self, member: MemberId, heard_at: Instant) {
         if let Some(last) = self.0.heartbeats.lock().values_mut().next_back()
             && last.leader == member
@@ -143,7 +143,7 @@ impl LeaderContact {
         self.unanswered_for(term).committed
     }
 
-    /// Records that this member has waited some more `time` for an answer of that leader. The
+    /// Records that this member has waited some more `time` for an answer from that leader. The
     /// caller counts in steps, so that a pause of this process is not held against the leader.
     pub(crate) fn record_wait(&self, term: u64, time: Duration) {
         let mut unanswered = self.0.unanswered.lock();
@@ -155,7 +155,7 @@ impl LeaderContact {
         unanswered.while_heard += time;
     }
 
-    /// For how long the leader of this term has not answered this member's calls.
+    /// How long the leader of this term has not answered this member's calls.
     pub(super) fn unanswered_for(&self, term: u64) -> Unanswered {
         let unanswered = *self.0.unanswered.lock();
         if unanswered.term == term { unanswered } else { Unanswered::default() }
@@ -197,6 +197,7 @@ mod tests {
             leader_contact.set_no_quorum(no_quorum, silence_max);
             leader_contact.reports_no_quorum()
         };
+
         assert!(!reports(true));
         tokio::time::advance(silence_max / 2).await;
         assert!(!reports(true));
@@ -212,6 +213,7 @@ mod tests {
         let silence_max = Duration::from_millis(400);
         let contact = LeaderContact::default();
         let start = Instant::now();
+
         // In each step a call stays unanswered, and `h` is a heartbeat at its end.
         let steps = "hhh....hhh".chars().zip(1..).map(|(event, steps)| {
             contact.record_wait(3, step);
@@ -220,6 +222,7 @@ mod tests {
             }
             contact.unanswered_for(3).while_heard.as_millis() / step.as_millis()
         });
+
         assert_eq!(steps.collect::<Vec<_>>(), [1, 2, 3, 4, 5, 6, 7, 0, 1, 2]);
         assert_eq!(contact.unanswered_for(3).total, 10 * step, "the member does not serve before an answer");
     }
@@ -231,8 +234,10 @@ mod tests {
         contact.record_wait(3, step);
         contact.record_wait(3, step);
         assert_eq!([3, 4].map(|term| contact.unanswered_for(term).total), [2 * step, Duration::ZERO]);
+
         contact.record_wait(4, step);
         assert_eq!(contact.unanswered_for(4).total, step);
+
         contact.record_answer(4, 0);
         assert_eq!(contact.unanswered_for(4).total, Duration::ZERO);
     }

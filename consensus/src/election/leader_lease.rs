@@ -1,8 +1,8 @@
-//! Decides for how long a leader without a quorum holds other candidates back.
+//! Decides how long a leader without a quorum holds other candidates back.
 //!
 //! A leader has a lease while a quorum answers: no other candidate is supported. openraft has one
-//! lease for all leaders, which fits the most distant members. This one ends earlier for near ones,
-//! so that they can replace a leader that has lost its quorum.
+//! lease for all leaders, which fits the most distant members. This one ends earlier for nearby
+//! ones, so that they can replace a leader that has lost its quorum.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -47,7 +47,7 @@ impl LeaderLease {
     /// likely there; only [`Election::confirm_leadership`](super::Election::confirm_leadership)
     /// proves it.
     pub(crate) fn read_index(&self) -> LinearizerOption {
-        // During a pause the reads of one follower's clients must not keep that follower.
+        // During a pause, reads by a follower's clients must not send it heartbeats that retain it.
         let sends_heartbeat = !self.heartbeats_paused.load(Ordering::Relaxed);
         LinearizerOption::new(Some(Duration::ZERO), sends_heartbeat)
             .with_wait_timeout(self.timeouts.quorum_lease())

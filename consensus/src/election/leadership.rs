@@ -1,4 +1,4 @@
-//! Publishes which member leads, and runs a duty of the leader while this member does.
+//! Publishes which member leads, and runs the leader's duties while this member does.
 
 use std::sync::Arc;
 
@@ -86,6 +86,7 @@ pub(crate) fn publish(
     let mut metrics = raft.server_metrics();
     let (sender, receiver) = watch_channel::channel(Leadership::default());
     let (role_changed, role_changes) = watch_channel::channel(());
+
     tasks.spawn("watch leadership", async move {
         loop {
             // Copied at once, because Raft blocks while a reference to its metrics is held.
@@ -109,6 +110,7 @@ pub(crate) fn publish(
             }
         }
     });
+
     (receiver, role_changes)
 }
 

@@ -22,13 +22,13 @@
 //!    A voter that has lost its disk abstains until it knows what it may have promised, and
 //!    one that has just started asks for newer data ([`recovery`](crate::recovery)).
 //! 6. The winner appends a blank entry and sends heartbeats. [`leadership`] publishes the result,
-//!    which starts the leader's duties and turns each member's proposals towards the new leader.
+//!    which starts the leader's duties and redirects each member's proposals to the new leader.
 //!
 //! # Slow is not dead
 //!
-//! openraft's task waits for the disk, so nothing that decides about life and death passes through
+//! openraft's task waits for the disk, so no part of failure detection passes through
 //! it. Heartbeats and pre-votes are answered from the log's view in memory. A member that answers
-//! may therefore be unable to work, and [`stall`] finds that out by the age of its unfinished work.
+//! may therefore be unable to work, and [`stall`] detects that from the age of its unfinished work.
 //!
 //! # A leader that may have been deposed
 //!
@@ -158,7 +158,7 @@ impl Election {
             heartbeat_acks: HeartbeatAcks::default(),
             log: log.view(),
             metronome: Metronome::start(),
-            own: own,
+            own,
             voters: Arc::default(),
             ballot: Ballot::new(own),
             vote_requests: WorkClock::default(),
@@ -254,14 +254,14 @@ impl Election {
         MemberHealth { disk_wait: self.stall_detector.disk_wait(), cannot_call, abstains: false }
     }
 
-    /// Whether this member's calls to a leader stay unanswered. A dead leader is noticed earlier,
+    /// Whether this member's calls to a leader go unanswered. A dead leader is noticed earlier,
     /// by its missing heartbeats.
     pub(crate) fn cannot_call(&self, leader: MemberId, term: u64) -> bool {
         self.leader_contact.unanswered_for(term).total >= STALL_TIMEOUT.max(self.timeouts.silence_max(leader))
     }
 
-    /// Whether this member's calls stay unanswered although the leader's heartbeats arrive. Only
-    /// this is reported to the leader, which hands over if no quorum can call it.
+    /// Whether this member's calls go unanswered although the leader's heartbeats arrive. Only
+    /// this is reported to the leader, which hands over if no quorum can reach it.
     fn has_one_way_link(&self, leader: MemberId, term: u64) -> bool {
         let unanswered = self.leader_contact.unanswered_for(term).while_heard;
         unanswered >= STALL_TIMEOUT.max(self.timeouts.silence_max(leader))
@@ -274,7 +274,7 @@ impl Election {
     }
 
     /// Records that a stream of heartbeats from `member` has broken, whose last message came at
-    /// `heard_at`. A leader that lives sends a new heartbeat at once.
+    /// `heard_at`. A live leader sends a new heartbeat at once.
     pub(crate) fn heartbeat_stream_broke(&self, member: MemberId, heard_at: Instant) {
         self.leader_contact.record_broken_stream(member, heard_at);
         self.lease_shortened.notify_one();
@@ -292,7 +292,7 @@ impl Election {
         loop {
             self.stream_broke.notified().await;
 
-            // A leader that lives connects again at once, and nothing should compete with that.
+            // A live leader reconnects at once, and nothing should compete with that.
             sleep(self.timeouts.near().reconnect() / 2).await;
             if let Some((leader, _)) = self.broken_stream() {
                 return leader;
@@ -416,7 +416,8 @@ impl Election {
 
         let announced = self.early_commit.announced();
         let asked_after = self.heartbeat_acks.last_sent();
-        // This sends the heartbeats. openraft dates their replies by a clock, so the proof follows.
+        // This sends the heartbeats. openraft dates their replies by a clock, so the real proof is
+        // below.
         let linearizer = raft.get_read_linearizer(self.leader_lease.read_index()).await;
         let read_log_id = *linearizer.map_err(|error| Unconfirmed(error.to_string()))?.read_log_id().log_id();
 

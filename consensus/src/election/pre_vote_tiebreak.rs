@@ -71,12 +71,15 @@ mod tests {
         let [shorter, longer] = [1, 2].map(|index| Some(LogId::new_term_index(1, index)));
         let tiebreak = PreVoteTiebreak::default();
         assert!(!tiebreak.takes_precedence(two, one, longer), "no request in flight");
+
         let pending = tiebreak.request_started(one, longer);
         drop(tiebreak.request_started(one, longer));
         assert!(tiebreak.takes_precedence(two, one, longer), "the first request is still in flight");
         assert!(!tiebreak.takes_precedence(two, one, shorter), "Raft itself rejects the shorter log");
+
         drop(pending);
         assert!(!tiebreak.takes_precedence(two, one, longer), "the request was answered");
+
         let _pending = tiebreak.request_started(two, longer);
         assert!(!tiebreak.takes_precedence(one, two, longer));
     }

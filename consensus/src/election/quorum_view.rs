@@ -14,9 +14,9 @@ use crate::raft::quorum::VoterSets;
 pub(crate) struct MemberHealth {
     /// How long its disks make it wait.
     pub(crate) disk_wait: Duration,
-    /// Whether its calls to the leader get no answer.
+    /// Whether its calls to the leader go unanswered.
     pub(crate) cannot_call: bool,
-    /// Whether it has a new log, and counts for no quorum yet.
+    /// Whether it has a new log, and does not count toward a quorum yet.
     pub(crate) abstains: bool,
 }
 
@@ -31,13 +31,13 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// The answer that arrives now to a heartbeat of this time.
+    /// An answer that arrives now, to a heartbeat that was sent at `sent_at`.
     pub(super) fn new(sent_at: Instant, health: MemberHealth) -> Self {
         Self { sent_at, received_at: Instant::now(), health, stream_broke_at: None }
     }
 }
 
-/// The answers in one term. The leader has one of its own, of the present moment, unless it has
+/// The answers in one term. The leader has one of its own, which is always current, unless it has
 /// left the term or its log hangs.
 #[derive(Debug)]
 pub(crate) struct QuorumView {
@@ -83,7 +83,7 @@ impl QuorumView {
         self.is_quorum(|voter, health| voter != member && is_faster(health))
     }
 
-    /// Whether a quorum answers the leader, but no quorum can call it.
+    /// Whether a quorum answers the leader, but no quorum can reach it.
     pub(crate) fn is_out_of_reach(&self) -> bool {
         self.has_quorum() && !self.is_quorum(|_, health| !health.cannot_call)
     }
@@ -94,7 +94,7 @@ impl QuorumView {
         self.is_quorum(|voter, _| self.answers[&voter].stream_broke_at.is_none_or(|at| at < since))
     }
 
-    /// Whether the voters that have answered recently and fulfil `condition` are a quorum.
+    /// Whether the voters that have answered recently and satisfy `condition` are a quorum.
     fn is_quorum(&self, condition: impl Fn(MemberId, MemberHealth) -> bool) -> bool {
         self.voters.is_quorum(|voter| {
             self.answers.get(&voter).is_some_and(|answer| {
@@ -139,7 +139,8 @@ mod tests {
     #[test]
     fn leader_is_out_of_reach_if_no_majority_can_call_it() {
         let is_out_of_reach = |voters, cannot_call: &[bool]| {
-            let answers: Vec<_> = (1..).zip(cannot_call).map(|(member, it)| (member, 0, *it)).collect();
+            let answers: Vec<_> =
+                (1..).zip(cannot_call).map(|(member, cannot)| (member, 0, *cannot)).collect();
             view(voters, &answers).is_out_of_reach()
         };
         assert!(is_out_of_reach(&[1, 2, 3], &[false, true, true]));

@@ -1,4 +1,4 @@
-//! Tells a member that is slow from one that cannot do its work.
+//! Distinguishes a member that is slow from one that cannot do its work.
 //!
 //! A slow disk alone stops nothing, because a member applies what a quorum has committed. The
 //! member is *blocked* only while Raft or apply waits. It is *stalled* when it has been blocked for
@@ -18,7 +18,7 @@ use crate::log::LogView;
 use crate::runtime::metronome::Metronome;
 use crate::runtime::work_clock::WorkClock;
 
-/// How often Raft is asked whether it runs.
+/// How often Raft is probed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Work that a member may have to wait for.
@@ -49,9 +49,9 @@ pub struct UnfinishedWork {
     pub log_sync: Duration,
     /// See [`Work::StateWrite`].
     pub state_write: Duration,
-    /// For how long the thread of Raft has not run its timers.
+    /// How long Raft's thread has not run its timers.
     pub raft_thread: Duration,
-    /// For how long the oldest write of this member's clients has been the oldest.
+    /// How long the oldest write of this member's clients has been the oldest.
     pub client_write: Duration,
 }
 
@@ -68,16 +68,16 @@ impl UnfinishedWork {
     }
 }
 
-/// Watches the work of this member. Any thread can ask it. Clones share it.
+/// Watches the work of this member. It can be queried from any thread. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct StallDetector {
     log: LogView,
     sync_limit: Duration,
     /// Runs while apply waits for the state store.
     pub(crate) store_waits: WorkClock,
-    /// Runs while a question to Raft is open.
+    /// Runs while a probe of Raft is unanswered.
     raft_probes: WorkClock,
-    /// When a timer last ran on the thread of Raft.
+    /// When a timer last ran on Raft's thread.
     timer_ran_at: Arc<Mutex<Instant>>,
 }
 
@@ -117,7 +117,7 @@ impl StallDetector {
         metronome.next_beat(PROBE_INTERVAL).await;
     }
 
-    /// For how long the thread of Raft has been blocked, by the clock of the caller.
+    /// How long Raft's thread has been blocked, by the clock of the caller.
     pub(crate) fn thread_blocked_for(&self) -> Duration {
         self.timer_ran_at.lock().elapsed().saturating_sub(PROBE_INTERVAL)
     }
@@ -127,8 +127,8 @@ impl StallDetector {
         self.log.syncs().age()
     }
 
-    /// Whether a write of the log has taken more than `syncLimit`. Such a member counts for no
-    /// quorum, as in ZooKeeper.
+    /// Whether a write of the log has taken more than `syncLimit`. Such a member does not count
+    /// toward a quorum, as in ZooKeeper.
     pub(crate) fn log_hangs(&self) -> bool {
         self.log_sync_age() > self.sync_limit
     }

@@ -2,7 +2,7 @@
 //!
 //! A client may be connected to any member, and keeps its connection when the leader changes. So
 //! this module keeps each request until it has had its effect, and repeats it with the next leader.
-//! The leader's own clients take the same way, with a local call in place of the network.
+//! The leader's own clients take the same path, with a local call in place of the network.
 //!
 //! # One write
 //!

@@ -1,4 +1,8 @@
 //! Keeps this member's proposals in order until they are applied here.
+//!
+//! The leader sends no result back, and a proposal can be lost when the leader changes. So each one
+//! stays in this queue until this member sees it applied, and every new stream to a leader resends
+//! the whole queue. To a client, a leader's death is therefore only a pause.
 
 use std::any::Any;
 use std::collections::hash_map::Entry;
@@ -22,7 +26,7 @@ use crate::replica::ApplyHook;
 /// The state machine ignores duplicates.
 ///
 /// The size needs no limit here, because the connections count their proposals in a common budget,
-/// also after they have ended: see [`Self::keep_until_applied`].
+/// even after they have closed: see [`Self::keep_until_applied`].
 #[derive(Debug, Default)]
 pub(crate) struct PendingProposals {
     queue: Mutex<Queue>,
@@ -114,7 +118,7 @@ impl PendingProposals {
         self.len.load(Ordering::Acquire)
     }
 
-    /// For how long the oldest proposal has been the oldest; zero if there is none.
+    /// How long the oldest proposal has been the oldest; zero if there is none.
     pub(crate) fn oldest_age(&self) -> Duration {
         self.queue.lock().oldest_age()
     }
@@ -169,7 +173,7 @@ impl ApplyHook for PendingProposals {
     }
 }
 
-/// Identifies a proposal, for ever.
+/// Identifies a proposal. Keys are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Key {
     /// An open or attach. A client connection opens or attaches a session only once.
@@ -178,7 +182,7 @@ enum Key {
     Write(SessionId, Attachment, Seq),
     /// A watch update.
     UpdateWatches(SessionId, Attachment, u64),
-    /// The progress of idle listeners.
+    /// The progress of idle watchers.
     ConfirmEvents(u64),
 }
 
@@ -230,8 +234,8 @@ struct Queue {
     positions: HashMap<Key, u64>,
     /// Values that are dropped when `first` reaches their position.
     guards: VecDeque<(u64, Box<dyn Any + Send>)>,
-    /// The position of the oldest item at the last question for its age, and when it was first
-    /// seen there. A timestamp for each item would slow every write.
+    /// The position of the oldest item when its age was last requested, and when it was first seen
+    /// there. A timestamp for each item would slow down every write.
     oldest_seen: Option<(u64, Instant)>,
 }
 
@@ -298,7 +302,7 @@ impl Queue {
         (taken, Position(next))
     }
 
-    /// Removes the proposals that `machine` shows to be applied or rejected for good.
+    /// Removes the proposals that `machine` shows to be applied or rejected permanently.
     fn resync(&mut self, machine: &Machine) {
         let has_connects = self.positions.keys().any(|key| matches!(key, Key::Connect(_)));
         let connections: HashSet<ConnectionId> = if has_connects {
@@ -394,9 +398,11 @@ mod tests {
         for proposal in &all {
             pending.propose(proposal.clone());
         }
+
         let (first, position) =
             read(&pending, Position::default(), ReadLimit { transactions: 3, bytes: usize::MAX });
         assert_eq!(first, bytes(&all[..3]));
+
         let (rest, position) = read(&pending, position, ALL);
         assert_eq!(rest, bytes(&all[3..]));
         assert_eq!(read(&pending, position, ALL), (Vec::new(), position));
@@ -410,6 +416,7 @@ mod tests {
         assert!(!queue.push(first, Bytes::from_static(b"again")));
         assert!(queue.push(second, Bytes::from_static(b"2")));
         assert_invariants(&queue);
+
         queue.remove(&first);
         assert_invariants(&queue);
         assert_eq!(queue.read(Position::default(), ALL).0, [Bytes::from_static(b"2")]);
@@ -422,11 +429,13 @@ mod tests {
         for proposal in &all {
             pending.propose(proposal.clone());
         }
+
         let (_, position) = read(&pending, Position::default(), ALL);
         apply(&pending, &all[0], Outcome::Duplicate);
         apply(&pending, &all[2], Outcome::Obsolete);
         assert_eq!(pending.len(), 2);
         assert_eq!(read(&pending, Position::default(), ALL).0, bytes(&[all[1].clone(), all[3].clone()]));
+
         // A reader at the end stays at the end.
         assert_eq!(read(&pending, position, ALL).0, Vec::<Bytes>::new());
         pending.propose(write(6, 2));
@@ -439,6 +448,7 @@ mod tests {
         pending.propose(write(5, 1));
         apply(&pending, &write(5, 1), Outcome::OutOfOrder);
         assert_eq!(pending.len(), 1);
+
         let session = SessionId::from_wire(5);
         let fenced = Outcome::Fenced { session, attachment: Attachment::new(1), seq: Seq::new(1) };
         apply(&pending, &write(5, 1), fenced);
@@ -452,6 +462,7 @@ mod tests {
         apply(&pending, &open(2), Outcome::Duplicate);
         apply(&pending, &write(5, 1), Outcome::Duplicate);
         assert_eq!(read(&pending, Position::default(), ALL).0, bytes(&[open(1)]));
+
         // Applied twice, because it was sent twice.
         apply(&pending, &open(1), Outcome::Duplicate);
         apply(&pending, &open(1), Outcome::Duplicate);
@@ -465,10 +476,12 @@ mod tests {
         for proposal in &all {
             pending.propose(proposal.clone());
         }
+
         let Proposal::Open { connection, .. } = all[1] else { panic!("not an open") };
         pending.withdraw(connection);
         pending.withdraw(connection);
         assert_eq!(read(&pending, Position::default(), ALL).0, bytes(&[all[0].clone(), all[2].clone()]));
+
         // It had been sent already.
         apply(&pending, &all[1], Outcome::Duplicate);
         assert_eq!(pending.len(), 2);
@@ -481,11 +494,13 @@ mod tests {
             panic!("not opened")
         };
         machine.apply(&command(&write(session.to_wire(), 1)));
+
         let pending = PendingProposals::default();
         let rest = [write(session.to_wire(), 2), open(2)];
         for proposal in [open(1), write(session.to_wire(), 1), write(99, 1)].iter().chain(&rest) {
             pending.propose(proposal.clone());
         }
+
         pending.replaced(&machine);
         assert_eq!(read(&pending, Position::default(), ALL).0, bytes(&rest));
     }
@@ -509,10 +524,13 @@ mod tests {
         pending.wait_until_empty().await;
         pending.propose(write(5, 1));
         pending.propose(write(5, 2));
+
         let mut drained = std::pin::pin!(pending.wait_until_empty());
         assert!(drained.as_mut().now_or_never().is_none());
+
         apply(&pending, &write(5, 1), Outcome::Duplicate);
         assert!(drained.as_mut().now_or_never().is_none());
+
         apply(&pending, &write(5, 2), Outcome::Duplicate);
         drained.await;
     }

@@ -1,4 +1,4 @@
-//! Streams pending proposals to the leader, and starts again after each change of leader.
+//! Streams pending proposals to the leader, and resends them after each change of leader.
 
 use std::sync::Arc;
 use std::time::Duration;

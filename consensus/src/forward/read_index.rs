@@ -20,7 +20,7 @@ use crate::runtime::watch_channel;
 /// Pause before the leader is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
-/// Queues requests for a read index. One question to the leader serves all requests that were
+/// Queues requests for a read index. One query to the leader serves all requests that were
 /// waiting when it was sent. Requests that arrive later need the next one, because the answer may
 /// be older than they are.
 #[derive(Clone, Debug)]
@@ -70,7 +70,7 @@ struct ReadIndexTask {
     peers: Peers,
 }
 
-/// How one question to the leader has ended.
+/// How one query to the leader has ended.
 enum Attempt {
     /// This member has applied the log up to the read index.
     CaughtUp,
@@ -88,7 +88,7 @@ impl ReadIndexTask {
                 return;
             }
 
-            // Requests that have arrived during a failed attempt share the next question.
+            // Requests that have arrived during a failed attempt share the next query.
             while waiters.len() < READ_INDEX_QUEUE_MAX
                 && let Ok(waiter) = requests.try_recv()
             {

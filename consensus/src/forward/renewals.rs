@@ -1,4 +1,4 @@
-//! Lets the next report ask the leader to renew the sessions of reconnecting clients.
+//! Queues session renewals for reconnecting clients, to be sent with the next report.
 //!
 //! A report is the periodic message that tells the leader which sessions were active.
 
@@ -25,7 +25,7 @@ pub struct Renewal {
     pub attachment: Attachment,
 }
 
-/// For how long after a renewal a member may send to a client with this timeout.
+/// How long after a renewal a member may answer a client with this timeout.
 pub fn answer_time(timeout: Duration) -> Duration {
     #[cfg(any(test, feature = "simulation"))]
     if is_injected(Bug::LeaseTooLong) {

@@ -1,6 +1,8 @@
-//! Reports to the leader when each client was last heard. The answer renews the right to serve.
+//! Reports to the leader when each client was last heard from.
 //!
-//! The report also says whether this member's disk is low.
+//! Each packet from a client *touches* its session. The touches are sent to the leader in periodic
+//! reports, and the leader's answer renews this member's right to serve its clients. A report also
+//! says whether this member is low on disk space.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -36,7 +38,7 @@ const SILENCE_MARGIN: Duration = Duration::from_millis(5);
 #[derive(Debug)]
 pub(crate) struct SessionTouches {
     member: MemberId,
-    /// Tells this process from other runs of the member.
+    /// Distinguishes this process from other runs of the member.
     boot: u64,
     shards: [Mutex<HashMap<SessionId, Touch>>; SHARDS],
     created_at: Instant,
@@ -80,8 +82,8 @@ impl Touch {
         self.attached.map(|attached| attached.attachment)
     }
 
-    /// Keeps a report from showing a whole timeout of silence before the connection has found it.
-    /// On an overloaded member, the client's pings may only be unread.
+    /// Keeps a report from showing a whole timeout of silence before the connection has detected
+    /// it. On an overloaded member, the client's pings may merely be unread.
     fn postpone_silence(&mut self, now: Instant) {
         if let Some(attached) = self.attached
             && self.connection == ConnectionState::Serving
@@ -175,7 +177,7 @@ impl SessionTouches {
         taken
     }
 
-    /// Begins to follow a session, if it is attached here.
+    /// Starts tracking a session, if it is attached here.
     fn adopt(&self, session: &Session) {
         let is_attached_here =
             session.connection.member == self.member && session.connection.boot == self.boot;
@@ -233,8 +235,8 @@ impl TouchSender {
         let mut ticks = self.peers.election().metronome.ticks(self.tracker.touch_interval());
         let mut own_disk = self.node.disk_space.watch_low();
         loop {
-            // Also without sessions, because the answer renews the right to serve. The leader must
-            // learn of a low disk at once, before the reserve is used up.
+            // Report even without sessions, because the answer renews the right to serve. The
+            // leader must learn of a low disk at once, before the reserve is used up.
             tokio::select! {
                 biased;
                 _ = ticks.tick() => {}
@@ -246,7 +248,7 @@ impl TouchSender {
         }
     }
 
-    /// Sends everything recorded so far. What no leader answers is kept for the next report.
+    /// Sends everything recorded so far. If no leader answers, it is kept for the next report.
     pub(crate) async fn report(&self) {
         let renewals = self.touches.renewals.take();
         let leadership = *self.node.leadership.borrow();
@@ -286,7 +288,8 @@ impl TouchSender {
             return;
         };
 
-        // The clients of a member that does not serve must move, each by its own timeout.
+        // The clients of a member that does not serve must reconnect elsewhere, each by its own
+        // timeout.
         if self.node.status.borrow().obstacle().is_none() {
             let age = Duration::from_millis(answer.confirmed_ago_ms.into());
             if let Some(confirmed_at) = taken_at.checked_sub(age) {
@@ -323,8 +326,8 @@ impl TouchSender {
             never = count_wait => never,
         };
 
-        // A rejection is an answer if the leader is just changing, or if this member still waits
-        // for its cluster id. Any other may come from a wrong party.
+        // A rejection is an answer if the leader is changing, or if this member is still waiting
+        // for its cluster id. Any other may come from the wrong server.
         let is_new = self.node.status.borrow().cluster_id.is_none();
         match answer.as_ref().map_err(Status::code) {
             Ok(answer) => contact.record_answer(leadership.term, answer.get_ref().committed),
@@ -346,7 +349,8 @@ impl TouchSender {
     fn keep_answer(&self, mut answer: TouchesNoted, round_trip: Duration) -> TouchesNoted {
         let mut last = self.tracker.last_answer.lock();
 
-        // A late answer can be of any moment of the call, so the last one dates the gaps better.
+        // A late answer may have been produced at any time during the call, so the previous one
+        // dates the gaps better.
         let mut delay = round_trip;
         if round_trip > self.tracker.delay_max() {
             answer.gaps_ago_ms = std::mem::take(&mut last.answer.gaps_ago_ms);
@@ -372,8 +376,10 @@ mod tests {
     fn newest_touch_is_reported_once() {
         let touches = SessionTouches::new(MemberId::new(1), 1);
         let now = Instant::now();
+
         touches.touch(SESSION, now + SECOND);
         touches.touch(SESSION, now);
+
         assert!(matches!(touches.take(1, now)[..], [(SESSION, touch)] if touch.at == now + SECOND));
         assert!(touches.shard(SESSION).lock().is_empty(), "the session is attached elsewhere");
     }

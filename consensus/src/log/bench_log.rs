@@ -22,7 +22,7 @@ pub struct BenchLog {
 }
 
 impl BenchLog {
-    /// Creates one in an empty directory, for at most `bytes_max`.
+    /// Creates a log in an empty directory, for at most `bytes_max`.
     ///
     /// # Errors
     /// A [`Fault`] if the disk fails.
@@ -31,12 +31,13 @@ impl BenchLog {
         Ok(Self { writer, next: 1 })
     }
 
-    /// Appends entries with one sync, and purges all before them.
+    /// Appends entries with one fsync, and purges all before them.
     ///
     /// # Errors
     /// A [`Fault`] if the disk fails.
     pub fn append(&mut self, entries: &[Bytes]) -> Result<(), Fault> {
         let mut changes = LogBatch::default();
+
         let entries: Vec<Entry> = (self.next..)
             .zip(entries)
             .map(|(index, entry)| {
@@ -47,6 +48,7 @@ impl BenchLog {
         changes.put_entries(&entries);
         changes.purge(self.next);
         self.next += entries.len() as u64;
+
         self.writer.write(changes, true)?;
         self.writer.free()
     }

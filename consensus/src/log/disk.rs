@@ -16,7 +16,7 @@ pub(super) trait Disk: Send + 'static {
     fn write(&mut self, batch: LogBatch, sync: bool) -> Result<(), Fault>;
 
     /// Writes a batch of entries, and calls `done` when it is durable or has failed. A disk whose
-    /// syncs overlap returns before that. It still finishes all writes in order, and a crash keeps
+    /// fsyncs overlap returns before that. It still finishes all writes in order, and a crash keeps
     /// no batch without the batches before it.
     fn append(&mut self, batch: LogBatch, done: impl Completion) -> Result<(), Fault> {
         complete(self.write(batch, true), done)
@@ -25,7 +25,7 @@ pub(super) trait Disk: Send + 'static {
     /// Waits until [`append`](Self::append) can begin at once.
     fn wait_until_ready(&self) {}
 
-    /// Writes the files again that another program has deleted while they were open.
+    /// Rewrites the files that another program deleted while they were open.
     fn restore_deleted_files(&mut self) -> Result<(), Fault> {
         Ok(())
     }
@@ -39,7 +39,7 @@ pub(super) trait Completion: FnOnce(&Result<(), Fault>) + Send + 'static {}
 
 impl<F: FnOnce(&Result<(), Fault>) + Send + 'static> Completion for F {}
 
-/// Shows the result of a finished write to `done`, and returns it.
+/// Passes the result of a finished write to `done`, and returns it.
 pub(super) fn complete(result: Result<(), Fault>, done: impl Completion) -> Result<(), Fault> {
     done(&result);
     result

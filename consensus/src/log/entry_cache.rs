@@ -17,6 +17,8 @@ use crate::raft::types::{Entry, LogId};
 /// progress with the same numbers.
 pub(super) type Ticket = u64;
 
+/// The newest entries of the log.
+///
 /// Invariants:
 /// * the entries are consecutive and end with the last entry of the log;
 /// * all entries are after the purge point;
@@ -101,7 +103,7 @@ impl EntryCache {
         self.log_size.set_padding(bytes);
     }
 
-    /// Adds entries, which follow the last one. They are on disk when `ticket` is saved. Tells
+    /// Adds entries, which follow the last one. They are on disk when `ticket` is saved. Returns
     /// whether the [`purge_target`](Self::purge_target) may have changed.
     pub(super) fn append(&mut self, entries: impl IntoIterator<Item = Entry>, ticket: Ticket) -> bool {
         let mut has_grown = false;
@@ -240,6 +242,7 @@ mod tests {
         cache.truncate(Some(id(1, 4)));
         cache.append((5..7).map(|index| entry(2, index)), 3);
         cache.saved(1);
+
         let (on_disk, in_memory) = cache.read(0..100, usize::MAX);
         assert_eq!(on_disk, 0..5);
         assert_eq!(indexes(&in_memory), [5, 6]);
@@ -263,9 +266,11 @@ mod tests {
         cache.purge(id(1, 3));
         assert_eq!((cache.start(), cache.end()), (4, 10));
         assert_eq!(indexes(&cache.read(0..6, usize::MAX).1), [4, 5]);
+
         cache.purge(id(2, 20));
         assert_eq!((cache.start(), cache.end()), (21, 21));
         assert_eq!((cache.purged(), cache.last()), (Some(id(2, 20)), Some(id(2, 20))));
+
         cache.append([entry(3, 21)], 2);
         assert_eq!(indexes(&cache.read(0..99, usize::MAX).1), [21]);
     }

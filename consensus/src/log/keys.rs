@@ -11,7 +11,7 @@ pub(super) const FORMAT_KEY: [u8; 1] = [1];
 /// `tag` → id of the member that owns the log: u64be
 pub(super) const MEMBER_KEY: [u8; 1] = [2];
 
-/// `tag` → `state.Vote`; synced before the vote is answered
+/// `tag` → `state.Vote`; fsynced before the vote is answered
 pub(super) const VOTE_KEY: [u8; 1] = [3];
 
 /// `tag` → `state.Position` of the last purged entry
@@ -21,7 +21,7 @@ pub(super) const PURGED_KEY: [u8; 1] = [4];
 pub(super) const COMMITTED_KEY: [u8; 1] = [5];
 
 /// `tag` → nothing, or the sum of the flags below. The record exists until voter recovery
-/// finishes, see `election::voter_recovery`.
+/// finishes, see `recovery::voter_recovery`.
 pub(super) const RECOVERY_KEY: [u8; 1] = [6];
 
 /// This log replaces one with which the member may have voted.

@@ -42,6 +42,7 @@ impl OfflineLog {
         if !has_journal(dir)? && !Journal::exists_in(dir).is_ok_and(|exists| exists) {
             return Err(Fault::Other(format!("there is no log in {directory}")));
         }
+
         let journal = Journal::open_to_read(dir)?;
         match recovery::metadata_number(&journal, &keys::FORMAT_KEY)? {
             Some(keys::FORMAT) => Ok(Self { journal }),
@@ -60,7 +61,7 @@ impl OfflineLog {
         Ok(recovery::metadata_number(&self.journal, &keys::CLUSTER_KEY)?.and_then(ClusterId::new))
     }
 
-    /// Reads and verifies the whole log, as a start does.
+    /// Reads and verifies the whole log, as a member does at startup.
     pub(crate) fn verify(&self) -> Result<LogSummary, Fault> {
         let LogContents { cache, vote, committed, is_recovering, .. } = recovery::load(&self.journal, 0)?;
         Ok(LogSummary { purged: cache.purged(), last: cache.last(), vote, committed, is_recovering })
@@ -94,6 +95,7 @@ pub(crate) struct InitialLog {
 pub(crate) fn create(dir: &Path, initial_log: &InitialLog) -> Result<(), Fault> {
     let InitialLog { member, cluster, after } = *initial_log;
     let (mut writer, _) = open_journal(dir, member, Duration::ZERO, LogLimits::MINIMAL)?;
+
     let mut batch = initial_records(member);
     if let Some(cluster) = cluster {
         batch.put(&keys::CLUSTER_KEY, cluster.get().to_be_bytes());
@@ -109,5 +111,6 @@ pub(crate) fn create(dir: &Path, initial_log: &InitialLog) -> Result<(), Fault> 
             }
         }
     }
+
     writer.write(batch, true)
 }

@@ -62,7 +62,8 @@ impl Log {
             tracing::info!(in_flight_max = LOG_SYNCS_IN_FLIGHT_MAX, "syncs of the log overlap");
         }
 
-        // A killed process may have left its last frame unsynced, and Raft takes it for durable.
+        // A killed process may have left its last frame unsynced, and Raft assumes that it is
+        // durable.
         writer.write(initial_records(member), true)?;
         writer.prepare_next_segment();
 
@@ -92,6 +93,7 @@ impl Log {
         // The thread stops by itself after an error, which it has logged.
         store.stop_blocking();
         drop(store);
+
         if thread.join().is_err() {
             tracing::error!("the log thread panicked");
         }
@@ -120,12 +122,12 @@ pub(super) fn open_journal(
     Ok((writer, contents))
 }
 
-/// Names the format of the log. RocksDB has a file of the same name, so neither of the two takes a
-/// directory of the other for an empty one.
+/// The file that names the log's format. RocksDB has a file of the same name, so neither mistakes
+/// the other's directory for an empty one.
 const CURRENT: &str = "CURRENT";
 const JOURNAL: &str = "journal\n";
 
-/// Tells whether `dir` is marked as a journal.
+/// Whether `dir` is marked as a journal.
 ///
 /// # Errors
 /// A [`Fault`] if it is marked as something else: the RocksDB that held logs of format 1, or the
@@ -147,7 +149,7 @@ pub(super) fn has_journal(dir: &Path) -> Result<bool, Fault> {
     }
 }
 
-/// Tells whether a file contains one printable word, and not what a damaged disk returns.
+/// Whether a file contains one printable word, and not what a damaged disk returns.
 fn is_word(text: &str) -> bool {
     let word = text.trim_end();
     !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_graphic())

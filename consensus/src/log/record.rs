@@ -26,7 +26,7 @@ const HEADER: usize = CRC_BYTES + 8 + 1;
 /// The estimated size of one member in a membership entry.
 const MEMBER_BYTES: usize = 64;
 
-/// An encoded entry. It shares a batch with its entry, because a copy of a large one takes long.
+/// An encoded entry. It shares a batch with its entry, because copying a large one is slow.
 #[derive(Clone, Debug)]
 pub(super) struct EncodedEntry {
     header: [u8; HEADER],
@@ -170,6 +170,7 @@ mod tests {
             record.extend_from_slice(payload);
             let crc = checksum(7, &[&record[4..]]);
             record[..4].copy_from_slice(&crc.to_le_bytes());
+
             let fault = decode(7, &record).unwrap_err();
             assert!(matches!(fault, Fault::Other(_)), "{fault:?}");
             let expected =

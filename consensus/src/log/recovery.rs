@@ -38,7 +38,7 @@ pub(super) struct LogContents {
     pub(super) may_promise: bool,
     /// This log is new, but lacks no acknowledged write.
     pub(super) is_cleared: bool,
-    /// This log has begun without a state.
+    /// This log was created without a state.
     pub(super) began_empty: bool,
     /// The cluster id, if this member knows it.
     pub(super) cluster: Option<ClusterId>,
@@ -67,7 +67,7 @@ pub(super) fn load(log: &dyn LogReader, memory: usize) -> Result<LogContents, Fa
         cluster: metadata_number(log, &keys::CLUSTER_KEY)?.and_then(ClusterId::new),
         incarnations: decode_incarnations(log)?,
         vote: decode_metadata::<state::Vote>(log, &keys::VOTE_KEY)?.map(convert::decode_vote),
-        // Records reach the disk in one order, so this changes nothing. If it were otherwise,
+        // Records reach the disk in one order, so this changes nothing. If they did not,
         // openraft could not start.
         committed: committed.min(cache.last()),
         cache,

@@ -1,4 +1,4 @@
-//! Continues with a log that lacks segments, if the state has their entries.
+//! Repairs a log with missing segments, if the state already contains their entries.
 
 use std::path::Path;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(crate) enum Salvaged {
 /// state on disk.
 ///
 /// # Errors
-/// A [`Fault`] of the disk, or if a segment is damaged.
+/// A [`Fault`] if the disk fails, or if a segment is damaged.
 pub(crate) fn salvage(dir: &Path, applied: Option<LogId>) -> Result<Salvaged, Fault> {
     let lock = journal::lock(dir)?;
     if let Some(newest) = Journal::missing_newest_segment(dir) {

@@ -16,12 +16,14 @@ const GROUP_BYTES: u64 = 1 << 20;
 /// … or at this many entries.
 const GROUP_ENTRIES: u64 = 64;
 
+/// The size of the log, in groups of entries.
+///
 /// Invariant: the groups are consecutive and end with the last entry of the log.
 #[derive(Debug, Default)]
 pub(super) struct LogSize {
     groups: VecDeque<EntryGroup>,
     bytes: u64,
-    /// Bytes that each entry may take on disk in addition.
+    /// Extra bytes that each entry may take on disk.
     padding: u64,
 }
 
@@ -38,10 +40,11 @@ impl LogSize {
         self.padding = bytes;
     }
 
-    /// Adds the next entry. Tells whether it starts a new group.
+    /// Adds the next entry. Returns whether it starts a new group.
     pub(super) fn add(&mut self, entry: &Entry) -> bool {
         let bytes = record::size(entry) as u64;
         self.bytes += bytes;
+
         if let Some(newest) = self.groups.back_mut()
             && newest.bytes < GROUP_BYTES
             && entry.index() - newest.first < GROUP_ENTRIES
@@ -50,6 +53,7 @@ impl LogSize {
             newest.bytes += bytes;
             return false;
         }
+
         self.groups.push_back(EntryGroup { first: entry.index(), last: entry.log_id(), bytes });
         true
     }
@@ -131,6 +135,7 @@ mod tests {
     fn padding_counts_towards_the_limit() {
         let mut size = log_size_of((0..640).map(|index| RaftEntry::new(id(1, index), EntryPayload::Blank)));
         assert_eq!(size.purge_target(2 << 20), None);
+
         size.set_padding(4_096);
         // Three of the ten groups fit into 1 MiB.
         assert_eq!(size.purge_target(2 << 20), Some(id(1, 7 * 64 - 1)));
@@ -141,11 +146,14 @@ mod tests {
         let mut size = log_size_of((0..40).map(|index| large(1, index)));
         size.purge(id(1, 20));
         assert_eq!((size.groups.len(), size.bytes >> 20), (10, 10));
+
         size.truncate(Some(id(1, 30)));
         assert_eq!(size.groups.len(), 6);
         assert_eq!(size.groups.back().map(|group| group.last), Some(id(1, 30)));
+
         size.add(&large(2, 31));
         assert_eq!(size.purge_target(0), Some(id(2, 31)));
+
         size.purge(id(2, 90));
         assert_eq!((size.bytes, size.purge_target(0)), (0, None));
     }

@@ -86,6 +86,7 @@ fn log_survives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     let mut store = log.store();
+
     block_on(async {
         store.save_vote(&Vote::new(1, MemberId::new(2))).await.unwrap();
         append(&mut store, (0..10).map(|index| entry(1, index))).await;
@@ -95,11 +96,13 @@ fn log_survives_a_restart() {
         store.purge(id(1, 4)).await.unwrap();
         store.save_vote(&Vote::new_committed(2, MemberId::new(3))).await.unwrap();
     });
+
     drop(store);
     log.close();
 
     let log = open(dir.path()).unwrap();
     let mut store = log.store();
+
     block_on(async {
         assert_eq!(store.read_vote().await.unwrap(), Some(Vote::new_committed(2, MemberId::new(3))));
         assert_eq!(store.read_committed().await.unwrap(), Some(id(1, 7)));
@@ -112,6 +115,7 @@ fn log_survives_a_restart() {
         assert_eq!(store.try_get_log_entries(9..10).await.unwrap(), [entry(2, 9)]);
     });
     drop(store);
+
     log.close();
 }
 
@@ -120,6 +124,7 @@ fn read_of_purged_entries_returns_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     let mut store = log.store();
+
     block_on(async {
         append(&mut store, (0..=9).map(|index| entry(1, index))).await;
         store.purge(id(1, 4)).await.unwrap();
@@ -131,9 +136,11 @@ fn read_of_purged_entries_returns_nothing() {
         assert_eq!(read(4).await, [0; 0]);
         assert_eq!(read(0).await, [0; 0]);
     });
+
     let has_entries = [None, Some(id(1, 3)), Some(id(1, 4)), Some(id(1, 9))]
         .map(|entry| store.log_start().has_entries_after(entry));
     assert_eq!(has_entries, [false, false, true, true]);
+
     drop(store);
     log.close();
 }
@@ -144,28 +151,34 @@ fn obsolete_end_of_the_log_is_replaced_after_the_state() {
     create_log(dir.path());
     let log = open(dir.path()).unwrap();
     let mut store = log.store();
+
     block_on(async {
         // The log has the entry already, or can still receive it: nothing changes.
         store.restart_after_state(id(1, 8)).await.unwrap();
         store.restart_after_state(id(2, 12)).await.unwrap();
         assert_eq!(read_log_ids(&mut store).await.len(), 10);
+
         store.restart_after_state(id(2, 8)).await.unwrap();
         assert_eq!(store.last(), Some(id(2, 8)));
         append(&mut store, [entry(2, 9)]).await;
     });
+
     drop(store);
     log.close();
 
     let log = open(dir.path()).unwrap();
     let mut store = log.store();
+
     block_on(async {
         let state = store.get_log_state().await.unwrap();
         assert_eq!((state.last_purged_log_id, state.last_log_id), (Some(id(2, 8)), Some(id(2, 9))));
         assert_eq!(read_log_ids(&mut store).await, [id(2, 9)]);
+
         // This position is now before the start of the log.
         store.restart_after_state(id(2, 5)).await.unwrap();
         assert_eq!(store.last(), Some(id(2, 9)));
     });
+
     drop(store);
     log.close();
 }
@@ -176,11 +189,13 @@ fn obsolete_log_of_a_later_term_is_replaced_after_the_state() {
     create_log(dir.path());
     let log = open(dir.path()).unwrap();
     let mut store = log.store();
+
     block_on(async {
         store.restart_after_state(id(0, 15)).await.unwrap();
         assert_eq!(store.last(), Some(id(0, 15)));
         append(&mut store, [entry(2, 16)]).await;
     });
+
     drop(store);
     log.close();
 
@@ -225,15 +240,18 @@ fn recovery_flags_survive_restarts_until_recovery_finishes() {
         });
         drop(store);
         log.close();
+
         let log = open(dir.path()).unwrap();
         assert_eq!(flags(&log.store()), expected);
         log.close();
     }
+
     let log = open(dir.path()).unwrap();
     let store = log.store();
     block_on(store.finish_recovery()).unwrap();
     drop(store);
     log.close();
+
     let log = open(dir.path()).unwrap();
     assert_eq!(flags(&log.store()), (false, false, false));
     log.close();
@@ -245,10 +263,12 @@ fn log_continues_after_a_purge_beyond_its_end() {
     create_log(dir.path());
     let log = open(dir.path()).unwrap();
     let mut store = log.store();
+
     block_on(async {
         store.purge(id(3, 100)).await.unwrap();
         append(&mut store, [entry(3, 101)]).await;
     });
+
     drop(store);
     log.close();
 
@@ -266,17 +286,21 @@ fn entries_are_read_from_disk_up_to_the_limit() {
     let (mut writer, contents) =
         open_journal(dir.path(), MEMBER, Duration::ZERO, LogLimits::MINIMAL).unwrap();
     let mut cache = contents.cache;
+
     let mut batch = LogBatch::default();
     let entries: Vec<Entry> = (0..10).map(|index| entry(1, index)).collect();
     batch.put_entries(&entries);
     writer.write(batch, true).unwrap();
     let journal = writer.journal();
+
     cache.append(entries.iter().cloned(), 1);
     cache.saved(1);
+
     let (on_disk, in_memory) = cache.read(2..7, usize::MAX);
     assert_eq!((on_disk.clone(), in_memory.len()), (2..7, 0));
     assert_eq!(journal.read(on_disk.clone(), usize::MAX).unwrap(), entries[2..7]);
     assert_eq!(journal.read(on_disk, 1).unwrap(), entries[2..3]);
+
     let missing = journal.read(8..12, usize::MAX).unwrap_err().to_string();
     assert!(missing.starts_with("log entry 10 is missing."), "{missing}");
 }
@@ -285,11 +309,13 @@ fn entries_are_read_from_disk_up_to_the_limit() {
 fn log_of_another_member_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     create_log(dir.path());
+
     let Err(fault) =
         Log::open(dir.path(), MemberId::new(2), Duration::ZERO, false, u64::MAX, Default::default())
     else {
         panic!("it was opened")
     };
+
     let fault = fault.to_string();
     assert!(fault.contains("belongs to member 1, and this is member 2."), "{fault}");
 }
@@ -299,6 +325,7 @@ fn log_of_format_1_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     // Logs of format 1 were kept in a RocksDB.
     fs::write(dir.path().join("CURRENT"), "MANIFEST-000005\n").unwrap();
+
     let fault = open_error(dir.path());
     assert!(fault.contains(" has format 1, but this version reads format 2. "), "{fault}");
     assert_eq!(OfflineLog::open(dir.path()).err().map(|fault| fault.to_string()), Some(fault));
@@ -316,6 +343,7 @@ fn write_unchecked(dir: &Path, index: u64, entry: &Entry) -> Result<(), Fault> {
 fn log_with_a_gap_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     create_log(dir.path());
+
     let write_error = write_unchecked(dir.path(), 12, &entry(1, 12)).unwrap_err().to_string();
     let fault = open_error(dir.path());
     assert_eq!(write_error, fault, "the write reports the same error");
@@ -328,6 +356,7 @@ fn flipped_bit_in_an_entry_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     create_log(dir.path());
     let needle = b"entry 4 of term 1";
+
     for file in fs::read_dir(dir.path()).unwrap() {
         let path = file.unwrap().path();
         let mut bytes = fs::read(&path).unwrap();
@@ -348,6 +377,7 @@ fn damage_of_the_last_entry_is_detected_after_a_pause() {
     let killed = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     block_on(append(&mut log.store(), [entry(1, 0)]));
+
     let needle = b"entry 0 of term 1";
     let found = (0..1_000).find_map(|_| {
         std::thread::sleep(Duration::from_millis(20));
@@ -361,8 +391,10 @@ fn damage_of_the_last_entry_is_detected_after_a_pause() {
         }
         open(killed.path()).map(Log::close).err()
     });
-    let fault = found.expect("the damage was taken for an interrupted write").to_string();
+
+    let fault = found.expect("the damage was mistaken for an interrupted write").to_string();
     assert!(fault.starts_with("the log is damaged: invalid frame at byte"), "{fault}");
+
     log.close();
 }
 
@@ -376,8 +408,8 @@ fn record_at_the_wrong_index_is_refused() {
     assert!(fault.starts_with("log entry 10 is damaged: its checksum does not match. "), "{fault}");
 }
 
-/// A disk that waits for permission before each write, records whether it is synced, and fails from
-/// one write on.
+/// A disk that waits for permission before each write, and records whether the write is fsynced.
+/// All writes from number `fails_from` on fail.
 struct ControlledDisk {
     reached: std::sync::mpsc::Sender<()>,
     permission: std::sync::mpsc::Receiver<()>,
@@ -387,13 +419,14 @@ struct ControlledDisk {
 
 impl Disk for ControlledDisk {
     fn write(&mut self, batch: LogBatch, sync: bool) -> Result<(), Fault> {
-        // The log thread was idle.
+        // An empty batch means that the log thread was idle.
         if batch.changes().is_empty() {
             return Ok(());
         }
-        // The test may not wait for it.
+        // Not every test waits for this signal.
         self.reached.send(()).ok();
         self.permission.recv().unwrap();
+
         let mut writes = self.writes.lock();
         writes.push(sync);
         if writes.len() > self.fails_from {
@@ -469,6 +502,7 @@ fn jobs_that_wait_for_a_sync_share_the_next_write() {
     log_thread.reached.recv().unwrap();
     let others: Vec<_> = (1..100).map(|index| log_thread.append(index)).collect();
     let vote = log_thread.vote();
+
     log_thread.permit.send(()).unwrap();
     block_on(first).unwrap();
     log_thread.permit.send(()).unwrap();
@@ -476,8 +510,10 @@ fn jobs_that_wait_for_a_sync_share_the_next_write() {
         block_on(other).unwrap();
     }
     vote.blocking_recv().unwrap().unwrap();
+
     assert_eq!(*log_thread.writes.lock(), [true, true]);
     assert_eq!(*log_thread.saved.0.lock(), [1, 100]);
+
     drop(log_thread.jobs);
     log_thread.thread.join().unwrap();
 }
@@ -492,6 +528,7 @@ fn append_is_acknowledged_only_when_durable() {
         log_thread.permit.send(()).unwrap();
         done.await.unwrap();
     };
+
     block_on(early);
     drop(log_thread.jobs);
     log_thread.thread.join().unwrap();
@@ -503,11 +540,14 @@ fn commit_index_is_written_with_the_next_append() {
     let log = open(dir.path()).unwrap();
     let mut store = log.store();
     let written = || OfflineLog::open(dir.path()).unwrap().verify().unwrap().committed;
+
     block_on(append(&mut store, [entry(1, 0)]));
     block_on(store.save_committed(Some(id(1, 0)))).unwrap();
     assert_eq!(written(), None);
+
     block_on(append(&mut store, [entry(1, 1)]));
     assert_eq!(written(), Some(id(1, 0)));
+
     block_on(store.save_committed(Some(id(1, 1)))).unwrap();
     drop(store);
     log.close();
@@ -519,10 +559,12 @@ fn log_thread_stops_after_an_error() {
     let log_thread = ControlledThread::new(1);
     log_thread.permit.send(()).unwrap();
     block_on(log_thread.append(0)).unwrap();
+
     let failed = log_thread.append(1);
     log_thread.permit.send(()).unwrap();
     let error = block_on(failed).unwrap_err().to_string();
     assert_eq!(error, "write the log: no space left on device");
+
     log_thread.thread.join().unwrap();
     assert_eq!(log_thread.writes.lock().len(), 2);
     assert_eq!(*log_thread.saved.0.lock(), [1]);
@@ -537,12 +579,15 @@ fn cached_entry_shares_the_received_payload() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     let mut store = log.store();
+
     let cached = block_on(async {
         append(&mut store, [RaftEntry::new(id(1, 0), EntryPayload::Normal(Batch(body.clone())))]).await;
         store.try_get_log_entries(0..1).await.unwrap().remove(0)
     });
+
     let EntryPayload::Normal(Batch(cached)) = cached.payload else { panic!("unexpected payload") };
     assert_eq!(cached.as_ptr(), body.as_ptr());
+
     drop(store);
     log.close();
 }
@@ -587,11 +632,14 @@ async fn cluster_id_is_found_in_entries_on_disk() {
     let mut entries: Vec<Entry> =
         (0..9).map(|index| RaftEntry::new(id(1, index), EntryPayload::Blank)).collect();
     entries[5] = RaftEntry::new(id(1, 5), EntryPayload::Normal(Batch(batch)));
+
     let (store, _jobs) = LogStore::new(uncached_log(id(1, 8)), Arc::new(EntriesOnDisk(entries)));
     assert_eq!(store.known_cluster_id().claimed(), None);
+
     // Entries before this position are already applied, so they are not searched.
     store.find_cluster_id(Some(id(1, 6))).await.unwrap();
     assert_eq!(store.known_cluster_id().claimed(), None);
+
     store.find_cluster_id(None).await.unwrap();
     assert_eq!(store.known_cluster_id().claimed(), Some(cluster));
 }
@@ -612,12 +660,15 @@ async fn entries_that_are_purged_during_their_read_are_no_damage() {
     for is_purged in [true, false] {
         let disk = Arc::new(EntriesGone(Barrier::new(2)));
         let (mut store, _jobs) = LogStore::new(uncached_log(id(1, 8)), disk.clone());
+
         let mut reader = store.clone();
         let mut read = Box::pin(reader.limited_get_log_entries(2, 6));
         assert!((&mut read).now_or_never().is_none(), "the read waits for the disk");
+
         if is_purged {
             store.purge(id(1, 4)).await.unwrap();
         }
+
         disk.0.wait();
         assert_eq!(read.await.ok(), is_purged.then(Vec::new));
     }

@@ -1,4 +1,4 @@
-//! Writes the log to disk on its own thread, with one sync for all waiting jobs.
+//! Writes the log to disk on its own thread, with one fsync for all waiting jobs (group commit).
 
 use std::io;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ pub(super) enum LogJob {
         upto: LogId,
     },
     RestoreDeletedFiles,
-    /// Ends the thread. `committed` is written and synced.
+    /// Ends the thread. `committed` is written and fsynced.
     Stop {
         committed: Option<LogId>,
     },
@@ -69,7 +69,7 @@ pub(super) enum LogJob {
 pub(super) trait WriteProgress: Send + 'static {
     fn saved(&self, ticket: Ticket);
 
-    /// Reports the duration of a synced write and its number of entries.
+    /// Reports the duration of a fsynced write and its number of entries.
     fn synced(&self, _took: Duration, _entries: usize) {}
 }
 
@@ -78,9 +78,8 @@ pub(super) trait CommitIndex: Fn() -> (Option<LogId>, bool) + Send + 'static {}
 
 impl<F: Fn() -> (Option<LogId>, bool) + Send + 'static> CommitIndex for F {}
 
-/// Starts the thread. It ends at a [`LogJob::Stop`], when the queue is closed, or at the
-/// first error. It tries nothing after an error, because the data on disk is undefined after a
-/// failed write or sync.
+/// Starts the log thread. It ends at a [`LogJob::Stop`], when the queue is closed, or at the first
+/// error. It never retries, because the data on disk is undefined after a failed write or fsync.
 pub(super) fn start<D: Disk>(
     disk: D,
     jobs: mpsc::Receiver<LogJob>,
@@ -88,7 +87,7 @@ pub(super) fn start<D: Disk>(
     syncs: WorkClock,
     commit_index: impl CommitIndex,
 ) -> io::Result<JoinHandle<()>> {
-    // A queue of tokio has no receive with a time limit outside of a runtime.
+    // A tokio channel can only be read with a timeout from inside a runtime.
     let timer = runtime::Builder::new_current_thread().enable_time().build()?;
     let writer = LogWriter { disk, jobs, progress, syncs };
     std::thread::Builder::new().name("log".to_owned()).spawn(move || writer.run(&timer, &commit_index))
@@ -98,7 +97,7 @@ pub(super) struct LogWriter<D, S> {
     pub(super) disk: D,
     pub(super) jobs: mpsc::Receiver<LogJob>,
     pub(super) progress: S,
-    /// Times each write, including its sync.
+    /// Times each write, including its fsync.
     pub(super) syncs: WorkClock,
 }
 
@@ -127,7 +126,7 @@ pub(super) struct PendingWrite {
 }
 
 impl PendingWrite {
-    /// Whether the write has nothing but entries, so that its sync may overlap with others.
+    /// Whether the write contains only entries, so that its fsync may overlap with others.
     pub(super) fn may_overlap(&self) -> bool {
         self.appends == self.jobs
     }
@@ -167,9 +166,9 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
         Ok(())
     }
 
-    /// Waits for a job after a write. If none comes for a while, the commit index follows that
-    /// write. Then damage of the write is detected, and a copy of the disk shows that its entries
-    /// were acknowledged.
+    /// Waits for the next job after a write. If none arrives for a while, writes the commit index.
+    /// That extra write makes damage to the previous one detectable, and lets a copy of the disk
+    /// show that its entries were acknowledged.
     fn next_job(
         &mut self,
         timer: &Runtime,
@@ -205,7 +204,7 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
         }
     }
 
-    /// Takes `first` and the jobs that wait after it, up to the limits of one write.
+    /// Collects `first` and the jobs queued behind it, up to the limits of one write.
     pub(super) fn collect(&mut self, first: LogJob) -> PendingWrite {
         let mut pending = PendingWrite { running: Some(self.syncs.begin()), ..PendingWrite::default() };
         let mut next = Some(first);
@@ -239,14 +238,14 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
                 pending.waiters.push(Waiter::Record(saved));
                 pending.sync = true;
             }
-            // Needs no sync: every acknowledgement that depends on it is synced after it.
+            // Needs no fsync: every acknowledgement that depends on it is fsynced after it.
             LogJob::SaveRecovery { flags } => pending.batch.put(&keys::RECOVERY_KEY, [flags]),
-            // Needs no sync: the next start would find the same edits.
+            // Needs no fsync: the next start would find the same edits.
             LogJob::SaveFileEdits(edits) => pending.batch.put(&keys::FILE_EDITS_KEY, edits.encode_to_vec()),
-            // Needs no sync: if it is lost, the member only catches up again.
+            // Needs no fsync: if it is lost, the member only catches up again.
             LogJob::RecoveryFinished => pending.batch.delete(&keys::RECOVERY_KEY),
-            // Written once in the life of a log. Synced so that this log is refused beside the
-            // state of another ensemble.
+            // Written once in the life of a log. It is fsynced so that the log is refused if it
+            // is ever paired with the state of another ensemble.
             LogJob::SaveClusterId(cluster) => {
                 pending.batch.put(&keys::CLUSTER_KEY, cluster.get().to_be_bytes());
                 pending.sync = true;
@@ -283,6 +282,7 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
             pending;
         let started = Instant::now();
         let progress = self.progress.clone();
+
         let done = move |result: &Result<(), Fault>| {
             drop(running);
             if result.is_ok() {
@@ -301,6 +301,7 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
         if may_overlap {
             return self.disk.append(batch, done);
         }
+
         let restored = if restores_files { self.disk.restore_deleted_files() } else { Ok(()) };
         complete(restored.and_then(|()| self.disk.write(batch, sync)), done)?;
 

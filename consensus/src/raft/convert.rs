@@ -89,7 +89,7 @@ pub(crate) fn encode_millis(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// The moment that a message of the time `received_at` names by its age.
+/// Converts an age in a message into an instant: `ago_ms` before the message was received.
 pub(crate) fn decode_age(received_at: Instant, ago_ms: u32) -> Instant {
     received_at.checked_sub(Duration::from_millis(ago_ms.into())).unwrap_or(received_at)
 }

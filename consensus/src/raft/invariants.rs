@@ -1,8 +1,8 @@
-//! States what Raft promises to the log and the state, as pure functions.
+//! Checks Raft's guarantees about the log and the state, as pure functions.
 //!
-//! Each member checks these before it writes, in releases too. A broken one stops that member, so a
-//! defect cannot destroy committed entries silently. They read only terms, indexes and votes, none
-//! of which a client can choose.
+//! Each member runs these checks before it writes, in release builds too. A violation stops the
+//! member, so that a bug cannot silently destroy committed entries. The checks read only terms,
+//! indexes and votes, none of which a client can choose.
 
 use std::io;
 
@@ -49,7 +49,7 @@ pub(crate) fn check_vote(saved: Vote, vote: Vote) -> Result<(), Violation> {
     if is_other_candidate && !vote.committed { Err(Violation::SecondVote(term)) } else { Ok(()) }
 }
 
-/// Checks that an entry follows directly on the previous one, in the log and at apply.
+/// Checks that an entry directly follows the previous one, when it is appended or applied.
 pub(crate) fn check_follows(previous: Option<LogId>, entry: LogId) -> Result<(), Violation> {
     let due = previous.map_or(0, |previous| previous.index() + 1);
     if entry.index() != due {

@@ -2,14 +2,14 @@
 //!
 //! # What to check when openraft is upgraded
 //!
-//! Most of these assumptions can break without an error of the compiler.
+//! Most of these assumptions can break without a compiler error.
 //!
-//! * Corral has the only timers. openraft starts no election and sends no heartbeat by time, and it
-//!   drops no call at a time limit: `config.rs`, `election/timer.rs`.
+//! * Corral owns all timers. openraft neither starts elections nor sends heartbeats on a timer, and
+//!   it times out no request: `config.rs`, `election/timer.rs`.
 //! * So it never ends a leadership transfer that no voter accepts: `leader/transfer.rs`.
-//! * The messages of a transfer get past its lease: `election/openraft_overrides.rs`.
-//! * It takes each vote that names this member for its own: `election/openraft_overrides.rs`.
-//! * It expects no snapshot to end in an earlier term than the log: `peer/server/mod.rs`.
+//! * The messages of a transfer bypass its leader lease: `election/openraft_overrides.rs`.
+//! * It treats any vote that names this member as its own: `election/openraft_overrides.rs`.
+//! * It assumes that a snapshot never ends in an earlier term than the log: `peer/server/mod.rs`.
 //! * Its task may wait for the disk, so heartbeats bypass it: `peer/server/heartbeat.rs`.
 //! * Its server metrics change with each append: `election/leadership.rs`.
 //! * It reads ahead of apply without a limit on bytes, and uses `entries_stream` for nothing else:

@@ -1,4 +1,4 @@
-//! Tells which followers respond to the leader, and which are in sync with it.
+//! Determines which followers respond to the leader, and which are in sync with it.
 
 use proto::MemberId;
 use std::time::Duration;
@@ -8,8 +8,8 @@ use proto::limits;
 
 use crate::raft::types::{LogId, TypeConfig};
 
-/// Whether a member has responded to the leader within `silence_max`. `metrics` are those of the
-/// leader, which counts as responding itself. False if this member does not lead.
+/// Whether a member has responded to the leader within `silence_max`. `metrics` are the leader's,
+/// and the leader itself always counts as responding. False if this member is not the leader.
 pub(crate) fn is_responding(
     metrics: &RaftMetrics<TypeConfig>,
     member: MemberId,
@@ -20,7 +20,7 @@ pub(crate) fn is_responding(
         || last_responses.get(&member).copied().flatten().is_some_and(|at| at.elapsed() <= silence_max)
 }
 
-/// Whether the member also has nearly all of the leader's log.
+/// Whether the member is responding and has nearly all of the leader's log.
 pub(crate) fn is_in_sync(metrics: &RaftMetrics<TypeConfig>, member: MemberId, silence_max: Duration) -> bool {
     let Some(matched) = &metrics.replication else { return false };
     let last_index = matched.get(&member).and_then(Option::as_ref).map(LogId::index);

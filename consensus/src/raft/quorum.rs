@@ -1,4 +1,4 @@
-//! Tells what a majority of the voters agrees on, as pure functions.
+//! Computes what a majority of the voters agrees on, as pure functions.
 
 use proto::MemberId;
 use std::collections::BTreeSet;
@@ -22,7 +22,7 @@ impl VoterSets {
         voters.into_iter()
     }
 
-    /// Whether the voters that fulfil `condition` are a quorum.
+    /// Whether the voters that satisfy `condition` are a quorum.
     pub(crate) fn is_quorum(&self, condition: impl Fn(MemberId) -> bool) -> bool {
         self.reached_by_quorum(|voter| condition(voter).then_some(())).is_some()
     }

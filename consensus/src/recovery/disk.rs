@@ -54,7 +54,7 @@ impl Disk {
         self.is_quorum(|voter| voter == member)
     }
 
-    /// Whether the voters that fulfil `condition` are a majority of each set.
+    /// Whether the voters that satisfy `condition` are a majority of each set.
     pub(crate) fn is_quorum(&self, condition: impl Fn(MemberId) -> bool) -> bool {
         self.voters.iter().all(|voters| 2 * voters.iter().filter(|id| condition(**id)).count() > voters.len())
     }

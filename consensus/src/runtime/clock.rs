@@ -1,4 +1,4 @@
-//! Reads the wall clock, for timestamps in the log and for people.
+//! Reads the wall clock, for timestamps in the log and for display.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -11,6 +11,7 @@ pub fn wall() -> Millis {
     if let Some(process) = crate::runtime::sim_process::current() {
         return process.wall_clock();
     }
+
     // A clock before 1970 counts as 0. Timestamps in the log then stand still.
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Millis::try_from(since.as_millis()).unwrap_or(Millis::MAX)

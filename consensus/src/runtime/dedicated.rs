@@ -4,7 +4,7 @@ use tokio::runtime::{Handle, Runtime};
 
 use crate::Fault;
 
-/// A runtime for Raft that may be dropped anywhere, also on one of its own threads.
+/// A runtime for Raft that may be dropped anywhere, even on one of its own threads.
 pub(crate) struct DedicatedRuntime {
     /// `None` if Raft shares the surrounding runtime.
     dedicated: Option<Runtime>,
@@ -14,10 +14,11 @@ pub(crate) struct DedicatedRuntime {
 impl DedicatedRuntime {
     /// Starts a runtime with its own threads.
     pub(crate) fn new() -> Result<Self, Fault> {
-        // Few threads, because a write is a chain of short tasks: each further thread is woken and
-        // finds nothing left to do. Long work runs elsewhere (`runtime::blocking`).
+        // Few threads, because a write is a chain of short tasks: any additional thread would wake
+        // up and find nothing left to do. Long work runs elsewhere (`runtime::blocking`).
         let threads =
             std::thread::available_parallelism().map_or(1, |threads| (threads.get() / 4).clamp(1, 4));
+
         tokio::runtime::Builder::new_multi_thread()
             .worker_threads(threads)
             .thread_name("raft")

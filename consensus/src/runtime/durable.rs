@@ -4,17 +4,17 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-/// Replaces `file` by one with these bytes. It is durable on return.
+/// Atomically replaces the content of `file`. The change is durable on return.
 ///
 /// # Errors
 /// Errors of the file system.
 pub fn replace(file: &Path, bytes: &[u8]) -> io::Result<()> {
-    let draft = file.with_added_extension("new");
-    fs::write(&draft, bytes)?;
-    rename(&draft, file)
+    let staging_file = file.with_added_extension("new");
+    fs::write(&staging_file, bytes)?;
+    rename(&staging_file, file)
 }
 
-/// Gives a file or a directory a new name in the same directory. Both are durable on return.
+/// Renames a file or directory within its parent. Its content and new name are durable on return.
 ///
 /// # Errors
 /// Errors of the file system.
@@ -22,7 +22,8 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     // The file system may store the new name before the content, which would leave an empty file.
     fsync(from)?;
     fs::rename(from, to)?;
-    // A name is a part of its directory.
+
+    // The name is stored in the parent directory.
     fsync(to.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new(".")))
 }
 

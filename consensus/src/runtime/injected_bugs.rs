@@ -7,17 +7,17 @@ use super::sim_process;
 /// A bug that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// A leader rejects that a follower's log is shorter than acknowledged, which is openraft's
-    /// default. It keeps requesting entries that were lost with the disk, and the follower receives
-    /// nothing until they are purged.
+    /// A leader does not accept that a follower's log is shorter than what it acknowledged, which
+    /// is openraft's default. The leader keeps asking for entries that were lost with the disk, and
+    /// the follower receives nothing until they are purged.
     ReversionForbidden,
-    /// The log disk acknowledges entries before they are synced.
+    /// The log disk acknowledges entries before they are fsynced.
     AcknowledgedBeforeSync,
     /// The log disk acknowledges entries that it failed to write.
     FailedWriteAcknowledged,
     /// A vote is sent before it is durable.
     VoteNotFlushed,
-    /// The truncation of the log is never synced.
+    /// The truncation of the log is never fsynced.
     TruncationNotFlushed,
     /// A member with an empty disk votes.
     EmptyDiskVotes,
@@ -31,13 +31,14 @@ pub enum Bug {
     IncarnationNotSaved,
     /// Calls in flight continue after the peer was replaced by another machine.
     ReplacedPeerKeepsCalls,
-    /// Term and index count as the proof of a common history. All bugs but the next include this.
+    /// Equal terms and indexes count as proof that two logs have not diverged. All bugs but the
+    /// next include this one.
     HistoryNotChecked,
     /// A member that has just started trusts its disk. Every other bug includes this one.
     NewestDataOutvoted,
-    /// A majority of new logs begins to serve with the one that is left.
+    /// A majority of members with new logs starts serving together with the one surviving member.
     LostMajorityIgnored,
-    /// The addresses in the log count, also after the file was edited.
+    /// The addresses in the log are used even after the configuration was edited.
     FileEditsIgnored,
     /// A process counts as a member, although that member's address leads to another one.
     CloneAdmitted,
@@ -74,7 +75,7 @@ pub enum Bug {
     ReconcilesBeforeApply,
     /// A voter supports a new election while it still saves its vote in the last one.
     VotesInterrupted,
-    /// Evidence does not age: a member takes its sessions for confirmed for ever.
+    /// Confirmations never expire: a member considers its sessions confirmed forever.
     ConfirmationNeverAges,
     /// A member answers for 3/8 of the timeout after a confirmation, and relies on its close.
     LeaseTooLong,
@@ -82,7 +83,7 @@ pub enum Bug {
     RenewalIgnoresSuccessor,
     /// Slow counts as dead: the reply to a heartbeat waits for the follower's disk.
     HeartbeatWaitsForDisk,
-    /// A leader that cannot do its work stays in office.
+    /// A leader that cannot do its work does not step down.
     NoHandover,
     /// Too early: sessions age while no client can be served.
     SessionsAgeInOutage,
@@ -104,17 +105,17 @@ pub enum Bug {
     ReadIndexIgnoresAnnouncement,
     /// A follower commits an entry before its leader's fsync.
     CommitBeforeLeaderFsync,
-    /// A read index takes the next reply of a quorum for its proof, however old the request was.
+    /// A read index accepts the next reply of a quorum as proof, however old the request was.
     AcknowledgementsMisdated,
     /// A member that has caught up once serves for as long as it receives heartbeats.
     LagIgnored,
-    /// A member takes a commit index from before its leader's first commit for the current one.
+    /// A member mistakes a commit index from before its leader's first commit for the current one.
     OldCommitIndexTrusted,
     /// A connection that leads to the wrong member is kept.
     WrongPartyKept,
     /// A connection whose calls stay unanswered is kept for as long as it is open.
     SilentConnectionKept,
-    /// A member keeps the vote of an old log beside a newer state.
+    /// A member keeps the vote of an old log together with a newer state.
     VoteBehindState,
     /// Each new connection depends on a successful name lookup.
     LastAddressForgotten,
@@ -143,15 +144,18 @@ pub(crate) fn altered_command(machine: &Machine, command: &Command) -> Option<Co
     let (bug, now) = sim_process::with_current(|process| {
         process.and_then(|process| Some((process.bug?, process.wall_clock())))
     })?;
+
     let mut command = command.clone();
     if bug == Bug::LocalClock {
         command.time = now;
     }
+
     match &mut command.action {
         Action::Write { session, attachment, seq, .. } => {
             let session = machine.session(*session)?;
             if bug == Bug::StaleAttachmentAccepted && *attachment < session.attachment {
-                (*attachment, *seq) = (session.attachment, session.next_seq);
+                *attachment = session.attachment;
+                *seq = session.next_seq;
             }
             if bug == Bug::RepeatedWriteApplied
                 && *attachment == session.attachment

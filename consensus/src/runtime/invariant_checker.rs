@@ -45,7 +45,7 @@ struct Observations {
     outcomes: BTreeMap<Zxid, Applied>,
     /// For each term: the leader.
     leaders: BTreeMap<u64, u64>,
-    /// Whether a disk has gone back in time, and the members have not agreed on one history since.
+    /// Whether a disk has gone back in time, and the members have not agreed on one log since.
     may_fork: bool,
     /// How often they have agreed again.
     baseline: u64,
@@ -69,11 +69,13 @@ impl InvariantChecker {
         let mut inner = self.inner.lock();
         *inner.counts.entry(kind).or_default() += 1;
         inner.events += 1;
+
         assert!(
             inner.events < EVENTS_MAX,
             "the simulation makes no progress at {now} ms: {:?}",
             inner.counts
         );
+
         let mut trace = mix_hash(inner.trace_hash, hash_bytes(kind.as_bytes()));
         trace = mix_hash(trace, now);
         for number in numbers {
@@ -81,6 +83,7 @@ impl InvariantChecker {
         }
         inner.trace_hash = trace;
         drop(inner);
+
         if self.verbose {
             println!("{now:>7} {kind} {numbers:?}");
         }
@@ -108,12 +111,12 @@ impl InvariantChecker {
         }
     }
 
-    /// Suspends the checks of one history, because a disk has gone back in time.
+    /// Suspends the checks that assume a single log, because a disk has gone back in time.
     pub(crate) fn allow_forks(&self) {
         self.inner.lock().may_fork = true;
     }
 
-    /// Resumes those checks, and forgets what lost histories may have contributed to them.
+    /// Resumes those checks, and forgets what discarded logs may have contributed to them.
     pub(crate) fn reset_baseline(&self) {
         self.record("baselines reset", &[]);
         let mut inner = self.inner.lock();
@@ -127,7 +130,7 @@ impl InvariantChecker {
         inner.leaders.clear();
     }
 
-    /// The number of the history that all members must have; `None` while there may be several.
+    /// The number of the baseline that all members must share; `None` while logs may have diverged.
     pub(crate) fn baseline(&self) -> Option<u64> {
         let inner = self.inner.lock();
         (!inner.may_fork).then_some(inner.baseline)
@@ -188,12 +191,14 @@ impl InvariantChecker {
     pub(crate) fn check_entry(&self, member: u64, term: u64, index: u64, before: Option<u64>, record: &[u8]) {
         let hash = hash_bytes(record);
         self.record("entries written", &[member, term, index, hash]);
+
         let known = {
             let mut inner = self.inner.lock();
             let known = inner.entries.entry((term, index)).or_insert((hash, before));
             known.1 = known.1.or(before);
             *known
         };
+
         if known.0 != hash || before.is_some_and(|before| known.1 != Some(before)) {
             self.report_fork(&format!(
                 "logs do not match: entry {index} of term {term} on member {member} differs from an earlier write \
@@ -212,6 +217,7 @@ impl InvariantChecker {
         let seen = *inner.disk_hashes.entry(index).or_insert(state);
         inner.histories.entry(member).or_default().insert(index, state);
         drop(inner);
+
         if known != term {
             self.report_fork(&format!(
                 "a committed entry was overwritten: member {member} applied entry {index} of term {term}, another \

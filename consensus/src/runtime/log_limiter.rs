@@ -10,8 +10,8 @@ use proto::limits::LOG_LIMITER_SUBJECTS_MAX;
 /// many times a second.
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// Interval between two lines about further subjects. Without any, a stranger with many names or
-/// addresses could hide all other rejections.
+/// Interval between two lines about new subjects once the table is full. If none were logged, an
+/// unauthenticated caller with many names or addresses could hide all other rejections.
 const OVERFLOW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time of the last line about each subject, for one kind of line. Clones share it.
@@ -35,12 +35,14 @@ impl<K: Clone + PartialEq> LogLimiter<K> {
     fn allows_at(&self, now: Instant, subject: &K) -> bool {
         let mut last_logged = self.last_logged.lock();
         last_logged.retain(|(_, at)| now.saturating_duration_since(*at) < INTERVAL);
+
         let is_recent = |(_, at): &(K, Instant)| now.saturating_duration_since(*at) < OVERFLOW_INTERVAL;
-        let is_crowded =
+        let is_overflowing =
             last_logged.len() >= LOG_LIMITER_SUBJECTS_MAX && last_logged.last().is_some_and(is_recent);
-        if is_crowded || last_logged.iter().any(|(of, _)| of == subject) {
+        if is_overflowing || last_logged.iter().any(|(of, _)| of == subject) {
             return false;
         }
+
         last_logged.push((subject.clone(), now));
         true
     }

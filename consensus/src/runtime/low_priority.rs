@@ -1,5 +1,6 @@
-//! Runs long work on the whole state, such as snapshots and digests, on threads with a lower
-//! priority than client requests.
+//! Runs long work on threads with a lower priority than client requests.
+//!
+//! This is for work on the whole state, such as snapshots and digests.
 
 use tokio::sync::oneshot;
 
@@ -11,7 +12,7 @@ const NICE_INCREMENT: i32 = 7;
 
 /// Lowers the priority of this thread and of all threads that it starts.
 pub(crate) fn lower_priority() {
-    // Linux counts `nice` for each thread. Without permission the work runs at normal priority.
+    // On Linux, `nice` is per thread. Without permission the work runs at normal priority.
     rustix::process::nice(NICE_INCREMENT).ok();
 }
 
@@ -25,12 +26,14 @@ pub(crate) async fn run_low_priority<T: Send + 'static>(
         // A simulated disk waits in simulated time elsewhere.
         return work();
     }
+
     let (done, result) = oneshot::channel();
     let thread = std::thread::Builder::new().name("low-priority".to_owned()).spawn(move || {
         lower_priority();
-        // The caller may no longer wait.
+        // The caller may have stopped waiting.
         done.send(work()).ok();
     });
+
     thread.map_err(|error| Fault::Other(format!("cannot start a thread: {error}")))?;
     result.await.map_err(|_| Fault::Other("a low-priority thread panicked".to_owned()))?
 }
@@ -42,6 +45,7 @@ pub(crate) fn drop_in_background(value: impl Send + 'static) {
     if super::sim_process::current().is_some() {
         return;
     }
+
     // If no thread starts, the value is dropped here.
     let thread = std::thread::Builder::new().name("low-priority".to_owned());
     drop(thread.spawn(move || {

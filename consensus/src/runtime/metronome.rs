@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 
-/// Counts all periods from one moment, so that a period of 200 ms ends with one of 100 ms.
+/// Starts all periods at the same instant, so that a 200 ms tick coincides with a 100 ms tick.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Metronome {
     started_at: Instant,

@@ -4,8 +4,8 @@
 //! runtime, so that client load cannot delay a heartbeat. Work that waits for a disk goes to
 //! [`blocking`]. Long work on the whole state runs on [`low_priority`] threads. Work that must
 //! keep its place in a task, such as a long apply, runs [`beside_other_tasks`], and a
-//! [`read_gate`] parks the tasks that wait for it. A [`work_clock`] shows other threads for how
-//! long work has been unfinished.
+//! [`read_gate`] parks the tasks that wait for it. A [`work_clock`] lets other threads see how long
+//! a piece of work has been running.
 //!
 //! In the simulation, all members share one thread, and a seed must repeat its run. So the crate
 //! spawns through [`spawn`], reads the wall [`clock`] here, and takes its [`watch_channel`] from
@@ -90,6 +90,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
         // A simulated disk takes simulated time elsewhere.
         return work();
     }
+
     let work: Box<dyn FnOnce() -> Result<T, Fault> + Send> = Box::new(work);
     tokio::task::spawn_blocking(work)
         .await

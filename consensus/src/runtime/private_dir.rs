@@ -9,14 +9,15 @@ const GROUP: u32 = 0o070;
 const GROUP_WRITE: u32 = 0o020;
 const OTHERS: u32 = 0o007;
 
-/// Creates `dir` for its owner alone, whatever the umask, and its parents as usual. Closes an
-/// existing directory that is open to everyone.
+/// Creates `dir` with access for its owner only, whatever the umask, and its parents as usual. If
+/// the directory exists and is accessible to everyone, its permissions are tightened.
 pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
     dir.parent().map_or(Ok(()), fs::create_dir_all)?;
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+
     let mode = fs::metadata(dir)?.permissions().mode();
     if mode & OTHERS != 0 {
-        // A group that may write was set up on purpose, as by `fsGroup` of Kubernetes.
+        // Write access for the group is deliberate, for example from Kubernetes' `fsGroup`.
         let closed = if mode & GROUP_WRITE == 0 { GROUP | OTHERS } else { OTHERS };
         if let Err(error) = fs::set_permissions(dir, Permissions::from_mode(mode & !closed)) {
             tracing::debug!(directory = %dir.display(), %error, "directory stays open to other users");

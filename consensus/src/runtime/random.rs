@@ -37,7 +37,7 @@ pub fn secret<const N: usize>() -> [u8; N] {
     rand::random()
 }
 
-/// Returns a random number from 0 to 1, without 1.
+/// Returns a random number in the range `0.0..1.0`.
 pub fn fraction() -> f64 {
     f64::from(u32::from_be_bytes(secret())) / (f64::from(u32::MAX) + 1.0)
 }

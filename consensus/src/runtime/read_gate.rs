@@ -1,7 +1,7 @@
 //! Lets tasks wait for a lock without a thread for each of them.
 //!
-//! A task that has waited long for the lock closes the gate, and keeps waiting in a thread of its
-//! own. The other tasks look at the gate before they try the lock, and do other work meanwhile.
+//! A task that has waited too long for the lock closes the gate, and keeps waiting on a thread of
+//! its own. The other tasks check the gate before they try the lock, and yield while it is closed.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,7 +9,7 @@ use std::task::Waker;
 
 use parking_lot::Mutex;
 
-/// Closed while a thread waits long for a lock.
+/// Closed while a thread is in a long wait for a lock.
 #[derive(Debug, Default)]
 pub(crate) struct ReadGate {
     waiting_threads: AtomicUsize,

@@ -83,7 +83,7 @@ struct ProcessState {
     clock_offset: i64,
     /// While it is paused, the tasks to wake on resume.
     paused: Option<Vec<Waker>>,
-    /// A group that goes on running during the pause.
+    /// A group that keeps running during the pause.
     exempt: Option<TaskGroup>,
     resumed_at: Option<Instant>,
     tasks: Vec<AbortHandle>,
@@ -123,18 +123,20 @@ impl SimProcess {
         self.spawn_in(TaskGroup::Raft, Box::pin(future))
     }
 
-    /// The same for any group.
+    /// Starts a task in `group` that ends with this process.
     pub(crate) fn spawn_in<T: Send + 'static>(
         self: &Arc<Self>,
         group: TaskGroup,
         future: BoxFuture<'static, T>,
     ) -> JoinHandle<T> {
         let task = super::spawn_unowned(ProcessFuture { process: self.clone(), group, future: Some(future) });
+
         let mut inner = self.inner.lock();
         if inner.killed {
             task.abort();
             return task;
         }
+
         inner.tasks.push(task.abort_handle());
         if inner.tasks.len() >= inner.prune_at {
             inner.tasks.retain(|task| !task.is_finished());
@@ -219,6 +221,7 @@ impl<T> Future for ProcessFuture<T> {
             paused.push(cx.waker().clone());
             return Poll::Pending;
         }
+
         self.process.wakeups.fetch_add(1, Ordering::Relaxed);
         let _entered = CurrentProcessGuard::new(self.process.clone());
         self.future.as_mut().expect("the future is present until drop").as_mut().poll(cx)

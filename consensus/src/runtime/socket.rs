@@ -1,4 +1,4 @@
-//! Opens listening sockets, which clients and peers reach wherever they reach ZooKeeper's.
+//! Opens listening sockets that are reachable at the same addresses as ZooKeeper's would be.
 
 use std::future::poll_fn;
 use std::io;
@@ -18,7 +18,7 @@ impl ListeningSockets {
     /// # Errors
     /// Errors of the socket.
     pub async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
-        // The sockets take turns, so that a busy one does not starve the other.
+        // Rotate the sockets, so that a busy one does not starve the other.
         self.0.rotate_left(1);
         poll_fn(|context| {
             let mut polls = self.0.iter().map(|socket| socket.poll_accept(context));
@@ -36,9 +36,9 @@ impl ListeningSockets {
     }
 }
 
-/// Listens on the first IPv4 address and the first IPv6 address of a name that this host has. Java
-/// prefers the one, and the C library the other. The IPv4 wildcard also covers IPv6, if the host
-/// supports it. `backlog` connections may wait to be accepted.
+/// Listens on the first IPv4 address and the first IPv6 address of `name` that belong to this host,
+/// because Java prefers IPv4 and the C library prefers IPv6. The IPv4 wildcard also covers IPv6, if
+/// the host supports it. Up to `backlog` connections may wait to be accepted.
 ///
 /// # Errors
 /// If the name cannot be resolved, none of its addresses can be bound, or the port is in use.
@@ -46,6 +46,7 @@ pub async fn listen(name: impl ToSocketAddrs, backlog: u32) -> io::Result<Listen
     let (ipv4, ipv6): (Vec<_>, Vec<_>) = lookup_host(name).await?.partition(SocketAddr::is_ipv4);
     let mut last = io::Error::new(io::ErrorKind::AddrNotAvailable, "the host name has no address");
     let mut sockets: Vec<TcpListener> = Vec::new();
+
     for family in [ipv4, ipv6] {
         for mut address in family {
             // The kernel may have chosen the port.
@@ -63,6 +64,7 @@ pub async fn listen(name: impl ToSocketAddrs, backlog: u32) -> io::Result<Listen
             }
         }
     }
+
     if sockets.is_empty() { Err(last) } else { Ok(ListeningSockets(sockets)) }
 }
 
@@ -102,7 +104,7 @@ mod tests {
     async fn name_is_reached_by_each_of_its_address_families() {
         // The first address belongs to no host, and a hosts file may repeat an address.
         let addresses =
-            ["192.0.2.1:0", "[::1]:0", "127.0.0.1:0", "127.0.0.1:0"].map(|it| it.parse().unwrap());
+            ["192.0.2.1:0", "[::1]:0", "127.0.0.1:0", "127.0.0.1:0"].map(|address| address.parse().unwrap());
         let mut sockets = listen(addresses.as_slice(), 8).await.unwrap();
         let port = sockets.local_addr().unwrap().port();
         let has_ipv6 = listen("[::1]:0", 8).await.is_ok();

@@ -1,6 +1,6 @@
-//! Shrinks the bounded stores in some seeds, so that seconds of a simulation wrap them like months.
+//! Shrinks the bounded stores for some seeds, so that they overflow within a short simulation.
 //!
-//! The log and its cache are small in most seeds anyway.
+//! In production that can take months. The log and its cache are small for most seeds anyway.
 
 use machine::{HistoryLimits, Machine, WatchLimits};
 
@@ -11,7 +11,7 @@ pub const fn has_tiny_stores(seed: u64) -> bool {
     seed % 3 == 2
 }
 
-/// Returns `tiny` instead of `limit` in such a member.
+/// Returns `tiny` instead of `limit` in a member with tiny stores.
 pub(crate) fn limit_or(limit: usize, tiny: usize) -> usize {
     let is_tiny = sim_process::with_current(|process| process.is_some_and(|process| process.has_tiny_stores));
     if is_tiny { tiny } else { limit }

@@ -261,15 +261,15 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn no_wake_up_is_lost_between_threads() {
         let counter = Sender::new(0);
-        let take_turns = async |first: u32, counter: Sender<u32>| {
-            for turn in (first..10_000).step_by(2) {
-                drop(counter.subscribe().wait_for(|count| *count == turn).await);
-                counter.send_replace(turn + 1);
+        let count_alternately = async |first: u32, counter: Sender<u32>| {
+            for expected in (first..10_000).step_by(2) {
+                drop(counter.subscribe().wait_for(|count| *count == expected).await);
+                counter.send_replace(expected + 1);
             }
         };
 
-        let other = tokio::spawn(take_turns(1, counter.clone()));
-        take_turns(0, counter.clone()).await;
+        let other = tokio::spawn(count_alternately(1, counter.clone()));
+        count_alternately(0, counter.clone()).await;
         other.await.unwrap();
         assert_eq!(*counter.borrow(), 10_000);
     }

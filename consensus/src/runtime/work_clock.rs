@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How long the duration of finished work says something about the next.
+/// How long the duration of finished work is used as an estimate for the next.
 const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 
 /// The running work of one kind. Any thread can read it. Clones share it.
@@ -84,10 +84,13 @@ mod tests {
         let second = clock.begin();
         advance(SECOND).await;
         assert_eq!(clock.age(), 3 * SECOND);
+
         drop(first);
         assert_eq!((clock.age(), clock.duration()), (SECOND, 3 * SECOND));
+
         drop(second);
         assert_eq!((clock.age(), clock.duration()), (Duration::ZERO, SECOND));
+
         advance(REMEMBERED_FOR).await;
         assert_eq!(clock.duration(), Duration::ZERO, "the disk may have recovered");
     }

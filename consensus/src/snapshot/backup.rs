@@ -1,4 +1,4 @@
-//! Streams the whole state as a backup file, from a consistent read view, while writes go on.
+//! Streams the whole state as a backup file, from a consistent read view, while writes continue.
 //!
 //! The view is read twice: first for the size, the digest and the checksum, then for the data. Only
 //! the pieces in flight are in memory.
@@ -68,6 +68,7 @@ impl Backup {
         let mut globals = None;
         let mut bytes = 0;
         let mut checksum = Checksum::default();
+
         for piece in pieces(&*view) {
             let piece = piece?;
             checksum.add(&piece);
@@ -82,10 +83,12 @@ impl Backup {
                 records += 1;
             }
         }
+
         let progress = view.progress();
         let (Some(at), Some(globals)) = (&progress.applied, globals) else {
             return Err(Fault::Other("the state is empty; there is nothing to back up".to_owned()));
         };
+
         let head = BackupHead {
             format: if globals.feature_level == FeatureLevel::FIRST { 1 } else { 2 },
             at: Some(convert::encode_log_id(at)),
@@ -98,11 +101,13 @@ impl Backup {
             stale,
             feature_level: globals.feature_level.number(),
         };
+
         let (piece_bytes, crc) = checksum.get();
         let tail = BackupTail { bytes: piece_bytes, crc, digest: digest.get() };
         bytes += MAGIC.len() as u64
             + length(&BackupPart { part: Some(Part::Head(head)) })
             + length(&BackupPart { part: Some(Part::Tail(tail)) });
+
         Ok(Self { view, head, digest: tail.digest, bytes })
     }
 
@@ -128,6 +133,7 @@ impl Backup {
         let (sender, receiver) = mpsc::channel(SNAPSHOT_CHUNKS_AHEAD_MAX);
         let error_sender = sender.clone();
         let thread = std::thread::Builder::new().name("backup".to_owned());
+
         // The receiver may be dropped at any time; the thread then ends.
         if let Err(error) = thread.spawn(move || {
             lower_priority();
@@ -143,8 +149,10 @@ impl Backup {
             let bytes = BackupPart { part: Some(part) }.encode_length_delimited_to_vec();
             sender.blocking_send(Ok(bytes.into())).ok()
         };
+
         sender.blocking_send(Ok(Bytes::from_static(MAGIC))).ok()?;
         put(Part::Head(self.head))?;
+
         let mut checksum = Checksum::default();
         for piece in pieces(&*self.view) {
             match piece {
@@ -155,6 +163,7 @@ impl Backup {
                 Err(fault) => return sender.blocking_send(Err(fault)).ok(),
             }
         }
+
         let (bytes, crc) = checksum.get();
         put(Part::Tail(BackupTail { bytes, crc, digest: self.digest }))
     }

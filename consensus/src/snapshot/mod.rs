@@ -4,8 +4,8 @@
 //! sender reads a consistent view of its state on disk while writes continue. The receiver writes a
 //! second state, which replaces its own when it is complete.
 //!
-//! Meanwhile the receiver has two trees in memory, but only one history. It reads the new history
-//! from its disk at the end, after it has freed the old one.
+//! During the transfer the receiver has two trees in memory, but only one watch history. At the end
+//! it frees the old history, and then reads the new one from disk.
 
 pub(crate) mod backup;
 mod receive;

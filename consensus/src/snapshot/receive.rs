@@ -9,7 +9,7 @@ use crate::raft::types::SnapshotMeta;
 use crate::snapshot::{Checksum, SnapshotHandle};
 use crate::state::{SnapshotWriter, StateStore};
 
-/// Writes the chunks to a second state. Deletes an unfinished one on drop.
+/// Writes the chunks to a second state, which is deleted on drop if it is unfinished.
 pub(crate) struct SnapshotReceiver {
     meta: SnapshotMeta,
     writer: Box<dyn SnapshotWriter>,
@@ -37,10 +37,12 @@ impl SnapshotReceiver {
         if self.checksum.get() != (bytes, crc) {
             return Err(Fault::Other("the received snapshot is damaged or truncated".to_owned()));
         }
+
         let snapshot = self.writer.finish()?;
         if snapshot.progress().meta() != self.meta {
             return Err(Fault::Other("the received snapshot is not the one that was announced".to_owned()));
         }
+
         Ok(SnapshotHandle::received(self.meta, snapshot))
     }
 }

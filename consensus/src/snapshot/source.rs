@@ -14,7 +14,7 @@ use crate::Fault;
 use crate::raft::types::SnapshotMeta;
 use crate::state::{AppliedPosition, PendingView, ReadView, ReceivedSnapshot, StateStore};
 
-/// A snapshot of the own state or from another member, held until it is dropped.
+/// A snapshot of this member's state or one received from a peer, held until it is dropped.
 #[derive(Clone)]
 pub(crate) struct SnapshotHandle {
     meta: SnapshotMeta,
@@ -62,8 +62,8 @@ impl SnapshotHandle {
         &self.meta
     }
 
-    /// Reads it in chunks of about `limits::SNAPSHOT_CHUNK_BYTES`, as fast as they are taken. An
-    /// error ends the stream.
+    /// Reads the snapshot in chunks of about `limits::SNAPSHOT_CHUNK_BYTES`, as fast as they are
+    /// taken. An error ends the stream.
     pub(crate) async fn chunks(&self) -> Result<mpsc::Receiver<Result<Bytes, Fault>>, Fault> {
         let Source::Own(view) = &self.source else {
             return Err(Fault::Other("a received snapshot can only be installed".to_owned()));
@@ -81,8 +81,8 @@ impl SnapshotHandle {
         }
     }
 
-    /// Takes the received state. Returns `None` if this is a snapshot of the own state, or on a
-    /// second call.
+    /// Takes the received state. Returns `None` if this is a snapshot of this member's state, or on
+    /// a second call.
     pub(crate) fn take_received_snapshot(&self) -> Option<Box<dyn ReceivedSnapshot>> {
         match &self.source {
             Source::Own(_) => None,

@@ -13,6 +13,7 @@ async fn state_with_znodes(dir: &std::path::Path, znodes: u32) -> (StateStore, T
     for number in 0..znodes {
         state.create(&store, &format!("/n{number}"), &data).await;
     }
+
     store.wait_until_written(state.progress.applied).await.unwrap();
     (store, state)
 }
@@ -32,14 +33,17 @@ async fn snapshot_contains_no_later_changes() {
     let other = tempfile::tempdir().unwrap();
     let (store, mut source) = state_with_znodes(dir.path(), 200).await;
     let expected = (source.machine.digest(), source.progress.clone());
+
     let handle = SnapshotHandle::open(&store).await.unwrap();
     assert_eq!(*handle.meta(), expected.1.meta());
+
     source.create(&store, "/later", &Bytes::new()).await;
     store.wait_until_written(source.progress.applied).await.unwrap();
     assert_ne!(source.machine.digest(), expected.0);
 
     let chunks = read_chunks(&handle).await;
     assert!(chunks.len() >= 3, "2 MB travel in {} pieces", chunks.len());
+
     let (target, _) = state_with_znodes(other.path(), 3).await;
     let install = {
         let target = target.clone();
@@ -57,8 +61,10 @@ async fn snapshot_contains_no_later_changes() {
         }
     };
     let (machine, progress) = tokio::task::spawn_blocking(install).await.unwrap();
+
     assert_eq!((machine.digest(), progress.clone()), expected);
     machine.assert_invariants();
+
     drop(handle);
     close(store).await;
 
@@ -66,6 +72,7 @@ async fn snapshot_contains_no_later_changes() {
     target.wait_until_written(progress.applied).await.unwrap();
     close(target).await;
     assert!(!other.path().join("state-1").exists());
+
     let (target, machine, progress) = StateStore::open(other.path(), Default::default()).unwrap();
     assert_eq!((machine.digest(), progress), expected);
     close(target).await;
@@ -81,6 +88,7 @@ async fn truncated_or_damaged_snapshot_is_discarded() {
     let mut checksum = Checksum::default();
     chunks.iter().for_each(|chunk| checksum.add(chunk));
     let (bytes, crc) = checksum.get();
+
     let (target, machine, _) = StateStore::open(other.path(), Default::default()).unwrap();
     let before = machine.digest();
 
@@ -109,6 +117,7 @@ async fn truncated_or_damaged_snapshot_is_discarded() {
         let another = receiver.finish(bytes, crc).unwrap_err().to_string();
         [cut_short, damaged, another]
     });
+
     assert_eq!(
         refused.await.unwrap(),
         [
@@ -117,12 +126,15 @@ async fn truncated_or_damaged_snapshot_is_discarded() {
             "the received snapshot is not the one that was announced",
         ]
     );
+
     drop(handle);
     close(store).await;
     close(target).await;
+
     let left: Vec<_> =
         std::fs::read_dir(other.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(left.len(), 2, "CURRENT and the state it names: {left:?}");
+
     let (target, machine, _) = StateStore::open(other.path(), Default::default()).unwrap();
     assert_eq!(machine.digest(), before);
     close(target).await;

@@ -21,7 +21,7 @@ impl TransferLog {
         Self { activity, peer, bytes: 0, reported_at: Instant::now() }
     }
 
-    /// Counts a chunk, and logs the sum from time to time.
+    /// Counts a chunk, and logs the total periodically.
     pub(crate) fn add(&mut self, chunk: &[u8]) {
         self.bytes += chunk.len();
         if self.reported_at.elapsed() >= SNAPSHOT_REPORT_INTERVAL {
@@ -30,7 +30,7 @@ impl TransferLog {
         }
     }
 
-    /// Logs that the last chunk has passed.
+    /// Logs that the last chunk was transferred.
     pub(crate) fn finish(self) {
         info!(peer = %self.peer, bytes = self.bytes, "finished {} a snapshot", self.activity);
     }

@@ -106,8 +106,8 @@ pub(crate) trait StateBackend: Send + Sync + 'static {
     /// not wait for the view.
     fn view_after_queued(&self) -> BoxFuture<'_, Result<PendingView, Fault>>;
 
-    /// Replaces the files by new ones with the replica's state. That must have exactly the changes
-    /// that were added, until this returns.
+    /// Replaces the files by new ones that hold the replica's state. Until this returns, the
+    /// replica must contain exactly the changes that were added to this store.
     fn rewrite(&self, _replica: Arc<Replica>) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async { Ok(()) })
     }
@@ -115,8 +115,8 @@ pub(crate) trait StateBackend: Send + Sync + 'static {
     /// Prepares to receive a state from another member. Waits for the disk.
     fn receive_snapshot(&self) -> Result<Box<dyn SnapshotWriter>, Fault>;
 
-    /// Writes and syncs everything, and closes the state after its last user. Waits for the disk.
-    /// Returns the position of the state, if everything is known to be durable.
+    /// Writes and fsyncs everything, and closes the state once its last user is gone. Waits for the
+    /// disk. Returns the position of the state, if everything is known to be durable.
     fn close(&self) -> Option<LogId>;
 }
 

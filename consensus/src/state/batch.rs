@@ -16,7 +16,7 @@ use super::{history_pack, keys, record};
 pub(super) struct StateBatch {
     /// `None` after an attempt to write has taken it.
     encoded: Option<WriteBatch>,
-    /// What it is encoded from, for the next attempt. These share their data with the tree.
+    /// The source of `encoded`, kept for a retry. The changes share their data with the tree.
     added: Vec<Changes>,
     /// The key of one of the last znodes that the batch deletes.
     pub(super) last_deleted: Option<Vec<u8>>,
@@ -54,7 +54,7 @@ impl StateBatch {
 
     fn encoded(&mut self) -> &mut WriteBatch {
         self.encoded.get_or_insert_with(|| {
-            // A batch that grows would copy its large values several times.
+            // Allocate up front: a growing batch would copy its large values several times.
             let data: usize = self.added.iter().flatten().map(data_bytes).sum();
             let mut batch = WriteBatch::with_capacity_bytes(data + data / 8);
             self.added.iter().for_each(|changes| encode(changes, &mut batch));
@@ -69,6 +69,7 @@ fn encode(changes: &[(RecordKey, Option<Record>)], batch: &mut WriteBatch) {
             // An older build cannot read what follows from a newer level, or packed history.
             batch.put(keys::FORMAT_KEY, keys::disk_format(globals.feature_level).to_be_bytes());
         }
+
         if let RecordKey::WatchesOf(session) = key {
             let Range { start, end } = keys::watches_of(*session);
             batch.delete_range(start, end);
@@ -81,6 +82,7 @@ fn encode(changes: &[(RecordKey, Option<Record>)], batch: &mut WriteBatch) {
             None => batch.delete(encoded),
         }
     }
+
     encode_history(changes, batch);
 }
 
@@ -106,8 +108,8 @@ fn pruned_to(changes: &[(RecordKey, Option<Record>)]) -> Option<Zxid> {
     })
 }
 
-/// The last change of each key, in the order of the keys, because RocksDB finds the place of a
-/// record from the one before it. Without history, which is never overwritten.
+/// The last change of each key, sorted by key, because RocksDB inserts faster if each record
+/// follows the previous one. Leaves out the history, which is never overwritten.
 fn last_changes(changes: &[(RecordKey, Option<Record>)]) -> Vec<&(RecordKey, Option<Record>)> {
     let mut seen = HashSet::with_hasher(RandomState::default());
     let changes = changes.iter().rev().filter(|(key, _)| !matches!(key, RecordKey::History(_)));

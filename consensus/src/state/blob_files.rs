@@ -4,10 +4,12 @@
 //! on its way through the levels. RocksDB can write it once, to a blob file, and compact only a
 //! reference. A blob file is deleted when all its records are overwritten or deleted.
 //!
-//! One live record keeps a whole file, so the survivors of the oldest files must sometimes be
-//! moved. RocksDB would move a fixed share of all files in every compaction, which writes more than
-//! it saves, and needs more space than the reserve has. So [`collect_garbage`] turns that on only
-//! while it pays, and for a few files at a time.
+//! A single live record keeps its whole file on disk, so the live records of the oldest files must
+//! sometimes be moved. RocksDB would move a fixed share of all files in every compaction, which
+//! writes more than it saves, and needs more space than the reserve has. So [`collect_garbage`]
+//! enables this only while it pays off, and for a few files at a time.
+//!
+//! Sizes here are measured in the disk's *unit*: see `SpaceGuard::unit`.
 
 use std::fs::{self, File};
 use std::io;
@@ -24,7 +26,7 @@ use super::StateStore;
 use crate::disk_space::DiskSpace;
 use crate::runtime;
 
-/// Files, of at most a unit each, from which one compaction moves the live records.
+/// How many files one compaction may empty of live records. Each file has at most one unit.
 const FILES_PER_COMPACTION_MAX: u64 = 8;
 
 /// Units of garbage that are never worth a collection.
@@ -48,22 +50,23 @@ impl BlobFiles {
         self.bytes.saturating_sub(self.garbage_bytes)
     }
 
-    /// The share of the files, from the oldest on, that each compaction should empty. The disk is
-    /// low after further `headroom` bytes.
+    /// The share of the files, starting with the oldest, that each compaction should empty.
+    /// `headroom` is the number of bytes that can be written before the disk is low.
     pub(super) fn share_to_collect(self, unit: u64, headroom: u64) -> f64 {
-        // With as much garbage as live data, a collection moves at most a byte for each freed one.
-        // On a disk that fills up it may cost more, because garbage must not get writes rejected.
+        // With as much garbage as live data, a collection moves at most one byte per freed byte. On
+        // a disk that is filling up it may cost more: garbage must not cause writes to be rejected.
         let live = self.live_bytes();
         let tolerated = if headroom == 0 { 0 } else { (headroom / 4).clamp(live / 16, live) };
         if self.garbage_bytes <= tolerated + GARBAGE_UNITS_MIN * unit {
             return 0.0;
         }
+
         // Rounded, because each change of the share writes a file.
         (FILES_PER_COMPACTION_MAX as f64 / self.count.next_power_of_two() as f64).min(1.0)
     }
 }
 
-/// Lets a database write blob files of a `unit` each. Every released build reads them.
+/// Lets a database write blob files of `unit` bytes each. Every released build reads them.
 pub(super) fn enable(options: &mut Options, unit: u64) {
     options.set_enable_blob_files(true);
     options.set_min_blob_size(BLOB_BYTES_MIN as u64);
@@ -75,12 +78,13 @@ pub(super) fn enable(options: &mut Options, unit: u64) {
     options.set_blob_gc_force_threshold(0.0);
 }
 
-/// Runs until the member stops.
+/// Periodically adjusts the garbage collection of blob files, until the member stops.
 pub(crate) async fn collect_garbage(store: StateStore, disk_space: Arc<DiskSpace>) {
     let mut is_collecting = false;
     let mut has_failed = false;
     loop {
         sleep(if is_collecting { COLLECTING_INTERVAL } else { DISK_CHECK_INTERVAL }).await;
+
         let store = store.clone();
         let unit = disk_space.state.unit();
         let headroom = disk_space.state_headroom();
@@ -89,7 +93,9 @@ pub(crate) async fn collect_garbage(store: StateStore, disk_space: Arc<DiskSpace
             let share = database.blob_files().share_to_collect(unit, headroom);
             database.collect_blob_files(share).map(|()| share > 0.0)
         };
-        // The next round tries again. The next flush reports a failed disk.
+
+        // After an error, the next round retries. If the disk has failed, the next flush reports
+        // it.
         let adjusted = runtime::blocking(adjust).await;
         if let Err(error) = &adjusted
             && !has_failed

@@ -62,7 +62,7 @@ impl Database {
     }
 
     /// Opens the database in `dir`. Compactions wait until [`Self::enable_compactions`]: they are
-    /// often due at a start, and would slow down the load.
+    /// often due at startup, and would slow down the load.
     pub(super) fn open(dir: &Path, guard: &Arc<SpaceGuard>) -> Result<Self, Fault> {
         let mut options = options::for_writing(guard.unit());
         options.set_disable_auto_compactions(true);
@@ -88,10 +88,12 @@ impl Database {
 
     /// Reads the whole state and its position in the log.
     pub(super) fn load(&self) -> Result<(Machine, AppliedPosition), Fault> {
-        // The scan reports what cannot be read.
+        // Errors are ignored here, because the scan reports what cannot be read.
         blob_files::read_ahead(&self.dir).ok();
+
         let snapshot = self.db().snapshot();
         let progress = read_position(&snapshot)?;
+
         // This counts all records; most of them are znodes.
         let estimated_records = self.property(ESTIMATE_NUM_KEYS) as usize;
         let pruned_to = globals(&snapshot)?.pruned_to;
@@ -127,7 +129,7 @@ impl Database {
         load_history(&self.db().snapshot(), machine)
     }
 
-    /// Ingests files of records. If two files have the same key, the later file counts. Durable on
+    /// Ingests files of records. If two files have the same key, the later file wins. Durable on
     /// return.
     pub(super) fn ingest(&self, files: Vec<PathBuf>) -> Result<(), Fault> {
         let mut options = IngestExternalFileOptions::default();
@@ -145,8 +147,8 @@ impl Database {
     }
 
     /// Fails until RocksDB has recovered from a full disk. No flush may be requested meanwhile:
-    /// each one occupies its background thread for a second, and the recovery waits until that is
-    /// idle.
+    /// each flush occupies RocksDB's background thread for a second, and its recovery waits until
+    /// that thread is idle.
     fn check_writable(&self) -> Result<(), Fault> {
         self.db()
             .write_opt(WriteBatch::default(), &without_wal())
@@ -185,11 +187,11 @@ impl Database {
         }
     }
 
-    /// Lets compactions empty this share of the blob files, again and again.
+    /// Makes every compaction from now on empty this share of the blob files.
     pub(super) fn collect_blob_files(&self, share: f64) -> Result<(), Fault> {
         let mut current = self.collected_share.lock();
         if current.total_cmp(&share).is_ne() {
-            // RocksDB may take the option and then fail to store it.
+            // RocksDB may apply the option and then fail to persist it.
             *current = f64::NAN;
             let set = self.db().set_options(&[("blob_garbage_collection_age_cutoff", &share.to_string())]);
             set.map_err(|error| self.failed("free the space of large records", error))?;
@@ -233,7 +235,7 @@ impl Database {
         Ok(())
     }
 
-    /// Ends all compactions for good, so that the database can be closed soon.
+    /// Permanently stops all compactions, so that the database can be closed soon.
     pub(super) fn cancel_compactions(&self) {
         self.db().cancel_all_background_work(false);
     }
@@ -263,6 +265,7 @@ impl Database {
         let directory = self.dir.display();
         let value = self.db().get(keys::FORMAT_KEY).map_err(|error| self.read_error(&error))?;
         let format = value.as_deref().and_then(|value| value.try_into().ok()).map(u64::from_be_bytes);
+
         match format {
             Some(format) if keys::FORMATS.contains(&format) => self.check_feature_level(),
             Some(format) => Err(Fault::Other(format!(
@@ -281,11 +284,13 @@ impl Database {
     fn check_feature_level(&self) -> Result<(), Fault> {
         let globals =
             self.db().get(keys::encode(&RecordKey::Globals)).map_err(|error| self.read_error(&error))?;
+
         // Damage is reported when the record is decoded.
         let globals = globals.and_then(|globals| state::World::decode(&*globals).ok()).unwrap_or_default();
         if FeatureLevel::from_number(globals.feature_level).is_some() {
             return Ok(());
         }
+
         Err(Fault::Other(format!(
             "the state in {} has feature level {}, but this version supports levels up to {}. Start a newer \
              version",
@@ -332,8 +337,8 @@ impl Database {
 }
 
 impl Database {
-    /// A weak reference that is gone only when the database is closed. A weak reference to the
-    /// database itself would be gone when the close begins.
+    /// A weak reference that expires only once the database is closed. A weak reference to the
+    /// database itself would expire as soon as the close begins.
     pub(super) fn in_use(&self) -> Weak<()> {
         Arc::downgrade(&self.in_use)
     }
@@ -360,11 +365,12 @@ fn without_wal() -> WriteOptions {
 
 fn open_error(dir: &Path, error: &rocksdb::Error) -> Fault {
     let directory = dir.display();
-    // RocksDB's C interface has only the text.
+    // RocksDB's C interface exposes only the error text.
     let lacks_file = ["No such file", "does not exist"].iter().any(|text| error.as_ref().contains(text));
     if lacks_file || error.kind() == rocksdb::ErrorKind::Corruption {
         return rejected_data(&format!("the state in {directory} cannot be opened"), error);
     }
+
     let fault = Fault::disk(format!("the state in {directory} cannot be opened"), error.clone());
     if fault.is_disk_full() { fault } else { Fault::Other(fault.to_string()) }
 }

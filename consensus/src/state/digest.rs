@@ -2,7 +2,7 @@
 //!
 //! A marker entry changes nothing. A member that applies one takes a read view of the state there
 //! and computes the digest on a background thread. So members are compared at the same log position
-//! while writes go on.
+//! while writes continue.
 //!
 //! A digest that is updated with each write would be available at once, but would cost two more
 //! hashes of the znode for each write.
@@ -46,7 +46,7 @@ pub(crate) type DigestResult = Result<StateDigest, String>;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Marker {
     pub(crate) id: NonZeroU64,
-    /// The index of the entry. Older builds do not tell it.
+    /// The index of the entry. Older builds do not report it.
     pub(crate) index: Option<u64>,
 }
 
@@ -62,8 +62,8 @@ pub(crate) struct MarkerDigests {
 struct Results {
     /// The latest markers, in log order; `None` while the digest is being computed.
     latest: VecDeque<(NonZeroU64, Option<DigestResult>)>,
-    /// No further marker up to this index gets a digest: it is replayed after a start, or a
-    /// snapshot covers it. (Its age would not tell, because clocks may differ by days.)
+    /// Markers up to this index get no digest, because they are replayed after a start or covered
+    /// by a snapshot. (A marker's age would not show this, because clocks may differ by days.)
     skipped_up_to: u64,
 }
 
@@ -86,7 +86,7 @@ impl MarkerDigests {
         Self { results: Arc::new(watch_channel::Sender::new(results)), stopping: Arc::default() }
     }
 
-    /// Ends the waits for markers that a snapshot with this last index has passed over.
+    /// Ends the waits for markers that were skipped by a snapshot with this last index.
     pub(crate) fn snapshot_installed(&self, last_index: u64) {
         self.results.send_modify(|results| results.skipped_up_to = last_index);
     }
@@ -179,6 +179,7 @@ fn compute(view: PendingView, stopping: &AtomicBool) -> DigestResult {
 fn compute_from_view(view: &dyn ReadView, stopping: &AtomicBool) -> Result<StateDigest, Fault> {
     let (reader, mut pieces) = mpsc::channel(SNAPSHOT_CHUNKS_AHEAD_MAX);
     view.send_to(reader);
+
     let mut digest = Digest::default();
     let mut records = 0;
     let mut last_zxid = None;
@@ -197,10 +198,12 @@ fn compute_from_view(view: &dyn ReadView, stopping: &AtomicBool) -> Result<State
             records += 1;
         }
     }
+
     let applied = view.progress().applied;
     let (Some(applied), Some(zxid)) = (applied, last_zxid) else {
         return Err(Fault::Other("the state is empty".to_owned()));
     };
+
     let term = **applied.committed_leader_id();
     let index = applied.index();
     Ok(StateDigest { term, index, zxid, digest: digest.get(), records })
@@ -230,14 +233,17 @@ mod tests {
         for number in 0..300 {
             state.create(&store, &format!("/n{number}"), &Bytes::from(vec![7; 4_000])).await;
         }
+
         let digests = MarkerDigests::new(0);
         let digest = state.machine.digest();
         let zxid = state.machine.last_zxid();
         let records = state.machine.records().count() as u64;
         let index = state.progress.applied.unwrap().index();
+
         digests.marker_applied(marker(1), index, &store).await.unwrap();
         // This change comes after the marker.
         state.create(&store, "/later", &Bytes::new()).await;
+
         let found = digests.wait_for(without_index(1)).await;
         assert_eq!(found, Ok(StateDigest { term: 1, index, zxid, digest, records }));
         assert_ne!(state.machine.digest(), digest);
@@ -250,9 +256,11 @@ mod tests {
         let (store, machine, progress) = StateStore::open(dir.path(), Default::default()).unwrap();
         let mut state = TestState::new(machine, progress);
         state.create(&store, "/a", &Bytes::new()).await;
+
         let digests = MarkerDigests::new(0);
         digests.stop();
         digests.marker_applied(marker(1), 7, &store).await.unwrap();
+
         assert_eq!(digests.wait_for(without_index(1)).await, Err("the member is stopping".to_owned()));
         close(store).await;
     }
@@ -263,13 +271,16 @@ mod tests {
         let (store, machine, progress) = StateStore::open(dir.path(), Default::default()).unwrap();
         let mut state = TestState::new(machine, progress);
         state.create(&store, "/a", &Bytes::new()).await;
+
         let digests = MarkerDigests::new(7);
         digests.marker_applied(marker(99), 7, &store).await.unwrap();
         assert!(digests.results.borrow().latest.is_empty());
+
         for id in 1..=DIGESTS_KEPT_MAX as u64 + 3 {
             digests.marker_applied(marker(id), 7 + id, &store).await.unwrap();
             assert!(digests.wait_for(without_index(id)).await.is_ok());
         }
+
         assert_eq!(digests.results.borrow().latest.len(), DIGESTS_KEPT_MAX);
         close(store).await;
     }

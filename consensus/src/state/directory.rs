@@ -3,8 +3,8 @@
 //! A snapshot from another member is written to a new directory. It replaces the state by one
 //! rename of `CURRENT`, so a crash leaves either the old state or the new one.
 //!
-//! That file is rarely written, and so is RocksDB's file of the same name, which makes them the
-//! first victims of a cleanup job. Both are written again if only one content is possible.
+//! That file is rarely written, like RocksDB's file of the same name, so a cleanup job deletes them
+//! first. Either one is recreated if there is only one possible content.
 
 use std::fs;
 use std::io;
@@ -40,7 +40,7 @@ impl DatabaseDirs {
     }
 
     /// Opens the current database, or creates one with an empty state. Deletes the others, which a
-    /// crash has left.
+    /// crash has left behind.
     pub(super) fn open(root: &Path, guard: &Arc<SpaceGuard>) -> Result<(Self, Database), Fault> {
         create_private_dir(root).map_err(|error| failed("create", root, error))?;
         // The log may have been purged because of a state whose name is not durable yet.
@@ -60,6 +60,7 @@ impl DatabaseDirs {
                 left_over.push(root.join(&name));
             }
         }
+
         let directory = Self { root: root.to_owned(), next: AtomicU64::new(next), guard: guard.clone() };
         let database = match current {
             Some(name) => Database::open(&root.join(name), guard)?,
@@ -82,6 +83,7 @@ impl DatabaseDirs {
         let dir = self.next_path();
         let database = Database::create_empty(&dir, self.guard.clone())
             .inspect_err(|_| drop(fs::remove_dir_all(&dir)))?;
+
         // It is deleted unless it is installed.
         database.delete_on_close();
         Ok(database)
@@ -91,7 +93,7 @@ impl DatabaseDirs {
     pub(super) fn set_current(&self, database: &Database) -> Result<(), Fault> {
         let name = database.dir().file_name().unwrap_or_default();
         let write = || -> io::Result<()> {
-            // Sync the file names of the database first: they must exist when `CURRENT` names it.
+            // Fsync the file names of the database first: they must exist when `CURRENT` names it.
             durable::fsync(database.dir())?;
             durable::fsync(&self.root)?;
             durable::replace(&self.root.join(CURRENT), name.as_encoded_bytes())
@@ -107,6 +109,7 @@ impl DatabaseDirs {
     ) -> Result<Database, Fault> {
         create_private_dir(&self.root).map_err(|error| failed("create", &self.root, error))?;
         let database = Database::create(&self.next_path(), self.guard.clone())?;
+
         let mut records = machine.records().map(|record| (record.key(), Some(record))).peekable();
         while records.peek().is_some() {
             let chunk: Vec<_> = records.by_ref().take(PERSIST_RECORDS_PER_WRITE_MAX).collect();
@@ -114,6 +117,7 @@ impl DatabaseDirs {
             batch.add(chunk);
             database.write(&mut batch, progress)?;
         }
+
         database.flush()?;
         self.set_current(&database)?;
         Ok(database)
@@ -143,14 +147,16 @@ fn read_current(root: &Path) -> Result<Option<String>, Fault> {
     }
 }
 
-/// The name of the database that a missing `CURRENT` must have named. A first start that crashed
-/// before it wrote that file leaves no database with applied entries.
+/// Finds the database that a missing `CURRENT` must have named. If a first start crashed before it
+/// wrote that file, no database has applied entries.
 fn find_database_with_data(root: &Path) -> Result<Option<String>, Fault> {
     let position = |dir: &Path| Database::open_to_read(dir)?.view().progress();
     let has_data = |dir: &PathBuf| match position(dir) {
         Ok(position) => position.applied.is_some(),
         // A damaged database may be the only copy of its data.
-        Err(_) => names_in(dir).any(|name| Path::new(&name).extension().is_some_and(|it| it == "sst")),
+        Err(_) => {
+            names_in(dir).any(|name| Path::new(&name).extension().is_some_and(|extension| extension == "sst"))
+        }
     };
 
     let found = Vec::from_iter(databases_in(root).filter(has_data));

@@ -1,4 +1,4 @@
-//! Writes the state to disk on its own thread, behind the state machine.
+//! Writes the state to disk on its own thread, lagging behind the state machine.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -128,7 +128,7 @@ impl StateBackend for DiskStore {
             buffer.add(changes, progress);
 
             let bytes_max = limits::PERSIST_BATCH_BYTES_MAX.min(self.shared.directory.guard.unit() as usize);
-            // The age of the changes is no reason to let apply wait for a slow disk.
+            // Changes that are merely old must not make apply wait for a slow disk.
             let has_queue_room = || self.shared.jobs.capacity() > 0;
             if buffer.is_full(bytes_max) || (buffer.is_due(bytes_max) && has_queue_room()) {
                 self.shared.submit_buffer(&mut buffer).await?;
@@ -270,8 +270,8 @@ struct ReceivedDiskState {
     shared: Arc<DiskStoreState>,
 }
 
-/// A state machine that Raft may not need. Dropping a million znodes takes long, so that happens in
-/// the background and not on a thread of Raft.
+/// A state machine that Raft may not need. Dropping a million znodes is slow, so it happens in
+/// the background and not on a Raft thread.
 struct DropInBackground(Option<Machine>);
 
 impl DropInBackground {
@@ -327,7 +327,7 @@ impl StateWriter {
     /// Runs until a [`StateJob::Stop`], until the queue is closed, or until the first error.
     /// Returns the durable position after a stop.
     fn run(mut self) -> Option<LogId> {
-        // A write may take a job of another kind from the queue, which then comes next.
+        // A write may dequeue a job of another kind, which must then run next.
         let mut taken_job = None;
         while let Some(job) = taken_job.take().or_else(|| self.jobs.blocking_recv()) {
             match job {
@@ -358,7 +358,7 @@ impl StateWriter {
         None
     }
 
-    /// Writes these changes and those that wait after them, atomically. Returns the first job of
+    /// Writes these changes and those queued behind them, atomically. Returns the first job of
     /// another kind, if one ended the batch.
     fn write(&mut self, changes: Changes, progress: AppliedPosition) -> Result<Option<StateJob>, Fault> {
         let mut batch = StateBatch::default();
@@ -383,8 +383,8 @@ impl StateWriter {
                 }
             }
 
-            // If the disk is full, the next attempts take more from the queue. So apply goes on,
-            // and with it reads and deletes.
+            // If the disk is full, each retry takes more from the queue. That keeps apply running,
+            // and so reads and deletes keep working.
             records_max = usize::MAX;
             bytes_max = limits::FULL_DISK_BACKLOG_BYTES_MAX;
             database.write(&mut batch, &last)

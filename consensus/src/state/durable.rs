@@ -1,9 +1,8 @@
-//! Tracks the log position up to which the state on disk is durable, so that the log before it can
-//! be purged.
+//! Tracks the log position up to which the state on disk is durable.
 //!
-//! openraft's own position does not serve for this: it counts everything in a snapshot that can be
-//! sent. After a restart a member has replayed its log and can send the result, but little of it is
-//! on disk yet.
+//! The log may be purged only up to that position. openraft's own snapshot position is not enough,
+//! because it covers everything that could be sent in a snapshot. After a restart, a member has
+//! replayed its log and can send the result, but little of it is on disk yet.
 
 use std::sync::Arc;
 

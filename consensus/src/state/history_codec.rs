@@ -1,9 +1,9 @@
 //! Encodes and decodes the changes of one transaction.
 //!
-//! A change contains the ACLs that were valid at that time. They are mostly short, and encoded with
-//! the change. But in memory they are shared, and a multi of 1 MB can write tens of thousands of
-//! times to a znode with 10,000 ACL entries. So if there are many ACL entries, each list is encoded
-//! once for all changes.
+//! A change contains the ACLs that were valid at the time. They are usually short, and are encoded
+//! inline with the change. But in memory they are shared, and a multi of 1 MB can write tens of
+//! thousands of times to a znode with 10,000 ACL entries. So if a transaction has many ACL entries,
+//! each distinct list is encoded only once.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -14,7 +14,7 @@ use proto::{Acl, ArcSlice, ZnodePath, Zxid, state};
 
 use super::acl::{decode_acl, encode_acl};
 
-/// Total ACL entries of a transaction up to which each list is encoded with its change. Older
+/// Up to this many ACL entries per transaction, each list is encoded inline with its change. Older
 /// builds know only this form.
 const INLINE_ACL_ENTRIES_MAX: usize = 1_024;
 
@@ -88,8 +88,8 @@ struct AclLists {
     all: Vec<state::AclList>,
     /// The number of each list by address, to find a shared list without comparing its entries.
     by_address: HashMap<*const Acl, u32>,
-    /// The number of each list by content. The output must not depend on what the memory of this
-    /// member shares.
+    /// The number of each list by content. The output must not depend on which lists happen to be
+    /// shared in this member's memory.
     by_content: HashMap<ArcSlice<Acl>, u32>,
 }
 
@@ -100,6 +100,7 @@ impl AclLists {
             Entry::Occupied(occupied) => return *occupied.get(),
             Entry::Vacant(vacant) => vacant,
         };
+
         let number = *self.by_content.entry(list.clone()).or_insert_with(|| {
             self.all.push(state::AclList { lines: list.iter().map(encode_acl).collect() });
             u32::try_from(self.all.len()).unwrap_or(u32::MAX)
@@ -139,7 +140,9 @@ mod tests {
             change_with_acls(acl(0), acl(0)),
         ]);
         let history = HistoryRecord { zxid: Zxid::new(5), changes: changes.collect() };
+
         let message = encode(&history);
+
         assert_eq!(message.lists.len(), 3);
         assert!(message.encoded_len() < 1_000_000, "{} bytes", message.encoded_len());
         assert_eq!(decode(Zxid::new(5), message).unwrap(), history);

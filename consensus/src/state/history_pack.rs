@@ -1,8 +1,8 @@
 //! Packs the history of many transactions into one record on disk.
 //!
 //! Each write adds one transaction to the history. None is changed later, and the oldest are
-//! deleted in order. As single records they were most of what RocksDB sorted, wrote and compacted
-//! under load. Snapshots contain them as single records.
+//! deleted in order. As individual records, they would be most of what RocksDB sorts, writes and
+//! compacts under load. Snapshots do contain them as individual records.
 
 use bytes::Bytes;
 use machine::{Record, RecordKey};
@@ -49,6 +49,7 @@ pub(super) fn unpack(
     let past = state::Past::decode(pack).map_err(|error| {
         Fault::newer_build(format_args!("the history in the state cannot be decoded ({error})"))
     })?;
+
     let transactions = past.transactions.into_iter().map(|past| (Zxid::new(past.zxid), past.history));
     Ok(transactions
         .filter(move |(zxid, _)| *zxid > pruned_to)
@@ -72,12 +73,14 @@ mod tests {
     fn unpack_returns_all_but_deleted_transactions() {
         let transactions: Vec<_> = (1..=1_000).map(transaction).collect();
         let packs = pack(transactions.iter().map(|(zxid, record)| (*zxid, record)));
+
         assert!(packs.len() > 1 && packs.iter().all(|(_, pack)| pack.len() < BLOB_BYTES_MIN));
         assert_eq!(
             packs[packs.len() - 1].0,
             keys::packed_history(Zxid::new(1_000)),
             "the key contains the last transaction"
         );
+
         let unpacked = packs.into_iter().flat_map(|(_, pack)| unpack(pack.into(), Zxid::new(7)).unwrap());
         let unpacked: Vec<_> =
             unpacked.map(|(key, history)| (record::decode(key.clone(), history).unwrap(), key)).collect();

@@ -98,7 +98,7 @@ pub(super) fn history_between(first: Zxid, last: Zxid) -> [Range<Vec<u8>>; 2] {
     [HISTORY, PACKED_HISTORY].map(|tag| key(tag, first)..key(tag, last.next()))
 }
 
-/// All keys of history that is not packed, which is how a snapshot has it.
+/// All keys of history that is not packed, as in a snapshot.
 pub(super) fn unpacked_history() -> Range<Vec<u8>> {
     vec![HISTORY]..vec![HISTORY + 1]
 }
@@ -111,12 +111,12 @@ pub(super) fn watches_of(session: SessionId) -> Range<Vec<u8>> {
     start..end
 }
 
-/// Tells whether the key is one of packed history.
+/// Whether the key belongs to packed history.
 pub(super) fn is_packed_history(key: &[u8]) -> bool {
     key.first() == Some(&PACKED_HISTORY)
 }
 
-/// Tells whether the record describes the database, not the replicated state.
+/// Whether the record describes the database, not the replicated state.
 pub(super) fn is_metadata(key: &[u8]) -> bool {
     key == FORMAT_KEY || key == PROGRESS_KEY
 }
@@ -145,6 +145,7 @@ mod tests {
         ] {
             assert_eq!(decode(&encode(&key)), Some(key));
         }
+
         assert_eq!(decode(&FORMAT_KEY), None);
         assert_eq!(decode(&packed_history(Zxid::new(7))), None);
         assert!(

@@ -1,8 +1,8 @@
 //! Loads the state from disk on several threads.
 //!
 //! One thread reads bytes, two decode records and one builds the state machine. The reader sends
-//! its batches to the decoders in turn, and the builder takes them in the same turn, so the records
-//! stay in the order of their keys.
+//! its batches to the decoders round-robin, and the builder collects them in the same order, so the
+//! records stay sorted by key.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
@@ -49,11 +49,13 @@ pub(super) fn load(
         }
         threads.push(scope.spawn(move || read_all(snapshot, &inputs)));
 
-        let restored = Machine::restore_sorted(records, merge_in_turn(outputs));
+        let restored = Machine::restore_sorted(records, merge_round_robin(outputs));
+
         // A fault of a thread also makes the state incomplete, so report the fault first.
         for thread in threads {
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         }
+
         restored.map_err(|error| {
             Fault::Damaged(format!("the state in {directory} is invalid: {error}. {RECOVERY_HINT}"))
         })
@@ -91,6 +93,7 @@ fn decode_all(
                 records.extend(decode_record(&key, value)?);
             }
         }
+
         if decoded.send(records).is_err() {
             break;
         }
@@ -119,7 +122,7 @@ fn invalid_snapshot(error: &RestoreError) -> Fault {
 
 /// A state machine that is built on a thread while its records arrive. The thread ends on drop.
 ///
-/// It leaves the history to [`load_history`], because the member has no memory for a second one.
+/// It leaves the history to [`load_history`], because the member has no memory for two histories.
 pub(super) struct StateBuilder {
     records: SyncSender<Vec<Record>>,
     thread: JoinHandle<Result<Machine, RestoreError>>,
@@ -138,9 +141,9 @@ impl StateBuilder {
         }
     }
 
-    /// Adds records from a snapshot. Waits if the thread is behind. Errors are returned by
-    /// `finish`, after the checksum of the snapshot, because the records may have been damaged on
-    /// their way.
+    /// Adds records from a snapshot. Waits if the thread is behind. Errors are held back until
+    /// `finish`, which runs after the snapshot's checksum is verified, because the records may have
+    /// been damaged in transit.
     pub(super) fn add(&mut self, records: Vec<state::Record>) {
         let mut decoded = Vec::with_capacity(records.len());
         for state::Record { key, value } in records {
@@ -152,6 +155,7 @@ impl StateBuilder {
                 }
             }
         }
+
         self.records.send(decoded).ok();
     }
 
@@ -169,12 +173,12 @@ impl StateBuilder {
     }
 }
 
-/// Merges the batches of all decoders in turn, until one of them ends.
-fn merge_in_turn(outputs: Vec<Receiver<Vec<Record>>>) -> impl Iterator<Item = Vec<Record>> {
-    let mut turn = 0;
+/// Merges the batches of all decoders round-robin, until one of them ends.
+fn merge_round_robin(outputs: Vec<Receiver<Vec<Record>>>) -> impl Iterator<Item = Vec<Record>> {
+    let mut next = 0;
     std::iter::from_fn(move || {
-        let batch = outputs[turn % outputs.len()].recv().ok();
-        turn += 1;
+        let batch = outputs[next % outputs.len()].recv().ok();
+        next += 1;
         batch
     })
 }

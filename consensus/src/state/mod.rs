@@ -28,8 +28,8 @@
 //! A [`read_view`] shows the state at one position while writes continue. Snapshots, backups and
 //! the comparison of members ([`digest`]) use one.
 //!
-//! A snapshot from another member goes into a second database, as [`sst_files`] that RocksDB takes
-//! over unchanged. One rename makes that database the current one ([`directory`]), so a crash
+//! A snapshot from another member goes into a second database, as [`sst_files`] that RocksDB
+//! ingests unchanged. One rename makes that database the current one ([`directory`]), so a crash
 //! leaves the old state or the new one. [`offline`] reads or creates the state of a stopped member.
 //! While a disk is low, [`reclaim`] frees the space of deleted records.
 

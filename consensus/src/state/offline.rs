@@ -17,7 +17,7 @@ pub(crate) fn exists_in(root: &Path) -> bool {
 }
 
 /// Reads the whole state in `root` and its position in the log; `None` if there is none. Changes
-/// nothing. While the member runs, this is what it has synced.
+/// nothing. While the member runs, this returns what it has flushed.
 ///
 /// # Errors
 /// A [`Fault`] if the state is damaged.

@@ -17,14 +17,17 @@ pub(super) fn common() -> Options {
         .get_options_from_string(format!("memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX}"))
         .expect("RocksDB has this option, and only its Rust crate lacks a setter");
     options.set_paranoid_checks(true);
+
     // One thread flushes, and one compacts.
     options.set_max_background_jobs(2);
     options.set_max_open_files(STATE_FILES_OPEN_MAX);
     options.set_bytes_per_sync(DIRTY_BYTES_MAX);
     options.set_max_manifest_file_size(MANIFEST_BYTES_MAX);
+
     // The log files of RocksDB itself, called LOG.
     options.set_keep_log_file_num(4);
     options.set_max_log_file_size(1 << 20);
+
     options.set_compression_type(DBCompressionType::Lz4);
     let mut tables = BlockBasedOptions::default();
     tables.set_format_version(keys::SST_FORMAT);
@@ -44,6 +47,7 @@ pub(super) fn for_writing(unit: u64) -> Options {
     options.set_max_bytes_for_level_base(8 * unit);
     options.set_max_compaction_bytes(24 * unit);
     options.set_manifest_preallocation_size(unit as usize / 8);
+
     disable_throttle(&mut options);
     blob_files::enable(&mut options, unit);
     options

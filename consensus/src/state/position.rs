@@ -1,4 +1,6 @@
-//! Describes how far a state has followed the log. It is written atomically with the state.
+//! Describes how much of the log a state has applied.
+//!
+//! The position is written atomically with the state.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +19,7 @@ pub(crate) struct AppliedPosition {
     pub(crate) applied: Option<LogId>,
     /// The membership at that position.
     pub(crate) membership: StoredMembership,
-    /// The evidence of the history up to the last applied entry.
+    /// The lineage up to the last applied entry, which shows whether two logs have diverged.
     pub(crate) lineage: AppliedLineage,
     /// The members whose digest differed at the last comparison before that entry.
     pub(crate) differing: BTreeSet<MemberId>,

@@ -30,7 +30,7 @@ impl DiskView {
         Ok(Self { database, progress, requests })
     }
 
-    /// Does the same on a thread that may block.
+    /// Like [`Self::new`], for a thread that may block.
     pub(super) fn new_blocking(database: Arc<Database>) -> Result<Self, Fault> {
         let (requests, answer) = start(&database)?;
         let progress = answer.blocking_recv().map_err(|_| thread_died())??;
@@ -43,6 +43,7 @@ type OpeningView = (thread_mpsc::Sender<ChunkSender>, oneshot::Receiver<Result<A
 fn start(database: &Arc<Database>) -> Result<OpeningView, Fault> {
     let (requests, receiver) = thread_mpsc::channel();
     let (sender, answer) = oneshot::channel();
+
     // A RocksDB snapshot borrows the database, so it lives on the stack of a thread. The cost of a
     // thread is small compared to that of sending a snapshot.
     let held = database.clone();
@@ -84,6 +85,7 @@ fn serve_view(
     if sender.send(view.progress()).is_err() {
         return;
     }
+
     // Lower the priority only now, because the state writer may have waited for the view.
     lower_priority();
     while let Ok(reader) = requests.recv() {
@@ -118,5 +120,6 @@ pub(super) fn send_chunks(
             bytes = 0;
         }
     }
+
     if piece.records.is_empty() { Ok(()) } else { send(Ok(piece.encode_to_vec().into())) }
 }

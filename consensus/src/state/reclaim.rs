@@ -1,8 +1,8 @@
-//! Frees the disk space of deleted records while a disk is low, and that of many large values.
+//! Frees the disk space of deleted records while a disk is low, or if blob files are bloated.
 //!
-//! A delete only adds a tombstone to RocksDB. The record stays until a compaction joins the two,
-//! and compactions are caused by new data, which a low or idle disk does not get. So this task
-//! compacts the state by hand. A *pass* does that in slices of one file each, so that each step
+//! A delete only adds a tombstone to RocksDB. The record stays until a compaction merges the two,
+//! and compactions are triggered by new data, which a low or idle disk does not get. So this task
+//! compacts the state manually. A *pass* does that in slices of one file each, so that each step
 //! needs little space and frees some at once. It begins where znodes were last deleted, because a
 //! whole pass over a large state takes minutes.
 
@@ -18,14 +18,14 @@ use super::database::Database;
 use crate::disk_space::DiskSpace;
 use crate::{Fault, runtime};
 
-/// Units of garbage that are worth a pass: half of what a low disk must gain to be sufficient.
+/// Units of garbage that are worth a pass: half of what a low disk must free to recover.
 const GARBAGE_UNITS_MIN: u64 = 4;
 
 /// Time between two passes without further deletes. The first one may have freed nothing, because
-/// a backup still read the records or the disk was full.
+/// a backup was still reading the records or the disk was full.
 const REPEAT_AFTER: Duration = Duration::from_secs(10);
 
-/// Runs until the store closes. `state_bytes` tells the size of the state in memory.
+/// Runs until the store closes. `state_bytes` returns the size of the state in memory.
 pub(crate) async fn reclaim_space(
     store: StateStore,
     disk_space: Arc<DiskSpace>,
@@ -51,6 +51,7 @@ pub(crate) async fn reclaim_space(
         }
 
         let Some(database) = store.written_database().await else { return };
+
         // Both signs of garbage are needed: `has_shrunk` misses overwritten records, and
         // `is_bloated` misses garbage in files that compress well.
         let has_shrunk = peak - live >= garbage_min;
@@ -103,9 +104,11 @@ impl Pass {
             database.flush()?;
             *self = Self::over(database.file_boundaries());
         }
+
         if let Some(slice) = self.take_nearest(&database.last_deleted()) {
             database.compact(&self.starts[slice], self.starts.get(slice + 1).map(Vec::as_slice))?;
         }
+
         if self.is_done() {
             info!(bytes = database.file_bytes(), "state compacted to free disk space");
         }

@@ -65,6 +65,7 @@ impl SstFiles {
                 none.insert(OpenFile { writer, last: Vec::new(), bytes: 0 })
             }
         };
+
         open.writer.put(key, value)?;
         open.last.clear();
         open.last.extend_from_slice(key);
@@ -99,11 +100,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let database = Database::create_empty(&dir.path().join("database"), Default::default()).unwrap();
         let mut files = SstFiles::new(dir.path().join("files")).unwrap();
+
         for (key, value) in [("a", "1"), ("c", "2"), ("b", "3"), ("d", "4"), ("c", "5")] {
             files.put(key.as_bytes(), value.as_bytes()).unwrap();
         }
+
         let written = files.finish().unwrap();
         assert_eq!(written.len(), 3, "a new file starts when a key is not greater than the last");
+
         database.ingest(written).unwrap();
         drop(files);
         assert!(!dir.path().join("files").exists());

@@ -48,6 +48,7 @@ impl TestState {
                 *self.session.insert(session)
             }
         };
+
         self.writes += 1;
         let create = Create {
             path: Text::from(path),
@@ -66,6 +67,7 @@ impl TestState {
             operation: Operation { op: OpCode::Create, write: Some(Write::Create(create)) },
         });
         assert!(matches!(applied.outcome, Outcome::Answered { result: Ok(_), .. }), "{applied:?}");
+
         let index = self.progress.applied.map_or(0, |applied| applied.index() + 1);
         let applied = Some(LogId::new_term_index(1, index));
         self.progress = AppliedPosition { applied, membership: membership(), ..AppliedPosition::default() };
@@ -94,6 +96,7 @@ async fn state_survives_a_stop() {
     let (store, mut state) = open(dir.path());
     assert_eq!(state.progress, AppliedPosition::default());
     assert_eq!(state.machine.digest(), Machine::new().digest());
+
     for number in 0..100 {
         state.create(&store, &format!("/n{number}"), &Bytes::from_static(b"data")).await;
     }
@@ -117,15 +120,17 @@ async fn files_are_compacted_after_many_starts() {
         close(store).await;
         store = open(dir.path()).0;
     }
+
     let files = || {
         let files = fs::read_dir(dir.path().join("state-1")).unwrap().flatten();
-        files.filter(|file| file.path().extension().is_some_and(|it| it == "sst")).count()
+        files.filter(|file| file.path().extension().is_some_and(|extension| extension == "sst")).count()
     };
     let end = Instant::now() + Duration::from_secs(60);
     while files() > STARTS / 2 {
         assert!(Instant::now() < end, "{} files", files());
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+
     close(store).await;
 }
 
@@ -134,6 +139,7 @@ async fn crash_leaves_the_state_at_one_log_position() {
     let dir = tempfile::tempdir().unwrap();
     let (store, mut state) = open(dir.path());
     let mut digests = vec![state.machine.digest()];
+
     for number in 0..200 {
         state.create(&store, &format!("/n{number}"), &Bytes::from_static(b"data")).await;
         digests.push(state.machine.digest());
@@ -143,11 +149,12 @@ async fn crash_leaves_the_state_at_one_log_position() {
         }
     }
     store.wait_until_written(state.progress.applied).await.unwrap();
+
     // A copy of the files is what a crash at this moment would leave.
     let crashed = loop {
         let crashed = tempfile::tempdir().unwrap();
-        // The copy fails if the database deletes a file at the same time. Then the files are of two
-        // moments.
+        // The copy fails if the database deletes a file meanwhile. Its files would then be from
+        // different moments, so try again.
         if copy(dir.path(), crashed.path()).is_ok() {
             break crashed;
         }
@@ -167,6 +174,7 @@ async fn deleted_history_is_deleted_from_disk() {
     let (store, mut state) = open(dir.path());
     let limits = HistoryLimits { changes: 25, ..HistoryLimits::default() };
     state.machine.set_history_limits(limits);
+
     for number in 0..200 {
         state.create(&store, &format!("/n{number}"), &Bytes::new()).await;
         if number % 10 == 0 {
@@ -174,6 +182,7 @@ async fn deleted_history_is_deleted_from_disk() {
         }
     }
     store.wait_until_written(state.progress.applied).await.unwrap();
+
     // Older builds know only unpacked history.
     let sent = snapshot_records(&store).await;
     let transactions = sent.iter().filter(|record| matches!(record, Record::History(_)));
@@ -187,14 +196,16 @@ async fn deleted_history_is_deleted_from_disk() {
     close(store).await;
 }
 
-/// RocksDB corrects some options silently, so this reads what it has made of them.
+/// RocksDB corrects some options silently, so this reads the effective values.
 #[tokio::test(flavor = "multi_thread")]
 async fn database_has_no_throttle_and_bounded_metadata() {
     let dir = tempfile::tempdir().unwrap();
     close(open(dir.path()).0).await;
+
     let files = fs::read_dir(dir.path().join("state-1")).unwrap().map(|entry| entry.unwrap().path());
     let newest = files.filter(|path| path.to_string_lossy().contains("OPTIONS-")).max().unwrap();
     let options = fs::read_to_string(newest).unwrap();
+
     for expected in [
         "max_write_buffer_number=3",
         "level0_slowdown_writes_trigger=256",
@@ -212,6 +223,7 @@ async fn snapshot_records(store: &StateStore) -> Vec<Record> {
     let view = store.view().await.unwrap();
     let (reader, mut pieces) = mpsc::channel(1);
     view.send_to(reader);
+
     let mut records = Vec::new();
     while let Some(piece) = pieces.recv().await {
         for state::Record { key, value } in state::Piece::decode(piece.unwrap()).unwrap().records {
@@ -229,6 +241,7 @@ async fn unfinished_state_is_deleted_at_the_start() {
     let (store, mut state) = open(dir.path());
     state.create(&store, "/kept", &Bytes::new()).await;
     close(store).await;
+
     fs::create_dir(dir.path().join("state-7")).unwrap();
     fs::write(dir.path().join("state-7/half"), "of a snapshot").unwrap();
     fs::write(dir.path().join("CURRENT.new"), "state-7").unwrap();
@@ -272,6 +285,7 @@ async fn damaged_state_is_refused() {
     let data: Bytes = (0..4096_u32).flat_map(|n| n.wrapping_mul(2_654_435_761).to_be_bytes()).collect();
     state.create(&store, "/data", &data).await;
     close(store).await;
+
     let mut flipped = 0;
     for file in fs::read_dir(dir.path().join("state-1")).unwrap() {
         let path = file.unwrap().path();
@@ -283,6 +297,7 @@ async fn damaged_state_is_refused() {
         }
     }
     assert_eq!(flipped, 1);
+
     let Err(fault) = StateStore::open(dir.path(), Default::default()) else { panic!("it was loaded") };
     assert!(matches!(fault, Fault::Damaged(_)));
     assert!(fault.to_string().contains("run `corral recover`"), "{fault}");
@@ -294,8 +309,10 @@ async fn table_files_have_the_released_format_and_newer_ones_are_not_damage() {
     let (store, mut state) = open(dir.path());
     state.create(&store, "/data", &Bytes::new()).await;
     close(store).await;
+
     let files = fs::read_dir(dir.path().join("state-1")).unwrap().map(|file| file.unwrap().path());
-    let tables: Vec<_> = files.filter(|path| path.extension().is_some_and(|it| it == "sst")).collect();
+    let tables: Vec<_> =
+        files.filter(|path| path.extension().is_some_and(|extension| extension == "sst")).collect();
     assert!(!tables.is_empty());
     for path in tables {
         let mut bytes = fs::read(&path).unwrap();
@@ -305,21 +322,24 @@ async fn table_files_have_the_released_format_and_newer_ones_are_not_damage() {
         bytes[format] += 1;
         fs::write(path, bytes).unwrap();
     }
+
     let Err(fault) = StateStore::open(dir.path(), Default::default()) else { panic!("it was loaded") };
     assert!(matches!(fault, Fault::Other(_)), "{fault:?}");
     assert!(fault.to_string().ends_with("written by a newer build. Start that build"), "{fault}");
 }
 
-/// By default, RocksDB keeps 1,000 of these files, and never ends one while it runs.
+/// By default, RocksDB keeps 1,000 of these files, and never rotates one while it runs.
 #[test]
 fn diagnostic_log_of_rocksdb_is_limited_to_four_files_of_a_mebibyte() {
     let dir = tempfile::tempdir().unwrap();
     let guard = Default::default();
     drop(Database::create(dir.path(), Default::default()).unwrap());
+
     // Each start begins a new file.
     for _ in 0..5 {
         drop(Database::open(dir.path(), &guard).unwrap());
     }
+
     let database = Database::open(dir.path(), &guard).unwrap();
     let bytes = || fs::metadata(dir.path().join("LOG")).unwrap().len();
     let mut largest = 0;
@@ -329,6 +349,7 @@ fn diagnostic_log_of_rocksdb_is_limited_to_four_files_of_a_mebibyte() {
         // A change of the options logs all of them.
         database.enable_compactions().unwrap();
     }
+
     let names = fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().file_name());
     assert_eq!(names.filter(|name| name.to_string_lossy().starts_with("LOG")).count(), 4);
 }

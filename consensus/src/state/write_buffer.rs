@@ -1,7 +1,7 @@
 //! Collects applied changes before they are written to disk.
 //!
-//! All of them are in the log, so the write can wait. Of several changes of a key only the last one
-//! is written.
+//! The changes are all in the log, so the write can be delayed. If a key changes several times,
+//! only its last change is written.
 
 use machine::{Record, RecordKey};
 use proto::limits::{PERSIST_DELAY_MAX, PERSIST_RECORDS_PER_WRITE_MAX};
@@ -9,14 +9,14 @@ use tokio::time::Instant;
 
 use super::position::AppliedPosition;
 
-/// Changes of log entries, in order. The last change of a key counts.
+/// Changes of log entries, in order. The last change of a key wins.
 pub(super) type Changes = Vec<(RecordKey, Option<Record>)>;
 
 /// Changes that will be written together.
 #[derive(Default)]
 pub(super) struct WriteBuffer {
     changes: Changes,
-    /// Estimated memory of the changes. They can have the only copy of data and paths, because the
+    /// Estimated memory of the changes. They may hold the only copy of data and paths, because the
     /// tree may have changed again.
     bytes: usize,
     /// The position in the log after the changes, and the time of the first one.
@@ -36,12 +36,12 @@ impl WriteBuffer {
         }
     }
 
-    /// Tells whether the changes are as large as one write may be.
+    /// Whether the changes are as large as one write may be.
     pub(super) fn is_full(&self, bytes_max: usize) -> bool {
         self.changes.len() >= PERSIST_RECORDS_PER_WRITE_MAX || self.bytes >= bytes_max
     }
 
-    /// Tells whether the changes are old or large enough to be written.
+    /// Whether the changes are old or large enough to be written.
     pub(super) fn is_due(&self, bytes_max: usize) -> bool {
         self.is_full(bytes_max)
             || self.pending.as_ref().is_some_and(|(_, since)| since.elapsed() >= PERSIST_DELAY_MAX)
@@ -95,14 +95,17 @@ mod tests {
     async fn changes_are_due_after_the_maximum_delay() {
         let mut buffer = WriteBuffer::default();
         assert!(!buffer.is_due(usize::MAX) && buffer.take().is_none());
+
         buffer.add(changes(1), at(1));
         tokio::time::advance(PERSIST_DELAY_MAX / 2).await;
         buffer.add(changes(2), at(2));
         assert!(!buffer.is_due(usize::MAX));
+
         tokio::time::advance(PERSIST_DELAY_MAX / 2).await;
         assert!(buffer.is_due(usize::MAX), "the first change has reached the maximum delay");
         assert_eq!(buffer.take(), Some((changes(3), at(2))));
         assert!(!buffer.is_due(usize::MAX) && buffer.take().is_none());
+
         // An entry without changes advances the position too.
         buffer.add(Vec::new(), at(3));
         assert_eq!(buffer.take(), Some((Vec::new(), at(3))));

@@ -1,4 +1,4 @@
-//! Tells whether a log position keeps up with the commit index.
+//! Determines whether a log position keeps up with the commit index.
 
 use std::time::Duration;
 

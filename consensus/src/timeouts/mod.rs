@@ -1,12 +1,12 @@
 //! Adapts the timeouts between members to the measured round trips and delays.
 //!
-//! No timeout here depends on a disk. Heartbeats wait for no disk, and an election waits for the
-//! syncs themselves, however long they take.
+//! No timeout here depends on a disk. Heartbeats never wait for a disk, and an election waits for
+//! its fsyncs to complete, however long they take.
 //!
-//! A follower counts the distance of its leader, so a distant voter does not delay the replacement
-//! of a near leader. Votes allow for the most distant voter, which may be part of every majority
-//! after a failure. Stored measurements for openraft's fixed timeouts would not do: a new ensemble
-//! has none, and each change of the network would need a restart.
+//! A follower uses the round trip to its leader, so a distant voter does not delay the replacement
+//! of a nearby leader. Votes allow for the most distant voter, which may be part of every majority
+//! after a failure. Deriving openraft's fixed timeouts from stored measurements would not work: a
+//! new ensemble has none, and each change of the network would need a restart.
 
 mod recent_delays;
 pub(crate) mod round_trips;
@@ -45,7 +45,7 @@ impl AdaptiveTimeouts {
         self.near
     }
 
-    /// The time that slow work gets: `syncLimit`, but no less than any call.
+    /// The timeout for slow work: `syncLimit`, but at least the timeout of an ordinary call.
     pub(crate) fn sync_limit(&self) -> Duration {
         self.sync_limit.max(PEER_REPLY_TIMEOUT)
     }
@@ -96,7 +96,7 @@ impl AdaptiveTimeouts {
     }
 
     /// How long a quorum may be silent before this member reports that there is no leader. By then
-    /// an election has usually replaced it.
+    /// an election has usually replaced the leader.
     pub(crate) fn quorum_silence_max(&self) -> Duration {
         2 * self.quorum_lease()
     }

@@ -1,6 +1,6 @@
-//! Keeps the delay that the messages of each member have had repeatedly.
+//! Tracks the recurring delay of each member's messages.
 //!
-//! A lossy link, a full queue or a CPU quota delays some messages again and again, while the
+//! A lossy link, a full queue or a CPU quota delays some messages repeatedly, while the
 //! shortest round trip stays short. A single delay says nothing about the next: the member may have
 //! been paused once.
 
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 /// Delays that end within this time are one event, such as all replies after a pause.
 const EVENT_DURATION: Duration = Duration::from_secs(1);
 
-/// How long an event counts.
+/// How long an event is remembered.
 const REMEMBERED_FOR: Duration = Duration::from_secs(20);
 
 /// The start and the longest delay of each recent event, oldest first.
@@ -46,7 +46,7 @@ impl RecentDelays {
         self.0.lock().get(&member).map_or(Duration::ZERO, second_longest)
     }
 
-    /// The longest of these delays among some members.
+    /// The longest of these delays among the members for which `counts` is true.
     pub(super) fn longest(&self, counts: impl Fn(MemberId) -> bool) -> Duration {
         let members = self.0.lock();
         let delays = members.iter().filter(|(member, _)| counts(**member));
@@ -58,10 +58,12 @@ fn second_longest(events: &Events) -> Duration {
     let now = Instant::now();
     let mut longest = Duration::ZERO;
     let mut second = Duration::ZERO;
+
     for (_, delay) in events.iter().filter(|(began_at, _)| now - *began_at < REMEMBERED_FOR) {
         second = second.max(longest.min(*delay));
         longest = longest.max(*delay);
     }
+
     second.min(PEER_DELAY_MAX)
 }
 

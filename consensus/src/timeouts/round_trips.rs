@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use proto::MemberId;
 use tokio::time::Instant;
 
-/// A sample counts for one to two periods. Most samples contain a delay in a process, so only the
-/// shortest one is close to the time on the network.
+/// A sample is kept for one to two periods. Most samples include some processing delay, so only the
+/// shortest one is close to the network's round trip.
 const PERIOD: Duration = Duration::from_secs(10);
 
 /// The round trips to the other members. Clones share them.
@@ -109,13 +109,16 @@ mod tests {
     async fn shortest_recent_sample_counts() {
         let round_trips = RoundTrips::default();
         assert_eq!(round_trips.get(NEAR), None);
+
         for sample in [30, 10, 20] {
             round_trips.record(NEAR, millis(sample));
         }
         assert_eq!(round_trips.get(NEAR), Some(millis(10)));
+
         tokio::time::advance(PERIOD).await;
         round_trips.record(NEAR, millis(200));
         assert_eq!(round_trips.get(NEAR), Some(millis(10)), "it may be a single slow answer");
+
         tokio::time::advance(PERIOD).await;
         round_trips.record(NEAR, millis(210));
         assert_eq!(round_trips.get(NEAR), Some(millis(200)), "the path has become longer");
@@ -126,6 +129,7 @@ mod tests {
         let round_trips = RoundTrips::default();
         round_trips.record(NEAR, millis(10));
         assert!(round_trips.is_recent(NEAR));
+
         tokio::time::advance(10 * PERIOD).await;
         assert_eq!(round_trips.get(NEAR), Some(millis(10)));
         assert!(!round_trips.is_recent(NEAR));
@@ -135,9 +139,11 @@ mod tests {
     fn distance_of_observers_does_not_count() {
         let round_trips = RoundTrips::default();
         assert_eq!(round_trips.to_farthest_voter(), Duration::ZERO);
+
         round_trips.record(NEAR, millis(10));
         round_trips.record(FAR, millis(300));
         assert_eq!(round_trips.to_farthest_voter(), millis(300));
+
         round_trips.set_voters([NEAR].into());
         assert_eq!(round_trips.to_farthest_voter(), millis(10));
     }

@@ -4,13 +4,13 @@
 //! 8 bytes. Numbers increase by one from frame to frame. `front` is the checksum of the fields
 //! before it. `check` continues that checksum over the changes.
 //!
-//! Both checksums start with the salt of the file, which is secret. So neither data of a client nor
-//! old content of a recycled file is taken for a frame. The checksum of the header also avoids
-//! reading a long invalid frame to its end.
+//! Both checksums start with the file's salt, which is secret. So neither client data nor the old
+//! content of a recycled file can be mistaken for a frame. The header checksum also avoids reading
+//! a long invalid frame to its end.
 //!
 //! A frame proves that all frames before it are durable, unless it ends with an [`Overlap`]. That
 //! is encoded as the deletion of the key `OVERLAP_TAG unsynced:u8 padding`. No record has such a
-//! key, so builds that know no overlap read the frame alike.
+//! key, so builds that predate overlaps read the frame correctly.
 
 use std::ops::Range;
 
@@ -61,7 +61,7 @@ impl Frame<'_> {
     }
 }
 
-/// Describes a frame whose sync may overlap those of its neighbours.
+/// Describes a frame whose fsync may overlap those of its neighbours.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Overlap {
     /// The number of frames directly before it that are not durable yet.
@@ -262,6 +262,7 @@ mod tests {
         let payload = Payload::Normal(Batch("record".into()));
         batch.put_entries(&[Entry { log_id: LogId::new_term_index(1, 7), payload }]);
         batch.purge(3);
+
         let key = keys::MEMBER_KEY.to_vec();
         let value = vec![9];
         let mut out = b"what was here before".to_vec();
@@ -275,6 +276,7 @@ mod tests {
         let bytes = encoded(5);
         let frame = read(SALT, &bytes).unwrap();
         assert_eq!((frame.number, frame.size()), (5, bytes.len()));
+
         let found: Vec<_> = changes(frame.changes).map(Option::unwrap).collect();
         let DecodedChange::Entry { at, .. } = found[4] else { panic!("unexpected order: {found:?}") };
         assert!(read_bytes(&mut &frame.changes[at..]).unwrap().ends_with(b"record"));
@@ -297,8 +299,10 @@ mod tests {
         for length in 0..HEADER + 1 {
             assert_eq!(read(SALT, &bytes[..length]), None);
         }
+
         assert_eq!(read(SALT + 1, &bytes), None, "a frame of another file");
         assert_eq!(read(SALT, &[0; 64]), None, "space that was never used");
+
         for bit in 0..(HEADER + read(SALT, &bytes).unwrap().changes.len()) * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
@@ -312,6 +316,7 @@ mod tests {
         bytes[160..].fill(0);
         let frame = encoded(6);
         bytes[240..240 + frame.len()].copy_from_slice(&frame);
+
         let offsets = |salt, next| later_frames(salt, &bytes, next).map(|(at, _)| at).collect::<Vec<_>>();
         assert_eq!(offsets(SALT, 5), [240]);
         assert!(offsets(SALT, 6).is_empty(), "frame 6 is not later than itself");
@@ -321,12 +326,14 @@ mod tests {
     #[test]
     fn overlapping_frame_ends_with_its_page_and_names_the_unsynced_frames() {
         assert_eq!(read(SALT, &encoded(5)).unwrap().first_unsynced(), 5);
+
         let mut out = Vec::new();
         for at in (0..=PAGE_BYTES).step_by(ALIGNMENT) {
             encode(SALT, 5, [], &LogBatch::default(), Some(Overlap { unsynced: 2, at }), &mut out);
             let frame = read(SALT, &out).unwrap();
             assert_eq!((frame.first_unsynced(), (at + frame.size()) % PAGE_BYTES), (3, 0), "offset {at}");
         }
+
         // These bytes are permanent.
         assert_eq!(out[HEADER..HEADER + 12], [2, 0xdf, 0x0f, 0, 0, 0, 0, 0, 0, 9, 2, 0]);
     }

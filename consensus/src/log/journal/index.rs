@@ -8,6 +8,8 @@ use super::segment::Segment;
 use crate::Fault;
 use crate::log::recovery::gap;
 
+/// The metadata records and the positions of the entries.
+///
 /// Invariants:
 /// * the entries are consecutive;
 /// * their positions in the segments increase, so that the first segment can be deleted first.
@@ -70,7 +72,7 @@ impl JournalIndex {
     }
 
     /// Adds the changes of a frame, which start at offset `start` in the last segment. The frame's
-    /// checksum was correct, so an unknown change is that of a newer build.
+    /// checksum was correct, so an unknown change comes from a newer build.
     pub(super) fn add_frame(&mut self, changes: &[u8], start: usize) -> Result<(), Fault> {
         let segment = self.deleted_segments + (self.segments.len() as u32).saturating_sub(1);
         for change in frame::changes(changes) {

@@ -1,16 +1,16 @@
 //! Stores the log in files: a sequence of segments with frames.
 //!
-//! Each batch is one frame, written with one call and synced before the next frame. A segment
+//! Each batch is one frame, written with one call and fsynced before the next frame. A segment
 //! starts with all metadata records, so the segments before it can be deleted. An index in memory
 //! maps each entry to its position in a file.
 //!
-//! With [`overlap`], frames of entries do not wait for the syncs before them. A power loss can then
-//! leave a torn frame before complete ones. None of them was acknowledged, because [`sync_queue`]
-//! reports in order. Each [`frame`] says which frames were durable when it was written, so the
-//! [`reader`] can tell such a hole from damage.
+//! With [`overlap`], frames of entries do not wait for the fsyncs before them. A power loss can
+//! then leave a torn frame before complete ones. None of them was acknowledged, because
+//! [`sync_queue`] reports in order. Each [`frame`] says which frames were durable when it was
+//! written, so the [`reader`] can tell such a hole from damage.
 //!
-//! Cleanup jobs delete files that look old. A running member has its segments open, and writes the
-//! deleted ones again. At a start, [`super::salvage`] deals with them.
+//! Cleanup jobs delete files that look old. A running member has its segments open, and rewrites
+//! the deleted ones. At startup, [`super::salvage`] deals with them.
 
 mod frame;
 mod index;
@@ -105,8 +105,8 @@ impl Journal {
             attempts -= 1;
             match reader::read_all(dir, false, AtGap::Fail) {
                 Ok((journal_index, _)) => return Ok(Self::read_only(journal_index)),
-                // Concurrent writes and deletions of its member look like damage. Real damage
-                // stays.
+                // Concurrent writes and deletions by its member look like damage. Real damage
+                // persists.
                 Err(_) if attempts > 0 => std::thread::sleep(Duration::from_millis(20)),
                 Err(fault) => return Err(fault),
             }
@@ -125,7 +125,7 @@ impl Journal {
         Self(Arc::new(JournalState { index: Mutex::new(journal_index), lock: None, in_use: Arc::default() }))
     }
 
-    /// Tells whether `dir` has any segments.
+    /// Whether `dir` has any segments.
     pub(super) fn exists_in(dir: &Path) -> io::Result<bool> {
         Ok(dir.exists() && !Segment::list(dir)?.is_empty())
     }
@@ -154,13 +154,13 @@ impl Journal {
     }
 
     fn deleted_segments(&self) -> Vec<Arc<Segment>> {
-        // The index is not locked while the disk is asked.
+        // The index is not locked while the file system is queried.
         let mut segments = self.0.index.lock().segments();
         segments.retain(|segment| segment.is_deleted());
         segments
     }
 
-    /// Locks the directory again, if the file of the lock was deleted.
+    /// Locks the directory again, if the lock file was deleted.
     fn restore_lock(&self) -> Result<(), Fault> {
         if let Some(old) = self.0.lock.as_ref().filter(|old| old.is_deleted()) {
             *old.file.lock() = lock(&old.dir)?.file.into_inner();

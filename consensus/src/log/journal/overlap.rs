@@ -1,14 +1,14 @@
-//! Syncs a frame while the syncs of earlier frames are still running (`corral.overlapSyncs`).
+//! Fsyncs a frame while the fsyncs of earlier frames are still running (`corral.overlapSyncs`).
 //!
 //! A network volume takes a millisecond or more for a write, but serves many at once. Linux lets
-//! syncs of one file overlap, and reports their errors, only under three conditions:
+//! fsyncs of one file overlap, and reports their errors, only under three conditions:
 //!
-//! * **Frames share no page.** A sync waits until a page is written before it writes that page
+//! * **Frames share no page.** An fsync waits until a page is written before it writes that page
 //!   again. So each frame is padded to the end of its page.
 //! * **Frames share no folio**, for the same reason. Filling or reading a segment leaves folios of
 //!   many pages in the page cache. So the segment is evicted, and read-ahead is turned off.
-//! * **Syncs share no open file.** A write error is reported once for each. Otherwise the sync of
-//!   one frame could take the error of another, whose own sync would then succeed.
+//! * **Fsyncs share no open file.** A write error is reported once per open file. Otherwise the
+//!   fsync of one frame could consume the error of another, whose own fsync would then succeed.
 //!
 //! The setting is off by default. Where an fsync flushes a cache, each one waits for the others
 //! anyway. More of them also use up the I/O operations that a cloud volume allows, which a member
@@ -29,7 +29,7 @@ use crate::Fault;
 use crate::disk_space::SpaceGuard;
 use crate::log::disk::Completion;
 
-/// The syncs in flight. All belong to the last segment.
+/// The fsyncs in flight. All belong to the last segment.
 pub(super) struct OverlappingSyncs {
     queue: SyncQueue,
     /// The last segment, opened once for each thread of the queue. Empty until it is needed.
@@ -39,13 +39,13 @@ pub(super) struct OverlappingSyncs {
 }
 
 impl OverlappingSyncs {
-    /// Starts the threads. `delay` is added to each sync.
+    /// Starts the threads. `delay` is added to each fsync.
     pub(super) fn new(guard: Arc<SpaceGuard>, delay: Duration) -> io::Result<Self> {
         Ok(Self { queue: SyncQueue::new()?, files: Vec::new(), guard, delay })
     }
 
-    /// Waits until another sync can start. Returns the number of syncs in flight, or `None` if one
-    /// has failed.
+    /// Waits until another fsync can start. Returns the number of fsyncs in flight, or `None` if
+    /// one has failed.
     pub(super) fn wait_for_thread(&self) -> Option<u8> {
         let in_flight = self.queue.wait_for_at_most(LOG_SYNCS_IN_FLIGHT_MAX - 1).ok()?;
         u8::try_from(in_flight).ok()
@@ -57,7 +57,7 @@ impl OverlappingSyncs {
     }
 
     /// Opens the last segment, unless it is open. This must precede the write of a frame, because
-    /// a file can miss the errors from before it was opened.
+    /// a file can miss the errors that occurred before it was opened.
     pub(super) fn open_segment(&mut self, segment: &Segment) -> io::Result<()> {
         if self.files.is_empty() {
             let files = (0..LOG_SYNCS_IN_FLIGHT_MAX).map(|_| segment.reopen().map(Arc::new));
@@ -74,12 +74,12 @@ impl OverlappingSyncs {
         self.files.clear();
     }
 
-    /// Syncs `frame`, which was written to the open segment at offset `at`.
+    /// Fsyncs `frame`, which was written to the open segment at offset `at`.
     pub(super) fn start(&mut self, frame: Vec<u8>, at: usize, done: impl Completion) {
         let file = self.files[self.queue.next_thread()].clone();
         let mut is_repeated = false;
         let mut attempt = move || {
-            // Some file systems find the disk full only at the sync, and then discard the data.
+            // Some file systems find the disk full only at the fsync, and then discard the data.
             if is_repeated {
                 file.write_all_at(&frame, at as u64)?;
             }

@@ -1,4 +1,4 @@
-//! Tests what a power loss or damage leaves of frames whose syncs overlap.
+//! Tests what a power loss or damage leaves of frames whose fsyncs overlap.
 
 use std::fs;
 use std::path::Path;
@@ -21,13 +21,14 @@ fn append(writer: &mut JournalWriter, batch: LogBatch) {
     writer.append(batch, |result: &Result<(), Fault>| assert!(result.is_ok())).unwrap();
 }
 
-/// Creates a journal with a page and an entry for each frame. `unsynced` has the number of syncs
+/// Creates a journal with a page and an entry for each frame. `unsynced` has the number of fsyncs
 /// that were in flight before each frame.
 fn create(dir: &Path, unsynced: &[u8]) {
     drop(open(dir).unwrap());
     let path = files(dir).remove(0);
     let (segment, mut bytes) = Segment::open(&path, false).unwrap();
     let salt = segment.unwrap().salt;
+
     let mut at = HEADER_SIZE;
     let mut out = Vec::new();
     for (index, &unsynced) in unsynced.iter().enumerate() {
@@ -42,6 +43,7 @@ fn create(dir: &Path, unsynced: &[u8]) {
         bytes[at..at + out.len()].copy_from_slice(&out);
         at += out.len();
     }
+
     fs::write(path, bytes).unwrap();
 }
 
@@ -60,6 +62,7 @@ fn power_loss_keeps_the_frames_before_the_first_hole_and_no_others_ever() {
             let dir = tempfile::tempdir().unwrap();
             create(dir.path(), &[vec![0; durable], vec![0, 1, 2, 3]].concat());
             (0..4).filter(|bit| torn & (1 << bit) != 0).for_each(|bit| tear(dir.path(), durable + bit));
+
             let kept = durable + torn.trailing_zeros().min(4) as usize;
             let mut expected: Vec<_> = (0..kept as u64).map(|index| entry(index, 700)).collect();
             assert_eq!(entries(&Journal::open_to_read(dir.path()).unwrap()), expected, "torn {torn:04b}");
@@ -82,6 +85,7 @@ fn hole_is_damage_if_any_later_frame_knew_it_as_durable() {
         create(dir.path(), &[0, 1, 2, 3, 3, 2]);
         tear(dir.path(), index);
         let before = fs::read(&files(dir.path())[0]).unwrap();
+
         match open(dir.path()) {
             Err(Fault::Damaged(_)) if is_damage => {
                 assert!(fs::read(&files(dir.path())[0]).unwrap() == before);
@@ -98,8 +102,10 @@ fn ordinary_write_proves_all_overlapping_frames_durable() {
     let mut writer = open(dir.path()).unwrap();
     writer.overlap_syncs().unwrap();
     (0..8).for_each(|index| append(&mut writer, batch(index, 700)));
+
     writer.write(LogBatch::default(), true).unwrap();
     drop(writer);
+
     tear(dir.path(), 7);
     assert!(matches!(open(dir.path()), Err(Fault::Damaged(_))));
 }

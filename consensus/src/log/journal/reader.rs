@@ -11,7 +11,7 @@ use super::segment::{HEADER_SIZE, Segment};
 use crate::Fault;
 use crate::log::record::RECOVERY_HINT;
 
-/// Bytes that are read at once, because entries are mostly read in sequence.
+/// The read-ahead size, because entries are mostly read in sequence.
 const WINDOW_BYTES: usize = 64 << 10;
 
 /// The end of a journal.
@@ -69,7 +69,8 @@ pub(super) fn read_all(
         end = JournalEnd { next: number, at: HEADER_SIZE, capacity: bytes.len() };
         let unsynced = index_frames(&segment, &bytes, &mut journal_index, &mut end)?;
 
-        // A valid frame may follow a hole only if it was written while the hole was not yet synced.
+        // A valid frame may follow a hole only if it was written while the hole was not yet
+        // fsynced.
         let mut orphans = Vec::new();
         for (at, later) in frame::later_frames(salt, bytes.get(end.at..).unwrap_or_default(), end.next) {
             if later.first_unsynced() > end.next {
@@ -93,7 +94,7 @@ pub(super) fn read_all(
 }
 
 /// Adds the consecutive valid frames in the `bytes` of a segment to the index, and moves `end`
-/// behind them. Returns the offset of the first frame that may not be durable, if there are frames.
+/// past them. Returns the offset of the first frame that may not be durable, if there are frames.
 fn index_frames(
     segment: &Segment,
     bytes: &[u8],
@@ -122,14 +123,16 @@ fn index_frames(
 /// Makes the `valid` bytes of the last segment durable from the offset `unsynced` on, and erases
 /// the frames at the offsets `orphans`, which follow a hole.
 fn settle_end(segment: &Segment, valid: &[u8], unsynced: Option<usize>, orphans: &[usize]) -> io::Result<()> {
-    // After a failed sync, these frames may be in the page cache only, and count as clean there.
+    // After a failed fsync, these frames may be in the page cache only, and count as clean there.
     if let Some(at) = unsynced {
         segment.file.write_all_at(&valid[at..], at as u64)?;
     }
+
     // A new frame that fills the hole would make them a part of the log.
     for at in orphans {
         segment.file.write_all_at(&[0; Frame::HEADER_SIZE], *at as u64)?;
     }
+
     segment.file.sync_data()
 }
 

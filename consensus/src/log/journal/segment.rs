@@ -3,10 +3,10 @@
 //! A segment is `corrallg salt:u32le check:u32le`, then frames, then zeros that were written
 //! in advance.
 //!
-//! Space is written before it is needed, because a sync of a file that grows or gets new blocks
-//! waits for the journal of the file system, and so for the writes of all other processes. A sync
+//! Space is written before it is needed, because an fsync of a file that grows or gets new blocks
+//! waits for the journal of the file system, and so for the writes of all other processes. An fsync
 //! of existing blocks waits for the disk only. While frames are large, the space is only reserved:
-//! they need few syncs, and the zeros would halve what the disk can take.
+//! they need few fsyncs, and the zeros would halve the disk's throughput.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -25,12 +25,12 @@ pub(super) const HEADER_SIZE: usize = 8 + 4 + 4;
 const SEGMENT: &str = "journal-";
 const SPARE: &str = "spare-";
 
-/// The file with the name of the newest segment, whose loss nothing else would show. It is not
-/// synced, and older builds do not update it, so it may be missing or name an earlier segment.
+/// The file with the name of the newest segment, whose loss would otherwise go unnoticed. It is not
+/// fsynced, and older builds do not update it, so it may be missing or name an earlier segment.
 const NEWEST: &str = "NEWEST";
 
 /// Bytes of one write of zeros. Linux caches a file in units as large as the writes that created
-/// it (large folios), and each later write and sync of a frame visits all blocks of its unit. The
+/// it (large folios), and each later write and fsync of a frame visits all blocks of its unit. The
 /// I/O statistics of the process count the whole unit, although only the changed blocks are
 /// written. Smaller units would correct that figure, but cost more CPU time.
 const FILL_WRITE_BYTES: usize = 64 << 10;
@@ -72,7 +72,7 @@ impl Segment {
     /// Records that this is the newest segment. Its name must be durable.
     pub(super) fn record_as_newest(&self) {
         let name = self.path.file_name().unwrap_or_default().as_encoded_bytes();
-        // All names have one length. A truncation would make the file system flush the file.
+        // All names have the same length. A truncation would make the file system flush the file.
         let file =
             File::options().write(true).create(true).truncate(false).open(self.path.with_file_name(NEWEST));
         if let Err(error) = file.and_then(|file| file.write_all_at(name, 0)) {
@@ -111,12 +111,12 @@ impl Segment {
         Ok((salt.map(|salt| Self { salt, file, path: path.to_owned() }), bytes))
     }
 
-    /// Opens the file once more, for writing.
+    /// Opens another handle to the file, for writing.
     pub(super) fn reopen(&self) -> io::Result<File> {
         File::options().write(true).open(&self.path)
     }
 
-    /// Tells whether the file has been recycled, because the member has deleted the segment.
+    /// Whether the file has been recycled, because the member has deleted the segment.
     pub(super) fn is_recycled(&self) -> bool {
         let mut bytes = [0; HEADER_SIZE];
         self.file.read_exact_at(&mut bytes, 0).is_ok() && read_salt(&bytes) != Some(self.salt)
@@ -144,7 +144,7 @@ impl SpareFile {
     /// Creates a spare of `capacity` bytes in `dir`. It is durable on return.
     pub(super) fn create(dir: &JournalDir, capacity: usize) -> io::Result<Self> {
         let path = dir.spare_path();
-        // A full disk needs the space of an unfinished file elsewhere.
+        // Delete an unfinished file, because a full disk needs that space for other writes.
         Self::fill(&path, capacity).inspect_err(|_| drop(fs::remove_file(&path)))
     }
 
@@ -161,7 +161,8 @@ impl SpareFile {
     fn fill(path: &Path, capacity: usize) -> io::Result<Self> {
         let file = File::options().read(true).write(true).create_new(true).open(path)?;
         let zeros = vec![0; FILL_WRITE_BYTES];
-        // Syncs in small steps, because the syncs of the log wait for each of them.
+
+        // Fsyncs in small steps, because the fsyncs of the log wait for each of them.
         for start in (0..capacity).step_by(DIRTY_BYTES_MAX as usize) {
             let end = capacity.min(start + DIRTY_BYTES_MAX as usize);
             for at in (start..end).step_by(zeros.len()) {
@@ -169,6 +170,7 @@ impl SpareFile {
             }
             file.sync_data()?;
         }
+
         Self::write_header(file, path.to_owned(), capacity)
     }
 

@@ -1,4 +1,4 @@
-//! Runs several syncs at the same time, and reports their results in order.
+//! Runs several fsyncs at the same time, and reports their results in order.
 
 use std::io;
 use std::sync::{Arc, mpsc};
@@ -12,11 +12,11 @@ use crate::log::disk::Completion;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Threads that take syncs in turn. Dropping the queue waits for them.
+/// Threads that run fsyncs round-robin. Dropping the queue waits for them.
 ///
 /// Invariants:
-/// * a result is reported after the results of all earlier syncs;
-/// * after a failure, all later syncs count as failed, because their frames follow a hole.
+/// * a result is reported after the results of all earlier fsyncs;
+/// * after a failure, all later fsyncs count as failed, because their frames follow a hole.
 pub(super) struct SyncQueue {
     threads: Vec<(mpsc::Sender<Job>, JoinHandle<()>)>,
     started: usize,
@@ -47,14 +47,14 @@ impl SyncQueue {
         Ok(Self { threads, started: 0, reports: Arc::default() })
     }
 
-    /// Waits until at most `max` syncs are in flight. Returns their number, or the first failure.
+    /// Waits until at most `max` fsyncs are in flight. Returns their number, or the first failure.
     pub(super) fn wait_for_at_most(&self, max: usize) -> Result<usize, Fault> {
         let mut reported = self.reports.state.lock();
         self.reports.changed.wait_while(&mut reported, |reported| self.started - reported.count > max);
         reported.result().map(|()| self.started - reported.count)
     }
 
-    /// The index of the thread that runs the next sync.
+    /// The index of the thread that runs the next fsync.
     pub(super) fn next_thread(&self) -> usize {
         self.started % self.threads.len()
     }
@@ -67,7 +67,7 @@ impl SyncQueue {
     ) {
         let position = self.started;
         let reports = self.reports.clone();
-        let job = Box::new(move || reports.report_in_turn(position, sync(), done));
+        let job = Box::new(move || reports.report_in_order(position, sync(), done));
         let (jobs, _) = &self.threads[self.next_thread()];
         jobs.send(job).expect("the threads live as long as the queue");
         self.started += 1;
@@ -84,7 +84,7 @@ impl Drop for SyncQueue {
 }
 
 impl Reports {
-    fn report_in_turn(&self, position: usize, result: Result<(), Fault>, done: impl Completion) {
+    fn report_in_order(&self, position: usize, result: Result<(), Fault>, done: impl Completion) {
         let mut reported = self.state.lock();
         self.changed.wait_while(&mut reported, |reported| reported.count < position);
         if let Err(fault) = result {
@@ -108,12 +108,13 @@ impl Reported {
 mod tests {
     use super::*;
 
-    /// Lets four syncs end in reverse order, which they can only if they run at the same time.
+    /// Lets four fsyncs end in reverse order, which they can only if they run at the same time.
     /// Returns the reports, and whether the queue is healthy afterwards.
     fn finish_in_reverse(failing: Option<usize>) -> (Vec<(usize, bool)>, bool) {
         let mut queue = SyncQueue::new().unwrap();
         let (report, reports) = mpsc::channel();
         let mut gates = Vec::new();
+
         for number in 0..4 {
             let (gate, opened) = mpsc::sync_channel(0);
             gates.push(gate);
@@ -121,11 +122,13 @@ mod tests {
             let done = move |result: &Result<(), Fault>| report.send((number, result.is_ok())).unwrap();
             queue.start(move || opened.recv().unwrap(), done);
         }
+
         for (number, gate) in gates.iter().enumerate().rev() {
             assert_eq!(queue.wait_for_at_most(4).unwrap(), 4);
             gate.send(if failing == Some(number) { Err(Fault::disk("sync", "broken")) } else { Ok(()) })
                 .unwrap();
         }
+
         let is_healthy = queue.wait_for_at_most(0).is_ok();
         (reports.try_iter().collect(), is_healthy)
     }

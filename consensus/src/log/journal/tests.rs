@@ -66,6 +66,7 @@ fn interrupted_write_is_atomic() {
         .filter(|&at| before[at..at + SECTOR] != after[at..at + SECTOR])
         .collect();
     assert!(written.len() > 3);
+
     // Tests every combination of sectors that a crash can leave.
     for choice in 0..1_u32 << written.len() {
         let mut left = before.clone();
@@ -74,9 +75,11 @@ fn interrupted_write_is_atomic() {
             left[*at..at + SECTOR].copy_from_slice(&after[*at..at + SECTOR]);
         }
         fs::write(&path, left).unwrap();
+
         let mut writer = open(dir.path()).unwrap();
         let found = entries(writer.journal()).len();
         assert_eq!(found, if choice == (1 << written.len()) - 1 { 8 } else { 5 }, "choice {choice:b}");
+
         // New entries overwrite the rest of the interrupted write.
         append(&mut writer, &[entry(found as u64, 30)]);
         drop(writer);
@@ -89,6 +92,7 @@ fn flipped_bit_before_the_last_write_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let (path, before, after) = journal_around_last_write(dir.path());
     let end = before.iter().rposition(|byte| *byte != 0).unwrap() + 1;
+
     let mut random = SmallRng::seed_from_u64(7);
     let mut damaged = 0;
     for _ in 0..500 {
@@ -104,6 +108,7 @@ fn flipped_bit_before_the_last_write_is_detected() {
             Err(fault) => panic!("bit {bit} of byte {at}: {fault}"),
         }
     }
+
     assert!(damaged > 480, "{damaged}");
 }
 
@@ -113,17 +118,20 @@ fn missing_or_empty_segment_is_detected() {
     let mut writer = open(dir.path()).unwrap();
     (0..60).for_each(|index| append(&mut writer, &[entry(index, 50_000)]));
     drop(writer);
+
     let segments = files(dir.path());
     assert!(segments.len() > 3, "{segments:?}");
     for (position, path) in segments.iter().enumerate() {
         let bytes = fs::read(path).unwrap();
         fs::remove_file(path).unwrap();
+
         // Only the purge point shows that the first segment is missing.
         let is_detected = position > 0;
         assert_eq!(open(dir.path()).is_err(), is_detected, "segment {position} of {}", segments.len());
         for leftover in files(dir.path()).iter().filter(|path| !segments.contains(path)) {
             fs::remove_file(leftover).unwrap();
         }
+
         fs::write(path, vec![0; bytes.len()]).unwrap();
         assert!(
             matches!(open(dir.path()), Err(Fault::Damaged(_))),
@@ -132,15 +140,17 @@ fn missing_or_empty_segment_is_detected() {
         );
         fs::write(path, bytes).unwrap();
     }
+
     assert_eq!(entries(open(dir.path()).unwrap().journal()).len(), 60);
 }
 
-/// Old data in a recycled file is never taken for a frame.
+/// Old data in a recycled file is never mistaken for a frame.
 #[test]
 fn frame_of_another_file_is_ignored() {
     let dir = tempfile::tempdir().unwrap();
     let (path, before, after) = journal_around_last_write(dir.path());
     drop(open(dir.path()).unwrap());
+
     // A valid frame of another file, with a high number, after the end.
     let mut frame = Vec::new();
     super::frame::encode(77, 1 << 40, [], &LogBatch::default(), None, &mut frame);
@@ -148,6 +158,7 @@ fn frame_of_another_file_is_ignored() {
     let end = after.iter().rposition(|byte| *byte != 0).unwrap().next_multiple_of(8);
     forged[end..end + frame.len()].copy_from_slice(&frame);
     fs::write(&path, forged).unwrap();
+
     assert_eq!(entries(open(dir.path()).unwrap().journal()).len(), 5);
 }
 
@@ -155,6 +166,7 @@ fn frame_of_another_file_is_ignored() {
 fn segment_deleted_during_a_read_is_not_damage() {
     let dir = tempfile::tempdir().unwrap();
     let mut writer = open(dir.path()).unwrap();
+
     // A deleted segment stays readable unless it is recycled. That depends on which files a thread
     // with a low priority has prepared by then, so each round has a reader of its own segments.
     let mut readers = Vec::new();
@@ -163,6 +175,7 @@ fn segment_deleted_during_a_read_is_not_damage() {
         let reader = Journal::open_to_read(dir.path()).unwrap();
         assert_eq!(reader.entries(first).next().unwrap().unwrap(), entry(first, 50_000));
         readers.push((reader, first));
+
         let mut batch = LogBatch::default();
         batch.purge(first + 60);
         writer.write(batch, true).unwrap();
@@ -170,6 +183,7 @@ fn segment_deleted_during_a_read_is_not_damage() {
         std::thread::sleep(Duration::from_millis(20));
         readers.iter().rev().take(4).find_map(|(reader, first)| reader.entries(*first).find_map(Result::err))
     });
+
     let fault = fault.expect("no segment was recycled");
     assert!(matches!(fault, Fault::Other(_)), "{fault}");
 }
@@ -179,10 +193,12 @@ fn segment_above_the_size_limit_is_not_recycled() {
     let dir = tempfile::tempdir().unwrap();
     let mut writer = open(dir.path()).unwrap();
     append(&mut writer, &[entry(0, 3 << 20)]);
+
     let mut batch = LogBatch::default();
     batch.purge(1);
     writer.write(batch, true).unwrap();
     writer.free().unwrap();
+
     for file in fs::read_dir(dir.path()).unwrap().map(Result::unwrap) {
         assert!(file.metadata().unwrap().len() <= 1 << 20, "{file:?}");
     }
@@ -214,6 +230,7 @@ fn journal_matches_a_model_across_restarts() {
     let mut model = Model::default();
     let mut writer = open(dir.path()).unwrap();
     let mut files_max = 0;
+
     for round in 0..500_u64 {
         let mut batch = LogBatch::default();
         match random.random_range(0..40) {
@@ -248,12 +265,14 @@ fn journal_matches_a_model_across_restarts() {
                 model.entries.extend(new.into_iter().map(|entry| (entry.index(), entry)));
             }
         }
+
         if matches!(batch.changes(), [LogChange::Entry { .. }, ..]) {
             writer.append(batch, |result: &Result<(), Fault>| assert!(result.is_ok())).unwrap();
         } else {
             writer.write(batch, round % 3 > 0).unwrap();
             writer.free().unwrap();
         }
+
         let journal = writer.journal();
         assert!(entries(journal).iter().eq(model.entries.values()), "round {round}");
         assert_eq!(
@@ -263,6 +282,7 @@ fn journal_matches_a_model_across_restarts() {
         );
         files_max = files_max.max(fs::read_dir(dir.path()).unwrap().count());
     }
+
     // Without deletion there would be several times as many segments.
     assert!(files_max < 20, "{files_max} files");
 }

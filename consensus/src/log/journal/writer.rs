@@ -1,4 +1,4 @@
-//! Writes the journal.
+//! Appends frames to the journal, and starts a new segment when the current one is full.
 
 use std::io;
 use std::ops::Range;
@@ -22,7 +22,7 @@ use crate::log::write_batch::LogBatch;
 
 /// The only writer of a journal.
 pub(in crate::log) struct JournalWriter {
-    /// Dropped first, so that no sync outlives the lock of the journal.
+    /// Dropped first, so that no fsync outlives the lock of the journal.
     syncs: Option<OverlappingSyncs>,
     journal: Journal,
     segment: Arc<Segment>,
@@ -40,7 +40,7 @@ pub(in crate::log) struct JournalWriter {
 }
 
 impl JournalWriter {
-    /// Continues at the `end` of a journal. `sync_delay` is added to each sync.
+    /// Continues at the `end` of a journal. `sync_delay` is added to each fsync.
     pub(super) fn new(
         journal: Journal,
         dir: JournalDir,
@@ -79,7 +79,7 @@ impl JournalWriter {
         self.guard = guard;
     }
 
-    /// Lets the syncs of [`Disk::append`] overlap, with the guard that is set by now.
+    /// Lets the fsyncs of [`Disk::append`] overlap, with the guard that is set by now.
     pub(in crate::log) fn overlap_syncs(&mut self) -> io::Result<()> {
         self.syncs = Some(OverlappingSyncs::new(self.guard.clone(), self.sync_delay)?);
         Ok(())
@@ -100,7 +100,7 @@ impl JournalWriter {
         frame::encode(self.segment.salt, self.end.next, metadata, batch, overlap, &mut self.frame)
     }
 
-    /// Prepares the file of the next segment in the background. So the log can go on for a while
+    /// Prepares the file of the next segment in the background. So the log can continue for a while
     /// when the disk is full or no more files can be opened.
     pub(in crate::log) fn prepare_next_segment(&self) {
         self.segment_pool.request(self.next_capacity(), self.usual_frame_bytes >= LOG_LARGE_FRAME_BYTES);
@@ -136,7 +136,7 @@ impl JournalWriter {
         self.end.capacity.saturating_mul(2).clamp(LOG_SEGMENT_BYTES_MIN, self.segment_bytes_max)
     }
 
-    /// Writes and syncs the changes as the next frame. Returns their range in the buffer. After an
+    /// Writes and fsyncs the changes as the next frame. Returns their range in the buffer. After an
     /// error it can be called again, and then overwrites the incomplete frame.
     fn write_frame(&mut self, batch: &LogBatch) -> io::Result<Range<usize>> {
         let mut changes = self.encode(batch, None);
@@ -156,7 +156,7 @@ impl JournalWriter {
         Ok(changes)
     }
 
-    /// Writes the changes as the next frame, without a sync. Returns their range in the buffer.
+    /// Writes the changes as the next frame, without an fsync. Returns their range in the buffer.
     /// Returns `None` at the end of a segment and after any error: [`Disk::write`] handles these.
     fn write_overlapping_frame(&mut self, batch: &LogBatch) -> Option<Range<usize>> {
         let syncs = self.syncs.as_mut()?;
@@ -177,7 +177,7 @@ impl JournalWriter {
         self.end.at + self.frame.len() <= self.end.capacity
     }
 
-    /// Moves the end behind the frame in the buffer, and adds its `changes` to the index.
+    /// Moves the end past the frame in the buffer, and adds its `changes` to the index.
     fn advance(&mut self, changes: Range<usize>) -> Result<(), Fault> {
         self.guard.record_write(self.frame.len() as u64);
         let at = self.end.at + changes.start;
@@ -204,7 +204,7 @@ fn continue_in(
 }
 
 impl Disk for JournalWriter {
-    /// Syncs every write: its frame proves that all frames before it are durable.
+    /// Fsyncs every write: its frame proves that all frames before it are durable.
     fn write(&mut self, batch: LogBatch, _sync: bool) -> Result<(), Fault> {
         if let Some(syncs) = &self.syncs {
             syncs.wait_for_all()?;

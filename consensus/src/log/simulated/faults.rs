@@ -62,6 +62,7 @@ impl SimLogDisk {
     pub(crate) fn replace_last_term(&self) {
         let mut disk = self.0.lock();
         let durable = &mut disk.durable;
+
         let read =
             |(index, record): (&u64, &Vec<u8>)| record::decode(*index, record).expect("the record is valid");
         let last = durable.entries.last_key_value().map(read).expect("there is an entry");
@@ -74,11 +75,13 @@ impl SimLogDisk {
             .expect("the last entry has this term");
         let before =
             durable.entries.range(..first.index()).next_back().map(read).expect("there is an older term");
+
         for index in first.index()..=last.index() + 1 {
             let log_id = LogId::new_term_index(term(&before), index);
             let entry: Entry = RaftEntry::new(log_id, openraft::EntryPayload::Blank);
             durable.entries.insert(index, record::encode(&entry).parts().concat());
         }
+
         durable.metadata.remove(keys::COMMITTED_KEY.as_slice());
         disk.current = disk.durable.clone();
     }

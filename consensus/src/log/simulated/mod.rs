@@ -105,7 +105,7 @@ impl SimLogDisk {
         }
     }
 
-    /// Tells whether a write has failed.
+    /// Whether a write has failed.
     pub(crate) fn has_failed(&self) -> bool {
         self.0.lock().health == LogDiskHealth::Failed
     }
@@ -161,12 +161,12 @@ impl SimLogDisk {
         Some(record::decode(*index, record).ok()?.log_id())
     }
 
-    /// Tells whether its member has not finished voter recovery.
+    /// Whether its member has not finished voter recovery.
     pub(crate) fn is_recovering(&self) -> bool {
         self.0.lock().durable.metadata.contains_key(keys::RECOVERY_KEY.as_slice())
     }
 
-    /// Tells whether its member has stored an incarnation.
+    /// Whether its member has stored an incarnation.
     pub(crate) fn has_incarnations(&self) -> bool {
         self.0.lock().durable.metadata.contains_key(keys::INCARNATIONS_KEY.as_slice())
     }
@@ -188,6 +188,7 @@ impl SimLogDisk {
             }
             recovery::load(&disk.current, MEMORY)?
         };
+
         let (store, jobs) = LogStore::new(contents, Arc::new(self.clone()));
         let disk_writer = SimLogWriter { disk: self.clone(), process: process.clone(), writes_in_flight: 0 };
         let writer = LogWriter {
@@ -196,9 +197,11 @@ impl SimLogDisk {
             progress: store.cache(),
             syncs: store.view().syncs().clone(),
         };
+
         let (ended, end) = oneshot::channel::<()>();
         let syncs_max = if overlaps_syncs { LOG_SYNCS_IN_FLIGHT_MAX } else { 1 };
         runtime::spawn(run(writer, syncs_max, process.rng.clone(), ended));
+
         let closing = store.clone();
         let close = Box::pin(async move {
             closing.stop().await;
@@ -220,6 +223,7 @@ async fn run(
     let disk = writer.disk.disk.clone();
     let mut syncs = FuturesOrdered::new();
     let mut may_overlap = true;
+
     loop {
         let takes_jobs = syncs.is_empty() || (may_overlap && syncs.len() < syncs_max);
         let pending: PendingWrite = tokio::select! {
@@ -235,6 +239,7 @@ async fn run(
             }
             else => break,
         };
+
         let stop = pending.stop;
         if let Err(fault) = writer.write(pending) {
             // The disk fails these too.
@@ -269,6 +274,7 @@ impl Disk for SimLogWriter {
         let mut disk = self.disk.0.lock();
         let disk = &mut *disk;
         self.writes_in_flight -= 1;
+
         if disk.health != LogDiskHealth::Healthy {
             disk.health = LogDiskHealth::Failed;
             if self.process.bug == Some(Bug::FailedWriteAcknowledged) {
@@ -278,9 +284,14 @@ impl Disk for SimLogWriter {
             // Part of the write may be on disk nevertheless.
             return Err(Fault::disk("write the log", "the simulated disk is broken"));
         }
+
         disk.current.report_entries(self.process.member, &changes, &self.process.checker);
         disk.current.apply(&changes);
-        let is_vote = |change: &LogChange| matches!(change, LogChange::Put { key, .. } if *key == keys::VOTE_KEY.as_slice());
+
+        let is_vote = |change: &LogChange| match change {
+            LogChange::Put { key, .. } => *key == keys::VOTE_KEY.as_slice(),
+            _ => false,
+        };
         let skips_sync =
             self.process.bug == Some(Bug::VoteNotFlushed) && changes.changes().iter().all(is_vote);
         let unsynced = self.writes_in_flight + if disk.ignores_sync { 8 } else { 0 };
@@ -294,6 +305,7 @@ impl Disk for SimLogWriter {
                 }
             }
         }
+
         Ok(())
     }
 

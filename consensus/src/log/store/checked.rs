@@ -1,4 +1,4 @@
-//! Stands between Raft and the log, and passes on only the steps that keep the [`invariants`].
+//! Checks each of Raft's operations on the log, and rejects those that break the [`invariants`].
 
 use std::io;
 
@@ -9,7 +9,7 @@ use super::LogStore;
 use crate::raft::invariants;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
 
-/// The log of a running member. It is a type of its own, because openraft's test suite for stores
+/// The log of a running member. It is a separate type, because openraft's test suite for stores
 /// takes steps that Raft never would.
 pub(crate) struct CheckedLog(pub(crate) LogStore);
 

@@ -53,7 +53,7 @@ pub(in crate::log) struct SharedEntryCache {
     durable: watch_channel::Sender<Option<LogId>>,
     /// The log has grown.
     growth: Notify,
-    /// Receives the sync times.
+    /// Receives the fsync times.
     listener: OnceLock<Arc<dyn ApplyListener>>,
     syncs: WorkClock,
 }
@@ -113,7 +113,7 @@ struct AppendMetadata {
 pub(crate) struct LogStart(Arc<SharedEntryCache>);
 
 impl LogStart {
-    /// Tells whether all entries after `entry` are still in the log.
+    /// Whether all entries after `entry` are still in the log.
     pub(crate) fn has_entries_after(&self, entry: Option<LogId>) -> bool {
         entry.map_or(0, |entry| entry.index() + 1) >= self.0.entries.lock().start()
     }
@@ -196,7 +196,7 @@ impl LogStore {
         let _ = self.jobs.blocking_send(self.stop_job());
     }
 
-    /// Reports the duration of each sync to `listener`.
+    /// Reports the duration of each fsync to `listener`.
     pub(crate) fn set_listener(&self, listener: Arc<dyn ApplyListener>) {
         // It is set once, when the member starts.
         let _ = self.cache.listener.set(listener);
@@ -207,7 +207,7 @@ impl LogStore {
         self.cache.entries.lock().last()
     }
 
-    /// Tells whether no entry follows the purge point.
+    /// Whether no entry follows the purge point.
     pub(crate) fn has_no_entries(&self) -> bool {
         let entries = self.cache.entries.lock();
         entries.last() == entries.purged()
@@ -229,12 +229,12 @@ impl LogStore {
         self.metadata.lock().committed
     }
 
-    /// Tells whether voter recovery has not finished.
+    /// Whether voter recovery has not finished.
     pub(crate) fn is_recovering(&self) -> bool {
         self.metadata.lock().is_recovering
     }
 
-    /// Tells whether this is a new log that replaces one with which this member may have voted.
+    /// Whether this is a new log that replaces one with which this member may have voted.
     pub(crate) fn may_have_lost_votes(&self) -> bool {
         let metadata = self.metadata.lock();
         metadata.is_recovering && metadata.may_have_lost_votes
@@ -245,13 +245,13 @@ impl LogStore {
         LogStart(self.cache.clone())
     }
 
-    /// Tells whether this member knew the terms of enough peers to follow a leader when the log was
+    /// Whether this member knew the terms of enough peers to follow a leader when the log was
     /// opened.
     pub(crate) fn may_promise(&self) -> bool {
         self.metadata.lock().may_promise
     }
 
-    /// Tells whether this log is new, but lacks no acknowledged write.
+    /// Whether this log is new, but lacks no acknowledged write.
     pub(crate) fn is_cleared(&self) -> bool {
         self.metadata.lock().is_cleared
     }
@@ -262,7 +262,7 @@ impl LogStore {
         self.save_recovery(keys::MAY_PROMISE | if is_cleared { keys::CLEARED } else { 0 }).await
     }
 
-    /// Tells whether this log is known to have begun without a state.
+    /// Whether this log is known to have begun without a state.
     pub(crate) fn began_empty(&self) -> bool {
         self.metadata.lock().began_empty
     }
@@ -278,7 +278,7 @@ impl LogStore {
         self.send_job(LogJob::SaveRecovery { flags: flags | lost }).await
     }
 
-    /// The evidence of this member's history.
+    /// The evidence of this member's lineage.
     pub(crate) fn lineage(&self) -> &Lineage {
         &self.lineage
     }
@@ -332,7 +332,7 @@ impl LogStore {
         self.send_job(LogJob::Purge { upto: applied }).await
     }
 
-    /// Lets the log thread write the files again that another program has deleted.
+    /// Makes the log thread rewrite the files that another program has deleted.
     pub(crate) async fn restore_deleted_files(&self) -> Result<(), io::Error> {
         let disk = self.disk.clone();
         if runtime::blocking(move || Ok(disk.has_deleted_files())).await? {
@@ -402,6 +402,7 @@ impl LogStore {
     /// Numbers an append, and takes the metadata that is written with it.
     fn begin_append(&self, entries: &[Entry]) -> AppendMetadata {
         let mut metadata = self.metadata.lock();
+
         if let Some(membership) =
             entries.iter().rfind(|entry| matches!(entry.payload, Payload::Membership(_)))
         {

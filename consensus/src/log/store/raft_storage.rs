@@ -76,7 +76,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     /// openraft saves a vote a second time when its candidate has won. That promises nothing new,
     /// and no leader resumes its term after a restart. So it is written with the next entries,
-    /// which saves two of the five syncs of an election.
+    /// which saves two of the five fsyncs of an election.
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         {
             let mut metadata = self.metadata.lock();
@@ -149,6 +149,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             cache.purge(upto);
             from
         };
+
         if from > upto.index() {
             // A repeated request.
             return Ok(());
@@ -158,19 +159,21 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 }
 
 impl LogStore {
-    /// Entries stay in memory until they are on disk. This wait slows openraft down when the disk
-    /// is too slow, instead of using more and more memory.
+    /// Entries stay in memory until they are on disk. This wait applies backpressure to openraft
+    /// when the disk is too slow, instead of using more and more memory.
     async fn wait_for_flush(&self) -> Result<(), io::Error> {
         loop {
             let flushed = self.cache.flushed.notified();
             tokio::pin!(flushed);
             flushed.as_mut().enable();
+
             if self.cache.entries.lock().unsaved_bytes() <= limits::LOG_CACHE_BYTES_MAX {
                 return Ok(());
             }
             if self.jobs.is_closed() {
                 return Err(io::Error::other("the log thread has stopped"));
             }
+
             tokio::select! {
                 biased;
                 () = flushed => {}

@@ -2,7 +2,7 @@
 //!
 //! openraft reads up to 1,024 entries while an earlier apply is still running, whatever their size.
 //! Behind a slow state store, that could take a gigabyte. So it receives large entries without
-//! their transactions, and apply reads each of them again when its turn has come.
+//! their transactions, and apply reads each of them again when it gets there.
 
 use std::io;
 use std::ops::Range;
@@ -21,6 +21,7 @@ impl LogStore {
             let mut part = self.read(range.clone(), APPEND_BYTES_MAX).await?;
             let Some(last) = part.last() else { break };
             range.start = last.log_id.index() + 1;
+
             empty_large_batches(&mut part);
             if entries.is_empty() {
                 entries = part;

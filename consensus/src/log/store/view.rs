@@ -1,4 +1,4 @@
-//! Shows the vote, the end of the log and the running syncs, without waiting for Raft or the disk.
+//! Exposes the vote, the log's end and the running fsyncs, without waiting for Raft or the disk.
 
 use proto::MemberId;
 use std::fmt::{self, Debug, Formatter};
@@ -55,14 +55,14 @@ impl LogView {
     }
 
     /// The commit index, and whether it is the end of the log. `None` while it lies beyond that
-    /// end, because the entries here may then be others than the committed ones.
+    /// end, because the entries here may then differ from the committed ones.
     pub(in crate::log) fn commit_index(&self) -> (Option<LogId>, bool) {
         let committed = self.metadata.lock().committed;
         let last = self.last();
         (committed.filter(|_| committed <= last), committed >= last)
     }
 
-    /// The writes of the log, each with its sync.
+    /// The writes of the log, each with its fsync.
     pub(crate) fn syncs(&self) -> &WorkClock {
         &self.cache.syncs
     }

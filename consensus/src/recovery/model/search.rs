@@ -145,9 +145,10 @@ fn check_safety(state: ModelState, rules: Rules) -> Result<Vec<ModelState>, Stri
             Step::Bootstrap => has_all_lines && state.members.iter().any(|other| other.is_written),
             Step::BeginEmpty => member.is_written,
             Step::Refill => state.has_last_copy(id),
-            _ => {
-                matches!(not_ready_reason, Some(NotReadyReason::Replaced(replaced)) if state.has_last_copy(index_of(replaced)))
-            }
+            _ => match &not_ready_reason {
+                Some(NotReadyReason::Replaced(replaced)) => state.has_last_copy(index_of(*replaced)),
+                _ => false,
+            },
         };
         let is_rival = |other: Member| other.has_data() && other.cluster != member.cluster;
         let has_rival = has_all_lines && state.ids().any(|other| is_rival(state.members[other]));

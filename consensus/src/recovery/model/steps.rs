@@ -164,11 +164,8 @@ impl ModelState {
             voter.trust == Trust::Intact || voter.votes_for.is_some_and(|log| candidate.log >= log)
         };
 
-        if candidate.trust != Trust::Intact
-            || candidate.refuses
-            || !candidate.has_voter(id)
-            || candidate.file.is_none()
-        {
+        let may_stand = candidate.trust == Trust::Intact && !candidate.refuses && candidate.has_voter(id);
+        if !may_stand || candidate.file.is_none() {
             return None;
         }
         if candidate.is_behind && self.voter_ahead(id).is_some() {

@@ -95,6 +95,7 @@ impl Checksums {
         if **key == keys::PROGRESS_KEY {
             return;
         }
+
         let before = match value.map(|value| mix_hash(hash_bytes(key), hash_bytes(value))) {
             Some(sum) => {
                 self.sum = self.sum.wrapping_add(sum);

@@ -1,5 +1,6 @@
-//! Simulates the disk of a state. A crash leaves the state at one position of the log, not before
-//! the last sync.
+//! Simulates the disk of a state.
+//!
+//! A crash leaves the state at one position of the log, at or after the last flush.
 #![cfg_attr(not(test), allow(dead_code, reason = "only the tests of this crate use all of it"))]
 
 mod image;
@@ -75,7 +76,7 @@ impl SimStateDisk {
         }
     }
 
-    /// Tells whether a write has failed.
+    /// Whether a write has failed.
     pub(crate) fn has_failed(&self) -> bool {
         self.0.lock().health == StateDiskHealth::Failed
     }
@@ -107,12 +108,13 @@ impl SimStateDisk {
         let kept = usize::try_from(rng.in_range(0..written.len() as u64 + 1)).unwrap_or(0);
         let lost =
             if bug == Some(Bug::StateOutOfOrder) { rng.in_range(0..kept.max(1) as u64) } else { u64::MAX };
+
         for (_, changes) in (0..).zip(written.into_iter().take(kept)).filter(|(number, _)| *number != lost) {
             disk.durable.apply(&changes);
         }
     }
 
-    /// Discards all writes that are not synced, so that a crash leaves only the synced content.
+    /// Discards all writes that are not flushed, so that a crash leaves only the flushed content.
     pub(crate) fn discard_unsynced(&self) {
         self.0.lock().written.clear();
     }
@@ -124,7 +126,7 @@ impl SimStateDisk {
         disk.durable = StateImage::initial();
     }
 
-    /// Takes the content of another disk, including what is not synced.
+    /// Takes the content of another disk, including what is not flushed.
     pub(crate) fn copy_from(&self, other: &Self) {
         let mut disk = self.0.lock();
         let other = other.0.lock();

@@ -50,6 +50,7 @@ impl ReadView for SimView {
             Ok(())
         })
         .ok();
+
         let read_time = Duration::from_millis(self.disk.0.lock().read_millis);
         runtime::spawn(async move {
             sleep_unless_zero(read_time).await;
@@ -75,7 +76,7 @@ pub(super) struct SimSnapshotWriter {
     target: InstallTarget,
 }
 
-/// The parts of the own state that an installation replaces.
+/// The parts of this member's state that an installation replaces.
 pub(super) struct InstallTarget {
     pub(super) disk: SimStateDisk,
     pub(super) written: watch_channel::Sender<WrittenPosition>,
@@ -119,14 +120,17 @@ impl ReceivedSnapshot for SimReceivedSnapshot {
     fn install(self: Box<Self>) -> Result<(Machine, AppliedPosition), Fault> {
         let Self { image, machine, progress, target } = *self;
         target.disk.check_health()?;
+
         let checksums = Checksums::of(&image);
         progress.applied.into_iter().for_each(|applied| (target.listener)(applied, checksums.sum, false));
         *target.checksums.lock() = checksums;
+
         let mut disk = target.disk.0.lock();
         disk.installations += 1;
         disk.durable = image;
         disk.written.clear();
         drop(disk);
+
         target.written.send_replace(Some(progress.applied));
         Ok((machine, progress))
     }

@@ -60,6 +60,7 @@ impl SimStateStore {
         let (jobs, receiver) = mpsc::channel(limits::PERSIST_BATCHES_MAX);
         let (sender, written) = watch_channel::channel(Some(progress.applied));
         runtime::spawn(run(disk.clone(), rng.clone(), receiver, sender.clone()));
+
         let checksums = Checksums::of(image);
         // The other members had the same state at this position.
         progress.applied.into_iter().for_each(|applied| listener(applied, checksums.sum, false));
@@ -83,12 +84,14 @@ async fn run(
                 continue;
             }
         };
+
         let millis = disk.0.lock().write_millis.clone();
         sleep_unless_zero(rng.millis(millis)).await;
         if disk.check_health().is_err() {
             written.send_replace(None);
             return;
         }
+
         let mut content = disk.0.lock();
         if content.installations == job.installations {
             content.written.push(job.changes);
@@ -136,9 +139,11 @@ impl StateBackend for SimStateStore {
         let sum = checksums.sum;
         let mut changes = encoded;
         drop(checksums);
+
         // The state machine is exactly at this position, because no other task has run in between.
         progress.applied.into_iter().for_each(|applied| (self.listener)(applied, sum, true));
         changes.push((keys::PROGRESS_KEY.into(), Some(progress.encode().into())));
+
         let installations = self.disk.0.lock().installations;
         Box::pin(async move {
             let job = SimStateWrite { installations, changes, applied: progress.applied };
