@@ -64,9 +64,11 @@ test: ## also run the simulations and real members (ONLY=failover selects by nam
 
 test-all: test test-rest ## also run the tests that need Java, Docker or root
 
+# The workspace always has the feature `simulation`, so the server is also checked as it is released.
 lint: fmt lint-scripts lint-workflows doc deny ## check formatting, lints, documentation and dependencies
 	@cargo clippy --locked --workspace --lib --bins --tests --benches -- -D warnings
 	@cargo clippy --locked --workspace --test '*' -- -D warnings
+	@cargo check --locked --package corral
 	@cargo clippy --locked $(RUST_CLIENTS) --target-dir $(TARGET)/rust-clients -- -D warnings
 
 build: $(if $(PGO),profile) ## build the optimized server, target/release/corral (PGO=1 trains it first)
