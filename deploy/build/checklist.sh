@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Runs the checks of a release, one step after the other, and prints the result of each.
+# Runs the release checks in order, and prints the result of each. `make check-release` calls this.
 #
 #     checklist.sh [STEP]…    by default all steps
 #
-# Together they take hours. So a step that has passed is not run again until its inputs change, and a
-# failed step does not keep the others from running. The exit code is 1 if any step has failed.
+# Each step is a make target, and all steps together take hours. A step that has passed is therefore
+# skipped until its inputs change, and a failed step does not stop the others. The logs and results
+# are kept in target/checks. The exit code is 1 if any step failed.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -15,7 +16,7 @@ commit=$(git rev-parse --short=10 HEAD)
 hash_of() { git hash-object --stdin | cut -c -12; }
 files() { git ls-files --stage -- "$@" | hash_of; }
 
-# The inputs of the steps. Only the lints and the tiers of tests read the manual and its figures.
+# Hashes of the steps' inputs. Only the lints and the test tiers read the manual and its figures.
 no_code=(':!*.md' ':!docs' ':!tests/tools/bench/report' ':!.github' ':!.ci')
 everything=$(files .)
 code=$(files "${no_code[@]}")
@@ -25,7 +26,7 @@ compiler=$(rustc --version)
 
 names=()
 declare -A arguments keys
-step() { # step NAME INPUTS [ARGUMENTS_OF_MAKE]: by default the name is the target
+step() { # step NAME INPUTS [MAKE_ARGUMENTS]: the make target defaults to NAME
     names+=("$1")
     arguments[$1]=${3:-$1}
     keys[$1]=$(hash_of <<<"$2 ${arguments[$1]} $compiler")
@@ -80,11 +81,13 @@ for name in "${names[@]}"; do
     result=$results/$name-${keys[$name]}
     log=$result.log
     printf '%s  %-18s ' "$commit" "$name"
+
     if [ -e "$result.passed" ]; then
         echo "passed earlier"
         continue
     fi
-    # The selection of steps must not reach their targets, which have an option of the same name.
+
+    # ONLY selects the steps here. It must not reach the targets, which have an ONLY of their own.
     # shellcheck disable=SC2086
     if env -u ONLY -u MAKEFLAGS make ${arguments[$name]} >"$log" 2>&1; then
         require_unchanged

@@ -1,16 +1,18 @@
 #!/usr/bin/env bash
-# Prints how many compilers may run at a time: the wanted number, or fewer if the memory does not
-# hold them. The default is one Rust compiler for each core.
-# Usage: jobs.sh [WANTED [MIB_FOR_EACH [MIB_FOR_OTHERS]]]
+# Prints how many compiler jobs a build may run in parallel: WANTED, or fewer if they would not fit
+# in memory. The defaults allow one Rust compiler per core. The Makefile and RocksDB's build use it.
+#
+#     jobs.sh [WANTED [MIB_PER_JOB [MIB_RESERVED]]]
 set -euo pipefail
 
 wanted=${1:-}
-# Cargo also accepts `default`, and a negative number that it adds to the cores.
+# Cargo also accepts `default`, and a negative number that it adds to the number of cores.
 if [[ $wanted =~ ^-[0-9]+$ ]]; then wanted=$(($(nproc) + wanted)); fi
 [[ $wanted =~ ^-?[0-9]+$ ]] || wanted=$(nproc)
+
 mib=$(awk '$1 == "MemAvailable:" { print int($2 / 1024) }' /proc/meminfo)
 
-# /proc/meminfo describes the host. The limit of a container is on its cgroup or on a parent.
+# /proc/meminfo describes the host. A container's limit is set on its cgroup or on an ancestor.
 while IFS=: read -r _ controllers group; do
     case $controllers in
         '') root=/sys/fs/cgroup file=memory.max ;;

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Checks what is not Rust: the console's files with Deno, Python with Ruff and mypy, and shell
-# scripts with ShellCheck. The first run installs these tools from PyPI into the cache.
+# Lints everything that is not Rust: the console's files with Deno, Python with Ruff and mypy, and
+# shell scripts with ShellCheck. `make lint-scripts` calls this. The first run installs the linters
+# from PyPI into the cache.
 #
-#     lint_scripts.sh [--format]    --format rewrites the files with a wrong layout
+#     lint_scripts.sh [--format]    --format reformats the files instead of checking their layout
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -17,10 +18,10 @@ cache=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}
 venv=$cache/linters-$(sha256sum <<<"${tools[*]}" | cut -c -16)
 
 mkdir -p "$cache"
-# Checkouts share the cache, so two of them could install at the same time.
+# Checkouts share the cache, so the lock prevents concurrent installations.
 exec 9>"$venv.lock"
 flock 9
-# The link to Python breaks if the system's Python is replaced.
+# The virtual environment's link to Python breaks when the system's Python is replaced.
 if ! [ -e "$venv/installed" ] || ! [ -x "$venv/bin/python3" ]; then
     deploy/build/prerequisites.sh python
     echo "installing ${tools[*]}; later runs reuse them" >&2
@@ -38,7 +39,7 @@ deno check --quiet --no-remote --no-npm $console/*.js
 ruff format --quiet "${check[@]}"
 ruff check --quiet
 
-# A source archive has no git to list the files.
+# Uses `find`, because a source archive has no git repository to list its files.
 sources() { # sources PATTERN DIRECTORY...: the files that are not exempt
     find "${@:2}" \( -name target -o -path deploy/docker/context \) -prune -o -name "$1" -print |
         grep --invert-match --line-regexp --fixed-strings --file deploy/build/lint_exempt.txt

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Checks .github/workflows with actionlint. Unless the PATH has the right version, the first run
-# installs it into the cache, by micromamba or else by Go.
+# Checks .github/workflows with actionlint, for `make lint`. Unless the right version is on the
+# PATH, the first run installs it into the cache, with micromamba or else with Go.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -17,5 +17,6 @@ if ! [[ $(actionlint -version 2>/dev/null) =~ ^v?${version}[[:space:]] ]]; then
     fi
     hash -r
 fi
+
 # The result must not depend on which other linters this host has.
 actionlint -shellcheck= -pyflakes= .github/workflows/*.yml

@@ -1,4 +1,5 @@
 #!/usr/bin/env python3
+# Run by the scripts that build packages, images and releases. The docstring is the usage message.
 """Collects the licence notices of the third-party software in a package or an image.
 
     notices.py server FOLDER BINARY     what is linked into this build of the server
@@ -29,7 +30,7 @@ Each file in system/ names a source package and its version. The distribution of
 publishes the source code under that name.
 """
 
-# Licences of code that a crate bundles below its top folder.
+# Licence files of the code that a crate bundles in its subdirectories.
 BUNDLED = {
     "librocksdb-sys": ["rocksdb/LICENSE.Apache", "rocksdb/LICENSE.leveldb", "rocksdb/util/xxhash.h"],
     "lz4-sys": ["liblz4/lib/LICENSE"],
@@ -42,14 +43,16 @@ def output(*command, **options):
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, **options).stdout.strip()
 
 
-def write_server(folder, binary):
-    (folder / "README").write_text(README)
-    (folder / "crates.txt").write_text(crate_notices(linked_crates()), encoding="utf-8")
-    (folder / "rust").mkdir(exist_ok=True)
+def write_server(directory, binary):
+    (directory / "README").write_text(README)
+    (directory / "crates.txt").write_text(crate_notices(linked_crates()), encoding="utf-8")
+
+    (directory / "rust").mkdir(exist_ok=True)
     for file in [rust_documents() / "COPYRIGHT-library.html", *rust_documents().glob("licenses/*")]:
-        shutil.copyfile(file, folder / "rust" / file.name)
+        shutil.copyfile(file, directory / "rust" / file.name)
+
     if "INTERP" not in output("readelf", "--program-headers", binary):
-        write_system(folder, static_libraries())
+        write_system(directory, static_libraries())
 
 
 def rust_documents():
@@ -57,24 +60,24 @@ def rust_documents():
 
 
 def static_libraries():
-    """The archives of this host that static.sh links."""
+    """Returns the paths of the host's static libraries that static.sh links."""
     openssl = output("pkg-config", "--static", "--libs-only-l", "libssl").replace("-l", "").split()
     compiler = os.environ.get("CXX", "c++")
     return [output(compiler, f"-print-file-name=lib{name}.a") for name in ["c", "gcc", "stdc++", *openssl]]
 
 
 def linked_crates():
-    """The name and the version of each crate in the server."""
+    """Returns the name and version of each third-party crate in the server."""
     tree = ["cargo", "tree", "--locked", "--package=corral", "--edges=normal", "--prefix=none"]
-    # The lines of this project's own crates have a path.
+    # `cargo tree` prints a path for this project's own crates.
     lines = [line for line in output(*tree, cwd=ROOT).splitlines() if "(/" not in line]
     return sorted({(name, version[1:]) for name, version, *_ in map(str.split, lines)})
 
 
 def crate_notices(crates):
-    """Each distinct text once, below the crates to which it applies."""
+    """Returns each distinct licence text once, headed by the crates to which it applies."""
     metadata = json.loads(output("cargo", "metadata", "--locked", "--format-version=1", cwd=ROOT))
-    packages = {(it["name"], it["version"]): it for it in metadata["packages"]}
+    packages = {(package["name"], package["version"]): package for package in metadata["packages"]}
 
     users = defaultdict(list)
     for crate in crates:
@@ -86,21 +89,30 @@ def crate_notices(crates):
 
 
 def licence_texts(package):
-    folder = Path(package["manifest_path"]).parent
-    files = [it for it in sorted(folder.iterdir()) if re.search("licen[cs]e|^copy|^notice", it.name.lower())]
+    directory = Path(package["manifest_path"]).parent
+    files = [
+        path
+        for path in sorted(directory.iterdir())
+        if re.search("licen[cs]e|^copy|^notice", path.name.lower())
+    ]
     texts = [file.read_text(encoding="utf-8") for file in files if file.is_file()]
     if not texts:
         texts = standard_texts(package, re.split(" OR | AND |/", re.sub("[()]", "", package["license"])))
+
     for name in BUNDLED.get(package["name"], []):
-        text = (folder / name).read_text(encoding="utf-8")
+        text = (directory / name).read_text(encoding="utf-8")
         if name.endswith(".h"):
-            text = next(it for it in re.findall(r"/\*.*?\*/", text, re.DOTALL) if "Redistribution" in it)
+            text = next(
+                comment
+                for comment in re.findall(r"/\*.*?\*/", text, re.DOTALL)
+                if "Redistribution" in comment
+            )
         texts.append(f"{name}:\n\n{text}")
     return dict.fromkeys(text.replace("\r\n", "\n").strip("\n") for text in texts)
 
 
 def standard_texts(package, licences):
-    """For a crate that is published without its licence file. Rust comes with the common texts."""
+    """Returns Rust's copies of the standard texts, for a crate published without a licence file."""
     files = [rust_documents() / f"licenses/{licence}.txt" for licence in licences]
     texts = [file.read_text(encoding="utf-8") for file in files if file.exists()]
     if not texts or (" AND " in package["license"] and len(texts) < len(files)):
@@ -108,26 +120,29 @@ def standard_texts(package, licences):
     return texts
 
 
-def write_system(folder, files):
-    (folder / "system").mkdir(exist_ok=True)
+def write_system(directory, files):
+    (directory / "system").mkdir(exist_ok=True)
     describe = debian_package if shutil.which("dpkg-query") and debian_owner("/bin/bash") else rpm_package
+
     for file in files:
         package = describe(file)
         if not package:
             sys.exit(f"found no licence for {file}: install it from a package of this host's distribution")
+
         name, source, licences = package
         text = b"\n".join([f"Source package: {source}\n".encode(), *map(Path.read_bytes, licences)])
-        (folder / "system" / f"{name}.txt").write_bytes(text)
-        # Debian's files refer to the long licences by their path.
+        (directory / "system" / f"{name}.txt").write_bytes(text)
+
+        # Debian's copyright files refer to the long licences by path.
         for common in set(re.findall(rb"/usr/share/common-licenses/[\w.-]*\w", text)):
             path = Path(common.decode())
             if path.exists():
-                (folder / "system/common-licenses").mkdir(exist_ok=True)
-                shutil.copyfile(path, folder / "system/common-licenses" / path.name)
+                (directory / "system/common-licenses").mkdir(exist_ok=True)
+                shutil.copyfile(path, directory / "system/common-licenses" / path.name)
 
 
 def debian_package(file):
-    """The name, the source package and the licence files of the package that has this file."""
+    """Returns the name, source package and licence files of the package that owns the file."""
     owner = debian_owner(file)
     if not owner:
         return None
@@ -137,7 +152,7 @@ def debian_package(file):
 
 
 def debian_owner(file):
-    # dpkg knows some files by their paths from before /bin and /lib became links into /usr.
+    # dpkg knows some files only by their paths from before /bin and /lib were merged into /usr.
     path = os.path.realpath(file)
     search = ["dpkg-query", "--search", path, path.removeprefix("/usr")]
     lines = subprocess.run(search, capture_output=True, text=True, check=False).stdout.splitlines()
@@ -145,13 +160,16 @@ def debian_owner(file):
 
 
 def rpm_package(file):
-    """As `debian_package`. Of the packages that share a source, often only one has the licences."""
+    """Like `debian_package`. Often only one of the packages built from a source has the licences."""
     query = ["rpm", "--query", "--queryformat=%{NAME} %{SOURCERPM}\n"]
     owner = subprocess.run([*query, "--file", file], capture_output=True, text=True, check=False)
     if owner.returncode:
         return None
+
     name, source = owner.stdout.split()[:2]
-    related = [it.split()[0] for it in output(*query, "--all").splitlines() if it.endswith(f" {source}")]
+    related = [
+        line.split()[0] for line in output(*query, "--all").splitlines() if line.endswith(f" {source}")
+    ]
     listed = output("rpm", "--query", "--licensefiles", *related).splitlines()
     licences = [Path(line) for line in listed if os.path.isfile(line)]
     return (name, source, licences) if licences else None
@@ -160,12 +178,13 @@ def rpm_package(file):
 def main():
     if len(sys.argv) < 4 or sys.argv[1] not in ("server", "system"):
         sys.exit(__doc__)
-    folder = Path(sys.argv[2])
-    folder.mkdir(parents=True, exist_ok=True)
+
+    directory = Path(sys.argv[2])
+    directory.mkdir(parents=True, exist_ok=True)
     if sys.argv[1] == "server":
-        write_server(folder, sys.argv[3])
+        write_server(directory, sys.argv[3])
     else:
-        write_system(folder, sys.argv[3:])
+        write_system(directory, sys.argv[3:])
 
 
 if __name__ == "__main__":

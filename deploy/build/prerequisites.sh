@@ -1,29 +1,34 @@
 #!/usr/bin/env bash
-# Installs what is missing for the named purposes: Debian packages, and Cargo tools in the cache. If
-# no package is missing, it needs no root access. At a terminal it asks before it installs a package.
+# Installs whatever is missing for the given purposes: Debian packages, and Cargo tools, which go
+# into the cache. Make targets and other scripts call this before they start their work.
+#
+#     prerequisites.sh PURPOSE...    for example `build java`; the `case` below lists all purposes
+#
+# It needs root only if a package is missing. On a terminal, it asks before it installs a package.
 set -euo pipefail
 
 missing=()
-need() { # need PACKAGE TEST...: the package, unless the test succeeds
+need() { # need PACKAGE TEST...: marks the package as missing if the test fails
     local package=$1
     shift
     "$@" >/dev/null 2>&1 || missing+=("$package")
 }
 
-# Tools are debug builds, because they run for seconds and an optimized build takes minutes longer.
-tool() { # tool COMMAND CRATE@VERSION OPTIONS...: the options are those of `cargo install`
+# Tools are built in debug mode: they run for seconds, and an optimized build takes minutes longer.
+tool() { # tool COMMAND CRATE@VERSION OPTIONS...: the options go to `cargo install`
     local root=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}/tools found jobs
-    # The user's own installation counts in any version, and the cache only in the named one.
+    # The user's own installation may be of any version. The cached one must be the requested one.
     if found=$(PATH=$PATH:$root/bin command -v "$1"); then
         if [ "$found" != "$root/bin/$1" ] || grep -qsF "${2/@/ } " "$root/.crates.toml"; then return; fi
     fi
+
     echo "building $2 in $root; later runs reuse it" >&2
     jobs=$("$(dirname "$0")/jobs.sh" "${CARGO_BUILD_JOBS:-}")
     (cd / && env -u CARGO_TARGET_DIR CARGO_PROFILE_DEV_DEBUG=false CARGO_BUILD_JOBS="$jobs" \
         cargo install --locked --quiet --debug --root "$root" "${@:2}")
 }
 
-binary_tool() { # binary_tool COMMAND VERSION: from conda-forge if micromamba is there, or else built
+binary_tool() { # binary_tool COMMAND VERSION: from conda-forge, or from source without micromamba
     local root=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}/tools
     if command -v micromamba >/dev/null; then
         [ -x "$root/$1-$2/bin/$1" ] || micromamba create --quiet --yes --prefix "$root/$1-$2" --channel conda-forge "$1=$2" >&2
@@ -82,7 +87,7 @@ for purpose in "$@"; do
             need libssl-dev test -e /usr/include/openssl/ssl.h
             need libsasl2-modules compgen -G '/usr/lib/*/sasl2/libdigestmd5.so'
             need libsasl2-modules-gssapi-mit compgen -G '/usr/lib/*/sasl2/libgssapiv2.so'
-            # pip compiles kazoo's binding.
+            # pip compiles the Kerberos binding that kazoo uses.
             need libkrb5-dev command -v krb5-config
             need python3-dev command -v python3-config
             ;;
@@ -142,6 +147,7 @@ if ! command -v apt-get >/dev/null; then
     echo "missing packages: ${missing[*]}; apt-get was not found, install them by hand" >&2
     exit 1
 fi
+
 root=()
 [ "$(id -u)" = 0 ] || root=(sudo)
 give_up() {
@@ -149,7 +155,7 @@ give_up() {
     exit 1
 }
 if [ -t 0 ] || [ -t 2 ]; then
-    # The callers redirect their streams, so the question goes to the terminal itself.
+    # Callers redirect their streams, so the prompt goes directly to the terminal.
     printf 'Install %s with `%s`? [y/N] ' "${missing[*]}" "${root[*]/%/ }apt-get" >/dev/tty
     read -r answer </dev/tty && [[ $answer == [yY]* ]] || give_up
     "${root[@]}" true || give_up
@@ -157,8 +163,8 @@ elif [ "$(id -u)" != 0 ]; then
     sudo --non-interactive true 2>/dev/null || give_up
 fi
 
-# A host that has just booted often runs an apt-get of its own. DPkg::Lock::Timeout does not cover
-# the locks of the package lists and of the downloads, so this waits for any lock, up to 15 minutes.
+# A freshly booted host often runs its own apt-get. DPkg::Lock::Timeout does not cover the locks on
+# the package lists and the downloads, so this function waits up to 15 minutes for any lock.
 apt_get() {
     local output deadline=$((SECONDS + 900)) has_waited=false
     until output=$("${root[@]}" env LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get "$@" -qq 2>&1); do

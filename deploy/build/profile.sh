@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# Trains a profile for PGO in target/profiling, and writes the options for Cargo into `use.toml` there.
+# Trains the profile for profile-guided optimization (PGO). `make profile` calls this. The profile
+# goes into target/profiling, together with `use.toml`, which has the Cargo options that apply it.
 #
-# An instrumented build runs the loads of `corral bench` and counts what is executed. The profile fits
-# only these sources, dependencies and compiler, so it is trained again when that build has changed.
+# An instrumented build runs the workloads of `corral bench` and counts which code is executed. A
+# profile is valid only for the same sources, dependencies and compiler, so it is trained again
+# whenever the instrumented build changes.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -16,6 +18,7 @@ done
 
 target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/profiling")
 profile=$target/corral.profdata
+
 # Build scripts are instrumented too; their counts are discarded. The linker must be told to drop
 # unused code here, because that code refers to parts of RocksDB that are not compiled.
 LLVM_PROFILE_FILE=/dev/null cargo --config "target.'cfg(unix)'.rustflags=['-Cprofile-generate']" \
@@ -26,12 +29,14 @@ printf '%s\n' "[target.'cfg(unix)']" "rustflags = ['-Cprofile-use=$profile']" >"
 [ ! "$profile" -nt "$corral" ] || exit 0
 
 source tests/tools/bench/ensemble.sh
-export LLVM_PROFILE_FILE=$folder/counts/%p.profraw
-# A load that loses connections has not run the code that it stands for.
+export LLVM_PROFILE_FILE=$directory/counts/%p.profraw
+
+# Fails if a workload lost connections, because it then did not exercise the intended code.
 bench() {
-    "$corral" bench "$1" -s "$servers" -c "$2" -d "$3" -w 0 -t 5 | tee "$folder/report"
-    ! grep -q 'failed connections' "$folder/report"
+    "$corral" bench "$1" -s "$servers" -c "$2" -d "$3" -w 0 -t 5 | tee "$directory/report"
+    ! grep -q 'failed connections' "$directory/report"
 }
+
 start_ensemble
 for load in create:32:16 write:1:1 write:32:1 write:32:16 read:32:1 read:32:16 mixed:32:4 fanout:1000:1 sessions:32:1 idle:2000:1 \
     multi:8:2 lists:8:4; do
@@ -39,9 +44,11 @@ for load in create:32:16 write:1:1 write:32:1 write:32:16 read:32:1 read:32:16 m
     bench "$what" "$connections" "$depth"
 done
 end_ensemble
-# The second start reads the state that these loads have left.
+
+# The second start loads the state that the workloads left behind.
 start_ensemble
 bench mixed 8 1
 end_ensemble
-"$merge" merge --sparse -o "$profile.part" "$folder/counts"
+
+"$merge" merge --sparse -o "$profile.part" "$directory/counts"
 mv "$profile.part" "$profile"

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Builds the files of a release into target/releases/VERSION, and tries the packages in containers.
-# The folder gets that name only after the checks have passed.
+# Builds the release artifacts into target/releases/VERSION, tests the packages in containers, and
+# lists the files. `make release` calls this. The artifacts are built in a staging directory, which
+# gets its final name only after all checks have passed.
 set -euo pipefail
 umask 022
 cd "$(dirname "$0")/../.."
@@ -16,7 +17,7 @@ deploy/build/prerequisites.sh members java installation nextest
 
 target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 version=$(deploy/build/version.sh | cut -d, -f1)
-draft=$target/releases/draft
+staging_directory=$target/releases/draft
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 export CORRAL_BIN=$target/static/corral
@@ -25,40 +26,44 @@ run_tests() {
     cargo nextest run --locked --test members --test containers -E "$1"
 }
 
-pack_folder() { # pack_folder NAME: a folder of the stage
-    tar --create --gzip --owner=0 --group=0 --file "$draft/$1.tar.gz" --directory "$stage" "$1"
+pack_directory() { # pack_directory NAME: archives $stage/NAME
+    tar --create --gzip --owner=0 --group=0 --file "$staging_directory/$1.tar.gz" --directory "$stage" "$1"
 }
 
-# Later versions must open the data and the backup that this one writes, with the same digests.
+# Saves a data directory and a backup, which later versions must open with the same digests.
 write_fixtures() {
     local name=corral-$version-fixtures
-    local folder=$stage/$name
-    mkdir "$folder"
-    CORRAL_WRITE_FIXTURE=$folder/data-$version CORRAL_WRITE_BACKUP=$folder/backup-$version \
+    local directory=$stage/$name
+    mkdir "$directory"
+
+    CORRAL_WRITE_FIXTURE=$directory/data-$version CORRAL_WRITE_BACKUP=$directory/backup-$version \
         run_tests 'test(data_formats::)'
-    # A copy is opened, so that the fixture stays as the member has left it.
-    cp -r "$folder/data-$version/state" "$stage/state"
-    "$CORRAL_BIN" inspect state --summary --json "$stage/state" >"$folder/data-$version.json"
-    (cd "$folder" && "$CORRAL_BIN" restore --check "backup-$version" >"backup-$version.txt")
-    chmod -R a+rX "$folder"
-    pack_folder "$name"
+
+    # Inspect a copy, so that the fixture stays exactly as the member left it.
+    cp -r "$directory/data-$version/state" "$stage/state"
+    "$CORRAL_BIN" inspect state --summary --json "$stage/state" >"$directory/data-$version.json"
+    (cd "$directory" && "$CORRAL_BIN" restore --check "backup-$version" >"backup-$version.txt")
+
+    chmod -R a+rX "$directory"
+    pack_directory "$name"
 }
 
-rm -rf "$draft"
-make --no-print-directory packages PGO=1 PACKAGES="$draft" >/dev/null
+rm -rf "$staging_directory"
+make --no-print-directory packages PGO=1 PACKAGES="$staging_directory" >/dev/null
 built=$("$CORRAL_BIN" version | cut -d' ' -f2)
 if [ "$built" != "$version" ] || [ "$(deploy/build/version.sh | cut -d, -f1)" != "$version" ]; then
     echo "the checkout has changed during the build of $version: run make release again" >&2
     exit 1
 fi
+
 deploy/build/notices.py server "$stage/corral-$version-notices" "$CORRAL_BIN"
-pack_folder "corral-$version-notices"
+pack_directory "corral-$version-notices"
 write_fixtures
-(cd "$draft" && sha256sum -- * >"$stage/SHA256SUMS" && mv "$stage/SHA256SUMS" .)
+(cd "$staging_directory" && sha256sum -- * >"$stage/SHA256SUMS" && mv "$stage/SHA256SUMS" .)
 
 debian=$(tests/external/downloads/debian-image.sh)
-CORRAL_DEBIAN_IMAGE=$debian CORRAL_PACKAGES=$draft run_tests 'test(_installs_a_server_)'
+CORRAL_DEBIAN_IMAGE=$debian CORRAL_PACKAGES=$staging_directory run_tests 'test(_installs_a_server_)'
 
 rm -rf "$target/releases/$version"
-mv "$draft" "$target/releases/$version"
+mv "$staging_directory" "$target/releases/$version"
 ls -d "$target/releases/$version"/*

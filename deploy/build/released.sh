@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
-# Builds the server of an earlier commit for the tests of upgrades, and prints the path of the binary.
-# It is built once and kept in the cache.
-# With --check it only prints the commit, and fails unless this clone has its source or its binary.
-# Usage: released.sh [--check] first|second|third|fourth|fifth|previous
+# Builds the server of an earlier release for the upgrade tests, and prints the path of the binary.
+# Each release is built once and kept in the cache.
+#
+#     released.sh [--check] first|second|third|fourth|fifth|previous
+#
+# With --check, it only prints the commit, and fails unless its source or its binary is available.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-# Later releases open the data of these builds, and work with their members.
+# Later releases must open the data of these builds, and interoperate with their members.
 case ${!#} in
     first) commit=dd4e82473d7b24c1166b24b62c966fa6f00a4a9e ;;
     second) commit=d418bb7210a15b49d7c81443a2ac6da711a555d6 ;;
@@ -24,14 +26,16 @@ if [ ! -x "$binary" ]; then
         { echo "this clone lacks commit $commit: run git fetch --unshallow" >&2; exit 1; }
 fi
 [ "$1" != --check ] || { echo "$commit" && exit 0; }
+
 if [ ! -x "$binary" ]; then
     echo "building the server of ${commit:0:7}; later runs reuse it" >&2
     [ "$1" != first ] || deploy/build/prerequisites.sh first-release
     sources=$target/released/sources
     rm -rf "$target/released"
     mkdir -p "$sources" "$(dirname "$binary")"
-    # With today's profile, Cargo reuses the libraries of the development build. It compiles the
-    # rest because those files are newer.
+
+    # Use the current Cargo profile, so that the libraries of the development build are reused.
+    # Cargo recompiles the rest, because the extracted files are newer.
     mkdir -p "$target/released/target/debug/deps"
     if [ -x "$target/debug/corral" ]; then
         cp -a "$target"/debug/{.fingerprint,build} "$target/released/target/debug"
@@ -40,15 +44,18 @@ if [ ! -x "$binary" ]; then
     git archive "$commit" | tar --extract --touch --directory "$sources"
     sed -i '/^\[profile/,$d' "$sources/Cargo.toml"
     sed -n '/^\[profile/,$p' Cargo.toml >>"$sources/Cargo.toml"
+
     rocksdb=()
     if [ ! -d "$sources/consensus/rocksdb_build" ]; then
         rocksdb=(--config "patch.crates-io.bindgen.path='$PWD/consensus/rocksdb_build'")
     fi
-    # A folder of its own, because cargo would replace the server under test.
+
+    # Use a separate target directory, or Cargo would overwrite the server under test.
     export CARGO_TARGET_DIR=$target/released/target
-    # Cargo stays in this folder, so that it uses today's compiler flags.
+    # Cargo runs in this checkout, so that it uses the current compiler flags.
     cargo build --quiet --config .cargo/unoptimized.toml "${rocksdb[@]}" \
         --manifest-path "$sources/Cargo.toml" --bin corral >&2
+
     mv "$CARGO_TARGET_DIR/debug/corral" "$binary.part"
     mv "$binary.part" "$binary"
     rm -rf "$target/released"

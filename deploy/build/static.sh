@@ -1,7 +1,11 @@
 #!/usr/bin/env bash
-# Builds target/static/corral, which needs no shared library. The arguments are options for cargo.
-# `corral-kerberos` goes beside it, and stays dynamic, because it loads the host's Kerberos library.
-# With --debug it links the debug build of the tests instead, which takes a fraction of the time.
+# Builds target/static/corral, a statically linked server, for `make packages` and the tests.
+#
+#     static.sh [CARGO_OPTION]...    a release build
+#     static.sh --debug              links the tests' debug build instead, which is much faster
+#
+# `corral-kerberos` is placed beside the server. It stays dynamically linked, because it loads the
+# host's Kerberos library.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -21,19 +25,22 @@ done
 
 target=${CARGO_TARGET_DIR:-$PWD/target}
 mkdir -p "$target/static"
-# The crates ask for shared libraries. The linker takes an archive if it finds that first.
+
+# The crates ask for shared libraries, but the linker takes a static one if it finds that first.
 for archive in libstdc++.a libssl.a libcrypto.a; do
     ln -sf "$("${CXX:-c++}" -print-file-name=$archive)" "$target/static"
 done
+
 build_id=-Clink-arg=-Wl,--build-id=sha1
 flags=(-Ctarget-feature=+crt-static "$build_id" -L "native=$target/static")
 # Some distributions build OpenSSL with compression libraries.
 for library in $(pkg-config --static --libs-only-l libcrypto); do
     case $library in -lcrypto | -ldl) ;; *) flags+=("-Clink-arg=-Wl,-Bstatic,$library") ;; esac
 done
+
 if [ "${1:-}" = --debug ]; then
-    # `cargo rustc` selects one package, and would compile its dependencies again with other
-    # features. So a wrapper adds the flags.
+    # `cargo rustc` selects a single package, and would recompile its dependencies with different
+    # features. A compiler wrapper adds the flags instead.
     rm -f "$target"/debug/.fingerprint/corral-*/bin-corral
     STATIC_BINARY=$target/static/corral STATIC_FLAGS=$(printf '%s\n' "${flags[@]}") \
         RUSTC_WRAPPER=$PWD/deploy/build/rustc_static.sh \

@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
-# Prints the version of this checkout and the time of its commit, in the form of `srvr`:
+# Prints this checkout's version and commit time in the format of `srvr`. node/build.rs calls this.
 #
 #     0.1.0, built on 2027-01-31 09:00 UTC       the unchanged commit with the tag v0.1.0
 #     0.1.0-dev.20270130120000.g1a2b3c4d, …      any other commit
-#     0.1.0-dev.20270130120000.g1a2b3c4d.dirty   the same with changes that are not committed
+#     0.1.0-dev.20270130120000.g1a2b3c4d.dirty   the same with uncommitted changes
 #     0.1.0-dev.0.unknown                        sources whose commit is unknown
 #
-# The commit's time orders the builds, because a shallow clone cannot count commits. The version has
-# no `+`, which parsers of `srvr` and the tags of images do not accept.
+# Builds are ordered by commit time, because a shallow clone cannot count commits. The version
+# contains no `+`, which neither parsers of `srvr` nor image tags accept.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export TZ=UTC GIT_OPTIONAL_LOCKS=0
 
 number=$(sed -n '/^\[workspace.package\]/,/^$/s/^version = "\(.*\)"/\1/p' Cargo.toml)
 tag=v$number
-# `git archive` puts the commit, its time and its tags here.
+# `git archive` substitutes the commit, its time and its tags here.
 archived='$Format:%H %ct %D$'
 commit='' seconds=0 tagged_commit='' dirty='' follows_release=false
 
@@ -40,7 +40,7 @@ if [ -z "$commit" ]; then
 elif [ "$commit" = "$tagged_commit" ] && [ -z "$dirty" ]; then
     version=$number
 else
-    # A pre-release sorts before its number, so a build after the release needs the next number.
+    # A pre-release sorts before its release, so a build after a release needs the next number.
     if $follows_release; then number=${number%.*}.$((${number##*.} + 1)); fi
     version=$number-dev.$(date --date "@$seconds" +%Y%m%d%H%M%S).g${commit:0:8}$dirty
 fi

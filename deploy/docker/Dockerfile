@@ -15,11 +15,11 @@ RUN cargo fetch --locked
 RUN make build
 RUN deploy/docker/context.sh
 
-# corral:drop-in starts as root, so that it can give mounted folders to its user. It has no health
-# check, because Swarm lets the members find each other only when they are healthy.
+# corral:drop-in starts as root, so that it can give mounted directories to its user. It has no
+# health check, because Swarm lets the members find each other only when they are healthy.
 FROM scratch AS drop-in
 COPY --from=build /corral/deploy/docker/context/files/ /
-# The folders at which files for this and other images mount volumes. A new volume takes their owner.
+# Where manifests for this and other images mount volumes. A new volume takes the directory's owner.
 COPY --from=build --chown=1000:1000 /corral/deploy/docker/context/volumes/ /
 # Each `corral` that root starts continues as this user.
 ENV CORRAL_RUN_AS=1000

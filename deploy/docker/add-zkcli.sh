@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Adds the jars and the Java runtime that zkCli.sh needs to the folder that context.sh has prepared.
+# Adds the jars and the Java runtime for zkCli.sh to the build context that context.sh has prepared.
+# `make image-zkcli` calls this.
 set -euo pipefail
 cd "$(dirname "$0")"
 ../build/prerequisites.sh java
@@ -7,6 +8,7 @@ cd "$(dirname "$0")"
 files=context/files
 jlink --output $files/opt/java --no-header-files --no-man-pages --strip-java-debug-attributes \
     --add-modules java.management,java.naming,java.security.jgss,jdk.crypto.ec,jdk.unsupported
+
 # Netty is needed for TLS.
 jars=(
     /usr/share/java/{zookeeper,zookeeper-jute,commons-cli,commons-io,slf4j-api,slf4j-nop,jctools-core}.jar

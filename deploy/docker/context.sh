@@ -1,8 +1,11 @@
 #!/usr/bin/env bash
-# Prepares the folder deploy/docker/context, from which `docker build` makes the image without
-# pulling anything. It contains the programs built on this host, shells and scripts for existing
-# manifests, their libraries and licences, and the later stages of the Dockerfile.
-# Usage: context.sh [BINARY]. The folder of BINARY also has `corral-kerberos`.
+# Prepares deploy/docker/context, from which `docker build` creates the image without pulling
+# anything. `make image` and the Dockerfile's build stage call this.
+#
+#     context.sh [BINARY]    `corral-kerberos` must be in the same directory as BINARY
+#
+# The context contains the programs built on this host, the shells and scripts that existing
+# manifests rely on, their libraries and licences, and the later stages of the Dockerfile.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -14,6 +17,7 @@ user=1000 # as in ZooKeeper's official image
 for program in "$binary" "$kerberos"; do
     [ -x "$program" ] || { echo "$program does not exist: run \`make build\` first" >&2; exit 1; }
 done
+
 rm -rf "$context"
 files=$context/files
 mkdir -p "$files/etc" "$files/tmp" "$context"/volumes/{conf,data,datalog,bitnami/zookeeper/data} \
@@ -26,12 +30,13 @@ chmod 755 "$files"/{corral,corral-kerberos}
 deploy/build/prerequisites.sh image notices
 install -D -t "$files/bin" "$(command -v bash)" "$(command -v busybox)" deploy/docker/scripts/zk*.sh
 install deploy/docker/scripts/docker-entrypoint.sh "$files"
-# Health checks use `nc -z`, which busybox lacks. Its shell would prefer its own `nc`.
+# Health checks use `nc -z`, which busybox lacks. The busybox shell would prefer its built-in `nc`.
 install "$(command -v nc.openbsd)" "$files/bin/nc"
 ln -s bash "$files/bin/sh"
 for program in $(busybox --list); do
     [ -e "$files/bin/$program" ] || ln -s busybox "$files/bin/$program"
 done
+
 mkdir -p "$files/usr" "$files/opt/bitnami/scripts/zookeeper"
 ln -s /bin "$files/usr/bin"
 ln -s /corral "$files/bin/corral"
@@ -47,7 +52,7 @@ library() {
     cp --dereference "$1" "$files$1"
 }
 
-# `corral-kerberos` loads this library while it runs, so ldd does not list it.
+# `corral-kerberos` loads this library at run time, so ldd does not list it.
 gssapi=$("${CXX:-c++}" -print-file-name=libgssapi_krb5.so.2)
 gssapi=$(realpath "$(dirname "$gssapi")")/libgssapi_krb5.so.2
 # ldd fails for a static binary, which has no libraries.
@@ -78,6 +83,6 @@ printf '%s\n' "root:x:0:" "corral:x:$user:" > "$files/etc/group"
 # The image's user must be able to read the files, whatever the umask on this host.
 chmod -R a+rX "$context"
 
-# The later stages, with this folder in place of the build stage.
+# Keep the Dockerfile's later stages, and let them copy from the context instead of the build stage.
 sed -e '/^FROM scratch/,$!d' -e 's|--from=build ||; s|/corral/deploy/docker/context/||' \
     deploy/docker/Dockerfile >"$context/Dockerfile"

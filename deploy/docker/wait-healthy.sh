@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Waits until all containers of the compose project in the current folder are healthy, and shows them.
+# Waits until all containers of the Compose project in the current directory are healthy, and lists
+# them. It fails after about a minute. `make up` calls this.
 set -euo pipefail
 if docker compose version >/dev/null 2>&1; then compose=(docker compose); else compose=(docker-compose); fi
 
@@ -11,6 +12,7 @@ for _ in $(seq 60); do
     fi
     sleep 1
 done
+
 echo "not all members became healthy:" >&2
 echo "$states" >&2
 exit 1

@@ -1,6 +1,11 @@
 # shellcheck shell=bash
-# Waits until the leader has all its voters in sync, and if WANTED is set, until it has that many.
-# PODS lists the addresses of the members' metrics. The image's shell runs this file.
+# Waits until the leader reports all voters in sync. The chart's pre-upgrade jobs run this script in
+# the image's shell (see templates/before-upgrade.yaml), with these environment variables:
+#
+#     PODS             the members' metrics addresses, as HOST:PORT
+#     REPLICAS         the number of members after the upgrade; must be a majority of the voters
+#     TIMEOUT_SECONDS  how long to wait
+#     WANTED           if set, also wait until the ensemble has exactly this many voters
 while true; do
     read -r voters in_sync < <(
         for pod in $PODS; do
@@ -8,6 +13,7 @@ while true; do
                 awk '$1 == "quorum_size" { voters = $2 } $1 == "synced_followers" { print voters + 0, $2 + 1 }'
         done
     )
+
     if [ -z "$voters" ]; then
         state="no member leads, or none serves its metrics"
     elif [ "$in_sync" != "$voters" ]; then
@@ -21,9 +27,10 @@ while true; do
         echo "all $voters voters are in sync"
         exit 0
     fi
+
     [ "$state" = "${reported:-}" ] || echo "waiting: $state"
     reported=$state
-    # The job ends by itself before its deadline, at which Kubernetes would delete this log.
+    # Give up before the job's deadline, at which Kubernetes would delete this log.
     [ $SECONDS -lt "$TIMEOUT_SECONDS" ] || { echo "gave up; rollout.waitForVoters=false upgrades anyway" && exit 1; }
     sleep 1
 done

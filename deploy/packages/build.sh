@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
-# Packs a server as .deb, .rpm and .tar.gz, with its debug information in separate packages.
-# Usage: build.sh BINARY FOLDER [REVISION]. The folder of BINARY also has `corral-kerberos`.
+# Packages a server as .deb, .rpm and .tar.gz, with its debug information in separate packages.
+# `make packages` calls this. It writes the packages to DIRECTORY, and lists them.
+#
+#     build.sh BINARY DIRECTORY [REVISION]    `corral-kerberos` must be beside BINARY
 set -euo pipefail
 umask 022
 binary=$(realpath "$1")
@@ -13,7 +15,7 @@ cd "$(dirname "$0")"
 version=$("$binary" version | cut -d' ' -f2)
 # dpkg and rpm sort a pre-release before its release if it follows a tilde.
 package_version=${version/-/\~}
-# The packages of the preview builds have the version 0.1.0 and no epoch, and must sort first.
+# The preview packages have version 0.1.0 and no epoch. This epoch makes them sort first.
 epoch=1
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
@@ -27,6 +29,7 @@ stage_files() {
     install -D -m 644 -t "$root/usr/lib/systemd/system" files/*.service files/*.timer
     ./documents.py "$share/doc/corral"
     ../build/notices.py server "$share/doc/corral/third-party" "$binary"
+
     mkdir -p "$share"/{man/man1,bash-completion/completions,zsh/site-functions,fish/vendor_completions.d}
     "$binary" manual "$share/man/man1"
     gzip -9 --no-name "$share"/man/man1/*
@@ -80,13 +83,15 @@ CONTROL
 }
 
 pack_debs() {
-    # Debian's names.
+    # Use Debian's file names.
     mv "$share/zsh/site-functions" "$share/zsh/vendor-completions"
     printf '%s\n\n' "Third-party licences are in /usr/share/doc/corral/third-party." |
         cat - ../../LICENSE >"$share/doc/corral/copyright"
+
     install -D scripts/after-install.sh "$root/DEBIAN/postinst"
     install -D scripts/before-remove.sh "$root/DEBIAN/prerm"
     echo /etc/corral/zoo.cfg >"$root/DEBIAN/conffiles"
+
     # Only `corral-kerberos` needs libraries, and a host without Kerberos never runs it.
     pack_deb corral $'Depends: passwd\nSuggests: libgssapi-krb5-2' "replicated server for clients of Apache ZooKeeper"
     pack_deb corral-dbg "Depends: corral (= $epoch:$package_version-$revision)" "debug information for Corral"

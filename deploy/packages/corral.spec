@@ -1,4 +1,4 @@
-# Packs the folders that build.sh has filled. It defines the macros that are not defined here.
+# Packs the directories that build.sh has filled. It defines the macros that are not defined here.
 %global __os_install_post %{nil}
 %global _build_id_links none
 %global debug_package %{nil}

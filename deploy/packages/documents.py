@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
-"""Copies the manual into a folder, with all files that its pages link. Usage: documents.py FOLDER
+"""Copies the manual into a package, together with every file that its pages link to.
 
-The files keep their paths, so that the links also work in an installed package.
+    documents.py DIRECTORY
+
+build.sh calls this. The files keep their relative paths, so the links work in an installed package.
 """
 
 import re
@@ -21,9 +23,11 @@ while pending:
     if file in copied:
         continue
     copied.add(file)
+
     copy = Path(sys.argv[1]) / file.relative_to(ROOT)
     copy.parent.mkdir(parents=True, exist_ok=True)
     shutil.copyfile(file, copy)
+
     if file.suffix == ".md":
         targets = [(file.parent / link).resolve() for link in LINK.findall(file.read_text(encoding="utf-8"))]
         pending += [target for target in targets if target.is_file() and target.is_relative_to(ROOT)]

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs the command line of Apache ZooKeeper.
+# Runs Apache ZooKeeper's command-line client. Only the image corral:zkcli has Java for it.
 if [ ! -d /opt/java ]; then
     echo "this image has no Java: use the image corral:zkcli" >&2
     exit 127

@@ -1,12 +1,15 @@
 #!/bin/bash
-# Runs the commands of ZooKeeper's script that containers use.
+# Stands in for ZooKeeper's zkServer.sh in the image, with the subcommands that containers use.
 if [ "$1" = --config ]; then
     export ZOOCFGDIR=$2
     shift 2
 fi
-# Scripts such as java.env are read from there, wherever the file is.
+
+# Scripts such as java.env are read from this directory, even if zoo.cfg is elsewhere.
 export ZOOCFGDIR=${ZOOCFGDIR:-${ZOO_CONF_DIR:-/conf}}
-# The official image generates its default file from the variables. Corral reads them directly.
+
+# The official image generates its default zoo.cfg from environment variables. Corral reads those
+# variables directly.
 if [ -n "$2" ] && [ "$2" != "${ZOO_CONF_DIR:-/conf}/zoo.cfg" ]; then
     case $2 in
         */*) ZOOCFG=$(realpath "$2") || exit ;;

@@ -1,5 +1,6 @@
 #!/bin/sh
-# Stops the member, unless the package is upgraded. Data, backups and their user stay.
+# Runs before the .deb or .rpm is removed, and stops the member unless this is an upgrade. The data,
+# the backups and the user that owns them are kept.
 set -e
 
 # The argument is `remove` from dpkg, and the number of remaining versions from rpm.

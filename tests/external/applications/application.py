@@ -1,4 +1,8 @@
-"""Defines what a trial asks of an application, and runs the application's processes and its load."""
+"""Defines the interface between a trial and the driver of an application.
+
+Each module in drivers/ implements `Application` for one product, and trial.py calls it. A driver
+starts the product's processes with `Node`, and keeps them busy with `Load`.
+"""
 
 import json
 import logging
@@ -17,7 +21,7 @@ from typing import Any, ClassVar
 
 from ensemble import APPLICATION_GROUP
 
-# Several of these run on two cores, beside the servers.
+# A small JVM, because several of them share two cores with the servers.
 JAVA = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 DRIVERS = Path(__file__).with_name("drivers")
 
@@ -29,7 +33,7 @@ log = logging.getLogger("application")
 
 
 class Node:
-    """A process of an application. Its log has the output of all its starts."""
+    """One process of an application. Its log file accumulates across restarts."""
 
     def __init__(self, log_file: Path, command: list[str], environment: dict[str, str] | None = None) -> None:
         self._log_file = log_file
@@ -38,7 +42,7 @@ class Node:
         self.start()
 
     def start(self) -> None:
-        """Starts the process, also after it has ended."""
+        """Starts the process, or restarts it after it has exited."""
         with open(self._log_file, "ab") as output:
             self._process = subprocess.Popen(
                 self._command,
@@ -51,26 +55,26 @@ class Node:
             )
 
     def is_running(self) -> bool:
-        """Whether the process of the latest start runs."""
+        """Returns whether the most recently started process is still running."""
         return self._process.poll() is None
 
     def kill(self) -> None:
-        """Ends the process as `kill -9` does."""
+        """Kills the process with SIGKILL, and waits for it to exit."""
         self._process.kill()
         self._process.wait()
 
     def find(self, pattern: str) -> list[str]:
-        """All matches of a regular expression in the log."""
+        """Returns all matches of a regular expression in the log."""
         return re.findall(pattern, self._log_file.read_text(errors="replace"), re.MULTILINE)
 
 
 def count(pattern: str, *nodes: Node) -> int:
-    """The number of matches in the logs of the nodes."""
+    """Returns the number of matches in the logs of the nodes."""
     return sum(len(node.find(pattern)) for node in nodes)
 
 
 class Load:
-    """Sends one numbered request after the other, and repeats none."""
+    """Sends numbered requests one at a time on a background thread, and never retries one."""
 
     def __init__(self, request: Callable[[int], None], refusal: type[Exception]) -> None:
         self.acknowledged: list[int] = []
@@ -89,57 +93,59 @@ class Load:
 
 
 class Application(ABC):
-    """A driver. Its constructor starts the application and the work that it does all the time."""
+    """The base class of drivers. The constructor starts the application and its workload."""
 
-    # The argument of `install.sh`.
+    # The name of the package, as `install.sh` expects it.
     package: ClassVar[str]
-    # The number of connections to the ensemble while all nodes run.
+    # The number of connections to the ensemble while all nodes are running.
     connections: ClassVar[int]
-    # Incidents that are only reported, because their number depends on timing or has no control.
+    # Incidents that are reported but not compared, because their count depends on timing or has no
+    # counterpart on ZooKeeper.
     uncompared: ClassVar[tuple[str, ...]] = ()
-    # Whether it connects to `corral.keeperPort` once Corral has replaced ZooKeeper.
+    # Whether the application connects to `corral.keeperPort` once Corral has replaced ZooKeeper.
     wants_keeper_port: ClassVar[bool] = False
-    # Whether it connects to `secureClientPort`, with the files of `Certificates(folder)`.
+    # Whether the application connects to `secureClientPort`, with the files of `Certificates(directory)`.
     wants_tls: ClassVar[bool] = False
-    # Further lines of `zoo.cfg`, for both servers.
+    # Additional lines of `zoo.cfg`, for both servers.
     settings: ClassVar[str] = ""
 
     @abstractmethod
-    def __init__(self, package: Path, folder: Path, connect_string: str) -> None: ...
+    def __init__(self, package: Path, directory: Path, connect_string: str) -> None: ...
 
     @abstractmethod
     def is_healthy(self) -> bool:
-        """Whether one node is active, and the others are ready to take over."""
+        """Returns whether one node is active and the others are ready to take over."""
 
     @abstractmethod
     def progress(self) -> int:
-        """A number that grows with each piece of finished work."""
+        """Returns a counter that grows with each completed unit of work."""
 
     @abstractmethod
     def incidents(self) -> dict[str, int]:
-        """How often each kind of trouble has happened since the start."""
+        """Returns how often each kind of incident has occurred since the start."""
 
     @abstractmethod
     def check_safety(self) -> None:
-        """Requires that no acknowledged work is lost, and that no two nodes were active."""
+        """Checks that no acknowledged work is lost, and that two nodes were never active at once."""
 
     @abstractmethod
     def fail_over(self) -> None:
         """Kills the active node, and waits until another one has taken over."""
 
     def use_keeper_extensions(self) -> None:
-        """Adds the work that needs the Keeper port. All connections go to that port from now on."""
+        """Enables the work that needs the Keeper port. Called once all connections use that port."""
 
     def measure(self) -> dict[str, float]:
-        """Figures to print for both servers, by their names. It is called after all faults."""
+        """Returns named measurements to print for both servers. Called after the last fault."""
         return {}
 
 
 def http(port: int, path: str, body: object = None, headers: dict[str, str] | None = None) -> Any:
-    """Sends a request to a node, and returns its JSON, if any. A refusal is an `OSError`."""
+    """Sends a request to a node, and returns the JSON reply, if any. Raises `OSError` on failure."""
     content = None if body is None else json.dumps(body).encode()
     headers = {"Content-Type": "application/json"} | (headers or {})
     request = urllib.request.Request(f"http://127.0.0.1:{port}/{path}", content, headers)
+
     without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with without_proxy.open(request, timeout=REQUEST_SECONDS_MAX) as reply:
         if reply.status == HTTPStatus.NO_CONTENT:
@@ -147,18 +153,19 @@ def http(port: int, path: str, body: object = None, headers: dict[str, str] | No
         try:
             return json.load(reply)
         except json.JSONDecodeError as error:
-            # A master of Spark that is still starting answers with a page.
+            # A Spark master that is still starting replies with a web page.
             raise OSError(f"the answer is not JSON: {error}") from error
 
 
-def compile_java(name: str, package: Path, folder: Path) -> list[str]:
-    """Compiles a class of a driver. Returns the `java` command for it and for the package's jars."""
-    classes, source = folder / "classes", DRIVERS / f"{name}.java"
+def compile_java(name: str, package: Path, directory: Path) -> list[str]:
+    """Compiles a driver's Java class. Returns a `java` command with the class and the package's jars."""
+    classes, source = directory / "classes", DRIVERS / f"{name}.java"
     class_path = f"{classes}:{package}/jars/*"
     subprocess.run(
         ["javac", "-proc:none", "-nowarn", "-cp", class_path, "-d", classes, source],
         stdout=sys.stderr,
         check=True,
     )
+
     logging_option = f"-Dlog4j2.configurationFile={DRIVERS}/log4j2.properties"
-    return [*JAVA, logging_option, f"-Djava.io.tmpdir={folder}", "-cp", class_path]
+    return [*JAVA, logging_option, f"-Djava.io.tmpdir={directory}", "-cp", class_path]

@@ -1,10 +1,11 @@
-"""Runs three servers, and decides to which of them an application connects.
+"""Runs the three servers of a trial, and controls which of them the application connects to.
 
-Most outcomes depend on whether a client is connected to the member that fails, and clients choose
-their member at random. So a rule of the firewall sends each new connection of the application to
-one member, whichever address the client has chosen. Open connections stay where they are. The same
-rule selects the port for TLS or Corral's Keeper port, so an application keeps its configuration through
-the migration.
+Most outcomes depend on whether a client is connected to the member that fails, but clients choose
+their member at random. A firewall rule therefore redirects each new connection of the application to
+one chosen member, whatever address the client dialed. Established connections are not affected.
+
+The same rule selects the TLS port or Corral's Keeper port, so the application keeps its
+configuration throughout the migration.
 """
 
 import os
@@ -19,10 +20,10 @@ from hosts import BRIDGE_ADDRESS, Host, create_bridge
 from members import CLIENT_PORT, Member, configure, wait_for_roles
 from waiting import WAIT_SECONDS_MAX, require, wait_until
 
-# The longest session that a client gets. Patroni accepts no shorter one.
+# The maximum session timeout. Patroni does not accept a shorter one.
 SESSION_SECONDS = 20
 
-# The firewall recognizes the processes of the application by this group.
+# The firewall recognizes the application's processes by this group id.
 APPLICATION_GROUP = 2181
 
 KEEPER_PORT = 9181
@@ -30,7 +31,7 @@ KEEPER_PORT = 9181
 # ZooKeeper ignores Corral's keys.
 SETTINGS = f"""\
 maxSessionTimeout={SESSION_SECONDS * 1000}
-corral.migrateFrom={{folder}}/zoo.cfg
+corral.migrateFrom={{directory}}/zoo.cfg
 corral.zookeeperPasswords=send
 """
 
@@ -40,20 +41,22 @@ STOP_SCRIPT = 'pid=$(cat "$1"); kill $pid; while [ -e /proc/$pid ]; do sleep 0.0
 
 
 class Ensemble:
-    """Three hosts that run ZooKeeper until `switch_to` replaces it by Corral."""
+    """Three hosts that run ZooKeeper until `switch_to` replaces it with Corral."""
 
-    def __init__(self, folder: Path, settings: str, has_keeper_port: bool, has_tls: bool) -> None:
+    def __init__(self, directory: Path, settings: str, has_keeper_port: bool, has_tls: bool) -> None:
         create_bridge()
-        self._folder = folder
+        self._directory = directory
         self._port = SECURE_PORT if has_tls else CLIENT_PORT
+
         settings = SETTINGS + settings
         if has_keeper_port:
             settings += f"corral.keeperPort={KEEPER_PORT}\n"
         if has_tls:
-            certificates = Certificates(folder)
+            certificates = Certificates(directory)
             certificates.create()
             settings += certificates.server_settings()
-        self._homes = [(Host(number), configure(number, folder, settings)) for number in (1, 2, 3)]
+
+        self._homes = [(Host(number), configure(number, directory, settings)) for number in (1, 2, 3)]
         self._members = [Member("zookeeper", *home) for home in self._homes]
         self.connect_string = ",".join(f"{host.address}:{CLIENT_PORT}" for host, _ in self._homes)
 
@@ -62,23 +65,23 @@ class Ensemble:
         return wait_for_roles(self._members, WAIT_SECONDS_MAX)
 
     def route_to(self, member: Member | None) -> None:
-        """Sends new connections to this member, or with `None` to the member that they name."""
-        # A rule always stays, because without any the kernel stops translating open connections.
+        """Redirects new connections to this member. With `None`, they go to the address they dialed."""
+        # Always keep one rule. Without any, the kernel stops translating established connections.
         target = f"{member.host.address if member else ''}:{self._port}"
         match = f"--protocol tcp --dport {CLIENT_PORT} --match owner --gid-owner {APPLICATION_GROUP}"
         table = f"*nat\n--append OUTPUT {match} --jump DNAT --to-destination {target}\nCOMMIT\n"
-        # This replaces the rule in one step, so no connection passes between two rules.
+        # The replacement is atomic, so no connection slips through between the old and the new rule.
         subprocess.run(["iptables-restore"], input=table, text=True, check=True)
 
     def connections(self, member: Member) -> set[int]:
-        """The local ports of the application's connections to a member."""
+        """Returns the local ports of the application's connections to a member."""
         selection = f"sport = :{self._port} and dst {BRIDGE_ADDRESS}"
         listing = member.host.command("ss", "--no-header", "--numeric", "--tcp", "state", "established")
         lines = subprocess.check_output([*listing, selection], text=True).splitlines()
         return {int(line.rpartition(":")[2]) for line in lines}
 
     def all_connections(self) -> set[int]:
-        """The local ports of the application's connections to any member."""
+        """Returns the local ports of the application's connections to any member."""
         return set().union(*map(self.connections, self._members))
 
     def move_clients_to(self, member: Member) -> None:
@@ -87,48 +90,50 @@ class Ensemble:
         _reset(self.all_connections() - self.connections(member))
 
     def move_clients_to_keeper_port(self, member: Member) -> None:
-        """Resets all connections of the application. New ones go to the Keeper port from now on."""
+        """Resets all of the application's connections, and redirects new ones to the Keeper port."""
         connections = self.all_connections()
         self._port = KEEPER_PORT
         self.route_to(member)
         _reset(connections)
 
     def problems(self) -> str:
-        """What `corral status` finds wrong. Slow writes do not count: all processes share one host."""
+        """Returns the problems that `corral status` reports, except slow writes: the host is shared."""
         command = [os.environ["CORRAL_BIN"], "status", "--server", f"127.0.0.1:{CLIENT_PORT}"]
         status = _output(self._homes[0][0].command(*command))
         return "" if re.match(HEALTHY, status) else status
 
     def start_corral(self) -> list[Member]:
-        """Starts Corral beside each server of ZooKeeper, and waits until all of them follow."""
+        """Starts Corral beside each ZooKeeper server, and waits until all of them follow ZooKeeper."""
         successors = []
-        for host, folder in self._homes:
-            with open(folder / "zoo.cfg", "a") as config:
+        for host, directory in self._homes:
+            with open(directory / "zoo.cfg", "a") as config:
                 config.write("admin.enableServer=true\n")
-            successors.append(Member("corral", host, folder))
-            status = host.command(os.environ["CORRAL_BIN"], "migrate", "--status", str(folder / "zoo.cfg"))
+            successors.append(Member("corral", host, directory))
+            status = host.command(os.environ["CORRAL_BIN"], "migrate", "--status", str(directory / "zoo.cfg"))
             wait_until("Corral follows", lambda command=status: _output(command).startswith("following"))
         return successors
 
     def switch_to(self, successors: list[Member]) -> None:
         """Runs the command of docs/migration.md, with `nsenter` for `ssh` and `kill` for systemd."""
-        for member, (host, folder) in zip(self._members, self._homes):
-            (folder / "network").symlink_to(host.namespace)
-            (folder / "zookeeper.pid").write_text(str(member.process.pid))
-            # The command `stop` waits until the process is gone, which a zombie is not.
+        for member, (host, directory) in zip(self._members, self._homes):
+            (directory / "network").symlink_to(host.namespace)
+            (directory / "zookeeper.pid").write_text(str(member.process.pid))
+            # Reap the process, because the `stop` command would wait forever for a zombie.
             threading.Thread(target=member.process.wait, daemon=True).start()
-        corral, home = os.environ["CORRAL_BIN"], f"{self._folder}/{{id}}"
+
+        corral, home = os.environ["CORRAL_BIN"], f"{self._directory}/{{id}}"
         via = f"nsenter '--net={home}/network' '{corral}' migrate '{home}/zoo.cfg'"
         stop = f"sh -c '{STOP_SCRIPT}' stop '{home}/zookeeper.pid'"
-        configuration = str(self._folder / "1/zoo.cfg")
+        configuration = str(self._directory / "1/zoo.cfg")
+
         output = _output([corral, "migrate", "--switch", "--via", via, "--stop", stop, configuration])
-        (self._folder / "switch.log").write_text(output)
+        (self._directory / "switch.log").write_text(output)
         require("verdict     Corral serves" in output, "the switch has failed, see switch.log")
         self._members = successors
 
 
 def stop(member: Member, number: signal.Signals) -> None:
-    """Sends a signal, and waits until the process has ended."""
+    """Sends a signal, and waits until the process has exited."""
     member.send_signal(number)
     member.process.wait(WAIT_SECONDS_MAX)
 

@@ -1,3 +1,5 @@
+# The entry point of `make check-applications`, started by run.sh. For each application it runs
+# trial.py twice: on Corral, and on ZooKeeper as the control. The docstring is the `--help` text.
 """Runs real applications through faults with Corral and with ZooKeeper 3.9.5, and prints a table.
 
 Exits with 1 if an application counts more of any incident with Corral, or if a check fails with
@@ -23,33 +25,36 @@ ROWS = [*FAULTS, OWN_FAILOVER]
 TRIAL_SECONDS_MAX = 1800
 
 ZUUL_TESTS = "zuul-tests"
-# The argument of `install.sh` for each name on the command line.
+# Maps each name on the command line to its package in `install.sh`.
 PACKAGES = {name: driver.package for name, driver in APPLICATIONS.items()} | {ZUUL_TESTS: "zuul"}
 
-# The incidents of one fault by their names, or why there are none to compare.
+# The incident counts for one fault, or the reason why there is no result.
 Outcome = dict[str, int] | str
 
-# The shell is the first process of the namespace, and reaps the orphans that Patroni waits for. Java
+# The shell is the namespace's init process, and reaps the orphans that Patroni waits for. Java
 # needs a host name that resolves.
 NAMESPACES = ["unshare", "--net", "--uts", "--ipc", "--pid", "--mount-proc", "--kill-child"]
 INIT = ["bash", "-c", 'hostname localhost && "$@"; exit', "init"]
 
 
-def run_isolated(script: list[str], server: str, folder: Path) -> list[Any]:
-    """Runs a script in namespaces of its own, and returns the lines of JSON that it has printed."""
-    shutil.rmtree(folder, ignore_errors=True)
-    folder.mkdir(parents=True)
+def run_isolated(script: list[str], server: str, directory: Path) -> list[Any]:
+    """Runs a script in its own namespaces, and returns the JSON lines that it printed."""
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(parents=True)
+
     limit = ["timeout", "--foreground", "--signal", "KILL", str(TRIAL_SECONDS_MAX)]
-    with open(folder / "trial.log", "w") as log:
-        command = [*limit, *NAMESPACES, *INIT, sys.executable, "-B", *script, server, str(folder)]
+    with open(directory / "trial.log", "w") as log:
+        command = [*limit, *NAMESPACES, *INIT, sys.executable, "-B", *script, server, str(directory)]
         ended = subprocess.run(command, stdout=subprocess.PIPE, stderr=log, check=False)
     return [json.loads(line) for line in ended.stdout.splitlines()]
 
 
 def run_with_both_servers(name: str, script: list[str], output: Path) -> list[list[Any]]:
-    """Both runs take place at the same time, so that other work on the machine disturbs them alike."""
+    """Runs a script on both servers concurrently, so that other load on the host affects both equally."""
     with ThreadPoolExecutor() as pool:
-        return list(pool.map(lambda it: run_isolated(script, it, output / f"{name}.{it}"), SERVERS))
+        return list(
+            pool.map(lambda server: run_isolated(script, server, output / f"{name}.{server}"), SERVERS)
+        )
 
 
 def run_trials(name: str, output: Path) -> list[list[Outcome]]:
@@ -61,7 +66,7 @@ def run_trials(name: str, output: Path) -> list[list[Outcome]]:
 
 
 def shortcomings(corral: Outcome, zookeeper: Outcome, uncompared: tuple[str, ...]) -> list[str]:
-    """Lists why a row fails. Without a result of the control, nothing is proven."""
+    """Lists the reasons why a row fails. A missing result on ZooKeeper is one: it proves nothing."""
     if isinstance(corral, str) or isinstance(zookeeper, str):
         return ["a failed check"]
     more = [name for name, count in corral.items() if count > zookeeper.get(name, 0)]
@@ -69,7 +74,7 @@ def shortcomings(corral: Outcome, zookeeper: Outcome, uncompared: tuple[str, ...
 
 
 def cell(row: str, outcome: Outcome) -> str:
-    """What the application has noticed with one server."""
+    """Formats the outcome on one server as a table cell."""
     if isinstance(outcome, str):
         return f"**{outcome}**"
     if row == OWN_FAILOVER:
@@ -78,7 +83,7 @@ def cell(row: str, outcome: Outcome) -> str:
 
 
 def print_figures(name: str, output: Path) -> None:
-    """Prints what an application has measured, if both of its trials have come that far."""
+    """Prints an application's measurements, if both of its trials got far enough to take them."""
     files = [output / f"{name}.{server}" / FIGURES_FILE for server in SERVERS]
     if all(file.exists() for file in files):
         corral, zookeeper = (json.loads(file.read_text()) for file in files)
@@ -92,6 +97,7 @@ def check_faults(names: list[str], output: Path) -> bool:
     """Takes the applications through the faults, and prints the table. Returns whether all pass."""
     print("| application | fault | Corral | ZooKeeper | fails by |")
     print("|---|---|---|---|---|", flush=True)
+
     has_failed = False
     for name in names:
         for row, corral, zookeeper in zip(ROWS, *run_trials(name, output)):
@@ -99,6 +105,7 @@ def check_faults(names: list[str], output: Path) -> bool:
             has_failed |= bool(found)
             cells = [name, row, cell(row, corral), cell(row, zookeeper), ", ".join(found)]
             print("|", " | ".join(cells), "|", flush=True)
+
     print()
     for name in names:
         print_figures(name, output)
@@ -106,12 +113,13 @@ def check_faults(names: list[str], output: Path) -> bool:
 
 
 def main() -> int:
-    """Returns the exit code."""
+    """Runs the selected applications, and returns the exit code."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", help=f"some of {' '.join(PACKAGES)}; all by default")
     parser.add_argument("--output", type=Path, default=Path(), help="folder for the logs")
     parser.add_argument("--list-packages", action="store_true", help="only print what install.sh must get")
     arguments = parser.parse_args()
+
     names = arguments.names or list(PACKAGES)
     if unknown := set(names) - set(PACKAGES):
         parser.error(f"no application {' '.join(unknown)}; choose from {' '.join(PACKAGES)}")

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Installs the applications, and runs them through the faults as root. The arguments are those of
-# main.py.
+# Installs the applications, and runs main.py as root to take them through the faults.
+# `make check-applications` calls this. The arguments are passed to main.py.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 
 deploy/build/prerequisites.sh java python members network applications
 original_jars=$(tests/external/downloads/jars.sh)
-# Patroni's environment has the PostgreSQL client that its driver imports.
+# Use Patroni's virtual environment, which has the PostgreSQL client that its driver imports.
 python=$(tests/external/applications/install.sh patroni)/bin/python3
 
 target=${CARGO_TARGET_DIR:-$PWD/target}
@@ -26,11 +26,13 @@ environment=(
     "CORRAL_BIN=$(realpath "${CORRAL_BIN:-$target/release/corral}")" "ZOOKEEPER_JARS=$jars"
     "DISK_FAULTS_LIBRARY=$target/applications/disk_faults.so" "PYTHONPATH=$PWD/tests/tools/bench/fault_table"
 )
-# The packages are installed before `sudo`, so that the cache stays the user's own.
+
+# Install the packages before `sudo`, so that the cache remains owned by the user.
 packages=$(env "${environment[@]}" "$python" -B tests/external/applications/main.py --list-packages "$@")
 for package in $packages; do
-    folder=$(tests/external/applications/install.sh "$package")
-    environment+=("${package^^}_PACKAGE=$folder")
+    directory=$(tests/external/applications/install.sh "$package")
+    environment+=("${package^^}_PACKAGE=$directory")
 done
+
 exec "${root[@]}" env "${environment[@]}" \
     "$python" -B tests/external/applications/main.py --output "$target/applications" "$@"

@@ -1,9 +1,10 @@
-"""Takes one application through all faults with one server, and prints a line of JSON for each.
+"""Takes one application through all faults on one server, and prints a JSON line for each fault.
 
-    trial.py APPLICATION SERVER FOLDER
+    trial.py APPLICATION SERVER DIRECTORY
 
-It needs namespaces of its own for the network and for process ids. They end all processes with it.
-Each trial begins on ZooKeeper. The first fault is the migration if the server is Corral.
+main.py starts it in its own network and PID namespaces, so that all processes end with the trial.
+SERVER is `corral` or `zookeeper`. Every trial begins on ZooKeeper, and for Corral the first fault is
+the migration. Each line has the incidents that the application counted during one fault.
 """
 
 import json
@@ -24,36 +25,38 @@ from waiting import CheckFailed, require, wait_until
 
 SLOW_FSYNC_MICROS = 2_000_000
 
-# A session that a fault has harmed expires within its timeout and one tick.
+# If a fault makes a session expire, it does so within the session timeout plus one tick.
 OBSERVATION_SECONDS = SESSION_SECONDS + 2
 
-# `corral status` judges an expired session after this time.
+# `corral status` reaches its verdict on an expired session after this time.
 STALE_CLIENT_SECONDS = 66
 
-# An application works again when it has finished this many further pieces of work.
+# An application has recovered once it has completed this many more units of work.
 PROGRESS_MIN = 3
 
 log = logging.getLogger("trial")
 
 
 class Trial:
-    """An application on an ensemble, and the faults. Each fault first places the connections."""
+    """Injects faults into an application's ensemble. Each fault first moves the clients to one member."""
 
-    def __init__(self, name: str, server: str, folder: Path) -> None:
+    def __init__(self, name: str, server: str, directory: Path) -> None:
         self._server = server
         driver = APPLICATIONS[name]
-        self._ensemble = Ensemble(folder, driver.settings, driver.wants_keeper_port, driver.wants_tls)
+        self._ensemble = Ensemble(directory, driver.settings, driver.wants_keeper_port, driver.wants_tls)
         leader = self._ensemble.roles()[0]
         self._ensemble.route_to(leader)
+
         package = Path(os.environ[f"{driver.package.upper()}_PACKAGE"])
-        self._application: Application = driver(package, folder, self._ensemble.connect_string)
+        self._application: Application = driver(package, directory, self._ensemble.connect_string)
+
         self._connections: set[int] = set()
         self._disconnects = 0
         self._before: Counter[str] = Counter()
         self._wait_for_recovery(leader)
 
     def migrate(self) -> None:
-        """Replaces ZooKeeper by Corral. The control restarts ZooKeeper in the same order."""
+        """Replaces ZooKeeper with Corral. The control run restarts ZooKeeper in the same order."""
         leader, *followers = self._begin(clients_at_leader=True)
         if self._server == "corral":
             successors = self._ensemble.start_corral()
@@ -63,10 +66,11 @@ class Trial:
             for follower in followers:
                 self._restart(follower, signal.SIGTERM, clients_to=leader)
             self._restart(leader, signal.SIGTERM, clients_to=followers[0])
+
         self._observe(followers[0])
 
     def use_keeper_port(self) -> None:
-        """Moves an application that wants it to Corral's Keeper port. This is no fault."""
+        """Moves the application to Corral's Keeper port, if it wants that. This is not a fault."""
         if self._server == "corral" and self._application.wants_keeper_port:
             leader = self._ensemble.roles()[0]
             self._ensemble.move_clients_to_keeper_port(leader)
@@ -80,18 +84,20 @@ class Trial:
         self._observe(follower)
 
     def restart_all(self) -> None:
-        """Restarts the leader last. The clients always move to the member that stops next."""
+        """Does a rolling restart, leader last. The clients always move to the member that stops next."""
         leader, first, second = self._begin(clients_at_leader=False)
         for member, following in [(first, second), (second, leader), (leader, first)]:
             self._restart(member, signal.SIGTERM, clients_to=following)
         self._observe(first)
 
     def slow_disks(self) -> None:
-        """Delays each fsync of all members for longer than a session lasts."""
+        """Slows down every fsync on all members, for a period longer than the session timeout."""
         members = self._begin(clients_at_leader=False)
+
         for member in members:
             member.set_disk_fault(f"slow {SLOW_FSYNC_MICROS} -disk/")
         time.sleep(OBSERVATION_SECONDS)
+
         for member in members:
             member.set_disk_fault("")
         self._observe(members[1])
@@ -107,24 +113,25 @@ class Trial:
             self._check_status()
 
     def measure(self) -> dict[str, float]:
-        """The application's own figures."""
+        """Returns the application's own measurements."""
         return self._application.measure()
 
     def noticed(self) -> Counter[str]:
-        """The incidents since the latest fault has begun."""
+        """Returns the incidents since the start of the latest fault."""
         return self._incidents() - self._before
 
     def _incidents(self) -> Counter[str]:
         return Counter({"disconnects": self._disconnects, **self._application.incidents()})
 
     def _begin(self, clients_at_leader: bool) -> list[Member]:
-        """Moves the clients to the leader or to the first follower. Returns the leader first."""
+        """Moves the clients to the leader or to the first follower. Returns the members, leader first."""
         members = self._ensemble.roles()
         home = members[0 if clients_at_leader else 1]
         self._ensemble.move_clients_to(home)
         self._wait_for_recovery(home)
         require(self._ensemble.roles() == members, "the leader has changed without a fault")
-        # What the move has caused is no effect of the fault.
+
+        # Incidents caused by the move must not be attributed to the fault.
         self._before = self._incidents()
         log.info("the fault begins: leader %s, clients at %s", members[0].host.address, home.host.address)
         return members
@@ -149,7 +156,7 @@ class Trial:
         require(not problems, f"status reports a problem: {' '.join(problems.split())}")
 
     def _wait_for_recovery(self, home: Member) -> None:
-        """Waits until all clients are at this member, and the application works."""
+        """Waits until all clients are connected to this member and the application makes progress."""
         expected = self._application.connections
 
         def is_ready() -> bool:
@@ -157,10 +164,11 @@ class Trial:
             connections = self._ensemble.connections(home)
             return is_healthy and len(connections) == expected
 
-        # An application can seem healthy before it has noticed a fault, so it is asked twice.
+        # An application can seem healthy before it has noticed a fault, so check twice.
         wait_until(f"the application is healthy, with {expected} connections", is_ready)
         self._wait_for_progress()
         wait_until(f"the application stays healthy, with {expected} connections", is_ready)
+
         # A client that has reconnected several times since the previous call counts once.
         connections = self._ensemble.connections(home)
         self._disconnects += len(self._connections - connections)
@@ -183,20 +191,22 @@ FIGURES_FILE = "figures.json"
 
 
 def main() -> None:
-    """Runs the trial that the command line names. A failed check is the last line."""
-    name, server, folder = sys.argv[1:]
+    """Runs the trial given on the command line. If a check fails, its message is the last line."""
+    name, server, directory = sys.argv[1:]
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
+
     try:
-        trial = Trial(name, server, Path(folder))
+        trial = Trial(name, server, Path(directory))
         for row, fault in FAULTS.items():
             log.info("next: %s", row)
             fault(trial)
             print(json.dumps(trial.noticed()), flush=True)
             if fault is Trial.migrate:
                 trial.use_keeper_port()
+
         log.info("next: %s", OWN_FAILOVER)
         trial.fail_over()
-        (Path(folder) / FIGURES_FILE).write_text(json.dumps(trial.measure()))
+        (Path(directory) / FIGURES_FILE).write_text(json.dumps(trial.measure()))
         print(json.dumps({}))
     except CheckFailed as failure:
         log.exception("a check has failed")

@@ -1,4 +1,4 @@
-"""Waits for conditions, and ends a trial whose checks fail."""
+"""Provides the checks and waits that trials and drivers use. A failure ends the trial."""
 
 import time
 from collections.abc import Callable
@@ -6,7 +6,7 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
-# Only a trial that has failed waits this long, so it can be generous.
+# Only a failing trial waits this long, so the timeout can be generous.
 WAIT_SECONDS_MAX = 180
 
 
@@ -21,9 +21,10 @@ def require(holds: object, failure: str) -> None:
 
 
 def wait_until(expected: str, probe: Callable[[], T | None]) -> T:
-    """Returns the first true result of the probe. A node that does not answer yet is asked again."""
+    """Polls the probe, and returns its first truthy result. Retries if a node does not answer yet."""
     end = time.monotonic() + WAIT_SECONDS_MAX
     last_error = ""
+
     while time.monotonic() < end:
         try:
             if result := probe():

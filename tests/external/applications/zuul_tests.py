@@ -1,9 +1,9 @@
-"""Runs Zuul's own ZooKeeper tests over TLS with one server, and prints a line of JSON for each.
+"""Runs Zuul's own ZooKeeper tests over TLS against one server, and prints a JSON line for each.
 
-    zuul_tests.py SERVER FOLDER
+    zuul_tests.py SERVER DIRECTORY
 
-It needs namespaces of its own for the network and for process ids. They end the server with it.
-The tests expect a single server, so this is a standalone one on loopback.
+main.py starts it in its own network and PID namespaces, so that the server ends with the script.
+SERVER is `corral` or `zookeeper`. The tests expect a single server, so it runs standalone on loopback.
 """
 
 import os
@@ -21,7 +21,8 @@ from waiting import wait_until
 # Zuul's other tests need a database or Ansible, or do not use ZooKeeper.
 MODULES = ["test_zk", "test_treecache", "test_event_queues", "test_nodepool"]
 
-# Of 147 tests. With fewer, the setup is broken, and the comparison would prove little.
+# ZooKeeper must pass this many of the 147 tests. With fewer, the setup is broken, and the
+# comparison would prove little.
 CONTROL_PASSES_MIN = 140
 
 # The tests count their watches with `wchp`.
@@ -43,8 +44,8 @@ class Result(TypedDict):
 
 def compare(corral: list[Result], zookeeper: list[Result]) -> bool:
     """Prints the differences and the times. Returns whether Corral passes what ZooKeeper passes."""
-    outcomes = {it["test"]: it["outcome"] for it in corral}
-    required = {it["test"] for it in zookeeper if it["outcome"] == "passed"}
+    outcomes = {result["test"]: result["outcome"] for result in corral}
+    required = {result["test"] for result in zookeeper if result["outcome"] == "passed"}
     passed = {test for test in required if outcomes.get(test) == "passed"}
 
     for control in zookeeper:
@@ -58,16 +59,18 @@ def compare(corral: list[Result], zookeeper: list[Result]) -> bool:
         print(f"zuul-tests: ZooKeeper must pass {CONTROL_PASSES_MIN}, see zuul-tests.zookeeper/trial.log")
         return False
 
-    # The times depend on the load of the machine, so they decide nothing.
-    ours, theirs = (sum(it["seconds"] for it in run if it["test"] in required) for run in (corral, zookeeper))
+    # The times depend on the machine's load, so they do not affect the verdict.
+    ours, theirs = (
+        sum(result["seconds"] for result in run if result["test"] in required) for run in (corral, zookeeper)
+    )
     print(f"zuul-tests, seconds: Corral {ours:.1f}, ZooKeeper {theirs:.1f}, ratio {ours / theirs:.3f}")
     return passed == required
 
 
-def start_server(server: str, folder: Path, certificates: Certificates) -> None:
+def start_server(server: str, directory: Path, certificates: Certificates) -> None:
     """Starts Corral or ZooKeeper, and waits until it serves."""
-    configuration = folder / "zoo.cfg"
-    configuration.write_text(f"{ZOO_CFG}dataDir={folder}/data\n{certificates.server_settings()}")
+    configuration = directory / "zoo.cfg"
+    configuration.write_text(f"{ZOO_CFG}dataDir={directory}/data\n{certificates.server_settings()}")
 
     command = [os.environ["CORRAL_BIN"], "serve"]
     if server == "zookeeper":
@@ -75,7 +78,7 @@ def start_server(server: str, folder: Path, certificates: Certificates) -> None:
         command = ["java", "-Xmx512m", f"-Dlog4j2.configurationFile={DRIVERS}/log4j2.properties"]
         command += ["-cp", os.environ["ZOOKEEPER_JARS"] + "/*"]
         command += ["org.apache.zookeeper.server.ZooKeeperServerMain"]
-    Node(folder / f"{server}.log", [*command, str(configuration)])
+    Node(directory / f"{server}.log", [*command, str(configuration)])
     wait_until("the server serves", is_serving)
 
 
@@ -87,18 +90,18 @@ def is_serving() -> bool:
 
 
 def main() -> None:
-    """Runs the tests with the server that the command line names."""
-    server, folder = sys.argv[1], Path(sys.argv[2])
+    """Runs the tests against the server given on the command line."""
+    server, directory = sys.argv[1], Path(sys.argv[2])
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    certificates = Certificates(folder)
+    certificates = Certificates(directory)
     certificates.create()
-    start_server(server, folder, certificates)
+    start_server(server, directory, certificates)
 
     package = Path(os.environ["ZUUL_PACKAGE"])
     environment = os.environ | {
         "PYTHONPATH": str(package / "source"),
         "PATH": f"{package}/bubblewrap/bin:{os.environ['PATH']}",
-        "TMPDIR": str(folder),
+        "TMPDIR": str(directory),
         "ZUUL_ZK_HOST": f"127.0.0.1:{SECURE_PORT}",
         "ZUUL_ZK_CA": str(certificates.authority),
         "ZUUL_ZK_CERT": str(certificates.client),
@@ -106,13 +109,14 @@ def main() -> None:
         # As in Zuul's own runs: a test has six minutes, and shows its log only if it fails.
         "OS_TEST_TIMEOUT": "360",
         "OS_LOG_CAPTURE": "1",
-        # That log then has each reply and event, which tells a server's fault from a race in a test.
+        # Log every reply and event, to distinguish a server bug from a race in a test.
         "OS_LOG_DEFAULTS": "kazoo.client=DEBUG",
     }
-    # Without `-P`, the driver `zuul.py` beside the script would hide Zuul's package.
+
+    # Without `-P`, the driver `zuul.py` beside the script would shadow Zuul's package.
     runner = [package / "bin/python3", "-B", "-P", DRIVERS / "zuul_test_runner.py"]
     modules = [f"tests.unit.{module}" for module in MODULES]
-    subprocess.run([*runner, *modules], cwd=folder, env=environment, check=True)
+    subprocess.run([*runner, *modules], cwd=directory, env=environment, check=True)
 
 
 if __name__ == "__main__":

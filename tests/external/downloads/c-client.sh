@@ -1,22 +1,24 @@
 #!/usr/bin/env bash
 # Builds ZooKeeper's C client with OpenSSL and Cyrus SASL once, and prints the directory with its
-# library and headers. Debian's binary package has neither, so this takes Debian's source package.
+# library and headers. tests/harness/c_client.rs calls this. Debian's binary package supports
+# neither TLS nor SASL, so the script builds from Debian's source package.
 set -euo pipefail
 
 cache=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}
-folder=$cache/c-client-3.8-tls
+directory=$cache/c-client-3.8-tls
 constructor=$(realpath "$(dirname "$0")/c-client-init.c")
 
 mkdir -p "$cache"
 # Prevent two tests from building at the same time.
-exec 9>"$folder.lock"
+exec 9>"$directory.lock"
 flock 9
-if [ ! -d "$folder" ]; then
+if [ ! -d "$directory" ]; then
     echo "building ZooKeeper's C client with TLS and SASL, once" >&2
     work=$(mktemp -d "$cache/c-client.XXXXXX")
     trap 'rm -rf "$work"' EXIT
     cd "$work"
-    # With a list and a state of its own, apt needs no root access and leaves the system alone.
+
+    # With its own source list and state, apt needs no root access and leaves the system alone.
     keyring=/usr/share/keyrings/debian-archive-keyring.gpg
     echo "deb-src [signed-by=$keyring] http://deb.debian.org/debian bookworm main" >sources.list
     mkdir -p lists/partial result
@@ -34,8 +36,9 @@ if [ ! -d "$folder" ]; then
     cc -c -w -DTHREADED -DHAVE_CYRUS_SASL_H -DHAVE_OPENSSL_H -D_GNU_SOURCE -I. -I$client/{include,src} \
         "$constructor" zookeeper.jute.c $client/src/{recordio,zk_log,zk_hashtable,addrvec,mt_adaptor,zk_sasl}.c \
         $client/src/hashtable/hashtable{,_itr}.c
+
     ar rcs result/libzookeeper.a ./*.o
     cp zookeeper.jute.h $client/include/*.h result
-    mv result "$folder"
+    mv result "$directory"
 fi
-echo "$folder"
+echo "$directory"

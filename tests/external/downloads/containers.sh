@@ -1,11 +1,15 @@
 #!/usr/bin/env bash
-# Builds the images and packages of a static server for the suite `containers`, and prints the
-# commands that name them in the environment. Usage: source <(containers.sh BINARY [--basic])
-# With --basic, it leaves out the images with Java, and the chart.
+# Builds the images and packages that the `containers` test suite needs from a static server, and
+# prints `export` commands with their names. The Makefile uses it like this:
+#
+#     source <(containers.sh BINARY [--basic])    --basic skips the images with Java, and the chart
 set -euo pipefail
-# `source` does not see the status of this script, and the builds below redirect its output.
+
+# `source` cannot see this script's exit status, so a failure prints the command `false`. It goes to
+# a copy of standard output, because the builds below redirect the original.
 exec 3>&1
 trap 'echo false >&3' ERR
+
 binary=$(realpath "$1")
 cd "$(dirname "$0")/../../.."
 
@@ -14,7 +18,7 @@ packages=$(dirname "$binary")/packages
     docker version >/dev/null
     deploy/build/prerequisites.sh packages notices installation
     rm -rf "$packages"
-    # The second revision is for the tests of upgrades.
+    # The second revision is for the upgrade tests.
     for revision in 1 2; do deploy/packages/build.sh "$binary" "$packages" $revision >/dev/null; done &
     packing=$!
     deploy/docker/context.sh "$binary"
@@ -22,6 +26,7 @@ packages=$(dirname "$binary")/packages
     docker build --quiet --tag corral:drop-in-under-test --target drop-in deploy/docker/context
     wait $packing || { echo "the packages could not be built" && false; }
 } >&2
+
 debian=$(tests/external/downloads/debian-image.sh)
 printf 'export %s=%q\n' CORRAL_IMAGE corral:under-test CORRAL_DROP_IN_IMAGE corral:drop-in-under-test \
     CORRAL_DEBIAN_IMAGE "$debian" CORRAL_PACKAGES "$packages"

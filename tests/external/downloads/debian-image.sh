@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
-# Creates a container image of a bare Debian 12 with systemd and rpm, once, and prints its name.
-# Usage: debian-image.sh [FURTHER_PACKAGE]
+# Creates a container image of a minimal Debian 12 with systemd and rpm, and prints its name. The
+# package tests install Corral in it. The image is built once and cached.
+#
+#     debian-image.sh [EXTRA_PACKAGE]
 set -euo pipefail
 
 image=corral-test-debian:12${1:+-$1}
@@ -9,12 +11,12 @@ if ! docker image inspect "$image" >/dev/null 2>&1; then
     if [ ! -e "$archive" ]; then
         root=()
         [ "$(id -u)" = 0 ] || root=(sudo)
-        folder=$(mktemp -d)
-        trap '"${root[@]}" rm -rf --one-file-system "$folder"' EXIT
+        directory=$(mktemp -d)
+        trap '"${root[@]}" rm -rf --one-file-system "$directory"' EXIT
         "${root[@]}" /usr/sbin/debootstrap --variant=minbase --include="systemd,rpm${1:+,$1}" bookworm \
-            "$folder/system" >&2
+            "$directory/system" >&2
         mkdir -p "$(dirname "$archive")"
-        "${root[@]}" tar --create --directory "$folder/system" --exclude '*.deb' . >"$archive.part"
+        "${root[@]}" tar --create --directory "$directory/system" --exclude '*.deb' . >"$archive.part"
         mv "$archive.part" "$archive"
     fi
     docker import "$archive" "$image" >&2

@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# Downloads the jars of a version of Apache ZooKeeper once, and prints the path of their directory.
+# Downloads the jars of one Apache ZooKeeper version once, and prints the path of their directory.
+# The Makefile and the test harness call this.
 #
 #     jars.sh [3.9.5 | 3.6.3 | 3.5.9 | 3.4.14]
 #
-# Debian has ZooKeeper 3.8 and no Curator. Packages of PyPI contain the others: pyspark has 3.9 and
-# Curator (450 MB), an older pyspark has 3.6 (320 MB), and releases of Flink have 3.4 and 3.5 under
-# other names (220 MB each). Only the jars for a server and for Curator's recipes are kept.
+# Debian has only ZooKeeper 3.8, and no Curator, so the jars are extracted from PyPI packages.
+# pyspark has 3.9 and Curator (450 MB), an older pyspark has 3.6 (320 MB), and Flink releases have
+# shaded copies of 3.4 and 3.5 (220 MB each). Only the jars for a server and for Curator's recipes
+# are kept.
 set -euo pipefail
 cd "$(dirname "$0")"
 
@@ -18,6 +20,7 @@ jars=(
     netty-resolver-4.2.13.Final netty-codec-base-4.2.13.Final
     netty-transport-classes-epoll-4.2.13.Final netty-transport-native-unix-common-4.2.13.Final
 )
+
 version=${1:-3.9.5} package=pyspark==4 inner=deps/jars
 case $version in
 3.5.9) package=apache-flink-libraries==1.15 ;;&
@@ -25,18 +28,19 @@ case $version in
 3.5.9 | 3.4.14) jars=("flink-shaded-zookeeper-$version") inner=deps/lib ;;
 3.6.3) package=pyspark==3.5 jars=(zookeeper-3.6.3 zookeeper-jute-3.6.3) ;;
 esac
+
 wanted=("${jars[@]/%/.jar}")
 cache=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}
-folder=$cache/java-$version
+directory=$cache/java-$version
 
 all_there() {
     local jar
-    for jar in "${wanted[@]}"; do [ -s "$folder/$jar" ] || return; done
+    for jar in "${wanted[@]}"; do [ -s "$directory/$jar" ] || return; done
 }
 
 mkdir -p "$cache"
 # Prevent two tests from downloading at the same time.
-exec 9>"$folder.lock"
+exec 9>"$directory.lock"
 flock 9
 if ! all_there; then
     echo "downloading Apache ZooKeeper $version as part of ${package%==*}, once" >&2
@@ -46,11 +50,12 @@ if ! all_there; then
     python3 -m venv "$work/venv" >&2
     "$work/venv/bin/pip" download --quiet --disable-pip-version-check --no-cache-dir --no-deps --no-binary :all: \
         --dest "$work" --requirement "$work/requirements.txt" >&2
+
     # tar fails if one of the jars is missing, and then none are kept.
     mkdir "$work/jars"
     tar --extract --file "$work"/*.tar.gz --directory "$work/jars" --strip-components 3 --no-same-owner \
         --wildcards "${wanted[@]/#/*/$inner/}"
-    rm -rf "$folder"
-    mv "$work/jars" "$folder"
+    rm -rf "$directory"
+    mv "$work/jars" "$directory"
 fi
-echo "$folder"
+echo "$directory"

@@ -1,15 +1,18 @@
 #!/usr/bin/env bash
-# Packs the previous release with the scripts of its own commit, and prints the path of its .deb.
-# Usage: previous-package.sh FOLDER
+# Packages the previous release with the scripts of its own commit, and prints the path of its .deb.
+# tests/suite/containers/installation/packages.rs calls this.
+#
+#     previous-package.sh DIRECTORY    the directory in which to build
 set -euo pipefail
-folder=$(realpath "$1")
+directory=$(realpath "$1")
 cd "$(dirname "$0")/../../.."
 
 server=$(deploy/build/released.sh previous)
-git archive "$(deploy/build/released.sh --check previous)" | tar -x -C "$folder"
-install -D "$server" "$folder/programs/corral"
+git archive "$(deploy/build/released.sh --check previous)" | tar -x -C "$directory"
+install -D "$server" "$directory/programs/corral"
 # Only a member with Kerberos starts this program, but the package needs a file of that name.
-install /bin/false "$folder/programs/corral-kerberos"
-"$folder/deploy/build/prerequisites.sh" notices >&2
-"$folder/deploy/packages/build.sh" "$folder/programs/corral" "$folder/packages" >&2
-ls "$folder"/packages/corral_*.deb
+install /bin/false "$directory/programs/corral-kerberos"
+
+"$directory/deploy/build/prerequisites.sh" notices >&2
+"$directory/deploy/packages/build.sh" "$directory/programs/corral" "$directory/packages" >&2
+ls "$directory"/packages/corral_*.deb

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Renders the chart, validates it against the schemas of Kubernetes, and prints one JSON object with
-# the resources by `Kind/name`. The arguments are options for `helm template`.
+# Renders the Helm chart, validates it against the Kubernetes schemas, and prints one JSON object
+# that maps `Kind/name` to each resource. The arguments are passed to `helm template`.
+# tests/suite/containers/installation/chart.rs calls this.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 
@@ -10,6 +11,7 @@ if ! command -v helm >/dev/null; then
     command -v micromamba >/dev/null || { echo "the test of the chart needs helm or micromamba" >&2; exit 1; }
     micromamba create --quiet --yes --prefix "$cache/helm" --channel conda-forge kubernetes-helm >&2
 fi
+
 venv=$cache/kubernetes-schemas
 if [ ! -x "$venv/bin/kubernetes-validate" ]; then
     python3 -m venv "$venv"
@@ -20,9 +22,11 @@ manifests=$(helm template zk deploy/helm --namespace test "$@")
 [ $# -gt 0 ] || helm lint --quiet --strict deploy/helm >&2
 echo "$manifests" | "$venv/bin/python" -c '
 import json, sys, kubernetes_validate, yaml
-resources = {it["kind"] + "/" + it["metadata"]["name"]: it for it in yaml.safe_load_all(sys.stdin) if it}
+resources = {
+    item["kind"] + "/" + item["metadata"]["name"]: item for item in yaml.safe_load_all(sys.stdin) if item
+}
 for resource in resources.values():
-    # The schemas have no custom resources.
+    # The schemas do not cover custom resources.
     if resource["kind"] != "ServiceMonitor":
         kubernetes_validate.validate(resource, "1.34", strict=True)
 json.dump(resources, sys.stdout)'

@@ -3,7 +3,11 @@ import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.ZooDefs;
 import org.apache.zookeeper.ZooKeeper;
 
-/** Writes to an ephemeral znode, and prints time and version of each acknowledged write. */
+/**
+ * Keeps writing an ephemeral znode, and prints the time and version of each acknowledged write.
+ *
+ * release.py starts it with the connect string and the session timeout in seconds.
+ */
 public class Writer {
     public static void main(String[] arguments) throws Exception {
         var client = new ZooKeeper(arguments[0], Integer.parseInt(arguments[1]) * 1000, event -> {});

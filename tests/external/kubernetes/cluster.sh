@@ -11,6 +11,7 @@
 # openssl. The cluster has its own namespaces for network, mounts, processes, host name, IPC and
 # cgroups, so all of it ends with its first process. Network policies are stored, but not enforced.
 set -euo pipefail
+# run.sh calls this script. Lines 2 to 12 above are its usage message.
 [ $# -ge 2 ] || { sed -n '2,12s/^# \?//p' "$0" >&2; exit 2; }
 self=$(realpath "$0")
 dir=$(realpath -m "$1")
@@ -32,7 +33,7 @@ wait_for() { # wait_for WHAT COMMAND…
     exit 1
 }
 
-# The id of the cluster's first process. Fails if that id now belongs to another process.
+# Prints the PID of the cluster's init process. Fails if another process has reused that PID.
 first_process() {
     local pid
     pid=$(cat "$state/pid" 2>/dev/null) && grep -qaF "$dir" "/proc/$pid/cmdline" 2>/dev/null && echo "$pid"
@@ -55,7 +56,7 @@ install_programs() {
     )
 }
 
-# The image whose process holds the namespaces of a pod.
+# Builds the `pause` image, whose process holds a pod's namespaces.
 write_pause_image() (
     mkdir "$state/pause" && cd "$state/pause"
     cc -static -Os -o pause -x c - <<'C'
@@ -91,6 +92,7 @@ users: [{ name: admin, user: { token: "$(cat token)" } }]
 contexts: [{ name: test, context: { cluster: test, user: admin } }]
 YAML
     chmod 600 kubeconfig token tokens.csv
+
     cat >containerd.toml <<TOML
 version = 2
 root = "$state/containerd"
@@ -105,12 +107,14 @@ restrict_oom_score_adj = true
 disable_apparmor = true
 cni = { bin_dir = "$dir/cni/usr/lib/cni", conf_dir = "$state/cni" }
 TOML
-    # The plugin hands out addresses in turn, so a new pod gets a new one.
+
+    # The plugin assigns addresses round-robin, so a new pod gets a new one.
     cat >cni/pods.conflist <<JSON
 { "cniVersion": "0.4.0", "name": "pods", "plugins": [{
   "type": "bridge", "bridge": "pods", "isGateway": true,
   "ipam": { "type": "host-local", "subnet": "10.244.0.0/24", "routes": [{ "dst": "0.0.0.0/0" }] } }] }
 JSON
+
     cat >kubelet.yaml <<YAML
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
@@ -132,6 +136,7 @@ volumePluginDir: $state/plugins
 evictionHard: { memory.available: 100Mi }
 imageGCHighThresholdPercent: 100
 YAML
+
     printf '%s\n' "nameserver $node" "search default.svc.cluster.local svc.cluster.local cluster.local" >resolv.conf
     write_corefile 30
 )
@@ -154,7 +159,8 @@ write_corefile() { # write_corefile SECONDS: how long answers and denials are ca
 CORE
 }
 
-# Folders as volumes of the type `local`, because the kubelet applies no fsGroup to `hostPath`.
+# Prints the manifests of directory-backed volumes. Their type is `local`, because the kubelet does
+# not apply fsGroup to `hostPath` volumes.
 volumes() {
     cat <<YAML
 apiVersion: storage.k8s.io/v1
@@ -201,33 +207,37 @@ enter_own_cgroups() {
 
 # The kubelet and containerd have fixed paths, and must see neither the host's files nor its cgroups.
 isolate() {
-    local controllers folder setting
+    local controllers directory setting copy
     findmnt --list --noheadings --output TARGET | { grep -E '^/(run|var/lib)/' || true; } | sort -r |
         xargs -r umount --lazy --no-mtab
+
     mount -t tmpfs tmpfs /run
     mount --bind "$state/lib" /var/lib
     mount --bind "$state/logs" /var/log
     mount --bind "$state/resolv.conf" /etc/resolv.conf
+
     umount --lazy /sys
     mount -t sysfs sysfs /sys
     mount -t tmpfs tmpfs /sys/fs/cgroup
     while IFS=: read -r _ controllers _; do
-        folder=${controllers#name=}
-        folder=/sys/fs/cgroup/${folder:-unified}
-        mkdir "$folder"
+        directory=${controllers#name=}
+        directory=/sys/fs/cgroup/${directory:-unified}
+        mkdir "$directory"
         case $controllers in
-            '') mount -t cgroup2 cgroup2 "$folder" ;;
-            name=*) mount -t cgroup -o "none,$controllers" cgroup "$folder" ;;
-            *) mount -t cgroup -o "$controllers" cgroup "$folder" ;;
+            '') mount -t cgroup2 cgroup2 "$directory" ;;
+            name=*) mount -t cgroup -o "none,$controllers" cgroup "$directory" ;;
+            *) mount -t cgroup -o "$controllers" cgroup "$directory" ;;
         esac
     done </proc/self/cgroup
-    # The kubelet would set these for the whole host. It reads private copies instead.
+
+    # The kubelet would change these sysctls for the whole host, so give it private copies.
     for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1 \
         kernel/keys/root_maxkeys=1000000 kernel/keys/root_maxbytes=25000000; do
-        folder=$(mktemp -p /run)
-        echo "${setting#*=}" >"$folder"
-        mount --bind "$folder" "/proc/sys/${setting%=*}"
+        copy=$(mktemp -p /run)
+        echo "${setting#*=}" >"$copy"
+        mount --bind "$copy" "/proc/sys/${setting%=*}"
     done
+
     mount --make-rshared /
     hostname node
     ip link set lo up
@@ -241,6 +251,7 @@ start() { "$@" >"$state/logs/$1.log" 2>&1 & }
 
 run_node() {
     isolate
+
     start containerd --config "$state/containerd.toml"
     start etcd --data-dir "$state/etcd" --unsafe-no-fsync --log-level warn
     start kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address $node --bind-address $node \
@@ -250,6 +261,7 @@ run_node() {
         --service-account-key-file "$state/api.key" --service-account-signing-key-file "$state/api.key" \
         --kubelet-preferred-address-types InternalIP
     wait_for "the API server" kubectl get --raw /readyz
+
     start kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 \
         --root-ca-file "$state/api.crt" --service-account-private-key-file "$state/api.key" \
         --flex-volume-plugin-dir "$state/plugins"
@@ -268,6 +280,7 @@ case $action in
         [ -d /sys/fs/cgroup/memory ] || { echo "this script needs cgroup v1" >&2; exit 1; }
         mkdir -p "$dir" && install_programs
         mkdir -p "$state"/{logs,lib,cni}
+
         write_pause_image
         write_configuration
         setsid "$self" "$dir" _unshare </dev/null >"$state/logs/node.log" 2>&1 &
@@ -282,7 +295,7 @@ case $action in
         exec unshare --net --mount --uts --ipc --cgroup --pid --kill-child --propagation private "$self" "$dir" _node
         ;;
     _node)
-        # /proc is still the host's, and shows the id that this process has there.
+        # /proc is still the host's, and shows this process's PID on the host.
         read -r pid _ </proc/self/stat
         echo "$pid" >"$state/pid"
         mount -t proc proc /proc

@@ -1,4 +1,7 @@
-"""Drives one release of the chart with helm and kubectl, and checks the writes of real clients."""
+"""Drives one Helm release of the chart, and checks that real clients lose no writes meanwhile.
+
+scenarios.py builds its tests from `Release`, which wraps helm and kubectl, and from `writers`.
+"""
 
 import json
 import re
@@ -14,11 +17,11 @@ from typing import Any
 
 HERE = Path(__file__).parent
 CHART = str(HERE / "../../../deploy/helm")
-IMAGE, JAVA_IMAGE, PREVIOUS_IMAGE = (f"corral:on-cluster{it}" for it in ["", "-java", "-previous"])
+IMAGE, JAVA_IMAGE, PREVIOUS_IMAGE = (f"corral:on-cluster{suffix}" for suffix in ["", "-java", "-previous"])
 
 
 def run(*command: str, stdin: str = "", fails: bool = False) -> str:
-    """Returns the output of a command that must succeed, or that must fail."""
+    """Runs a command, and returns its output. The command must succeed, or fail if `fails` is set."""
     result = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
     assert (result.returncode != 0) == fails, f"{command}: {result.stdout}{result.stderr}"
     return result.stdout + (result.stderr if fails else "")
@@ -32,7 +35,7 @@ def wait_until(what: str, holds: Callable[[], object]) -> None:
 
 
 class Release:
-    """The release `zk` in a namespace of its own, under Pod Security `restricted`."""
+    """The release `zk` in its own namespace, which enforces the `restricted` Pod Security level."""
 
     def __init__(self, namespace: str) -> None:
         self.namespace, self.connect_string = namespace, ""
@@ -56,9 +59,9 @@ class Release:
 
     def install_chart_of(self, commit: str, *values: str) -> None:
         archive = subprocess.check_output(["git", "-C", HERE / "../../..", "archive", commit, "deploy/helm"])
-        with tempfile.TemporaryDirectory() as folder:
-            subprocess.run(["tar", "-xC", folder], input=archive, check=True)
-            self.install(*values, chart=f"{folder}/deploy/helm")
+        with tempfile.TemporaryDirectory() as directory:
+            subprocess.run(["tar", "-xC", directory], input=archive, check=True)
+            self.install(*values, chart=f"{directory}/deploy/helm")
 
     def upgrade(self, *values: str, chart: str = CHART, wait: bool = True) -> None:
         notes = run(*self.command(*values, chart=chart, wait=wait))
@@ -76,19 +79,19 @@ class Release:
         return json.loads(self.kubectl("get", *what, "--output=json"))
 
     def pods(self) -> dict[str, tuple[str, bool]]:
-        """The uid of each member's pod, and whether it is ready."""
+        """Maps the name of each member's pod to its uid and whether it is ready."""
         pods = self.get("pods", "--selector=app.kubernetes.io/component=member")["items"]
-        ready = lambda pod: any(it["ready"] for it in pod["status"].get("containerStatuses", []))
+        ready = lambda pod: any(status["ready"] for status in pod["status"].get("containerStatuses", []))
         return {pod["metadata"]["name"]: (pod["metadata"]["uid"], ready(pod)) for pod in pods}
 
     def corral(self, *arguments: str, pod: int = 0, fails: bool = False) -> str:
         return self.kubectl("exec", f"zk-corral-{pod}", "--", "corral", *arguments, fails=fails)
 
     def wait_until_ready(self, members: int = 3) -> None:
-        wait_until("all were ready", lambda: [it[1] for it in self.pods().values()] == [True] * members)
+        wait_until("all were ready", lambda: [pod[1] for pod in self.pods().values()] == [True] * members)
 
     def describe(self) -> None:
-        """Prints the evidence of a failure."""
+        """Prints the pods, events and logs, to diagnose a failure."""
         kubectl = ["kubectl", "--namespace", self.namespace]
         logs = [
             "logs",
@@ -103,12 +106,12 @@ class Release:
 
 @contextmanager
 def writers(connect_string: str, timeout: int = 10) -> Iterator[None]:
-    """Runs Java and kazoo clients meanwhile. None may lose its session or an acknowledged write."""
+    """Runs Java and kazoo writers during the block. None may lose its session or an acknowledged write."""
     programs = {"java": ["java", "-Xmx64m", "Writer"], "kazoo": [sys.executable, str(HERE / "writer.py")]}
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         clients = {}
         for name in ["java-1", "java-2", "kazoo-1", "kazoo-2", "kazoo-3"]:
-            log = Path(folder, name)
+            log = Path(directory, name)
             with log.open("w") as out, log.with_suffix(".err").open("w") as errors:
                 command = [*programs[name.split("-")[0]], connect_string, str(timeout)]
                 clients[log] = subprocess.Popen(command, stdout=out, stderr=errors)
@@ -130,6 +133,7 @@ def writers(connect_string: str, timeout: int = 10) -> Iterator[None]:
             for client in clients.values():
                 client.kill()
                 client.wait()
+
         for log in clients:
             writes = [
                 (float(at), int(version)) for at, version in map(str.split, log.read_text().splitlines())

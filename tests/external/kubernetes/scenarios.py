@@ -1,4 +1,10 @@
-"""Tests the chart on a real cluster. The arguments select scenarios; `ROLLOUTS` sets their number."""
+"""Tests the Helm chart on a real cluster: rollouts, scaling, restores, upgrades and a migration.
+
+    scenarios.py [SCENARIO]...    by default all of SCENARIOS
+
+run.sh starts it on the cluster's node. Each scenario installs the chart in its own namespace. The
+environment variable ROLLOUTS sets the number of rollouts in the scenario `rollouts`.
+"""
 
 import base64
 import hashlib
@@ -18,12 +24,12 @@ def rollouts(zk: Release) -> None:
     """A new image, a new configuration and a plain restart each replace all pods."""
     zk.install()
     with writers(zk.connect_string):
-        for turn in range(int(os.environ.get("ROLLOUTS", "10"))):
+        for rollout in range(int(os.environ.get("ROLLOUTS", "10"))):
             before = zk.pods()
-            if turn % 3 == 0:
-                zk.upgrade(f"image={IMAGE if turn % 2 else JAVA_IMAGE}")
-            elif turn % 3 == 1:
-                zk.upgrade(f"config=maxClientCnxns={100 + turn}")
+            if rollout % 3 == 0:
+                zk.upgrade(f"image={IMAGE if rollout % 2 else JAVA_IMAGE}")
+            elif rollout % 3 == 1:
+                zk.upgrade(f"config=maxClientCnxns={100 + rollout}")
             else:
                 zk.kubectl("rollout", "restart", "statefulset/zk-corral")
                 zk.kubectl("rollout", "status", "statefulset/zk-corral", "--timeout=5m")
@@ -31,21 +37,21 @@ def rollouts(zk: Release) -> None:
 
 
 def scaling(zk: Release) -> None:
-    """No pod restarts. The last step adds members whose volumes have old data."""
+    """Scaling restarts no pod. The last step adds members whose volumes have old data."""
     zk.install("replicas=1")
     first = zk.pods()["zk-corral-0"]
     with writers(zk.connect_string):
         for replicas in [3, 5, 3, 5]:
             zk.upgrade(f"replicas={replicas}")
             zk.wait_until_ready(replicas)
-            roles = [it["role"] for it in json.loads(zk.corral("status", "--json"))["members"]]
+            roles = [member["role"] for member in json.loads(zk.corral("status", "--json"))["members"]]
             assert sorted(roles) == ["follower"] * (replicas - 1) + ["leader"], roles
         assert "go by way of replicas=3" in zk.refuses("replicas=2")
     assert zk.pods()["zk-corral-0"] == first
 
 
 def mistakes(zk: Release) -> None:
-    """No wrong value reaches a pod, not even one that restarts afterwards."""
+    """An invalid value never reaches a pod, not even a pod that restarts afterwards."""
     zk.install("rollout.checkSeconds=10")
     with writers(zk.connect_string):
         for value, reason in [
@@ -58,6 +64,7 @@ def mistakes(zk: Release) -> None:
         ]:
             message = zk.refuses(value)
             assert reason in message, message
+
         before = zk.get("statefulset", "zk-corral")["spec"]
         assert "roll back to a good revision" in zk.helm("rollback", "zk", "2", fails=True)
         assert zk.get("statefulset", "zk-corral")["spec"] == before
@@ -65,6 +72,7 @@ def mistakes(zk: Release) -> None:
         zk.kubectl("delete", "pod", "zk-corral-0")
         zk.wait_until_ready()
         zk.upgrade("config=tickTime=1000", "rollout.checkSeconds=240")
+
         # No node has this memory, so the rollout stops at its first pod.
         good = json.loads(zk.helm("history", "zk", "--output=json"))[-1]["revision"]
         zk.upgrade("resources.requests.memory=900Gi,resources.limits.memory=900Gi", wait=False)
@@ -76,14 +84,14 @@ def member_down(zk: Release) -> None:
     """An upgrade does not begin, and a rollout does not continue, while a voter is down."""
     zk.install("rollout.checkSeconds=10")
     with writers(zk.connect_string):
-        # Its address is cut off, so the pod stays, as on a node that has failed.
+        # Cut off the pod's network. The pod continues to exist, as it would on a failed node.
         address = zk.get("pod", "zk-corral-0")["status"]["podIP"]
         sandbox = ["nsenter", f"--net={network_of(address)}", "ip", "link", "set", "eth0"]
         run(*sandbox, "down")
         wait_until("member 1 was unready", lambda: not zk.pods()["zk-corral-0"][1])
         assert "only 2 of 3 voters are in sync" in zk.refuses("config=maxClientCnxns=99")
 
-        # No job guards this command, so the first pod to end must wait by itself.
+        # No Helm hook guards this command, so the first pod to terminate must wait on its own.
         before = zk.pods()
         zk.kubectl("rollout", "restart", "statefulset/zk-corral")
         zk.kubectl("rollout", "status", "statefulset/zk-corral", "--timeout=45s", fails=True)
@@ -97,9 +105,12 @@ def no_majority(zk: Release) -> None:
     """The last member stays in the Services, so that clients find the next leader at once."""
     zk.install()
     with writers(zk.connect_string, timeout=40):
-        addresses = [zk.get("pod", f"zk-corral-{it}")["status"]["podIP"] for it in range(2)]
-        links = [["nsenter", f"--net={network_of(it)}", "ip", "link", "set", "eth0"] for it in addresses]
+        addresses = [zk.get("pod", f"zk-corral-{pod}")["status"]["podIP"] for pod in range(2)]
+        links = [
+            ["nsenter", f"--net={network_of(address)}", "ip", "link", "set", "eth0"] for address in addresses
+        ]
         readiness = lambda: [ready for _, ready in zk.pods().values()]
+
         for link in links:
             run(*link, "down")
         wait_until("the pods without a network were unready", lambda: not any(readiness()[:2]))
@@ -107,23 +118,25 @@ def no_majority(zk: Release) -> None:
         for _ in range(8):
             assert readiness() == [False, False, True]
             time.sleep(1)
+
         for link in links:
             run(*link, "up")
         ask = ["exec", "zk-corral-2", "--", "sh", "-c", "corral health --in-sync=all || true"]
         wait_until("all were in sync", lambda: zk.kubectl(*ask) == "in sync\n")
+
         # While the others serve, a member that takes no clients still leaves the Services.
         zk.corral("drain", "3", pod=2)
         wait_until("the drained member was unready", lambda: readiness() == [True, True, False])
 
 
 def network_of(address: str) -> Path:
-    """The network namespace of the pod with this address."""
+    """Returns the network namespace of the pod with this address."""
     has_it = lambda path: f" {address}/" in run("nsenter", f"--net={path}", "ip", "address")
     return next(filter(has_it, Path("/run/netns").iterdir()))
 
 
 def restore(zk: Release) -> None:
-    """Also uses another user id, a volume for the log, and passwords from secrets."""
+    """Restores a backup. Also covers a custom user id, a separate log volume, and passwords in Secrets."""
     digest = "super:" + base64.b64encode(hashlib.sha1(b"super:secret").digest()).decode()
     jaas = 'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a="b"; };'
     zk.kubectl(
@@ -134,12 +147,15 @@ def restore(zk: Release) -> None:
         f"--from-literal=digest={digest}",
         f"--from-literal=jaas.conf={jaas}",
     )
+
     zk.install(
         "backup.enabled=true,runAs=1000670000,storage.logSize=1Gi,auth.superDigestSecret=keys,auth.jaasSecret=keys"
     )
+
     assert zk.kubectl("exec", "zk-corral-0", "--", "stat", "-Lc%a", "/auth/jaas.conf") == "440\n"
     assert "NoAuth" in zk.corral("create", "/zookeeper/config/x", fails=True)
     zk.corral("create", "/zookeeper/config/x", "--auth=digest:super:secret")
+
     zk.corral("create", "/kept")
     zk.kubectl("create", "job", "now", "--from=cronjob/zk-corral-backup")
     zk.kubectl("wait", "job/now", "--for=condition=Complete", "--timeout=5m")
@@ -158,6 +174,7 @@ def restore(zk: Release) -> None:
     assert zk.get("cronjob", "zk-corral-backup")["spec"]["suspend"]
     digests = zk.kubectl("logs", "--selector=app.kubernetes.io/component=restore", "--tail=1").splitlines()
     assert len(digests) == 3 and len(set(digests)) == 1, digests
+
     zk.upgrade("restore.file=")
     assert zk.corral("ls", "/", pod=2).split() == ["kept", "zookeeper"]
     assert "SessionExpiredError" in client.communicate(timeout=300)[1]
@@ -172,12 +189,13 @@ def restore(zk: Release) -> None:
 
 
 def earlier_chart(zk: Release) -> None:
-    """A release of the chart of preview 2 is upgraded as docs/previews.md says."""
+    """Upgrades a release of preview 2's chart, as docs/previews.md describes."""
     zk.install_chart_of("d418bb7")
-    # That chart offers only the names of pods, with which kazoo can lose its session in any rollout.
+    # That chart offers only pod names, with which kazoo can lose its session in any rollout.
     services = zk.helm("template", "zk", CHART, "--show-only=templates/service.yaml")
     zk.kubectl("apply", "--filename=-", stdin=services)
-    names = [f"zk-corral-client-{it}.{zk.namespace}.svc.cluster.local:2181" for it in range(3)]
+    names = [f"zk-corral-client-{pod}.{zk.namespace}.svc.cluster.local:2181" for pod in range(3)]
+
     with writers(",".join(names)):
         assert "upgrade first" in zk.refuses("replicas=5")
         run(*zk.command(), "--take-ownership")
@@ -185,10 +203,11 @@ def earlier_chart(zk: Release) -> None:
 
 
 def previous_release(zk: Release) -> None:
-    """The chart and the image of the previous release, with a full history: forward, back and forward."""
+    """Upgrades the previous release while its history is full, rolls back, and upgrades again."""
     commit = run(str(HERE / "../../../deploy/build/released.sh"), "--check", "previous").strip()
     zk.install_chart_of(commit, f"image={PREVIOUS_IMAGE}")
     fill_history(zk)
+
     old_version = zk.corral("version")
     with writers(zk.connect_string):
         zk.upgrade(f"image={IMAGE}")
@@ -216,17 +235,22 @@ def fill_history(zk: Release) -> None:
 
 
 def migration(zk: Release) -> None:
-    """The steps of docs/migration.md."""
+    """Migrates from ZooKeeper by the steps of docs/migration.md."""
     lines = ["dataDir=/data", "clientPort=2181", "tickTime=2000", "initLimit=10", "syncLimit=5"]
     lines += ["quorumListenOnAllIPs=true", "admin.enableServer=false", "4lw.commands.whitelist=*"]
-    lines += [f"server.{it + 1}=old-{it}.peers.{zk.namespace}.svc.cluster.local:2888:3888" for it in range(3)]
+    lines += [
+        f"server.{pod + 1}=old-{pod}.peers.{zk.namespace}.svc.cluster.local:2888:3888" for pod in range(3)
+    ]
     old = "\n".join(lines)
+
     zk.kubectl("create", "configmap", "old", f"--from-literal=zoo.cfg={old}")
     zk.kubectl("apply", f"--filename={HERE / 'zookeeper.yaml'}")
     zk.kubectl("rollout", "status", "statefulset/old", "--timeout=5m")
+
     with writers(",".join([f"old.{zk.namespace}.svc.cluster.local:2181"] * 3), timeout=40):
         config = "config=corral.zookeeperPasswords=send\n4lw.commands.whitelist=*"
         zk.install(f"migrateFrom={old}", config, wait=False)
+
         kubectl = f"kubectl --namespace {zk.namespace}"
         migrate = [os.environ["CORRAL_BIN"], "migrate", "--clients-prepared"]
         migrate += [
@@ -237,6 +261,7 @@ def migration(zk: Release) -> None:
             "the check passed",
             lambda: subprocess.run([*migrate, "--check"], capture_output=True, check=False).returncode == 0,
         )
+
         zk.kubectl("delete", "statefulset", "old", "--cascade=orphan")
         selector = zk.get("service", "zk-corral")["spec"]["selector"]
         zk.kubectl(
@@ -247,6 +272,7 @@ def migration(zk: Release) -> None:
             "--patch",
             json.dumps([{"op": "replace", "path": "/spec/selector", "value": selector}]),
         )
+
         print(run(*migrate, "--switch", f"--stop={kubectl} delete pod {{name}}"))
         zk.wait_until_ready()
         zk.upgrade("migrateFrom=")
@@ -277,7 +303,8 @@ if __name__ == "__main__":
         except BaseException:
             release.describe()
             raise
-        # The namespace itself stays for half of the pods' grace period, even if they end at once.
+
+        # The namespace lingers for half of the pods' grace period even if they exit at once.
         run("kubectl", "delete", "namespace", release.namespace, "--wait=false")
         release.wait_until_ready(members=0)
         print(f"  passed in {time.monotonic() - started:.0f} s", flush=True)

@@ -1,4 +1,7 @@
-"""Writes to an ephemeral znode, and prints time and version of each acknowledged write."""
+"""Writes to an ephemeral znode in a loop, and prints the time and version of each acknowledged write.
+
+release.py and scenarios.py start it with the connect string and the session timeout in seconds.
+"""
 
 import sys
 import time
@@ -10,6 +13,7 @@ from kazoo.exceptions import ConnectionLoss
 client = KazooClient(sys.argv[1], timeout=int(sys.argv[2]))
 client.start(60)
 path = client.create("/kazoo", ephemeral=True, sequence=True)
+
 while True:
     # Any other error ends the program. After an expiry the znode is gone.
     with suppress(ConnectionLoss):

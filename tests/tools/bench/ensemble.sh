@@ -1,20 +1,25 @@
-# Starts an ensemble of three members of `$corral` on loopback, for scripts that source this file.
-# It ends with the script. Sets `$servers` to the client addresses, and `$folder` to a temporary
-# directory that is deleted at the end.
-folder=$(mktemp -d)
+# Runs three members of `$corral` on loopback, for the benchmark and PGO scripts that source this
+# file. They call `start_ensemble`, and the ensemble stops when they exit or call `end_ensemble`.
+#
+# Sets `$servers` to the connect string, and `$directory` to a temporary directory that is deleted
+# on exit.
+directory=$(mktemp -d)
 servers=127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183
 # After a failure, the members' logs are the only evidence of its cause.
-trap 'status=$?; end_ensemble; [ $status = 0 ] || tail -n 200 "$folder/log" "$folder"/data/*/corral.log >&2; rm -r "$folder"' EXIT
+trap 'status=$?; end_ensemble;
+  [ $status = 0 ] || tail -n 200 "$directory/log" "$directory"/data/*/corral.log >&2;
+  rm -r "$directory"' EXIT
 
 start_ensemble() {
-  : > "$folder/log"
-  "$corral" ensemble --dir "$folder/data" > "$folder/log" 2>&1 &
+  : > "$directory/log"
+  "$corral" ensemble --dir "$directory/data" > "$directory/log" 2>&1 &
   ensemble=$!
+
   while kill -0 "$ensemble" 2> /dev/null; do
-    if grep -q 'connect string' "$folder/log"; then return; fi
+    if grep -q 'connect string' "$directory/log"; then return; fi
     sleep 0.2
   done
-  # The member has ended. Another process may use its ports.
+  # The ensemble has exited, perhaps because another process is using its ports.
   exit 1
 }
 

@@ -1,11 +1,14 @@
 #!/usr/bin/env bash
-# Measures a migration from ZooKeeper 3.9.5 on three hosts that keep their addresses: the time of
-# the copy, the latency of writes at ZooKeeper's leader meanwhile, and the longest time without a
-# write during each switch and each rollback. Uses the ports 12181 to 12381 of 127.0.0.1 to 127.0.0.3.
+# Measures a migration from ZooKeeper 3.9.5 on three simulated hosts that keep their addresses. It
+# prints the duration of the copy, the write latency on ZooKeeper's leader before, during and after
+# the copy, and the longest write pause during each switch and each rollback.
+#
+# It uses ports 12181 to 12381 on 127.0.0.1 to 127.0.0.3. Run it by hand:
 #
 #     make build test-packages && ZNODES=1000000 ROUNDS=3 tests/tools/bench/migration.sh
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
+
 jars=$(tests/external/downloads/jars.sh)
 HOSTS=$(mktemp -d)
 export HOSTS PATH=$HOSTS/bin:$PATH
@@ -21,6 +24,7 @@ finish() {
   rm -r "$HOSTS"
 }
 trap finish EXIT
+
 python3 -m venv "$HOSTS/kazoo"
 "$HOSTS/kazoo/bin/pip" install --quiet --requirement tests/external/clients/kazoo/requirements.txt
 
@@ -59,7 +63,7 @@ find_leader() {
 follows() { [[ $(ssh "$1" corral migrate --status) == following* ]]; }
 measure_writes() { corral bench write --servers "$leader" --rate 1000 --znodes 100 --warmup 0 --seconds 20; }
 
-# Runs `corral migrate` with these options, beside a client that writes all the time.
+# Runs `corral migrate` with these options, while a client writes continuously.
 measure_pause() {
   "$HOSTS/kazoo/bin/python3" tests/tools/bench/longest_pause.py "$(IFS=,; echo "${hosts[*]/%/:12181}")" \
     corral migrate "$@" --via 'ssh {host} corral migrate' --start 'ssh {host} systemctl start zookeeper' "$HOSTS/1/zoo.cfg"

@@ -1,14 +1,17 @@
 #!/usr/bin/env bash
-# Counts the system calls and the context switches of three members for one write of one client.
-# Unlike rates, these numbers hardly depend on the speed of the machine. Needs perf (Debian:
-# linux-perf) and the right to read the kernel's trace points. Build first: `make build`.
+# Counts the system calls and context switches per write on each of three members, with a single
+# client, and prints a Markdown table. Unlike rates, these counts hardly depend on the machine's
+# speed. `make system-calls` calls this. Needs perf (Debian: linux-perf) and permission to read the
+# kernel's tracepoints.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 corral=${CORRAL_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/release/corral}
+
 if ! perf stat -e raw_syscalls:sys_enter true > /dev/null 2>&1; then
   echo "system calls were not counted: perf is missing, or may not read the kernel's trace points" >&2
   exit 1
 fi
+
 source tests/tools/bench/ensemble.sh
 start_ensemble
 
@@ -23,18 +26,20 @@ for member in 1 2 3; do
   if [ "$(srvr $member Mode)" = leader ]; then leader=$member; else followers+=("$member"); fi
 done
 
-# Prints a row for each member while the client writes at the member $1, which has the role $2.
-# Each write of a single client is one entry with one fsync, so the fsyncs count the writes.
+# Prints a row for each member while the client writes to member $1, whose role is $2. With a single
+# client, each write is one log entry with one fsync, so counting fsyncs counts the writes.
 count() {
   local member jobs=()
-  "$corral" bench write -s "127.0.0.1:218$1" -c 1 -d 1 -w 0 -t 4 --znodes 100 > "$folder/bench" 2>&1 &
+  "$corral" bench write -s "127.0.0.1:218$1" -c 1 -d 1 -w 0 -t 4 --znodes 100 > "$directory/bench" 2>&1 &
   jobs+=($!)
   sleep 1
   for member in 1 2 3; do
-    perf stat -x, -e "$events" -p "$(pid_of $member)" -o "$folder/perf$member" sleep 2 2> "$folder/warnings" &
+    perf stat -x, -e "$events" -p "$(pid_of $member)" -o "$directory/perf$member" \
+      sleep 2 2> "$directory/warnings" &
     jobs+=($!)
   done
   for job in "${jobs[@]}"; do wait "$job"; done
+
   for member in "$leader" "${followers[@]}"; do
     printf '| %s | %s%s |' "$2" "$([ "$member" = "$leader" ] && echo leader || echo follower)" \
       "$([ "$member" != "$1" ] || echo ' with the client')"
@@ -42,7 +47,7 @@ count() {
       /^[0-9]/ { counts[++columns] = $1 }
       /fdatasync/ { writes = $1 }
       END { for (column = 1; column <= columns; column++) printf " %.1f |", counts[column] / writes; print "" }
-    ' "$folder/perf$member"
+    ' "$directory/perf$member"
   done
 }
 

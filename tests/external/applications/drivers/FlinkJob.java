@@ -13,7 +13,10 @@ import org.apache.flink.streaming.api.checkpoint.CheckpointedFunction;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 import org.apache.flink.streaming.api.functions.sink.v2.DiscardingSink;
 
-/** Submits a job that counts records. The argument is the folder with Flink's config.yaml. */
+/**
+ * Submits a Flink job that counts records, and exits. flink.py starts it with one argument, the
+ * directory that contains Flink's config.yaml.
+ */
 public class FlinkJob {
     public static void main(String[] arguments) throws Exception {
         var job = new StreamExecutionEnvironment(GlobalConfiguration.loadConfiguration(arguments[0]));
@@ -22,7 +25,7 @@ public class FlinkJob {
         System.exit(0);
     }
 
-    /** Prints its count when it starts, and the count in each checkpoint that has completed. */
+    /** Prints its count at startup, and the count stored in each completed checkpoint. */
     public static class Counter implements MapFunction<Long, Long>, CheckpointedFunction, CheckpointListener {
         private final Map<Long, Long> countByCheckpoint = new HashMap<>();
         private transient ListState<Long> state;

@@ -4,7 +4,10 @@ import org.apache.hadoop.util.ZKUtil;
 import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.server.auth.DigestAuthenticationProvider;
 
-/** Joins an election as ZKFC does, and prints each callback. The arguments are the servers and a name. */
+/**
+ * Joins an election the way Hadoop's ZKFailoverController (ZKFC) does, and prints each callback.
+ * hadoop.py starts it with two arguments: the connect string and the candidate's name.
+ */
 public class HadoopElector implements ActiveStandbyElector.ActiveStandbyElectorCallback {
     private static final String CREDENTIALS = "hdfs:secret";
     // The defaults of ZKFC.
@@ -18,11 +21,13 @@ public class HadoopElector implements ActiveStandbyElector.ActiveStandbyElectorC
         byte[] name = arguments[1].getBytes();
         var acl = ZKUtil.parseACLs("digest:" + DigestAuthenticationProvider.generateDigest(CREDENTIALS) + ":rwcda");
         var auth = ZKUtil.parseAuth("digest:" + CREDENTIALS);
+
         var node = new HadoopElector();
         var elector =
                 new ActiveStandbyElector(arguments[0], SESSION_MILLIS, "/hadoop-ha/cluster", acl, auth, node, RETRIES, null);
         elector.ensureParentZNode();
         elector.joinElection(name);
+
         for (int read = 0; read < READS_MAX; read++) {
             try {
                 if (node.isActive && Arrays.equals(elector.getActiveData(), name)) {

@@ -8,8 +8,10 @@ import org.apache.hadoop.hive.ql.lockmgr.LockException;
 import org.apache.hadoop.hive.ql.lockmgr.zookeeper.ZooKeeperHiveLockManager;
 
 /**
- * Asks for an exclusive lock until it has it, and never releases it. Meanwhile it locks a table of
- * its own as queries do. The arguments are the servers and that table.
+ * Requests an exclusive Hive lock until it is granted, and never releases it. Meanwhile it takes
+ * and releases a shared lock on a table of its own, as queries do, and prints each outcome.
+ *
+ * hive.py starts it with two arguments: the connect string and the name of that table.
  */
 public class HiveLocks {
     private static final int QUERIES_MAX = 7_200;
@@ -17,7 +19,7 @@ public class HiveLocks {
     public static void main(String[] arguments) throws Exception {
         var settings = new HiveConf();
         settings.set("hive.zookeeper.quorum", arguments[0]);
-        // By default a denied lock is requested again for 100 minutes.
+        // By default, Hive retries a denied lock for 100 minutes.
         settings.set("hive.lock.numretries", "1");
         var manager = new ZooKeeperHiveLockManager();
         manager.setContext(new HiveLockManagerCtx(settings));

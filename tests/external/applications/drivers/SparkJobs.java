@@ -2,7 +2,7 @@ import java.util.List;
 import org.apache.spark.SparkConf;
 import org.apache.spark.api.java.JavaSparkContext;
 
-/** Runs a small job each second on the cluster with the given URL, and prints how it has ended. */
+/** Runs a small job every second, and prints its outcome. spark.py passes the cluster's URL. */
 public class SparkJobs {
     private static final int JOBS_MAX = 3_600;
 
@@ -11,6 +11,7 @@ public class SparkJobs {
                 .set("spark.ui.enabled", "false")
                 .set("spark.executor.memory", "512m")
                 .set("spark.executor.extraJavaOptions", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC");
+
         try (var spark = new JavaSparkContext(arguments[0], "count", settings)) {
             for (int job = 0; job < JOBS_MAX; job++) {
                 try {

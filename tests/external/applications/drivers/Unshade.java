@@ -10,8 +10,10 @@ import org.apache.xbean.asm9.commons.ClassRemapper;
 import org.apache.xbean.asm9.commons.Remapper;
 
 /**
- * Makes Hadoop's client jars use ZooKeeper's own client. They refer to a relocated copy that they do
- * not contain. The arguments are a folder for the rewritten classes, and the jars.
+ * Rewrites the classes in Hadoop's client jars to use the standard ZooKeeper client. As shipped,
+ * they refer to a shaded copy of it that the jars do not contain.
+ *
+ * hadoop.py starts it with the output directory for the rewritten classes, followed by the jars.
  */
 public class Unshade extends Remapper {
     private static final String PREFIX = "org/apache/hadoop/shaded/";

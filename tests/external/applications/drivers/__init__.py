@@ -1,4 +1,4 @@
-"""Lists the applications. Each driver starts one, gives it work, and counts what it notices."""
+"""Lists the drivers. Each starts one application, gives it work, and counts its incidents."""
 
 from application import Application
 

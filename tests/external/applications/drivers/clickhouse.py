@@ -1,6 +1,7 @@
-"""Drives two nodes of ClickHouse, each embedded in a process by chdb.
+"""Drives two ClickHouse nodes, each embedded in a Python process by chdb (see clickhouse_node.py).
 
-chdb has no port for other replicas, so a ReplicatedMergeTree registers but takes no inserts.
+chdb opens no port for other replicas, so a ReplicatedMergeTree table can register itself, but
+cannot accept inserts.
 """
 
 import statistics
@@ -14,15 +15,15 @@ from application import DRIVERS, Application, Load, Node, http
 from ensemble import SESSION_SECONDS
 from waiting import CheckFailed, require, wait_until
 
-# The nodes are named by their HTTP ports. The first one is killed at the end.
+# The nodes are identified by their HTTP ports. The first one is killed at the end.
 FIRST, SECOND, MEASURED = 8123, 8124, 8125
 BUCKET_PORT = 9000
 
 SELECTS = 31
 SELECT_REQUESTS_MAX = 5
 
-# All nodes of chdb have the same UUID. With a shared `sessions_path`, each node would take the
-# other's session for an older session of its own, and end it.
+# All chdb nodes have the same UUID. With a shared `sessions_path`, each node would mistake the
+# other's session for an older one of its own, and end it.
 CONFIGURATION = """\
 <clickhouse>
   <logger><console>1</console><level>information</level></logger>
@@ -33,8 +34,8 @@ CONFIGURATION = """\
 </clickhouse>
 """
 
-# The queue copies each file of the bucket into `queued`. A node that is killed leaves its claim on
-# a file behind, by default for an hour.
+# The queue copies each file in the bucket into `queued`. A killed node leaves its claim on a file
+# behind, by default for an hour.
 TABLES = [
     "CREATE TABLE inserted (n Int64) ENGINE = KeeperMap('/inserted') PRIMARY KEY n",
     "CREATE TABLE queued (n Int64) ENGINE = KeeperMap('/queued') PRIMARY KEY n",
@@ -48,23 +49,25 @@ TABLES = [
 
 
 class ClickHouse(Application):
-    """A piece of work is a row for KeeperMap, a file for S3Queue and, on Corral, two transactions."""
+    """A unit of work is a row for KeeperMap, a file for S3Queue and, on Corral, two transactions."""
 
     package = "chdb"
     connections = 2
     wants_keeper_port = True
-    # ZooKeeper runs no transactions.
+    # The trial on ZooKeeper runs no transactions.
     uncompared = ("refused transactions",)
 
-    def __init__(self, package: Path, folder: Path, connect_string: str) -> None:
-        self._package, self._folder, self._connect_string = package, folder, connect_string
+    def __init__(self, package: Path, directory: Path, connect_string: str) -> None:
+        self._package, self._directory, self._connect_string = package, directory, connect_string
         self._has_extensions = False
         self._inserted: list[int] = []
         self._committed: list[int] = []
         self._refused_transactions = 0
         self._generation = 0
+
         bucket = Bucket(self._inserted)
         threading.Thread(target=bucket.serve_forever, daemon=True).start()
+
         self._nodes = {port: self._start(port) for port in (FIRST, SECOND)}
         for port in self._nodes:
             checked(port, *TABLES)
@@ -72,11 +75,14 @@ class ClickHouse(Application):
         self._load = Load(self._work, OSError)
 
     def _start(self, port: int) -> Node:
-        home = self._folder / f"clickhouse-{port}"
+        home = self._directory / f"clickhouse-{port}"
         home.mkdir()
-        addresses = [it.split(":") for it in self._connect_string.split(",")]
-        members = "".join("<node><host>{}</host><port>{}</port></node>".format(*it) for it in addresses)
+        addresses = [server.split(":") for server in self._connect_string.split(",")]
+        members = "".join(
+            "<node><host>{}</host><port>{}</port></node>".format(*address) for address in addresses
+        )
         (home / "config.xml").write_text(CONFIGURATION.format(members=members, port=port))
+
         program = [sys.executable, "-B", str(DRIVERS / "clickhouse_node.py")]
         command = [*program, str(self._package), str(home), str(port)]
         node = Node(home.with_suffix(".log"), command, {"AWS_EC2_METADATA_DISABLED": "true"})
@@ -87,6 +93,7 @@ class ClickHouse(Application):
         ports = list(self._nodes)
         query(ports[number % len(ports)], f"INSERT INTO inserted SELECT {number}")
         self._inserted.append(number)
+
         if not self._has_extensions:
             return
         try:
@@ -97,7 +104,7 @@ class ClickHouse(Application):
             self._refused_transactions += 1
 
     def _replace_replicas(self) -> None:
-        """The new table has another column at the same path, so it fails if the old one has remains."""
+        """Recreates the table with a different column, which fails if the old one left znodes behind."""
         self._generation += 1
         for port in self._nodes:
             checked(port, "DROP TABLE IF EXISTS replica SYNC")
@@ -120,9 +127,10 @@ class ClickHouse(Application):
     def check_safety(self) -> None:
         inserted, committed = set(self._inserted), set(self._committed)
         for port in self._nodes:
-            # A member may lag behind the member of the other node.
+            # This node's member may lag behind the other node's.
             wait_until("no inserted row is lost", lambda port=port: inserted <= rows(port, "inserted"))
         wait_until("the queue has read each file", lambda: inserted <= rows(SECOND, "queued"))
+
         if self._has_extensions:
             visible = set(checked(SECOND, "SELECT n FROM committed SETTINGS implicit_transaction = 1"))
             require(committed <= visible, f"{len(committed - visible)} committed rows are lost")
@@ -131,39 +139,42 @@ class ClickHouse(Application):
             self._replace_replicas()
 
     def fail_over(self) -> None:
-        # Both nodes are active. The second one must now read all files.
+        # Both nodes are active. The survivor must read all files.
         self._nodes.pop(FIRST).kill()
-        # A node that has met another's claim on a file never tries that file again, even after it
-        # has removed the claim as outdated. It forgets the file when its table is attached again.
+
+        # Once a node has seen another node's claim on a file, it never retries that file, even
+        # after it has removed the claim as outdated. Reattaching the table resets that state.
         time.sleep(2 * SESSION_SECONDS)
         checked(SECOND, "DETACH TABLE queue SYNC", "ATTACH TABLE queue")
 
     def measure(self) -> dict[str, float]:
-        # ClickHouse counts requests for its whole process, so this node has no other work.
+        # ClickHouse counts requests per process, so measure on a node that has no other work.
         self._start(MEASURED)
         checked(
             MEASURED,
             "CREATE TABLE map (n Int64, value Int64) ENGINE = KeeperMap('/map') PRIMARY KEY n",
             "INSERT INTO map SELECT number, 1 FROM numbers(1000)",
         )
+
         counter = "SELECT value FROM system.events WHERE event = 'ZooKeeperTransactions'"
         [before] = checked(MEASURED, counter)
         replies = [http(MEASURED, "", ["SELECT sum(value) FROM map"]) for _ in range(SELECTS)]
         requests = (checked(MEASURED, counter)[0] - before) / SELECTS
-        require(all(it["numbers"] == [1000] for it in replies), "a select has missed rows")
+
+        require(all(reply["numbers"] == [1000] for reply in replies), "a select has missed rows")
         if self._has_extensions:
             require(requests <= SELECT_REQUESTS_MAX, f"a select takes {requests} requests")
-        milliseconds = 1000 * statistics.median(it["seconds"] for it in replies)
+        milliseconds = 1000 * statistics.median(reply["seconds"] for reply in replies)
         return {"requests of a select of 1,000 rows": requests, "its median time in ms": milliseconds}
 
 
 def query(port: int, *statements: str) -> list[int]:
-    """Returns the numbers that the last statement selects. A refusal is an `OSError`."""
+    """Returns the numbers that the last statement selects. Raises `OSError` if the query fails."""
     return http(port, "", statements)["numbers"]
 
 
 def checked(port: int, *statements: str) -> list[int]:
-    """As `query`, but a refusal ends the trial."""
+    """Like `query`, but a failure ends the trial."""
     try:
         return query(port, *statements)
     except OSError as error:
@@ -171,12 +182,12 @@ def checked(port: int, *statements: str) -> list[int]:
 
 
 def rows(port: int, table: str) -> set[int]:
-    """The rows that a node finds in a table."""
+    """Returns the rows that a node sees in a table."""
     return set(query(port, f"SELECT n FROM {table}"))
 
 
 class Bucket(ThreadingHTTPServer):
-    """Imitates S3. It has a file for each number of a growing list, with the number as its content."""
+    """A fake S3 bucket with one file for each number in a growing list. The file contains the number."""
 
     def __init__(self, numbers: list[int]) -> None:
         super().__init__(("127.0.0.1", BUCKET_PORT), BucketRequest)
@@ -184,7 +195,7 @@ class Bucket(ThreadingHTTPServer):
 
 
 class BucketRequest(BaseHTTPRequestHandler):
-    """Lists the files, or returns one. Name and content have the same five digits."""
+    """Lists the files, or returns one. A file's name and content are the same five digits."""
 
     server: Bucket
 
@@ -195,6 +206,7 @@ class BucketRequest(BaseHTTPRequestHandler):
             content = (
                 f"<ListBucketResult>{''.join(map(entry.format, self.server.numbers))}</ListBucketResult>"
             )
+
         self.send_response(200)
         self.send_header("Content-Length", str(len(content)))
         self.send_header("ETag", self.path[-5:])

@@ -1,9 +1,10 @@
-"""Runs one ClickHouse in this process, and takes its queries over HTTP.
+"""Runs an embedded ClickHouse in this process, and accepts queries for it over HTTP.
 
-    clickhouse_node.py PACKAGE FOLDER PORT
+    clickhouse_node.py PACKAGE DIRECTORY PORT
 
-A request is a JSON list of statements. The reply has the numbers that the last statement selects,
-and its duration. A statement that fails gives the status 500, and ends its transaction.
+clickhouse.py starts it. A request is a JSON list of statements. The reply contains the numbers that
+the last statement selects, and its duration. A statement that fails rolls back its transaction, and
+the reply has status 500.
 """
 
 import json
@@ -15,7 +16,7 @@ from importlib import import_module
 
 
 class Queries(BaseHTTPRequestHandler):
-    """Handles one request at a time, because all of them share one session of ClickHouse."""
+    """Handles one request at a time, because all requests share one ClickHouse session."""
 
     def do_POST(self) -> None:
         try:
@@ -29,6 +30,7 @@ class Queries(BaseHTTPRequestHandler):
                 session.query("ROLLBACK", "TSV")
             self.send_error(500, ascii(str(error)))
             return
+
         self.send_response(200)
         self.end_headers()
         numbers = [int(word) for word in str(result or "").split()]
@@ -36,9 +38,10 @@ class Queries(BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
-    package, folder, port = sys.argv[1:]
-    # The package `chdb` starts and stops an engine when it is imported, and S3Queue does not work
-    # in a second engine. So this loads only the native module in it.
+    package, directory, port = sys.argv[1:]
+
+    # Importing the `chdb` package starts and stops an engine, and S3Queue does not work in a second
+    # engine. So load only the package's native module.
     sys.path.insert(0, f"{package}/chdb")
-    session = import_module("_chdb").connect(f"{folder}/data?config-file={folder}/config.xml")
+    session = import_module("_chdb").connect(f"{directory}/data?config-file={directory}/config.xml")
     HTTPServer(("127.0.0.1", int(port)), Queries).serve_forever()

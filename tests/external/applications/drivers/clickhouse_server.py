@@ -1,4 +1,4 @@
-"""Drives two of Debian's ClickHouse servers, which replicate one table."""
+"""Drives two ClickHouse servers from Debian's package, which replicate one table."""
 
 import os
 import subprocess
@@ -18,7 +18,7 @@ CONFIG = """\
   <tcp_port>2{port}</tcp_port>
   <interserver_http_host>127.0.0.1</interserver_http_host>
   <interserver_http_port>1{port}</interserver_http_port>
-  <path>{folder}/{port}/</path>
+  <path>{directory}/{port}/</path>
   <mark_cache_size>5368709120</mark_cache_size>
   <timezone>UTC</timezone>
   <profiles><default/></profiles>
@@ -33,26 +33,29 @@ CONFIG = """\
 
 
 class ClickHouseServer(Application):
-    """The work is inserts of single rows. At the end, the table moves to a copy of its znodes."""
+    """Inserts single rows. At the end, the table is moved to a copy of its znodes."""
 
     package = "system"
     connections = 2
-    # A table is read-only until its server has a new session, whose start it delays by itself.
+    # A table is read-only until its server has a new session, and ClickHouse delays opening one.
     uncompared = ("refused inserts",)
 
-    def __init__(self, package: Path, folder: Path, connect_string: str) -> None:
-        self._folder, self._connect_string = folder, connect_string
+    def __init__(self, package: Path, directory: Path, connect_string: str) -> None:
+        self._directory, self._connect_string = directory, connect_string
         self._corral("create", "/old")
         self._configure("/old")
+
         program = str(package / "sbin/clickhouse-server")
         self._nodes = [
-            Node(folder / f"{port}.log", [program, f"--config-file={folder}/{port}.xml"])
+            Node(directory / f"{port}.log", [program, f"--config-file={directory}/{port}.xml"])
             for port in HTTP_PORTS
         ]
+
         for port in HTTP_PORTS:
             wait_until("ClickHouse answers", lambda port=port: _query(port, "SELECT 1"))
             engine = f"ReplicatedMergeTree('/rows', '{port}') ORDER BY n"
             _query(port, f"CREATE TABLE rows (n UInt32) ENGINE = {engine}")
+
         self._active = HTTP_PORTS[0]
         self._load = Load(self._insert, OSError)
 
@@ -77,10 +80,12 @@ class ClickHouseServer(Application):
         self._nodes[0].kill()
         self._active = HTTP_PORTS[1]
         self._wait_for_inserts()
+
         self._nodes[1].kill()
-        # A number that is used twice makes ClickHouse acknowledge an insert and discard it.
+        # If a sequence number is reused, ClickHouse acknowledges an insert but discards it.
         self._corral("copy", "--counters", "all", "/old", "/new")
         self._configure("/new")
+
         for node in self._nodes:
             node.start()
         wait_until("both replicas are active on the copy", self.is_healthy)
@@ -97,8 +102,8 @@ class ClickHouseServer(Application):
         servers = (server.split(":") for server in self._connect_string.split(","))
         nodes = "".join(f"<node><host>{host}</host><port>{port}</port></node>" for host, port in servers)
         for port in HTTP_PORTS:
-            text = CONFIG.format(port=port, folder=self._folder, nodes=nodes, root=root)
-            (self._folder / f"{port}.xml").write_text(text)
+            text = CONFIG.format(port=port, directory=self._directory, nodes=nodes, root=root)
+            (self._directory / f"{port}.xml").write_text(text)
 
     def _corral(self, *arguments: str) -> None:
         command = [os.environ["CORRAL_BIN"], *arguments, "--server", self._connect_string]

@@ -9,15 +9,15 @@ PORTS = (8081, 8082)
 JOB_MANAGER = "org.apache.flink.runtime.entrypoint.StandaloneSessionClusterEntrypoint"
 TASK_MANAGER = "org.apache.flink.runtime.taskexecutor.TaskManagerRunner"
 
-# Flink's start scripts would derive the sizes of memory.
+# The memory sizes are explicit, because Flink's start scripts, which derive them, are not used.
 CONFIG = """\
 high-availability.type: zookeeper
 high-availability.zookeeper.quorum: {connect_string}
 high-availability.zookeeper.client.tolerate-suspended-connections: true
-high-availability.storageDir: file://{folder}/recovery
+high-availability.storageDir: file://{directory}/recovery
 execution.target: remote
 execution.checkpointing.interval: 1 s
-execution.checkpointing.dir: file://{folder}/checkpoints
+execution.checkpointing.dir: file://{directory}/checkpoints
 heartbeat.interval: 2 s
 heartbeat.timeout: 30 s
 pekko.ask.timeout: 60 s
@@ -40,24 +40,28 @@ taskmanager.memory.jvm-overhead.max: 192m
 
 
 class Flink(Application):
-    """The work is the checkpoints, because each one is recorded in znodes."""
+    """A unit of work is a checkpoint, because Flink records each one in znodes."""
 
     package = "flink"
     connections = 3
     # Flink skips each checkpoint that is due while its client waits a random time to reconnect.
     uncompared = ("skipped checkpoints",)
 
-    def __init__(self, package: Path, folder: Path, connect_string: str) -> None:
-        (folder / "config.yaml").write_text(CONFIG.format(connect_string=connect_string, folder=folder))
-        java = [*compile_java("FlinkJob", package, folder), "--add-opens=java.base/java.util=ALL-UNNAMED"]
-        options = ["--configDir", str(folder)]
+    def __init__(self, package: Path, directory: Path, connect_string: str) -> None:
+        (directory / "config.yaml").write_text(
+            CONFIG.format(connect_string=connect_string, directory=directory)
+        )
+        java = [*compile_java("FlinkJob", package, directory), "--add-opens=java.base/java.util=ALL-UNNAMED"]
+        options = ["--configDir", str(directory)]
+
         self._managers = [
-            Node(folder / f"jobmanager-{port}.log", [*java, JOB_MANAGER, *options, f"-Drest.port={port}"])
+            Node(directory / f"jobmanager-{port}.log", [*java, JOB_MANAGER, *options, f"-Drest.port={port}"])
             for port in PORTS
         ]
-        self._tasks = Node(folder / "taskmanager.log", [*java, TASK_MANAGER, *options])
+        self._tasks = Node(directory / "taskmanager.log", [*java, TASK_MANAGER, *options])
         wait_until("the TaskManager is registered", lambda: http(PORTS[0], "overview")["taskmanagers"])
-        client = Node(folder / "client.log", [*java, "FlinkJob", str(folder)])
+
+        client = Node(directory / "client.log", [*java, "FlinkJob", str(directory)])
         wait_until("the job is submitted", lambda: not client.is_running() and self.progress())
 
     def is_healthy(self) -> bool:
@@ -78,9 +82,10 @@ class Flink(Application):
         }
 
     def check_safety(self) -> None:
-        # A second active JobManager, or a restore of an old checkpoint, would repeat an id or go back.
-        completed = [int(it) for it in self._tasks.find(r"^checkpoint (\d+) completed")]
+        # A second active JobManager, or a restored old checkpoint, would repeat or lower an id.
+        completed = [int(checkpoint) for checkpoint in self._tasks.find(r"^checkpoint (\d+) completed")]
         require(completed and completed == sorted(set(completed)), "the ids of checkpoints have gone back")
+
         durable = 0
         for event in self._tasks.find(r"^(?:job started at|checkpoint \d+ completed at) record \d+$"):
             record = int(event.rpartition(" ")[2])
@@ -91,7 +96,7 @@ class Flink(Application):
         before = {node: count("Completed checkpoint", node) for node in self._managers}
 
         def find_active() -> Node | None:
-            return next((it for it in before if count("Completed checkpoint", it) > before[it]), None)
+            return next((node for node in before if count("Completed checkpoint", node) > before[node]), None)
 
         starts = count("^job started at", self._tasks)
         wait_until("a checkpoint completes", find_active).kill()

@@ -1,4 +1,7 @@
-"""Drives the elector with which Hadoop's ZKFC chooses the active NameNode, in two processes."""
+"""Drives two instances of the elector with which Hadoop chooses the active NameNode.
+
+In production, this elector runs in the ZKFailoverController (ZKFC). Here HadoopElector.java runs it.
+"""
 
 import subprocess
 import sys
@@ -10,21 +13,24 @@ from waiting import require, wait_until
 
 
 class Hadoop(Application):
-    """The work is that the active elector finds its own name in the lock."""
+    """A unit of work is a read in which the active elector finds its own name in the lock."""
 
     package = "pyspark"
     connections = 2
 
-    def __init__(self, package: Path, folder: Path, connect_string: str) -> None:
+    def __init__(self, package: Path, directory: Path, connect_string: str) -> None:
         # The elector is compiled against the classes that `Unshade` writes.
         jars = [str(jar) for jar in package.glob("jars/hadoop-client-*.jar")]
-        unshade = [*compile_java("Unshade", package, folder), "Unshade", str(folder / "classes"), *jars]
+        unshade = [*compile_java("Unshade", package, directory), "Unshade", str(directory / "classes"), *jars]
         subprocess.run(unshade, stdout=sys.stderr, check=True)
-        command = [*compile_java("HadoopElector", package, folder), "HadoopElector", connect_string]
-        self._nodes = {name: Node(folder / f"{name}.log", [*command, name]) for name in ("first", "second")}
+
+        command = [*compile_java("HadoopElector", package, directory), "HadoopElector", connect_string]
+        self._nodes = {
+            name: Node(directory / f"{name}.log", [*command, name]) for name in ("first", "second")
+        }
 
     def _history(self) -> list[tuple[str, str]]:
-        """The name and the new role of each change, in the order of the machine's monotonic clock."""
+        """Returns all role changes as (name, new role), ordered by the host's monotonic clock."""
         changes = [
             (int(line.split()[1]), name, line.split()[0])
             for name, node in self._nodes.items()
@@ -47,7 +53,7 @@ class Hadoop(Application):
         }
 
     def check_safety(self) -> None:
-        # A neutral elector leaves its NameNode active, so only fencing or `standby` ends that.
+        # A neutral elector leaves its NameNode active. Only fencing or `standby` deactivates it.
         active = None
         for name, role in self._history():
             if role == "active":

@@ -1,4 +1,4 @@
-"""Drives Hive's lock manager in two processes that want the exclusive lock of one table."""
+"""Drives Hive's lock manager in two processes that compete for an exclusive lock on one table."""
 
 from pathlib import Path
 
@@ -7,16 +7,16 @@ from waiting import require, wait_until
 
 
 class Hive(Application):
-    """The work is queries, which take and release a shared lock of another table."""
+    """A unit of work is a query, which takes and releases a shared lock on another table."""
 
     package = "pyspark"
     connections = 2
 
-    def __init__(self, package: Path, folder: Path, connect_string: str) -> None:
-        java = [*compile_java("HiveLocks", package, folder), "--add-opens=java.base/java.net=ALL-UNNAMED"]
-        self._holder = Node(folder / "holder.log", [*java, "HiveLocks", connect_string, "orders"])
+    def __init__(self, package: Path, directory: Path, connect_string: str) -> None:
+        java = [*compile_java("HiveLocks", package, directory), "--add-opens=java.base/java.net=ALL-UNNAMED"]
+        self._holder = Node(directory / "holder.log", [*java, "HiveLocks", connect_string, "orders"])
         wait_until("the first process has the lock", lambda: count("^lock acquired", self._holder))
-        self._rival = Node(folder / "rival.log", [*java, "HiveLocks", connect_string, "invoices"])
+        self._rival = Node(directory / "rival.log", [*java, "HiveLocks", connect_string, "invoices"])
 
     def is_healthy(self) -> bool:
         return self._holder.is_running() and self._rival.is_running()
@@ -37,11 +37,12 @@ class Hive(Application):
         require(count("^lock denied", self._rival), "the second process has never asked for the lock")
 
     def fail_over(self) -> None:
-        # If a reply was lost, Curator has repeated a `create`, and left a znode that blocks its own
-        # session. So the rival needs a new session, with either server.
+        # After a lost reply, Curator retries the `create` and leaves a znode that blocks its own
+        # session. So the rival needs a new session, on ZooKeeper as well as on Corral.
         self._rival.kill()
         denials = count("^lock denied", self._rival)
         self._rival.start()
         wait_until("the lock is denied", lambda: count("^lock denied", self._rival) > denials)
+
         self._holder.kill()
         wait_until("the rival has the lock", lambda: count("^lock acquired", self._rival))

@@ -1,4 +1,4 @@
-"""Drives Patroni: a primary of PostgreSQL and a synchronous replica."""
+"""Drives Patroni: a PostgreSQL primary and a synchronous replica."""
 
 import json
 import os
@@ -10,30 +10,32 @@ from application import REQUEST_SECONDS_MAX, Application, Load, Node, count, htt
 from ensemble import SESSION_SECONDS
 from waiting import require, wait_until
 
-# The port of each node's PostgreSQL, by the port of its REST API.
+# Maps each node's REST API port to its PostgreSQL port.
 NODES = {8008: 5432, 8009: 5433}
 
-# PostgreSQL refuses to run as root. In a user namespace it has another id, and can read the cache.
+# PostgreSQL refuses to run as root. A user namespace changes its uid, but keeps the cache readable.
 AS_NOBODY = ["unshare", "--user", "--map-user=nobody"]
 
 
 class Patroni(Application):
-    """Inserts rows at the node that accepts writes."""
+    """Inserts rows on the node that accepts writes."""
 
     package = "patroni"
     connections = 2
 
-    def __init__(self, package: Path, folder: Path, connect_string: str) -> None:
-        self._folder = folder
+    def __init__(self, package: Path, directory: Path, connect_string: str) -> None:
+        self._directory = directory
         self._nodes: dict[int, Node] = {}
         for api in NODES:
-            file = folder / f"patroni-{api}.yml"
-            file.write_text(json.dumps(configuration(api, folder, connect_string)))
+            file = directory / f"patroni-{api}.yml"
+            file.write_text(json.dumps(configuration(api, directory, connect_string)))
             command = [*AS_NOBODY, str(package / "bin/patroni"), str(file)]
-            self._nodes[api] = Node(folder / f"patroni-{api}.log", command)
+            self._nodes[api] = Node(directory / f"patroni-{api}.log", command)
+
         wait_until("a primary has a synchronous replica", self.is_healthy)
         with connect(self._primaries()[0]) as database:
             database.execute("create table entries (number integer primary key)")
+
         self._had_two_primaries = False
         self._load = Load(self._insert, psycopg.Error)
 
@@ -50,7 +52,7 @@ class Patroni(Application):
 
     def is_healthy(self) -> bool:
         views = [http(api, "cluster")["members"] for api in self._nodes]
-        return all(sorted(it["role"] for it in view) == ["leader", "sync_standby"] for view in views)
+        return all(sorted(member["role"] for member in view) == ["leader", "sync_standby"] for view in views)
 
     def progress(self) -> int:
         return len(self._load.acknowledged)
@@ -72,13 +74,13 @@ class Patroni(Application):
     def fail_over(self) -> None:
         primary = self._primaries()[0]
         self._nodes.pop(primary).kill()
-        postmaster = (self._folder / f"postgres-{primary}/postmaster.pid").read_text().split()[0]
+        postmaster = (self._directory / f"postgres-{primary}/postmaster.pid").read_text().split()[0]
         os.kill(int(postmaster), signal.SIGKILL)
         wait_until("the replica is promoted", self._primaries)
 
 
 def connect(api: int) -> psycopg.Connection:
-    """Connects to the PostgreSQL of a node."""
+    """Connects to a node's PostgreSQL server."""
     address = f"host=127.0.0.1 port={NODES[api]} user=postgres connect_timeout={REQUEST_SECONDS_MAX}"
     return psycopg.connect(address, autocommit=True)
 
@@ -92,8 +94,8 @@ def accepts_writes(api: int) -> bool:
         return False
 
 
-def configuration(api: int, folder: Path, connect_string: str) -> dict[str, object]:
-    """The file of a node. Patroni requires `loop_wait + 2 * retry_timeout <= ttl`."""
+def configuration(api: int, directory: Path, connect_string: str) -> dict[str, object]:
+    """Returns a node's configuration. Patroni requires `loop_wait + 2 * retry_timeout <= ttl`."""
     programs = max(Path("/usr/lib/postgresql").glob("*/bin/initdb")).parent
     rest, postgres = f"127.0.0.1:{api}", f"127.0.0.1:{NODES[api]}"
     cluster = {"ttl": SESSION_SECONDS, "loop_wait": 2, "retry_timeout": 9, "synchronous_mode": True}
@@ -107,10 +109,10 @@ def configuration(api: int, folder: Path, connect_string: str) -> dict[str, obje
             "listen": postgres,
             "connect_address": postgres,
             "bin_dir": str(programs),
-            "data_dir": str(folder / f"postgres-{api}"),
-            "pgpass": str(folder / f"pgpass-{api}"),
+            "data_dir": str(directory / f"postgres-{api}"),
+            "pgpass": str(directory / f"pgpass-{api}"),
             "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "replica"}},
-            # A killed server would leave its files in /dev/shm. These segments end with the trial.
+            # A killed server would leave its files in /dev/shm. System V segments end with the trial.
             "parameters": {"unix_socket_directories": "", "dynamic_shared_memory_type": "sysv"},
         },
         # Otherwise Patroni would arm the watchdog of the machine.

@@ -6,37 +6,38 @@ from typing import Any
 from application import Application, Node, compile_java, count, http
 from waiting import require, wait_until
 
-# The port of each master's RPC, by the port of its web page.
+# Maps each master's web UI port to its RPC port.
 MASTERS = {8080: 7077, 8081: 7078}
 URL = "spark://" + ",".join(f"127.0.0.1:{port}" for port in MASTERS.values())
 
 
 class Spark(Application):
-    """A master exits when it loses its leadership. It is started again, as systemd would do."""
+    """A master exits when it loses its leadership. The driver restarts it, as systemd would."""
 
     package = "pyspark"
     # Each master has one for the election, and one for the registered workers and applications.
     connections = 4
 
-    def __init__(self, package: Path, folder: Path, connect_string: str) -> None:
-        java = compile_java("SparkJobs", package, folder)
+    def __init__(self, package: Path, directory: Path, connect_string: str) -> None:
+        java = compile_java("SparkJobs", package, directory)
         environment = {
             "SPARK_HOME": str(package),
             "SPARK_LOCAL_IP": "127.0.0.1",
             "SPARK_SCALA_VERSION": "2.13",
         }
+
         master = [*java, "-Dspark.deploy.recoveryMode=ZOOKEEPER", "-Dspark.master.rest.enabled=false"]
         master += [f"-Dspark.deploy.zookeeper.url={connect_string}", "org.apache.spark.deploy.master.Master"]
         self._masters: dict[int, Node] = {}
         for page, port in MASTERS.items():
             options = f"--host 127.0.0.1 --port {port} --webui-port {page}".split()
-            self._masters[page] = Node(folder / f"master-{page}.log", [*master, *options], environment)
+            self._masters[page] = Node(directory / f"master-{page}.log", [*master, *options], environment)
         self._exits = 0
         wait_until("one master is active", lambda: self._statuses() == ["ALIVE", "STANDBY"])
 
-        worker = [*java, "org.apache.spark.deploy.worker.Worker", "--work-dir", str(folder / "executors")]
-        Node(folder / "worker.log", [*worker, *f"--cores 1 --webui-port 8090 {URL}".split()], environment)
-        self._jobs = Node(folder / "application.log", [*java, "SparkJobs", URL], environment)
+        worker = [*java, "org.apache.spark.deploy.worker.Worker", "--work-dir", str(directory / "executors")]
+        Node(directory / "worker.log", [*worker, *f"--cores 1 --webui-port 8090 {URL}".split()], environment)
+        self._jobs = Node(directory / "application.log", [*java, "SparkJobs", URL], environment)
         wait_until("a job has finished", self.progress)
         self._registered = registered(self._active()[1])
 
@@ -79,6 +80,6 @@ class Spark(Application):
 
 
 def registered(state: Any) -> list[str]:
-    """The ids of the live workers and the running applications in the state of a master."""
+    """Returns the ids of the live workers and the running applications in a master's state."""
     members = state["workers"] + state["activeapps"]
     return [member["id"] for member in members if member["state"] in ("ALIVE", "RUNNING")]

@@ -10,11 +10,11 @@ from application import Application, Load, Node, count, http
 from ensemble import SESSION_SECONDS
 from waiting import require, wait_until
 
-# The servers are named by their API ports. Each takes the next port for its cluster traffic.
+# The servers are identified by their API ports. Each uses the next port for its cluster traffic.
 PORTS = (8200, 8210)
 
-# No update checks and no usage reports. The Snowflake driver in Vault would otherwise query the
-# metadata services of several clouds when the process starts.
+# Disables update checks and usage reports. Vault's Snowflake driver would otherwise query the
+# metadata services of several cloud providers at startup.
 OFFLINE = {
     "CHECKPOINT_DISABLE": "1",
     "OPTOUT_LICENSE_REPORTING": "true",
@@ -27,19 +27,21 @@ class Vault(Application):
 
     package = "vault"
     connections = 2
-    # Vault does not repeat a request to its storage, so a write fails if it happens to be in
-    # flight when the connection ends.
+    # Vault does not retry storage requests, so a write fails if it happens to be in flight when
+    # the connection closes.
     uncompared = ("refused writes",)
-    # Vault asks for sessions of 1 s, and has no setting for that.
+    # Vault requests a session timeout of 1 s, which is not configurable.
     settings = f"minSessionTimeout={SESSION_SECONDS * 1000}\n"
 
-    def __init__(self, package: Path, folder: Path, connect_string: str) -> None:
+    def __init__(self, package: Path, directory: Path, connect_string: str) -> None:
         self._nodes: dict[int, Node] = {}
         for port in PORTS:
-            file = folder / f"vault-{port}.json"
+            file = directory / f"vault-{port}.json"
             file.write_text(json.dumps(configuration(port, connect_string)))
             command = [str(package / "bin/vault"), "server", f"-config={file}"]
-            self._nodes[port] = Node(folder / f"vault-{port}.log", command, OFFLINE | {"HOME": str(folder)})
+            self._nodes[port] = Node(
+                directory / f"vault-{port}.log", command, OFFLINE | {"HOME": str(directory)}
+            )
             wait_until("the server answers", lambda port=port: http(port, "v1/sys/seal-status"))
 
         keys = http(PORTS[0], "v1/sys/init", {"secret_shares": 1, "secret_threshold": 1})
@@ -51,7 +53,7 @@ class Vault(Application):
 
         self._had_two_active = False
         self._load = Load(self._write, OSError)
-        # A write can block for as long as a fault lasts, so the roles have a thread of their own.
+        # A write can block for as long as a fault lasts, so a separate thread samples the roles.
         Load(self._sample_roles, OSError)
 
     def _active(self) -> list[int]:
@@ -63,7 +65,7 @@ class Vault(Application):
         return active
 
     def _sample_roles(self, _number: int) -> None:
-        # The servers are asked one after the other, so a handover can look like two active ones once.
+        # Check twice: the servers are polled in sequence, so a handover can look like two active ones.
         self._had_two_active |= len(self._active()) > 1 and len(self._active()) > 1
 
     def _request(self, path: str, body: object = None) -> Any:
@@ -107,12 +109,12 @@ class Vault(Application):
 
 
 def is_active(port: int) -> bool:
-    """The server's own view. Unlike `sys/health`, an active server answers this without its storage."""
+    """Asks the server itself. Unlike `sys/health`, this needs no storage access on an active server."""
     return http(port, "v1/sys/leader")["is_self"]
 
 
 def configuration(port: int, connect_string: str) -> dict[str, object]:
-    """The file of a server. It has no `telemetry` section, so no metrics leave the process."""
+    """Returns a server's configuration. Without a `telemetry` section, no metrics leave the process."""
     return {
         "storage": {"zookeeper": {"address": connect_string, "path": "vault/"}},
         "listener": {"tcp": {"address": f"127.0.0.1:{port}", "tls_disable": True}},

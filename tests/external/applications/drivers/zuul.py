@@ -15,9 +15,9 @@ class Zuul(Application):
     connections = 2
     wants_tls = True
 
-    def __init__(self, package: Path, folder: Path, connect_string: str) -> None:
-        certificates = Certificates(folder)
-        configuration = folder / "zuul.conf"
+    def __init__(self, package: Path, directory: Path, connect_string: str) -> None:
+        certificates = Certificates(directory)
+        configuration = directory / "zuul.conf"
         configuration.write_text(
             "[zookeeper]\n"
             f"hosts={connect_string}\n"
@@ -26,10 +26,11 @@ class Zuul(Application):
             f"tls_cert={certificates.client}\n"
             f"tls_key={certificates.client_key}\n"
         )
-        # Without `-P`, this file would hide Zuul's package from the script beside it.
+
+        # Without `-P`, this file would shadow the `zuul` package for the script in the same directory.
         script = [str(package / "bin/python3"), "-B", "-P", str(DRIVERS / "zuul_node.py")]
         command = [*script, str(configuration)]
-        self._nodes = [Node(folder / f"{name}.log", command) for name in ("first", "second")]
+        self._nodes = [Node(directory / f"{name}.log", command) for name in ("first", "second")]
 
     def _winners(self) -> list[Node]:
         return [node for node in self._nodes if node.is_running() and count("^elected", node)]

@@ -1,8 +1,9 @@
-"""Uses Zuul's ZooKeeper layer as a scheduler does, and prints a line for each thing that happens.
+"""Uses Zuul's ZooKeeper layer as a scheduler does, and prints a line for each event.
 
     zuul_node.py ZUUL_CONF
 
-It keeps a tree cache, runs for election, and stores objects for as long as it is the winner.
+zuul.py starts it, and reads its output. The process maintains a tree cache, joins an election, and
+stores objects for as long as it is the winner.
 """
 
 import logging
@@ -37,7 +38,7 @@ class Build(ZKObject):
 
 
 class BuildCache(ZuulTreeCache):
-    """Follows the builds with a recursive persistent watch."""
+    """Tracks the builds with a recursive persistent watch."""
 
     def parsePath(self, path: str) -> tuple[str, bool, None]:
         return path.removeprefix(f"{ROOT}/"), True, None
@@ -56,20 +57,20 @@ class BuildCache(ZuulTreeCache):
 
 
 def report(line: str) -> None:
-    """Writes the line in one system call, so that the lines of several threads do not mix."""
+    """Writes the line in one system call, so that output from several threads does not interleave."""
     os.write(sys.stdout.fileno(), f"{line}\n".encode())
 
 
 def store_builds(client: ZooKeeperClient, election: SessionAwareElection) -> None:
-    """The work of the winner. Zuul raises an error here once the session has ended."""
+    """Runs on the election's winner. Zuul raises an error here once the session has ended."""
     report("elected")
     with ZKContext(client, election, None, logging.getLogger("builds")) as context:
         for _ in range(BUILDS_MAX):
             name = uuid.uuid4().hex
-            # Zuul repeats a `create` whose reply was lost, and then finds its own znode.
+            # Zuul retries a `create` whose reply was lost, and then finds its own znode.
             with suppress(NodeExistsError):
                 Build.new(context, name=name)
-            # It also returns without an error if the session ends between two attempts.
+            # `Build.new` also returns without an error if the session ends between two attempts.
             if not election.is_still_valid():
                 return
             report(f"stored {name}")
@@ -77,10 +78,11 @@ def store_builds(client: ZooKeeperClient, election: SessionAwareElection) -> Non
 
 
 def main() -> None:
-    """Connects with the settings of the file that the command line names."""
+    """Connects with the settings in ZUUL_CONF, fills the cache, and joins the election."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(name)s %(message)s")
     configuration = ConfigParser()
     configuration.read(sys.argv[1])
+
     client = ZooKeeperClient.fromConfig(configuration)
     client.connect()
     client.client.add_listener(lambda state: report(f"connection {state}"))

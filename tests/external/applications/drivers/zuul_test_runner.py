@@ -2,7 +2,7 @@
 
     zuul_test_runner.py MODULE...
 
-Everything else goes to the standard error, including the logs of the tests that fail.
+zuul_tests.py starts it. All other output goes to standard error, including the logs of failed tests.
 """
 
 import json
@@ -15,13 +15,13 @@ from importlib import import_module
 
 
 def cases(suite: unittest.TestSuite) -> Iterator[unittest.TestCase]:
-    """The tests in a suite and in its nested suites."""
+    """Yields the tests in a suite and in its nested suites."""
     for item in suite:
         yield from cases(item) if isinstance(item, unittest.TestSuite) else [item]
 
 
 def finish_callbacks_before_teardown(test: unittest.TestCase) -> None:
-    """Closes a race in Zuul's tests, which end their session while a watch callback still runs.
+    """Avoids a race in Zuul's tests, which close their session while a watch callback is running.
 
     A request that the callback sends after `closeSession` gets no reply from any server, and the
     resulting traceback in the log fails the test.
@@ -50,7 +50,7 @@ def run(test: unittest.TestCase) -> str:
 
 
 def main() -> None:
-    """Runs the modules that the command line names."""
+    """Runs the modules given on the command line."""
     results, sys.stdout = sys.stdout, sys.stderr
     for module in sys.argv[1:]:
         for test in cases(unittest.defaultTestLoader.loadTestsFromModule(import_module(module))):
@@ -59,6 +59,7 @@ def main() -> None:
             line = {"test": test.id(), "outcome": outcome, "seconds": time.monotonic() - start}
             print(json.dumps(line), file=results, flush=True)
             print(f"{test.id()} {outcome} after {line['seconds']:.2f} s", flush=True)
+
     # A failed test can leave threads behind, for which a normal exit would wait.
     os._exit(0)
 

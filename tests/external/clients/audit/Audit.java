@@ -19,7 +19,12 @@ import org.apache.zookeeper.WatchedEvent;
 import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.ZooKeeper;
 
-/** Watches a tree with the Java client or with Curator. tests/checkers/client_audit has the protocol. */
+/**
+ * Watches a tree with the Java client or with Curator, and prints what it learns.
+ *
+ * The client audit starts it. The first argument selects the kind of watch or cache. The remaining
+ * arguments and the output are described in tests/checkers/client_audit/mod.rs.
+ */
 public final class Audit {
     private static final AtomicLong CALLS = new AtomicLong();
 
@@ -27,7 +32,7 @@ public final class Audit {
     private final int timeoutMs;
     private final String credentials;
     private final String root;
-    private final List<String> folders = new ArrayList<>();
+    private final List<String> directories = new ArrayList<>();
     private final List<String> leaves = new ArrayList<>();
     private ZooKeeper client;
 
@@ -36,10 +41,10 @@ public final class Audit {
         timeoutMs = Integer.parseInt(arguments[2]);
         credentials = arguments[3];
         root = arguments[4];
-        for (int folder = 0; folder < Integer.parseInt(arguments[5]); folder++) {
-            folders.add(root + "/" + folder);
+        for (int directory = 0; directory < Integer.parseInt(arguments[5]); directory++) {
+            directories.add(root + "/" + directory);
             for (int leaf = 0; leaf < Integer.parseInt(arguments[6]); leaf++) {
-                leaves.add(root + "/" + folder + "/" + leaf);
+                leaves.add(root + "/" + directory + "/" + leaf);
             }
         }
     }
@@ -47,7 +52,7 @@ public final class Audit {
     public static void main(String[] arguments) throws Exception {
         Audit audit = new Audit(arguments);
         switch (arguments[0]) {
-            case "listener" -> audit.listen();
+            case "listener" -> audit.watchPersistently();
             case "one-shot" -> audit.watchOnce();
             default -> audit.cache(arguments[0]);
         }
@@ -67,8 +72,8 @@ public final class Audit {
         }
     }
 
-    /** Never reads, so only the replies to its lists of watches advance its last zxid. */
-    private void listen() throws Exception {
+    /** Never reads, so only the replies to its SetWatches requests advance its last zxid. */
+    private void watchPersistently() throws Exception {
         connect();
         client.addWatch(root, event -> {
             if (event.getType() != Watcher.Event.EventType.None) {
@@ -81,11 +86,11 @@ public final class Audit {
         System.out.println("ready");
     }
 
-    /** Reads a znode only after its event, or after a read that the connection has lost. */
+    /** Rereads a znode only after its event, or after a read failed with ConnectionLoss. */
     private void watchOnce() throws Exception {
         connect();
         leaves.forEach(this::readLeaf);
-        folders.forEach(this::readFolder);
+        directories.forEach(this::readDirectory);
         System.out.println("ready");
     }
 
@@ -97,7 +102,7 @@ public final class Audit {
         }
         notified();
         if (event.getType() == Watcher.Event.EventType.NodeChildrenChanged) {
-            readFolder(event.getPath());
+            readDirectory(event.getPath());
         } else {
             readLeaf(event.getPath());
         }
@@ -115,19 +120,19 @@ public final class Audit {
         }, null);
     }
 
-    private void readFolder(String folder) {
-        client.getChildren(folder, oneShot, (code, path, context, children) -> {
+    private void readDirectory(String directory) {
+        client.getChildren(directory, oneShot, (code, path, context, children) -> {
             if (code == Code.CONNECTIONLOSS.intValue()) {
-                readFolder(folder);
+                readDirectory(directory);
             } else if (code == Code.OK.intValue()) {
-                System.out.println("folder " + folder + " " + String.join(" ", children));
+                System.out.println("folder " + directory + " " + String.join(" ", children));
             } else {
                 System.out.println("failed " + Code.get(code));
             }
         }, null);
     }
 
-    /** Prints the content of the cache, because its listeners do not hear of every change. */
+    /** Polls the cache and prints its content, because its listeners do not see every change. */
     @SuppressWarnings("deprecation")
     private void cache(String kind) throws Exception {
         CuratorFrameworkFactory.Builder builder = CuratorFrameworkFactory.builder()
@@ -136,6 +141,7 @@ public final class Audit {
         if (!credentials.isEmpty()) {
             builder.authorization("digest", credentials.getBytes());
         }
+
         CuratorFramework curator = builder.build();
         curator.getConnectionStateListenable().addListener((unused, state) -> {
             if (state == ConnectionState.LOST) {
@@ -159,14 +165,15 @@ public final class Audit {
             lookUp = cache::getCurrentData;
         } else {
             Map<String, PathChildrenCache> caches = new HashMap<>();
-            for (String folder : folders) {
-                PathChildrenCache cache = new PathChildrenCache(curator, folder, true);
+            for (String directory : directories) {
+                PathChildrenCache cache = new PathChildrenCache(curator, directory, true);
                 cache.getListenable().addListener((unused, event) -> notifiedOf(event.getData()));
                 cache.start();
-                caches.put(folder, cache);
+                caches.put(directory, cache);
             }
             lookUp = path -> caches.get(ZKPaths.getPathAndNode(path).getPath()).getCurrentData(path);
         }
+
         System.out.println("ready");
         for (Map<String, Long> printed = new HashMap<>(); ; sleep(100)) {
             for (String leaf : leaves) {

@@ -1,4 +1,6 @@
-// Watches a tree with the Go client. tests/checkers/client_audit has the protocol.
+// Watches a tree with the Go client's one-shot watches, and prints what it learns.
+//
+// The client audit starts it. See tests/checkers/client_audit/mod.rs for the arguments and output.
 package main
 
 import (
@@ -19,7 +21,7 @@ func number(index int) int {
 	return value
 }
 
-// watch reads only after an event, or after a read that the connection has lost.
+// watch calls read again only after an event, or after a read has failed with a connection loss.
 func watch(read func() (string, <-chan zk.Event, error)) {
 	for {
 		line, fired, err := read()
@@ -36,7 +38,7 @@ func watch(read func() (string, <-chan zk.Event, error)) {
 func main() {
 	events := 0
 	// The library calls this in the loop that reads the socket, while another loop sends pings.
-	slowListener := zk.WithEventCallback(func(event zk.Event) {
+	slowCallback := zk.WithEventCallback(func(event zk.Event) {
 		switch {
 		case event.State == zk.StateExpired:
 			fmt.Println("failed", event.State)
@@ -48,8 +50,9 @@ func main() {
 			}
 		}
 	})
+
 	timeout := time.Duration(number(2)) * time.Millisecond
-	client, _, err := zk.Connect(strings.Split(os.Args[1], ","), timeout, slowListener)
+	client, _, err := zk.Connect(strings.Split(os.Args[1], ","), timeout, slowCallback)
 	if err == nil && os.Args[3] != "" {
 		err = client.AddAuth("digest", []byte(os.Args[3]))
 	}
@@ -58,13 +61,13 @@ func main() {
 	}
 
 	for index := 0; index < number(5); index++ {
-		folder := fmt.Sprint(os.Args[4], "/", index)
+		directory := fmt.Sprint(os.Args[4], "/", index)
 		go watch(func() (string, <-chan zk.Event, error) {
-			children, _, fired, err := client.ChildrenW(folder)
-			return "folder " + folder + " " + strings.Join(children, " "), fired, err
+			children, _, fired, err := client.ChildrenW(directory)
+			return "folder " + directory + " " + strings.Join(children, " "), fired, err
 		})
 		for index := 0; index < number(6); index++ {
-			leaf := fmt.Sprint(folder, "/", index)
+			leaf := fmt.Sprint(directory, "/", index)
 			go watch(func() (string, <-chan zk.Event, error) {
 				exists, stat, fired, err := client.ExistsW(leaf)
 				if !exists {
@@ -74,6 +77,7 @@ func main() {
 			})
 		}
 	}
+
 	fmt.Println("ready")
 	select {}
 }

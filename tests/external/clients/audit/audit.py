@@ -1,4 +1,7 @@
-"""Watches a tree with kazoo's DataWatch and ChildrenWatch. tests/checkers/client_audit has the protocol."""
+"""Watches a tree with kazoo's DataWatch and ChildrenWatch, and prints what it learns.
+
+The client audit starts it. See tests/checkers/client_audit/mod.rs for the arguments and output.
+"""
 
 import functools
 import itertools
@@ -10,12 +13,12 @@ import time
 from kazoo.client import KazooClient, KazooState
 from kazoo.retry import KazooRetry
 
-servers, timeout_ms, credentials, root, folders, leaves = sys.argv[1:]
+servers, timeout_ms, credentials, root, directories, leaves = sys.argv[1:]
 calls = itertools.count(1)
 
 
 def say(line):
-    """One system call, because several threads print."""
+    """Prints the line in one system call, because several threads print."""
     os.write(1, f"{line}\n".encode())
 
 
@@ -37,7 +40,7 @@ def leaf_changed(path, _data, stat, _event):
     notified(f"leaf {path} {stat.mzxid if stat else 0}")
 
 
-def folder_changed(path, children):
+def directory_changed(path, children):
     notified(f"folder {path} {' '.join(children)}")
 
 
@@ -49,11 +52,12 @@ client = KazooClient(
 )
 client.add_listener(state_changed)
 client.start(timeout=180)
-for folder in range(int(folders)):
-    client.ChildrenWatch(f"{root}/{folder}", functools.partial(folder_changed, f"{root}/{folder}"))
+
+for directory in range(int(directories)):
+    client.ChildrenWatch(f"{root}/{directory}", functools.partial(directory_changed, f"{root}/{directory}"))
     for leaf in range(int(leaves)):
         client.DataWatch(
-            f"{root}/{folder}/{leaf}", functools.partial(leaf_changed, f"{root}/{folder}/{leaf}")
+            f"{root}/{directory}/{leaf}", functools.partial(leaf_changed, f"{root}/{directory}/{leaf}")
         )
 say("ready")
 threading.Event().wait()

@@ -1,8 +1,13 @@
 #!/usr/bin/env bash
-# Makes one kind of certificate from kinds.md in the current folder: the trust store
-# ca.pem, the key store store.EXTENSION, and the same key and chain as client.pem.
-# Usage: kinds.sh KIND NUMBER. The number makes the authority's name unique.
+# Generates one of the kinds of certificate that kinds.md lists. The certificate tests in
+# tests/suite/third_party/certificates.rs call this for each kind.
+#
+#     kinds.sh KIND NUMBER    NUMBER makes the name of the certificate authority unique
+#
+# It writes to the current directory: the trust store ca.pem, the key store store.EXTENSION, and
+# client.pem, which has the same key and chain as the key store.
 set -euo pipefail
+
 name=authority-$2
 password=store-secret
 rsa=(-newkey rsa:2048)
@@ -14,13 +19,15 @@ leaf=basicConstraints=CA:FALSE
 
 authority() { openssl req -x509 -nodes -days 2 -subj "/CN=$name" -keyout ca.key -out ca.pem "$@"; }
 request() { openssl req -new -nodes -subj /CN=localhost -keyout own.key -out own.csr "$@"; }
-# Without extensions, OpenSSL before 3.2 writes version 1.
+
+# Without extensions, OpenSSL before 3.2 writes an X.509 version 1 certificate.
 sign() { # sign HASH [EXTENSION]...
     local extensions=()
     if [ $# -gt 1 ]; then printf '%s\n' "${@:2}" >extensions && extensions=(-extfile extensions); fi
     openssl x509 -req -in own.csr -CA "${issuer:-ca}.pem" -CAkey "${issuer:-ca}.key" -days "${days:-2}" \
         "-$1" "${extensions[@]}" -out own.crt
 }
+
 usual() { authority "${p256[@]}" && request "${p256[@]}" && sign sha256 $leaf "$@"; }
 intermediate() {
     authority "${p256[@]}"
@@ -29,7 +36,9 @@ intermediate() {
     request "${p256[@]}" && issuer=sub sign sha256 $leaf
     cat sub.pem >>own.crt
 }
+
 pkcs12() { openssl pkcs12 -export -inkey own.key -in own.crt -passout pass:$password -out store.p12 "$@"; }
+
 # As in ZooKeeper's guide, the certificate is self-signed and in the trust store itself.
 keytool_store() { # keytool_store FILE TYPE OPTIONS...
     local store=(-keystore "$1" -storetype "$2" -storepass $password -keypass $password -alias own)
@@ -40,6 +49,7 @@ keytool_store() { # keytool_store FILE TYPE OPTIONS...
     openssl pkcs12 -in copy.p12 -passin pass:$password -nokeys | openssl x509 -out own.crt
     cp own.crt ca.pem
 }
+
 traditional() { openssl pkey -in own.key -traditional | cat - own.crt >store.pem; }
 
 case $1 in
@@ -91,5 +101,6 @@ case $1 in
         ;;
     *) echo "unknown kind: $1" >&2 && exit 2 ;;
 esac
+
 cat own.key own.crt >client.pem
 compgen -G 'store.*' >/dev/null || cp client.pem store.pem

@@ -17,7 +17,12 @@ import org.apache.zookeeper.ZooDefs.Ids;
 import org.apache.zookeeper.ZooKeeper;
 import org.apache.zookeeper.data.ACL;
 
-/** Performs the requests that limits.rs describes, with any Java client from 3.4 on. */
+/**
+ * Holds an ephemeral znode, and sends one request per input line with any Java client from 3.4 on.
+ *
+ * tests/suite/third_party/clients/limits.rs starts it with a connect string, and describes the
+ * commands and their answers.
+ */
 public class Client {
     private static final byte[] DATA = "server.1=host:1:2".getBytes();
     private static final BlockingQueue<String> events = new LinkedBlockingQueue<>();
@@ -27,6 +32,7 @@ public class Client {
     public static void main(String[] arguments) throws Exception {
         ZooKeeper client = new ZooKeeper(arguments[0], 60_000, Client::observe);
         client.create("/lock/held", DATA, Ids.OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL);
+
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = input.readLine()) != null; ) {
             String[] words = line.split(" ");
@@ -62,6 +68,7 @@ public class Client {
     private static int perform(ZooKeeper client, String request, String argument) throws Exception {
         List<Op> multi = Arrays.asList(
             Op.check("/lock", -1), Op.create(argument, DATA, Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT));
+
         switch (request) {
             case "create" -> client.create(argument, DATA, Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT);
             case "set" -> client.setData(argument, DATA, -1);
@@ -74,7 +81,7 @@ public class Client {
                 client.create(argument, DATA, Arrays.asList(acl), CreateMode.PERSISTENT);
             }
             case "read" -> {
-                // 3.4 lacks the method.
+                // Use reflection, because the 3.4 client lacks this method.
                 Op read = (Op) Op.class.getMethod("getData", String.class).invoke(null, argument);
                 client.multi(Collections.nCopies(100, read));
             }

@@ -13,7 +13,12 @@ import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.ZooDefs.Ids;
 import org.apache.zookeeper.data.ACL;
 
-/** Performs the requests that limits.rs describes, as the leader of a latch and the holder of a mutex. */
+/**
+ * Holds a Curator mutex and leads a latch, and sends one request per input line.
+ *
+ * tests/suite/third_party/clients/limits.rs starts it with a connect string, and describes the
+ * commands and their answers.
+ */
 public class CuratorClient {
     private static final byte[] DATA = "server.1=host:1:2".getBytes();
     private static volatile boolean hasExpired;
@@ -26,10 +31,12 @@ public class CuratorClient {
             hasExpired |= state == ConnectionState.LOST;
         });
         client.start();
+
         new InterProcessMutex(client, "/lock/mutex").acquire();
         LeaderLatch latch = new LeaderLatch(client, "/lock/latch");
         latch.start();
         latch.await();
+
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = input.readLine()) != null; ) {
             String[] words = line.split(" ");

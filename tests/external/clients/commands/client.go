@@ -1,4 +1,7 @@
-// Performs the requests that limits.rs describes, as the holder of a lock.
+// Holds a lock, and sends one request per input line with the Go client.
+//
+// tests/suite/third_party/clients/limits.rs starts it with a connect string, and describes the
+// commands and their answers.
 package main
 
 import (
@@ -17,7 +20,7 @@ var (
 	open = zk.WorldACL(zk.PermAll)
 	// The library has no error of its own for SystemError (-1) or BadArguments (-8).
 	codes = map[error]int{nil: 0, zk.ErrUnknown: -1, zk.ErrInvalidACL: -114}
-	// The event of the last watch.
+	// Receives the event of the most recent watch.
 	fired <-chan zk.Event
 )
 
@@ -62,6 +65,7 @@ func main() {
 	if err != nil {
 		panic(err)
 	}
+
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		if words := strings.Fields(input.Text()); len(words) > 1 {
 			err := perform(client, words[0], words[1])

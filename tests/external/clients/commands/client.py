@@ -1,4 +1,8 @@
-"""Performs the requests that limits.rs describes, as the holder of kazoo's lock."""
+"""Holds a lock, and sends one request per input line with kazoo.
+
+tests/suite/third_party/clients/limits.rs starts it with a connect string, and describes the commands
+and their answers.
+"""
 
 import sys
 
@@ -11,7 +15,7 @@ TIMEOUT = 60
 
 
 def perform(client: KazooClient, request: str, argument: str) -> None:
-    """Raises the error of the request. Each wait is limited, because a dead thread answers nothing."""
+    """Sends a request, and raises its error. Each wait has a timeout, in case kazoo's thread died."""
     if request == "multi":
         multi = client.transaction()
         multi.check("/lock", -1)
@@ -20,6 +24,7 @@ def perform(client: KazooClient, request: str, argument: str) -> None:
             if isinstance(result, Exception) and not isinstance(result, RolledBackError):
                 raise result
         return
+
     acl = [ACL(index + 1, Id("auth", "")) for index in range(40)]
     requests = {
         "create": lambda: client.create_async(argument, DATA),
@@ -33,12 +38,13 @@ def perform(client: KazooClient, request: str, argument: str) -> None:
 
 
 def main() -> None:
-    """Answers each line of the input."""
+    """Takes the lock, and answers each line of standard input."""
     client = KazooClient(sys.argv[1], timeout=TIMEOUT, connection_retry={"max_tries": -1, "max_delay": 1})
     client.start(TIMEOUT)
     states = [KazooState.CONNECTED]
     client.add_listener(states.append)
     client.Lock("/lock").acquire()
+
     for line in sys.stdin:
         if line == "state\n":
             state = "held" if states[-1] == KazooState.CONNECTED else "unsure"
@@ -48,6 +54,7 @@ def main() -> None:
                 flush=True,
             )
             continue
+
         try:
             perform(client, *line.split())
             print(0, flush=True)

@@ -1,14 +1,18 @@
-// Keeps caches of one subtree, with Curator and without, and prints them on request.
+// Maintains several caches of one subtree, with and without Curator, and prints them on request.
 //
 //     java Caches.java HOST:PORT,HOST:PORT,HOST:PORT ROOT
 //
-// Requests are lines on standard input. `homes` prints the member that each client is connected to.
-// `events` prints the events that the client without Curator has received, in order. `caches`
-// prints the contents of all caches. Each answer ends with a line that contains a dot.
+// tests/suite/third_party/clients/curator.rs starts it, and sends one request per line:
 //
-// Curator's caches read everything again after a reconnect. A second set of them is not notified of
-// connection changes, so it depends on watch events alone. The client without Curator reads only
-// the znodes that events name.
+//     homes     prints the member that each client is connected to
+//     events    prints the events that the plain ZooKeeper client has received, in order
+//     caches    prints the contents of all caches
+//
+// Each answer ends with a line that contains a single dot.
+//
+// There are three clients. `usual` has Curator's caches, which reread everything after a reconnect.
+// `deaf` has the same caches, but is never notified of connection changes, so it depends on watch
+// events alone. `mirror` is a plain ZooKeeper client, and reads only the znodes that events name.
 
 import java.net.InetSocketAddress;
 import java.nio.charset.StandardCharsets;
@@ -48,6 +52,7 @@ public final class Caches {
         Curator usual = new Curator(members, root, false);
         Curator deaf = new Curator(members, root, true);
         System.out.println("ready");
+
         Scanner questions = new Scanner(System.in);
         while (questions.hasNextLine()) {
             String question = questions.nextLine();
@@ -75,7 +80,7 @@ public final class Caches {
         System.out.printf("%s %s %d %d %s%n", cache, path, stat.getMzxid(), stat.getVersion(), text);
     }
 
-    // ZooKeeper's client, which reports its member and ends the program when its session expires.
+    // A ZooKeeper client that reports its member, and halts the program if its session expires.
     static final class Client extends ZooKeeper {
         Client(String members, Watcher watcher) throws Exception {
             super(members, SESSION_TIMEOUT_MS, event -> {
@@ -87,7 +92,7 @@ public final class Caches {
             });
         }
 
-        // Returns an empty string without a connection.
+        // Returns the address of the client's member, or an empty string while it is disconnected.
         String home() {
             return testableRemoteSocketAddress() instanceof InetSocketAddress address
                     ? address.getAddress().getHostAddress() + ":" + address.getPort()
@@ -114,6 +119,7 @@ public final class Caches {
             if (event.getType() == EventType.None) {
                 return;
             }
+
             events.add(event);
             if (event.getType() == EventType.NodeDeleted) {
                 znodes.remove(event.getPath());
@@ -130,7 +136,7 @@ public final class Caches {
             switch (Code.get(result)) {
                 case OK -> znodes.put(path, new ChildData(path, stat, data));
                 case NONODE -> znodes.remove(path);
-                // Repeat a read if the connection broke.
+                // Retry the read if the connection broke.
                 case CONNECTIONLOSS -> read(path);
                 default -> throw new IllegalStateException(path + ": " + Code.get(result));
             }
@@ -143,7 +149,8 @@ public final class Caches {
         }
 
         synchronized void print() {
-            znodes.values().forEach(it -> Caches.print("mirror", it.getPath(), it.getStat(), it.getData()));
+            znodes.values().forEach(znode ->
+                    Caches.print("mirror", znode.getPath(), znode.getStat(), znode.getData()));
         }
     }
 
@@ -165,13 +172,15 @@ public final class Caches {
                     .ensembleTracker(false)
                     .zookeeperFactory((at, timeout, watcher, readOnly) -> new Client(at, watcher));
             if (deaf) {
-                builder.connectionStateListenerManagerFactory(it -> new IgnoredListeners());
+                builder.connectionStateListenerManagerFactory(framework -> new IgnoredListeners());
             }
+
             client = builder.build();
             client.start();
             if (!client.blockUntilConnected(SESSION_TIMEOUT_MS, TimeUnit.MILLISECONDS)) {
                 throw new IllegalStateException("Curator cannot connect");
             }
+
             tree = TreeCache.newBuilder(client, root).build().start();
             cache = CuratorCache.build(client, root);
             cache.start();
@@ -185,27 +194,27 @@ public final class Caches {
 
         void print(String name) {
             printBelow(name + "-tree", tree.getCurrentData(root));
-            cache.stream().forEach(it -> print(name + "-cache", it));
-            bridge.stream().forEach(it -> print(name + "-bridge", it));
+            cache.stream().forEach(znode -> print(name + "-cache", znode));
+            bridge.stream().forEach(znode -> print(name + "-bridge", znode));
         }
 
-        // The iterator of TreeCache fails if the cache changes meanwhile.
-        private void printBelow(String cache, ChildData it) {
-            if (it != null) {
-                print(cache, it);
-                Map<String, ChildData> children = tree.getCurrentChildren(it.getPath());
+        // Recurses by hand, because TreeCache's iterator fails if the cache changes concurrently.
+        private void printBelow(String cache, ChildData znode) {
+            if (znode != null) {
+                print(cache, znode);
+                Map<String, ChildData> children = tree.getCurrentChildren(znode.getPath());
                 if (children != null) {
                     children.values().forEach(child -> printBelow(cache, child));
                 }
             }
         }
 
-        private static void print(String cache, ChildData it) {
-            Caches.print(cache, it.getPath(), it.getStat(), it.getData());
+        private static void print(String cache, ChildData znode) {
+            Caches.print(cache, znode.getPath(), znode.getStat(), znode.getData());
         }
     }
 
-    // Ignores all listeners, so that they learn nothing of connection changes.
+    // Discards all listeners, so that the caches never learn of connection changes.
     static final class IgnoredListeners implements UnaryListenerManager<ConnectionStateListener> {
         @Override
         public void addListener(ConnectionStateListener listener) {}

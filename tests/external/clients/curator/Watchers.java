@@ -13,8 +13,11 @@ import org.apache.curator.retry.RetryForever;
 import org.apache.zookeeper.Watcher.Event.EventType;
 
 /**
- * Runs five kinds of watcher, each in a session of its own, below a root. For each line of input, it prints
- * those whose listener has heard of a change since the last line.
+ * Runs five kinds of Curator watcher below a root znode, each in its own session. For each input
+ * line, it prints the kinds that have seen a change since the previous line.
+ *
+ * tests/suite/third_party/clients/explained.rs starts it with the connect string, the root, and the
+ * session timeout in milliseconds.
  */
 public class Watchers {
     private static final Set<String> heard = new ConcurrentSkipListSet<>();
@@ -26,6 +29,7 @@ public class Watchers {
                 .sessionTimeoutMs(Integer.parseInt(arguments[2])).retryPolicy(new RetryForever(200)).build();
             client.start();
             client.blockUntilConnected();
+
             String path = arguments[1] + "/" + kind;
             if (kind.equals("cache")) {
                 var cache = CuratorCache.build(client, path);
@@ -47,6 +51,7 @@ public class Watchers {
                 cache.start();
             }
         }
+
         for (var input = new Scanner(System.in); input.hasNextLine(); input.nextLine()) {
             var kinds = List.copyOf(heard);
             heard.removeAll(kinds);

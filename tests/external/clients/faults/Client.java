@@ -7,7 +7,12 @@ import org.apache.zookeeper.WatchedEvent;
 import org.apache.zookeeper.ZooDefs.Ids;
 import org.apache.zookeeper.ZooKeeper;
 
-/** Performs the commands of libraries/driver.rs. System properties select the socket and the login. */
+/**
+ * Creates znodes and sets watches on command with the Java client, while a test injects faults.
+ *
+ * tests/suite/third_party/libraries/driver.rs starts it, and describes the arguments, commands and
+ * reports. System properties select the socket implementation and the login.
+ */
 public class Client {
     public static void main(String[] arguments) throws Exception {
         ZooKeeper client = new ZooKeeper(arguments[0], Integer.parseInt(arguments[1]), Client::reportState);

@@ -1,4 +1,8 @@
-"""Performs the commands of libraries/driver.rs with aiozk, which has neither TLS nor a login."""
+"""Creates znodes and sets watches on command with aiozk, while a test injects faults.
+
+tests/suite/third_party/libraries/driver.rs starts it, and describes the arguments, commands and
+reports. aiozk supports neither TLS nor logins.
+"""
 
 import asyncio
 import sys
@@ -17,8 +21,8 @@ EVENT_NAMES = {
 async def follow_session(client: ZKClient) -> None:
     """Reports each connection, and makes aiozk reconnect as soon as one is closed.
 
-    By itself, aiozk notices that only when its next ping times out, a whole session timeout after
-    the last reply. Its reconnect would then race with the expiry, on any server.
+    On its own, aiozk notices a closed connection only when its next ping times out, a full session
+    timeout after the last reply. Its reconnect would then race with the session's expiry, on any server.
     """
     session = client.session
     session_id = session.session_id
@@ -58,7 +62,7 @@ async def watch(client: ZKClient, command: str, path: str) -> None:
 
 
 async def main() -> None:
-    """Performs each line of the input."""
+    """Connects, and executes each command from standard input."""
     client = ZKClient(sys.argv[1], session_timeout=int(sys.argv[2]) / 1000)
     await client.start()
 

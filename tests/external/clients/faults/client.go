@@ -1,4 +1,7 @@
-// Performs the commands of libraries/driver.rs with go-zookeeper, and logs in by `digest`.
+// Creates znodes and sets watches on command with go-zookeeper, while a test injects faults.
+//
+// tests/suite/third_party/libraries/driver.rs starts it, and describes the arguments, commands and
+// reports. It logs in with the `digest` scheme.
 package main
 
 import (
@@ -28,7 +31,7 @@ func must(err error) {
 
 func create(client *zk.Conn, path string) {
 	name, err := client.Create(path, nil, zk.FlagEphemeral|zk.FlagSequence, zk.WorldACL(zk.PermAll))
-	// A request that could not be written ends with the error of the socket.
+	// A request that could not be written fails with the socket's error.
 	var socketError *net.OpError
 	switch {
 	case err == nil:
@@ -76,6 +79,7 @@ func main() {
 	must(err)
 	client, _, err := zk.Connect(strings.Split(os.Args[1], ","), timeout, zk.WithEventCallback(reportState))
 	must(err)
+
 	password, err := os.ReadFile(os.Getenv("CLIENT_PASSWORD_FILE"))
 	must(err)
 	must(client.AddAuth("digest", []byte(os.Getenv("CLIENT_USER")+":"+string(password))))

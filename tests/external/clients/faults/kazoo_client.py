@@ -1,4 +1,8 @@
-"""Performs the commands of libraries/driver.rs with kazoo, over TLS and with SASL."""
+"""Creates znodes and sets watches on command with kazoo, while a test injects faults.
+
+tests/suite/third_party/libraries/driver.rs starts it, and describes the arguments, commands and
+reports. It connects over TLS, and logs in with SASL.
+"""
 
 import os
 import sys
@@ -20,7 +24,7 @@ EVENT_NAMES = {
 
 
 def report(line: str) -> None:
-    """Writes the line in one piece, because several threads report."""
+    """Writes the line in one system call, because several threads report."""
     os.write(sys.stdout.fileno(), f"{line}\n".encode())
 
 
@@ -43,12 +47,12 @@ def report_create(path: str, result: IAsyncResult) -> None:
 
 
 def report_event(path: str, event: WatchedEvent) -> None:
-    """Reports an event. That of a dropped watch has no path of its own."""
+    """Reports an event. The event for a dropped watch has no path, so `path` is used instead."""
     report(f"event {EVENT_NAMES[event.type]} {event.path or path}")
 
 
 def main() -> None:
-    """Performs each line of the input."""
+    """Connects, and executes each command from standard input."""
     servers, timeout_ms = sys.argv[1:]
     client = KazooClient(
         servers,

@@ -1,22 +1,24 @@
 #!/usr/bin/env bash
-# Runs go-zookeeper's own tests against ZooKeeper 3.9.5 and Corral, and fails if one passes only
-# against ZooKeeper. Usage: run.sh CORRAL
+# Runs go-zookeeper's own tests against ZooKeeper 3.9.5 and Corral, and prints a table of results.
+# It fails if a test passes only against ZooKeeper. `make go-zookeeper` calls this.
+#
+#     run.sh CORRAL_BINARY
 set -euo pipefail
 corral=$(realpath "$1")
 jars=$("$(dirname "$0")/../../downloads/jars.sh")
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# The tests wait for their servers with `srvr`. The packaged client predates the date and the
-# fractional average that ZooKeeper 3.9.5 prints there, so a copy learns to read both.
+# The tests wait for their servers with `srvr`. The packaged client cannot parse the date format and
+# the fractional average latency that ZooKeeper 3.9.5 prints there, so patch a copy to accept both.
 cp -rL /usr/share/gocode/src/github.com/samuel/go-zookeeper/zk "$work/zk"
 sed -i -e 's|\\d\\d/\\d\\d/\\d\\d\\d\\d|[0-9/-]{10}|' \
     -e 's|max: (\\d+)/(\\d+)|&[.0-9]*|' \
     -e '/buildTime, err :=/a if err != nil { buildTime, err = time.Parse("2006-01-02 15:04 MST", match[1]) }' \
     "$work/zk/flw.go"
 
-# This test reads at one member what it has just written at another. Neither server promises that
-# without a `sync`.
+# One test reads from one member what it has just written through another. Neither server guarantees
+# that without a `sync`.
 sed -i '/zk2.Get("\/gozk-test")/i zk2.Sync("/gozk-test")' "$work/zk/cluster_test.go"
 (cd "$work/zk" && GO111MODULE=off go test -vet=off -c -o "$work/tests")
 
@@ -29,8 +31,8 @@ printf '#!/bin/bash\nexec %q -XX:TieredStopAtLevel=1 $JVMFLAGS -cp %q %s "$4"\n'
 printf '#!/bin/bash\nexec %q serve "$4"\n' "$corral" >"$work/corral/java"
 chmod +x "$work"/*/java
 
-# Prints the result of one test. It has a network of its own, because it chooses ports at random,
-# and its servers end with it.
+# Runs one test, and prints its result. Each test gets its own network namespace, because it picks
+# ports at random, and its own PID namespace, so that its servers end with it.
 result() {
     local server=$1 test=$2
     PATH=$work/$server:$PATH ZOOKEEPER_PATH=$work TMPDIR=$work unshare --map-root-user --net --pid --fork --kill-child \

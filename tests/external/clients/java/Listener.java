@@ -12,8 +12,11 @@ import org.apache.zookeeper.Watcher.Event.KeeperState;
 import org.apache.zookeeper.ZooKeeper;
 
 /**
- * Listens below /events without any request, with a plain watcher and with ExactlyOnceWatcher. For each
- * line of its input it prints the calls and the distinct paths of the one, and then of the other.
+ * Counts the events below /events twice: with a plain persistent watcher, and with one wrapped in
+ * ExactlyOnceWatcher. It sends no requests after it has set the watches.
+ *
+ * tests/suite/third_party/clients/proxies.rs starts it with a connect string. For each input line,
+ * it prints four numbers: the calls and the distinct paths of each watcher, the plain one first.
  */
 public class Listener implements Watcher {
     private final Set<String> paths = new HashSet<>();
@@ -34,18 +37,20 @@ public class Listener implements Watcher {
 
     public static void main(String[] arguments) throws Exception {
         checkBreaksInsideATransaction();
+
         ZooKeeper client = new ZooKeeper(arguments[0], 60_000, event -> {});
         Listener plain = new Listener();
         Listener filtered = new Listener();
         client.addWatch("/events", plain, AddWatchMode.PERSISTENT_RECURSIVE);
         client.addWatch("/events", new ExactlyOnceWatcher(filtered), AddWatchMode.PERSISTENT_RECURSIVE);
+
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in));
         while (input.readLine() != null) {
             System.out.println(plain + " " + filtered);
         }
     }
 
-    /** A real connection rarely breaks between two events of one zxid. */
+    /** Simulates disconnects between two events of one zxid, which rarely happen for real. */
     private static void checkBreaksInsideATransaction() {
         List<Long> received = new ArrayList<>();
         Watcher watcher = new ExactlyOnceWatcher(event -> {
@@ -53,12 +58,14 @@ public class Listener implements Watcher {
                 received.add(event.getZxid());
             }
         });
+
         for (long[] connection : new long[][] {{1, 2, 2}, {1, 2}, {-1, 1, 2, 2, 2, 3}, {3, 3, 4}, {5}}) {
             watcher.process(new WatchedEvent(EventType.None, KeeperState.SyncConnected, null));
             for (long zxid : connection) {
                 watcher.process(new WatchedEvent(EventType.NodeDataChanged, KeeperState.SyncConnected, "/a", zxid));
             }
         }
+
         if (!received.equals(List.of(1L, 2L, 2L, -1L, 2L, 3L, 3L, 4L, 5L))) {
             throw new AssertionError(received);
         }

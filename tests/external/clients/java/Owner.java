@@ -1,7 +1,10 @@
-// Authenticates to the servers and creates a znode that only its creator can access. The
-// credentials are in JVM properties.
+// Logs in with the Java client, and creates a znode that only its creator can access.
 //
-//     java Owner.java SERVERS PATH
+//     java Owner.java SERVERS PATH [ANY]
+//
+// tests/suite/third_party/clients/auth.rs starts it, with the credentials in JVM properties. With a
+// third argument, it does not wait for a SASL login. It prints the connection states, its own
+// identities and the znode's owner, or the error code if a request is refused.
 
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
@@ -28,6 +31,7 @@ public class Owner {
                 default -> { }
             }
         });
+
         if (!settled.await(30, TimeUnit.SECONDS)) {
             System.out.println("never connected");
             System.exit(1);
@@ -35,6 +39,7 @@ public class Owner {
         if (!client.getState().isAlive()) {
             return;
         }
+
         try {
             for (ClientInfo who : client.whoAmI()) {
                 System.out.println("am " + who.getAuthScheme() + ":" + who.getUser());

@@ -1,7 +1,9 @@
-"""Authenticates to the servers and creates a znode that only its creator can access.
+"""Logs in with kazoo, and creates a znode that only its creator can access.
 
-auth.py SERVERS PATH sasl USER PASSWORD
-auth.py SERVERS PATH tls CA_CERTIFICATE CERTIFICATE_AND_KEY
+    auth.py SERVERS PATH sasl USER PASSWORD
+    auth.py SERVERS PATH tls CA_CERTIFICATE CERTIFICATE_AND_KEY
+
+tests/suite/third_party/clients/auth.rs starts it. It prints the znode's owner, or `refused`.
 """
 
 import sys
@@ -19,9 +21,11 @@ if method == "sasl":
     }
 else:
     options = {"use_ssl": True, "ca": credentials[0], "certfile": credentials[1], "keyfile": credentials[1]}
+
 client = KazooClient(servers, connection_retry={"max_tries": 0}, **options)
 states = []
 client.add_listener(lambda _: states.append(client.client_state))
+
 try:
     client.start(timeout=20)
     client.create(path, b"mine", acl=CREATOR_ALL_ACL)
@@ -31,7 +35,7 @@ try:
     assert data == b"mine", data
 except (KazooException, KazooTimeoutError):
     # kazoo reports a connection before it logs in, so the exception depends on when the refusal
-    # arrives. The state does not. `stop` waits for the thread that records it.
+    # arrives. Check the state instead. `stop` waits for the thread that records it.
     client.stop()
     if KeeperState.AUTH_FAILED not in states:
         raise

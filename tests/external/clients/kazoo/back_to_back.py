@@ -1,6 +1,8 @@
 """Makes a member send several packets back to back, and fails unless kazoo receives them all.
 
-back_to_back.py SERVERS
+    back_to_back.py SERVERS
+
+tests/suite/third_party/clients/tls.rs starts it.
 """
 
 import sys
@@ -11,7 +13,8 @@ from kazoo.client import KazooClient
 
 ROUNDS = 30
 TIMEOUT = 30
-# The reply to a ping would wake a client that has missed a packet. None is due within TIMEOUT.
+# A ping reply would wake a client that has overlooked a packet, and hide the bug. With this session
+# timeout, no ping is due within TIMEOUT.
 SESSION_TIMEOUT = 600
 
 
@@ -22,7 +25,7 @@ def connect() -> KazooClient:
 
 
 def watched_delete(client: KazooClient, _other: KazooClient) -> None:
-    """An event, and then a reply."""
+    """Causes an event that is followed by a reply."""
     deleted = threading.Event()
     client.get_async("/a", watch=lambda _: deleted.set()).get(timeout=TIMEOUT)
     client.delete_async("/a").get(timeout=TIMEOUT)
@@ -30,13 +33,13 @@ def watched_delete(client: KazooClient, _other: KazooClient) -> None:
 
 
 def pipelined_reads(client: KazooClient, _other: KazooClient) -> None:
-    """Twenty replies."""
+    """Causes twenty replies in a row."""
     for result in [client.get_async("/a") for _ in range(20)]:
         result.get(timeout=TIMEOUT)
 
 
 def events_of_a_multi(client: KazooClient, other: KazooClient) -> None:
-    """Two events."""
+    """Causes two events in a row."""
     events = threading.Semaphore(0)
     multi = other.transaction()
     for path in ("/a", "/b"):

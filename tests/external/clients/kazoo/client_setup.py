@@ -1,4 +1,4 @@
-"""Gives kazoo the options for TLS with SASL, if the controlling test has set that up."""
+"""Builds kazoo's TLS and SASL options from the CLIENT_* variables that the Rust test may have set."""
 
 import os
 from pathlib import Path
@@ -6,7 +6,7 @@ from typing import Any
 
 
 def tls_options() -> dict[str, Any]:
-    """Returns the arguments of `KazooClient` for TLS. There are none for plain text."""
+    """Returns `KazooClient` arguments for TLS. They are empty for a plaintext connection."""
     if "CLIENT_AUTHORITY" not in os.environ:
         return {}
     identity = os.environ["CLIENT_CERTIFICATE"]
@@ -14,7 +14,7 @@ def tls_options() -> dict[str, Any]:
 
 
 def client_options() -> dict[str, Any]:
-    """Returns the arguments of `KazooClient` for TLS and SASL. There are none for plain text."""
+    """Returns `KazooClient` arguments for TLS and SASL. They are empty for a plaintext connection."""
     if "CLIENT_USER" not in os.environ:
         return {}
     password = Path(os.environ["CLIENT_PASSWORD_FILE"]).read_text()

@@ -1,7 +1,7 @@
-"""Provides kazoo clients to test scripts, and asks the controlling test for faults.
+"""Provides kazoo clients to the test scripts, and lets the scripts ask the Rust test for faults.
 
-A request to kill or start members is a line on standard output. The script continues when it reads
-a line.
+A script's first argument is the connect string. To have members killed or started, the script prints
+a request on standard output, and continues when it reads a line from standard input.
 """
 
 import contextlib
@@ -64,6 +64,7 @@ def clients(count, kind=Client):
             client.start(timeout=WAIT_MAX)
         sessions = [client.client_id[0] for client in all_clients]
         yield all_clients
+
         for client, session in zip(all_clients, sessions):
             assert not client.lost, "a session expired"
             until("the client was connected", lambda client=client: client.connected)

@@ -1,12 +1,13 @@
-"""Runs kazoo's own tests against members that the controlling test starts.
+"""A pytest plugin that runs kazoo's own test suite against members that a Rust test starts.
 
     pytest -p ensemble_plugin --pyargs kazoo.tests
 
-kazoo's tests start ZooKeeper with `kazoo.testing.common`, which this plugin replaces. It asks the
-controlling test to start and stop members, and reports the result of each test. Both send JSON, one
-object on a line, over standard input and output. The output of pytest goes to standard error.
+tests/suite/third_party/clients/kazoo_suite.rs runs this command. kazoo's tests start ZooKeeper
+through `kazoo.testing.common`, which this plugin replaces. The plugin asks the Rust test to start and
+stop members, and reports the result of each test. The two sides exchange one JSON object per line
+over standard input and output, so pytest's own output goes to standard error.
 
-If the controlling test has set up TLS with SASL, every `KazooClient` gets the options for that.
+If the Rust test has set up TLS with SASL, every `KazooClient` gets the matching options.
 """
 
 import json
@@ -21,7 +22,7 @@ import pytest
 from client_setup import client_options, tls_options
 from kazoo.client import KazooClient
 
-# pytest redirects both streams later.
+# Duplicate both streams before pytest redirects them.
 _replies = os.fdopen(os.dup(0), "r")
 _requests = os.fdopen(os.dup(1), "w")
 os.dup2(2, 1)
@@ -39,6 +40,7 @@ def ask(do, **what):
             answer = _replies.readline()
         finally:
             signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
+
     if not answer:
         sys.exit("the test has closed the standard input")
     return json.loads(answer)
@@ -74,7 +76,7 @@ class Member:
 class Cluster:
     """An ensemble, with the interface that kazoo's tests expect.
 
-    It exists from the first start to the next `terminate`.
+    The real ensemble is created on first use, and lasts until the next `terminate`.
     """
 
     def __init__(
@@ -130,11 +132,11 @@ def _name(nodeid):
 
 
 class LockHolder:
-    """The attribute `active_thread` of kazoo's lock tests, which shows each release to the test.
+    """Replaces `active_thread` in kazoo's lock tests, so that the test thread sees every release.
 
-    Two tests wait until nobody holds the lock. With any server, they would hang if the next contender
-    took the lock before their thread woke. The contenders still see the true holder, and check that
-    they are alone.
+    Two tests wait until nobody holds the lock. On any server, they would hang if the next contender
+    took the lock before the test thread woke up. The contenders still see the true holder, and check
+    that they hold the lock alone.
     """
 
     def __init__(self):
@@ -172,9 +174,9 @@ def apply_client_setup(request: pytest.FixtureRequest, monkeypatch: pytest.Monke
 
 @pytest.fixture(autouse=True)
 def finish_login_at_start(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Some tests stop a member as soon as `start` has returned, which is before the login.
+    """Makes `start` wait for the login in the tests that stop a member right after `start`.
 
-    kazoo takes a connection that ends during the login for a wrong password, and gives up.
+    kazoo mistakes a connection that closes during the login for a wrong password, and gives up.
     """
     start = KazooClient.start
 

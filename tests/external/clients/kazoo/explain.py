@@ -1,12 +1,15 @@
-"""Causes verdicts with kazoo, and compares `corral explain` with what kazoo itself reports.
+"""Provokes the verdicts of `corral explain` with kazoo, and checks them against what kazoo reports.
 
     explain.py HOST:PORT,HOST:PORT,HOST:PORT CORRAL SCENARIO...
 
-The scenarios run side by side. `failed_member` requests `kill HOST:PORT`. A client that must pause
-or crash runs in a child process, for which `child` takes the place of CORRAL.
+tests/suite/third_party/clients/kazoo.rs starts it. CORRAL is the binary, and each SCENARIO names a
+function below. The scenarios run concurrently, and the script prints `all good` if all of them pass.
+`failed_member` asks the Rust test to `kill HOST:PORT`.
+
+A client that must pause or crash runs in a child process: this script, with `child` in place of CORRAL.
 """
 
-# The tests call each condition within the turn of the loop that defines it.
+# Each closure is called within the loop iteration that defines it, so late binding is harmless.
 # ruff: noqa: B023
 
 import contextlib
@@ -33,14 +36,14 @@ SHORT, LONG = 10, 600
 
 
 def explain(verdict: str, *question: str, has: Callable[[Any], bool] = lambda _: True) -> Any:
-    """Asks until the answer has this verdict, because records follow the replies to clients."""
-    # HOSTS are relays, which only the libraries use.
+    """Polls `corral explain` until it gives this verdict, because records lag behind client replies."""
+    # HOSTS are relays for the client library. The command connects to the members directly.
     command = [sys.argv[2], "explain", *question, "--json", "--server", os.environ["MEMBERS"]]
     answer: Any = None
 
     def is_expected() -> bool:
         nonlocal answer
-        # Each question starts a process, so many scenarios must not ask without a pause.
+        # Each attempt starts a process and many scenarios run at once, so pause between attempts.
         time.sleep(0.3 if answer else 0)
         output = subprocess.run(command, capture_output=True, text=True, check=False)
         answer = json.loads(output.stdout) if output.stdout else {"error": output.stderr}
@@ -79,20 +82,20 @@ def events_of(client: KazooClient, received: list[Any]) -> list[str]:
 
 
 def contend(acquire: Callable[[], object], contenders: Callable[[], list[str]], name: str) -> None:
-    """Starts a call that may block, and waits until it has its place in the queue."""
+    """Starts a call that may block, and waits until it has joined the lock's queue."""
     threading.Thread(target=acquire, daemon=True).start()
     until(f"{name} was a contender", lambda: name in contenders())
 
 
 def queue_is(verdict: str, path: str, holding: list[str], waiting: list[str]) -> Any:
     """Expects these sessions, in this order, in the queue of a lock."""
-    expected = [("holds", it) for it in holding] + [("waits", it) for it in waiting]
+    expected = [("holds", owner) for owner in holding] + [("waits", owner) for owner in waiting]
     rows = lambda answer: [(row["state"], row["session"]) for row in answer["queue"]]
     return explain(verdict, "lock", path, has=lambda answer: rows(answer) == expected)
 
 
 class Child:
-    """A client in a process of its own, which runs `serve`."""
+    """A handle to a client in a child process. The child executes commands in `serve`."""
 
     def __init__(self, process: subprocess.Popen[str]) -> None:
         self.process = process
@@ -148,6 +151,7 @@ def plain_watches() -> None:
             "grow": lambda path: client.create(f"{path}/child"),
             "hide": lambda path: client.set_acls(path, [make_acl("world", "anyone", write=True)]),
         }
+
         for names, verdict, events in [
             ("get set", "sent", ["CHANGED"]),
             ("list grow", "sent", ["CHILD"]),
@@ -175,15 +179,25 @@ def watch_recipes_below_a_chroot() -> None:
         client.sync("/")
         client.DataWatch("/config", lambda data, _: seen.update(data=data))
         client.ChildrenWatch("/config", lambda names: seen.update(names=sorted(names)))
+
         # The second round needs the watches that the recipes have set again.
         for names in [["a"], ["a", "b"]]:
             writer.set("/app/config", names[-1].encode())
             writer.create(f"/app/config/{names[-1]}")
             until("the recipes were current", lambda: seen == {"data": names[-1].encode(), "names": names})
+
         expected = ["sent"] * 4 + ["watch_too_late"]
-        explain("sent", "event", "/app/config", "--session", watcher, has=lambda it: verdicts(it) == expected)
+        explain(
+            "sent",
+            "event",
+            "/app/config",
+            "--session",
+            watcher,
+            has=lambda answer: verdicts(answer) == expected,
+        )
         assert "chroot" in str(explain("nothing_changed", "event", "/config", "--session", watcher))
         explain("connected", "session", watcher)
+
         client.stop()
         explain("closed", "session", watcher)
         writer.set("/app/config", b"unseen")
@@ -196,11 +210,18 @@ def paused_client() -> None:
         paused.call("watch /paused")
         paused.pause()
         explain("silent", "session", paused.session)
+
         writer.create("/paused")
         explain("session_ended", "event", "/paused", "--session", paused.session)
         paused.process.send_signal(signal.SIGCONT)
-        # The return of the client must not hide the pause.
-        explain("silent", "session", paused.session, has=lambda it: "told that it had expired" in str(it))
+
+        # The verdict must still report the pause after the client has returned.
+        explain(
+            "silent",
+            "session",
+            paused.session,
+            has=lambda answer: "told that it had expired" in str(answer),
+        )
         assert paused.call("events") == ["NONE"]
 
 
@@ -225,15 +246,18 @@ def restarted_holder() -> None:
         holder.call("watch /restarted")
         holder.call("lock /restarted-lock")
         queue_is("held", "/restarted-lock", [holder.session], [])
+
     explain("disconnected", "session", holder.session)
     queue_is("stuck", "/restarted-lock", [holder.session], [])
     connect().create("/restarted")
     explain("waiting", "event", "/restarted", "--session", holder.session)
+
     restarted = connect(client_id=holder.client_id)
     restarted.sync("/")
-    # The callback died with its process, so only the advice can explain that it does not run.
+    # The callback died with its process, so only the advice can explain why it does not run.
     assert "kazoo" in str(explain("sent", "event", "/restarted", "--session", holder.session))
     queue_is("held", "/restarted-lock", [holder.session], [])
+
     restarted.stop()
     explain("free", "lock", "/restarted-lock")
 
@@ -244,12 +268,14 @@ def paused_waiter() -> None:
         with child(LONG) as leaving:
             leaving.call("lock /stuck")
         waiter.call("lock /stuck")
-        explain("connected", "session", waiter.session, has=lambda it: bool(it.get("watches")))
+        explain("connected", "session", waiter.session, has=lambda answer: bool(answer.get("watches")))
+
         waiter.pause()
-        # The event uses up the watch of the waiter, which cannot set the next one.
+        # The event consumes the waiter's watch, and the paused waiter cannot set the next one.
         connect(client_id=leaving.client_id).stop()
         answer = queue_is("stuck", "/stuck", [session(holder)], [waiter.session])
         assert f"Session {waiter.session} waits for /stuck, but watches neither" in str(answer), answer
+
         waiter.process.send_signal(signal.SIGCONT)
         queue_is("held", "/stuck", [session(holder)], [waiter.session])
 
@@ -261,13 +287,17 @@ def locks() -> None:
             ("/lock", ["Lock"] * 4, [1, 1, 1, 1]),
             ("/shared", ["ReadLock", "ReadLock", "WriteLock", "ReadLock"], [2, 1, 1, 1]),
         ]:
-            queue = [getattr(it, recipe)(path, session(it)) for it, recipe in zip(four, recipes)]
+            queue = [getattr(client, recipe)(path, session(client)) for client, recipe in zip(four, recipes)]
             contenders = four[0].WriteLock(path).contenders
             for lock in queue:
                 contend(lock.acquire, contenders, session(lock.client))
+
             for count in holders:
-                until("the lock was acquired", lambda: sum(it.is_acquired for it in queue) == count)
-                holding = [session(it.client) for it in queue if it.is_acquired]
+                until(
+                    "the lock was acquired",
+                    lambda: sum(contender.is_acquired for contender in queue) == count,
+                )
+                holding = [session(contender.client) for contender in queue if contender.is_acquired]
                 four[0].sync("/")
                 queue_is("held", path, holding, contenders()[count:])
                 assert queue.pop(0).release()
@@ -276,11 +306,14 @@ def locks() -> None:
 
 def semaphore() -> None:
     with clients(3) as three:
-        first, second, third = (it.Semaphore("/semaphore", session(it), max_leases=2) for it in three)
+        first, second, third = (
+            client.Semaphore("/semaphore", session(client), max_leases=2) for client in three
+        )
         assert first.acquire() and second.acquire() and not third.acquire(blocking=False)
         holding = [session(first.client), session(second.client)]
         assert sorted(second.lease_holders()) == sorted(holding)
         queue_is("held", "/semaphore", holding, [])
+
         assert first.release() and second.release()
         explain("free", "lock", "/semaphore")
 
@@ -297,6 +330,7 @@ def election() -> None:
         for client in three:
             name = session(client)
             contend(partial(client.Election("/election", name).run, lead, name), contenders, name)
+
         for term in range(3):
             until("a leader was elected", lambda: len(leaders) == term + 1)
             three[0].sync("/")
@@ -307,9 +341,9 @@ def election() -> None:
 
 def failed_member() -> None:
     address = HOSTS.split(",")[0]
-    stranded, patient = session(connect(SHORT, address)), session(connect(LONG, address))
+    stranded, long_lived = session(connect(SHORT, address)), session(connect(LONG, address))
     ask(f"kill {address}")
-    explain("unknown", "session", patient, has=lambda it: "is not responding" in it["text"])
+    explain("unknown", "session", long_lived, has=lambda answer: "is not responding" in answer["text"])
     explain("member_failed", "session", stranded)
 
 
@@ -318,6 +352,7 @@ def refused_client() -> None:
     others = [connect(), connect()]
     with child(SHORT) as crashed:
         crashed.call("lock /refused")
+
     others.append(connect())
     KazooClient(HOSTS, timeout=SHORT, client_id=crashed.client_id).start_async()
     assert others[0].Lock("/refused").acquire(timeout=WAIT_MAX)

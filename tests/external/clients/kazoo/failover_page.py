@@ -1,6 +1,9 @@
 """Runs the commands of docs/failover-tests.md, and checks what a client of member 1 sees.
 
-Usage: failover_page.py compose|ensemble HOSTS
+    failover_page.py compose|ensemble HOSTS
+
+The first argument selects which of the page's commands to run: those for Docker Compose, or those
+for `corral ensemble`. The Docker tests and tests/suite/third_party/clients/examples.rs start it.
 """
 
 import os
@@ -17,7 +20,7 @@ KIND, HOSTS = sys.argv[1:]
 PAGE = (Path(__file__).parents[4] / "docs/failover-tests.md").read_text()
 FUNCTIONS = "".join(re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL))
 
-# The states that the client has seen before the way back.
+# For each section of the page, the states that the client must see before the fault is undone.
 EXPECTED = {
     "A dead leader": ["SUSPENDED", "CONNECTED"],
     "A disconnect": ["SUSPENDED", "CONNECTED"],
@@ -46,7 +49,7 @@ def wait_until(condition: Callable[[], bool], facts: object) -> None:
         time.sleep(0.2)
 
 
-def check_fault(title: str, fault: str, *way_back: str) -> None:
+def check_fault(title: str, fault: str, *undo_commands: str) -> None:
     client, states = KazooClient(HOSTS.split(",")[0], timeout=15), []
     client.start(60)
     client.set_hosts(",".join(reversed(HOSTS.split(","))), randomize_hosts=False)
@@ -56,7 +59,7 @@ def check_fault(title: str, fault: str, *way_back: str) -> None:
     assert succeeds(fault, client.client_id[0]), fault
     wait_until(lambda: states == EXPECTED[title], (title, states))
 
-    assert all(map(succeeds, way_back)), way_back
+    assert all(map(succeeds, undo_commands)), undo_commands
     wait_until(lambda: states[-1] == "CONNECTED", (title, states))
     assert (client.exists(path) is None) == ("LOST" in EXPECTED[title]), (title, states)
     client.stop()

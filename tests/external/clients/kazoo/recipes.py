@@ -2,7 +2,8 @@
 
     recipes.py HOST:PORT,HOST:PORT,HOST:PORT
 
-The script requests `kill the leader` and `heal`. It checks what the recipes promise, but no times.
+tests/suite/third_party/clients/kazoo.rs starts it, and serves its requests `kill the leader` and
+`heal`. The script checks each recipe's guarantees, but no timing, and prints `all good` at the end.
 """
 
 import itertools
@@ -68,6 +69,7 @@ def lock():
 
         for number, client in enumerate(all_clients):
             threads.start(contend, client, f"contender-{number}")
+
         until("some clients had had the lock", lambda: len(section.visits) > 4)
         ask("kill the leader")
         threads.join()
@@ -87,6 +89,7 @@ def election():
         for number, client in enumerate(all_clients):
             name = f"candidate-{number}"
             threads.start(client.Election("/election", name).run, lead, name)
+
         until("a client led", lambda: section.inside is not None)
         candidates = all_clients[0].Election("/election")
         until("all clients were candidates", lambda: len(candidates.contenders()) == 3)
@@ -134,10 +137,12 @@ def queue():
 
         threads.start(produce)
         threads.start(consume)
+
         until("30 items had arrived", lambda: len(got) >= 30)
         ask("kill the leader")
         killed.set()
         threads.join()
+
         assert len(set(got)) == len(got) or producer.suspended, "an item arrived twice"
         assert set(got) <= set(acknowledged) | unknown, "an item arrived that was not put"
         # kazoo reads and deletes an item in two steps. If the connection breaks in between, it may
@@ -151,9 +156,10 @@ def queue():
         waiting.put_all([b"first", b"second"])
         taker = consumer.LockingQueue("/locking-queue")
         assert taker.get(WAIT_MAX) == b"first"
+
         ask("heal")
         ask("kill the leader")
-        # This asks the server, perhaps while the connection to the leader breaks.
+        # `holds_lock` queries the server, possibly just as the connection to the leader breaks.
         assert consumer.retry(taker.holds_lock), "the consumer lost its item"
         consumer.retry(taker.consume)
         assert taker.get(WAIT_MAX) == b"second"
@@ -175,13 +181,15 @@ def counter():
 
         for number, client in enumerate(all_clients):
             threads.start(count, number, client)
+
         until("all clients had counted", lambda: min(counts) > 10)
         ask("kill the leader")
         killed.set()
         threads.join()
+
         all_clients[0].retry(all_clients[0].sync, "/counter")
         value = all_clients[0].Counter("/counter", default=0).value
-        # After a lost connection, a client repeats an increment that may have succeeded.
+        # After a lost connection, a client retries an increment that may have succeeded.
         most = sum(counts) + sum(client.suspended for client in all_clients)
         assert sum(counts) <= value <= most, f"counted {sum(counts)}, found {value}, expected at most {most}"
 
@@ -194,8 +202,7 @@ def barrier():
         gate.create()
 
         def wait(client, name):
-            # kazoo forgets its watches when a connection breaks, so a single long wait might never
-            # end.
+            # kazoo drops its watches when a connection breaks, so a single long wait might hang.
             client.retry(client.sync, "/barrier")
             closed = client.Barrier("/barrier")
             until("the barrier was removed", lambda: client.retry(closed.wait, 0.5))
@@ -204,6 +211,7 @@ def barrier():
         for number, client in enumerate(all_clients[1:]):
             threads.start(wait, client, number)
         time.sleep(0.2)
+
         ask("kill the leader")
         assert passed == [], "a client passed a closed barrier"
         all_clients[0].retry(gate.remove)
@@ -233,11 +241,13 @@ def barrier():
             ),
         )
         assert entered == [], "a client entered before all had arrived"
+
         threads.start(meet, all_clients[2], 2)
         until("three clients had entered", lambda: len(entered) == 3 or threads.failures)
         ask("kill the leader")
         may_leave.set()
         threads.join()
+
         all_clients[3].retry(all_clients[3].sync, "/double-barrier")
         left = all_clients[3].retry(all_clients[3].get_children, "/double-barrier")
         assert left == [], f"clients did not leave: {left}"
@@ -248,11 +258,13 @@ def party():
         parties = [client.Party("/party", f"guest-{number}") for number, client in enumerate(all_clients)]
         for guest in parties:
             guest.join()
+
         ask("kill the leader")
         for client, guest in zip(all_clients, parties):
             client.retry(client.sync, "/party")
             guests = client.retry(sorted, guest)
             assert guests == ["guest-0", "guest-1", "guest-2"], guests
+
         all_clients[1].retry(parties[1].leave)
         all_clients[2].retry(all_clients[2].sync, "/party")
         guests = all_clients[2].retry(lambda: sorted(parties[2]))
@@ -278,6 +290,7 @@ def data_watch():
         ask("kill the leader")
         write(range(50, 100))
         until("the last value was seen", lambda: seen[-1][1] == b"99")
+
         versions = [version for version, _ in seen]
         assert versions == sorted(versions), f"versions went back: {versions}"
 
@@ -285,8 +298,7 @@ def data_watch():
 def children_watch():
     with clients(2) as (writer, watcher):
         writer.ensure_path("/children-watch")
-        # kazoo gives up a children watch if the znode does not exist, or not yet on the watcher's
-        # member.
+        # kazoo abandons a ChildrenWatch if the znode does not exist yet on the watcher's member.
         watcher.sync("/children-watch")
         seen = []
 
@@ -302,6 +314,7 @@ def children_watch():
         until("a change was seen", lambda: len(seen) > 1)
         ask("kill the leader")
         write(range(30, 60))
+
         final = {str(number) for number in range(60)}
         until("all children were seen", lambda: seen[-1] == final)
         for earlier, later in itertools.pairwise(seen):

@@ -1,6 +1,9 @@
-"""Holds three sessions until the input ends, and fails if one expires or its watch falls behind.
+"""Keeps three kazoo sessions busy during the soak test, and fails if one expires or misses a change.
 
-The clients take a lock in turn, and write a number that all of them watch.
+    soak.py HOSTS
+
+tests/tools/soak/main.rs starts it, and closes its standard input to stop it. The clients take a lock
+one after the other, and each writes a number that all of them watch.
 """
 
 import itertools
@@ -19,6 +22,7 @@ class Participant:
         # The server shortens the timeout to its maximum.
         self.client = KazooClient(hosts, timeout=86_400, connection_retry=retry, command_retry=retry)
         self.client.start(60)
+
         self.registration = self.client.create("/kazoo/client-", ephemeral=True, sequence=True, makepath=True)
         self.seen = b""
         self.client.DataWatch("/kazoo", self.changed)
@@ -41,6 +45,7 @@ class Participant:
 def main() -> None:
     logging.basicConfig(level=logging.ERROR)
     participants = [Participant(sys.argv[1]) for _ in range(3)]
+
     for number, writer in enumerate(itertools.cycle(participants)):
         is_last = select.select([sys.stdin], [], [], 1)[0]
         writer.write(b"%d" % number)

@@ -1,14 +1,15 @@
-"""Tests kazoo's watches while members are killed. kazoo does not send them again after a reconnect.
+"""Tests kazoo's watches while members are killed. kazoo does not resend them after a reconnect.
 
     watches.py HOST:PORT,HOST:PORT,HOST:PORT
 
-The script requests `heal`, and `away HOST:PORT CHANGE PATH CHANGE PATH ...`. For `away`, the test
-stops this process, kills its member, and makes the changes before the process continues. With
-`leader` in place of the address, it kills the leader.
+tests/suite/third_party/clients/kazoo.rs starts it, and serves its requests `heal` and
+`away HOST:PORT CHANGE PATH CHANGE PATH ...`. For `away`, the Rust test suspends this process, kills the
+given member, makes the changes, and then resumes the process. With `leader` in place of the address,
+it kills the leader. The script prints `all good` at the end.
 
-kazoo discards its callbacks when it loses its connection. So there are two kinds of clients. One is
-kazoo as it is, with recipes that read again. The other one keeps its callbacks, and must receive
-all events although it only pings.
+kazoo discards its callbacks when it loses its connection, so the script uses two kinds of client.
+One is unmodified kazoo, whose recipes read again after a reconnect. The other, `Remembering`, keeps
+its callbacks, and must receive all events although it sends only pings.
 """
 
 from ensemble import Client, ask, clients, log, until
@@ -48,7 +49,7 @@ def address(client):
 
 
 def one_shots(when, root, victim):
-    """Tests watches of each kind, with changes during and after the disconnection of the client."""
+    """Tests watches of each kind, with changes made while the client is disconnected and afterwards."""
     at = lambda name: f"{root}/{name}"
     with clients(1) as (writer,), clients(1, Remembering) as (watcher,):
         writer.create(root)
@@ -56,6 +57,7 @@ def one_shots(when, root, victim):
         children = ["grew", "grew-and-shrank", "left", "grows-later"]
         for name in data + children:
             writer.create(at(name))
+
         watcher.sync(root)
         for name in data:
             watcher.get(at(name), watcher.record_call)
@@ -63,7 +65,7 @@ def one_shots(when, root, victim):
             assert watcher.exists(at(name), watcher.record_call) is None
         for name in children:
             watcher.get_children(at(name), watcher.record_call)
-        # The member replicates the watches of a session before the session's next write.
+        # The member replicates a session's watches before the session's next write.
         watcher.set(root, b"all set")
 
         changes = [
@@ -91,7 +93,7 @@ def one_shots(when, root, victim):
             (CHILD, at("grew-and-shrank")),
             (DELETED, at("left")),
         ]
-        # The events must arrive with the next ping of the watcher.
+        # The events must arrive with the watcher's next ping.
         until(f"all events arrived {when}", lambda: len(watcher.received) >= len(expected))
         assert watcher.received == expected, watcher.received
 
@@ -102,7 +104,8 @@ def one_shots(when, root, victim):
         for name in ["set", "came", "remade"]:
             writer.retry(writer.set, at(name), b"again")
         expected += [(CHANGED, at("set-later")), (CREATED, at("comes-later")), (CHILD, at("grows-later"))]
-        # The replies follow all events before them.
+
+        # A reply arrives after all earlier events.
         watcher.retry(watcher.sync, root)
         watcher.retry(watcher.get, root)
         assert watcher.received == expected, watcher.received
@@ -113,19 +116,22 @@ def one_shots(when, root, victim):
 
 
 def recipes():
-    """Tests kazoo's own watch recipes, which read again. Additional events must not disturb them."""
+    """Tests kazoo's own watch recipes, which reread after a reconnect and must tolerate extra events."""
     with clients(2) as (writer, watcher):
         for path in ["/recipes", "/recipes/data", "/recipes/children"]:
             writer.create(path)
         watcher.sync("/recipes")
+
         data, children = [], []
         watcher.DataWatch("/recipes/data", lambda value, stat: data.append((stat.version, value)))
         watcher.ChildrenWatch("/recipes/children", lambda names: children.append(set(names)))
         watcher.set("/recipes", b"all set")
+
         changes = "set /recipes/data create /recipes/children/1 create /recipes/children/2 delete /recipes/children/1"
         ask(f"away {address(watcher)} {changes} set /recipes/data")
         until("the last value was seen", lambda: data[-1][0] == 2)
         until("the children were seen", lambda: children[-1] == {"2"})
+
         writer.retry(writer.set, "/recipes/data", b"later")
         writer.retry(writer.ensure_path, "/recipes/children/3")
         until("the recipes went on", lambda: data[-1] == (3, b"later") and children[-1] == {"2", "3"})

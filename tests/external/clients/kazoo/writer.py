@@ -1,8 +1,8 @@
-"""Writes until standard input ends, and then checks its session and its acknowledged writes.
+"""Writes until standard input closes, then checks that its session and acknowledged writes survived.
 
-It prints "ready" when faults may begin.
+    writer.py HOSTS
 
-Usage: writer.py HOSTS
+tests/suite/containers/docker/mod.rs starts it, and begins to inject faults when it prints `ready`.
 """
 
 import contextlib

@@ -9,8 +9,10 @@ import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.ZooKeeper;
 
 /**
- * Watches the subtree /a, and sets one-shot watches on /a/b and on the children of the root. For
- * each line of input it prints the events since the last one, and sets those watches again.
+ * Watches the subtree /a, and sets one-shot watches on /a/b and on the children of the root.
+ *
+ * tests/suite/third_party/clients/keeper_writes.rs starts it with a connect string. For each input
+ * line, it sets the one-shot watches again, and prints the events since the previous line.
  */
 public class Events {
     private static final List<String> events = Collections.synchronizedList(new ArrayList<>());
@@ -19,18 +21,21 @@ public class Events {
         var client = new ZooKeeper(servers[0], 60_000, event -> {});
         client.addWatch("/a", recorder("subtree"), AddWatchMode.PERSISTENT_RECURSIVE);
         Watcher exists = recorder("exists"), children = recorder("children");
+
         var input = new BufferedReader(new InputStreamReader(System.in));
         while (input.readLine() != null) {
             // The callback runs after the watchers of all earlier events.
             var synced = new CountDownLatch(1);
             client.sync("/", (code, path, context) -> synced.countDown(), null);
             synced.await();
+
             client.exists("/a/b", exists);
             client.getChildren("/", children);
+
             // The watchers of one event run in no defined order.
             Collections.sort(events);
             var line = events.toString();
-            // First, because the next write follows the line.
+            // Clear before printing, because the test makes its next write once it reads the line.
             events.clear();
             System.out.println(line);
         }

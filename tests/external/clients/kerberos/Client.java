@@ -10,12 +10,17 @@ import org.apache.zookeeper.ZooDefs.Ids;
 import org.apache.zookeeper.ZooKeeper;
 import org.apache.zookeeper.data.Id;
 
-/** Logs in by Kerberos, and answers the commands that kerberos/library.rs describes. */
+/**
+ * Logs in with Kerberos using the Java client, and answers one command per input line.
+ *
+ * tests/suite/third_party/kerberos/library.rs starts it, and describes the arguments and commands.
+ */
 public class Client {
     public static void main(String[] arguments) throws Exception {
         System.setProperty("zookeeper.sasl.client.username", arguments[1]);
         ZooKeeper client = new ZooKeeper(arguments[0], 30_000, event -> {});
         BlockingQueue<String> events = new LinkedBlockingQueue<>();
+
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = input.readLine()) != null; ) {
             String[] words = line.split(" ");

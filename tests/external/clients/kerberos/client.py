@@ -1,8 +1,9 @@
-"""Logs in with kazoo, and answers the commands that kerberos/library.rs describes.
+"""Logs in with kazoo, and answers one command per input line.
 
     client.py HOST:PORT SERVICE [USER PASSWORD]
 
-It uses DIGEST-MD5 if it has a password, and otherwise Kerberos.
+tests/suite/third_party/kerberos/library.rs starts it, and describes the commands. The script uses
+DIGEST-MD5 if it is given a password, and Kerberos otherwise.
 """
 
 import queue
@@ -16,7 +17,10 @@ from kazoo.security import CREATOR_ALL_ACL
 
 
 class AddWatch(NamedTuple):
-    """Sets a persistent watch, which kazoo lacks. ACLs do not filter missed one-shot events."""
+    """The request for a persistent watch, which kazoo lacks.
+
+    A one-shot watch would not do, because ACLs do not filter missed one-shot events.
+    """
 
     path: str
     type = 106
@@ -46,6 +50,7 @@ hosts, service, *user = sys.argv[1:]
 options = {"mechanism": "GSSAPI", "service": service}
 if user:
     options = {"mechanism": "DIGEST-MD5", "username": user[0], "password": user[1]}
+
 client = Client(hosts, timeout=30, sasl_options=options, command_retry={"max_tries": 10})
 client.start(timeout=60)
 events = queue.Queue()

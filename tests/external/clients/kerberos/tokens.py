@@ -1,6 +1,7 @@
-"""Makes the tokens of a client with MIT's library, for a test that sends them itself.
+"""Generates a client's GSSAPI tokens with MIT Kerberos, for a test that sends them itself.
 
-Each line of the input is a command, and is answered with a token. Tokens are hexadecimal.
+tests/suite/third_party/kerberos/tokens.rs starts it. Each input line is a command, and the answer is
+a token. All tokens are hexadecimal.
 
     start SERVICE@HOST  the first token of a new login, without mutual authentication
     finish OFFER [ID]   the answer to the server's offer: no security layer, and this authorization id

@@ -7,12 +7,18 @@ import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.ZooKeeper;
 
-/** Holds a lock and an ephemeral znode, watches /signal, and prints each acknowledged write. */
+/**
+ * A Curator client that stays connected through a migration from ZooKeeper.
+ *
+ * It holds a lock and an ephemeral znode, and prints `saw VERSION` when /signal changes and
+ * `wrote VERSION` for each acknowledged write. Eight more sessions print the times of their writes.
+ * tests/suite/third_party/migration/real_clients.rs starts it with a connect string.
+ */
 public class Client {
     public static void main(String[] servers) throws Exception {
         var curator = CuratorFrameworkFactory.builder().connectString(servers[0]).sessionTimeoutMs(60_000)
             .retryPolicy(new RetryOneTime(10))
-            // Otherwise Curator replaces the connect string by the members of the old ensemble.
+            // Otherwise Curator replaces the connect string with the members of the old ensemble.
             .ensembleTracker(false).build();
         curator.start();
         curator.blockUntilConnected();
@@ -37,13 +43,16 @@ public class Client {
                 }
                 System.out.println("wrote " + client.setData("/java", null, -1).getVersion());
             } catch (KeeperException.ConnectionLossException unknownOutcome) {
-                // The next round continues.
+                // Retry in the next iteration.
             }
             Thread.sleep(10);
         }
     }
 
-    /** A pause depends on the order in which a session has shuffled the servers, so several measure it. */
+    /**
+     * Prints the time of each write, so that the test can measure pauses. Several sessions do this,
+     * because a pause depends on the order in which a session has shuffled the servers.
+     */
     private static void printTimesOfWrites(String name, ZooKeeper session) {
         while (true) {
             try {

@@ -6,13 +6,19 @@ import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.ZooDefs.Ids;
 import org.apache.zookeeper.ZooKeeper;
 
-/** Creates an ephemeral znode that only its principal may use, and writes to it for each line of input. */
+/**
+ * Creates an ephemeral znode that only its Kerberos principal may access. For each input line, it
+ * writes to the znode, and prints the principal in the ACL and the session that owns the znode.
+ *
+ * tests/suite/third_party/migration/kerberos.rs starts it with a connect string.
+ */
 public class KerberosClient {
     public static void main(String[] servers) throws Exception {
         var connected = new CountDownLatch(1);
         var client = new ZooKeeper(servers[0], 60_000, event -> connected.countDown());
         connected.await();
         client.create("/held", null, Ids.CREATOR_ALL_ACL, CreateMode.EPHEMERAL);
+
         var input = new BufferedReader(new InputStreamReader(System.in));
         while (input.readLine() != null) {
             while (true) {
@@ -22,7 +28,7 @@ public class KerberosClient {
                     System.out.println(user + " in session " + owner);
                     break;
                 } catch (KeeperException.ConnectionLossException unknownOutcome) {
-                    // The client moves to the other ensemble.
+                    // The client is moving to the other ensemble, so retry.
                 }
             }
         }

@@ -6,7 +6,12 @@ import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.ZooDefs.Ids;
 import org.apache.zookeeper.ZooKeeper;
 
-/** Connects to the server in each line of input, writes there, and prints its own names. */
+/**
+ * For each input line, connects to the server at that address, writes there, and prints the
+ * identities that the server has assigned to this client.
+ *
+ * tests/suite/third_party/migration/installations.rs starts it, with options in system properties.
+ */
 public class WhoAmI {
     public static void main(String[] arguments) throws Exception {
         var input = new BufferedReader(new InputStreamReader(System.in));
@@ -16,12 +21,15 @@ public class WhoAmI {
             if (!connected.await(2, TimeUnit.MINUTES)) {
                 throw new IllegalStateException("no connection to " + server);
             }
+
             String password = System.getProperty("digest");
             if (password != null) {
                 client.addAuthInfo("digest", password.getBytes());
             }
-            var names = client.whoAmI().stream().map(it -> it.getAuthScheme() + ":" + it.getUser())
+
+            var names = client.whoAmI().stream().map(info -> info.getAuthScheme() + ":" + info.getUser())
                 .filter(name -> !name.startsWith("ip:")).sorted().toList();
+
             if (client.exists("/own", false) == null) {
                 var acl = names.isEmpty() ? Ids.OPEN_ACL_UNSAFE : Ids.CREATOR_ALL_ACL;
                 client.create("/own", null, acl, CreateMode.PERSISTENT);

@@ -1,4 +1,8 @@
-// Holds a lock and an ephemeral znode, watches /signal, and prints each acknowledged write.
+// A Go client that stays connected through a migration from ZooKeeper.
+//
+// It holds a lock and an ephemeral znode, and prints `saw VERSION` when /signal changes and
+// `wrote VERSION` for each acknowledged write. tests/suite/third_party/migration/real_clients.rs
+// starts it with a connect string.
 package main
 
 import (
@@ -32,6 +36,7 @@ func main() {
 			}
 		}
 	}()
+
 	for range time.Tick(10 * time.Millisecond) {
 		if stat, err := client.Set("/go", nil, -1); err == nil {
 			fmt.Println("wrote", stat.Version)

@@ -1,4 +1,4 @@
-// Tests Curator's barriers.
+// Tests Curator's barriers while leaders are killed. Recipes.java runs these tests.
 
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -9,13 +9,14 @@ import org.apache.curator.framework.recipes.barriers.DistributedDoubleBarrier;
 final class Barriers {
     static final int WAITERS = 4;
 
-    // No client passes a closed barrier, and all pass after it was opened.
+    // No client passes a closed barrier, and all pass once it is opened.
     static void barrier(Stage stage) throws Exception {
         DistributedBarrier gate = new DistributedBarrier(stage.client(), "/barrier");
         CuratorFramework[] clients = new CuratorFramework[WAITERS];
         for (int number = 0; number < WAITERS; number++) {
             clients[number] = stage.client();
         }
+
         for (int round = 0; round < Stage.ROUNDS; round++) {
             gate.setBarrier();
             AtomicInteger passed = new AtomicInteger();
@@ -27,10 +28,12 @@ final class Barriers {
                     passed.incrementAndGet();
                 });
             }
+
             stage.kill();
-            // A write succeeds, so the ensemble has recovered from the fault.
+            // A successful write shows that the ensemble has recovered from the fault.
             clients[0].setData().forPath("/barrier", new byte[] {1});
             Stage.require(passed.get() == 0, "a client passed a closed barrier");
+
             gate.removeBarrier();
             stage.until("all clients had passed", () -> passed.get() == WAITERS);
             stage.join();
@@ -38,8 +41,8 @@ final class Barriers {
         }
     }
 
-    // No client enters before all have arrived, and none leaves before all are ready to. The recipe
-    // fails if a connection breaks while a client waits, so the leader is killed when none waits.
+    // No client enters before all have arrived, and none leaves before all are ready to leave. The
+    // recipe fails if a connection breaks during a wait, so the leader is killed between the waits.
     static void doubleBarrier(Stage stage) throws Exception {
         CuratorFramework checker = stage.client();
         checker.create().forPath("/written");
@@ -47,12 +50,14 @@ final class Barriers {
         for (int number = 0; number < WAITERS; number++) {
             clients[number] = stage.client();
         }
+
         for (int round = 0; round < Stage.ROUNDS; round++) {
             String path = "/double-barrier-" + round;
             CountDownLatch mayLeave = new CountDownLatch(1);
             AtomicInteger entered = new AtomicInteger();
             AtomicInteger leaving = new AtomicInteger();
             AtomicInteger left = new AtomicInteger();
+
             for (int number = 0; number < WAITERS; number++) {
                 int place = number;
                 DistributedDoubleBarrier barrier = new DistributedDoubleBarrier(clients[number], path, WAITERS);
@@ -74,15 +79,17 @@ final class Barriers {
                     left.incrementAndGet();
                 });
             }
+
             stage.until("all clients had entered", () -> entered.get() == WAITERS);
             stage.kill();
             for (CuratorFramework client : clients) {
                 client.setData().forPath("/written", new byte[] {1});
             }
+
             checker.sync().forPath("/");
-            // All clients are still inside. The additional child is the marker that the barrier is
-            // open.
+            // All clients are still inside. The extra child marks the barrier as open.
             Stage.require(checker.getChildren().forPath(path).size() == WAITERS + 1, "a client left before all were ready");
+
             mayLeave.countDown();
             stage.until("all clients had left", () -> left.get() == WAITERS);
             stage.join();

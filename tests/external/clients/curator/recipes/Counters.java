@@ -1,4 +1,5 @@
-// Tests Curator's counters and transactions.
+// Tests Curator's counters and transactions while leaders are killed.
+// Recipes.java runs these tests.
 
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
@@ -37,8 +38,10 @@ final class Counters {
                 }
             });
         }
+
         stage.killLeaders();
         stage.join();
+
         CuratorFramework checker = stage.client();
         checker.sync().forPath("/shared-count");
         int last = java.nio.ByteBuffer.wrap(checker.getData().forPath("/shared-count")).getInt();
@@ -67,14 +70,16 @@ final class Counters {
                 }
             });
         }
+
         stage.killLeaders();
         stage.join();
+
         checker.sync().forPath("/atomic");
         long last = new DistributedAtomicLong(checker, "/atomic", new RetryNTimes(10, 10)).get().postValue();
         Stage.require(last >= numbers.size(), last + " is less than " + numbers.size());
     }
 
-    // Transfers between accounts keep the total, and each transfer is executed once.
+    // Transfers between accounts preserve the total, and each transfer is executed exactly once.
     static void transactions(Stage stage) throws Exception {
         CuratorFramework checker = stage.client();
         checker.create().forPath("/transfers");
@@ -83,6 +88,7 @@ final class Counters {
         for (int account = 0; account < begin.length; account++) {
             checker.create().forPath("/accounts/" + account, text(begin[account]));
         }
+
         AtomicLong[] moved = {new AtomicLong(), new AtomicLong(), new AtomicLong()};
         for (int number = 0; number < COUNTING; number++) {
             CuratorFramework client = stage.client();
@@ -96,6 +102,7 @@ final class Counters {
                 Stat toStat = new Stat();
                 long fromBalance = number(client.getData().storingStatIn(fromStat).forPath("/accounts/" + from));
                 long toBalance = number(client.getData().storingStatIn(toStat).forPath("/accounts/" + to));
+
                 boolean made;
                 try {
                     client.transaction().forOperations(
@@ -107,11 +114,12 @@ final class Counters {
                             client.transactionOp().check().withVersion(0).forPath("/transfers"));
                     made = true;
                 } catch (KeeperException.BadVersionException | KeeperException.NodeExistsException refused) {
-                    // Another client was faster. Or the transaction succeeded, its reply was lost,
-                    // and the client repeated it.
+                    // Either another client was faster, or the transaction succeeded, its reply
+                    // was lost, and Curator retried it.
                     client.sync().forPath(receipt);
                     made = client.checkExists().forPath(receipt) != null;
                 }
+
                 if (made) {
                     done.incrementAndGet();
                     moved[from].decrementAndGet();
@@ -120,8 +128,10 @@ final class Counters {
                 }
             });
         }
+
         stage.killLeaders();
         stage.join();
+
         checker.sync().forPath("/accounts");
         for (int account = 0; account < begin.length; account++) {
             long balance = number(checker.getData().forPath("/accounts/" + account));

@@ -1,7 +1,7 @@
 // A counter that detects concurrent increments, to test mutual exclusion.
 //
-// Each increment is conditional on the version that was read before. If it fails, another client
-// has written in between, and the caller was not alone.
+// Each increment is conditional on the version that it read. If the write fails, another client
+// wrote in between, so the caller did not hold the lock exclusively.
 
 import java.nio.charset.StandardCharsets;
 import java.util.UUID;
@@ -18,15 +18,16 @@ final class Fence {
     }
 
     void increment(CuratorFramework client) throws Exception {
-        // The member may lag behind the one that the last client used.
+        // This client's member may lag behind the previous writer's.
         client.sync().forPath(path);
         Stat stat = new Stat();
         long number = number(client.getData().storingStatIn(stat).forPath(path));
+
         String mine = (number + 1) + " " + UUID.randomUUID();
         try {
             client.setData().withVersion(stat.getVersion()).forPath(path, mine.getBytes(StandardCharsets.UTF_8));
         } catch (KeeperException.BadVersionException refused) {
-            // The write may have succeeded, with its reply lost and the request repeated.
+            // The write may have succeeded, and been retried because its reply was lost.
             client.sync().forPath(path);
             String found = new String(client.getData().forPath(path), StandardCharsets.UTF_8);
             Stage.require(found.equals(mine), "concurrent increment: found " + found + " instead of " + mine);

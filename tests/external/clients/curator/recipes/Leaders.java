@@ -1,4 +1,4 @@
-// Tests Curator's leader election.
+// Tests Curator's leader election while Raft leaders are killed. Recipes.java runs these tests.
 
 import java.util.ArrayList;
 import java.util.HashSet;
@@ -12,7 +12,7 @@ import org.apache.curator.framework.recipes.leader.LeaderSelectorListenerAdapter
 
 final class Leaders {
     // There are never two leaders. After each fault exactly one client leads, and all know it. If a
-    // leader resigns, another one follows.
+    // leader resigns, another one takes over.
     static void latch(Stage stage) throws Exception {
         List<LeaderLatch> latches = new ArrayList<>();
         for (int number = 0; number < 5; number++) {
@@ -20,18 +20,19 @@ final class Leaders {
             latch.start();
             latches.add(latch);
         }
+
         List<LeaderLatch> all = List.copyOf(latches);
         stage.work(() -> {
             for (LeaderLatch one : all) {
                 for (LeaderLatch other : all) {
-                    // Check the first one twice, because the leadership may pass on between the
-                    // calls.
+                    // Check the first latch twice, because leadership may move between the calls.
                     boolean both = one != other && one.hasLeadership() && other.hasLeadership() && one.hasLeadership();
                     Stage.require(!both, one.getId() + " and " + other.getId() + " both lead");
                 }
             }
             stage.progress.incrementAndGet();
         });
+
         Set<String> led = new HashSet<>();
         for (int round = 0; round < Stage.ROUNDS; round++) {
             LeaderLatch leader = agreed(stage, latches);
@@ -39,6 +40,7 @@ final class Leaders {
             stage.kill();
             agreed(stage, latches);
             stage.heal();
+
             LeaderLatch resigns = agreed(stage, latches);
             led.add(resigns.getId());
             resigns.close();
@@ -47,6 +49,7 @@ final class Leaders {
             Stage.require(successor != resigns, "a closed latch leads");
             led.add(successor.getId());
         }
+
         stage.join();
         Stage.require(led.size() > Stage.ROUNDS, "too few clients have led: " + led);
         for (LeaderLatch latch : latches) {
@@ -98,6 +101,7 @@ final class Leaders {
             selector.start();
             selectors.add(selector);
         }
+
         // Exceptions in takeLeadership are only logged, so check the recorded maximum at the end.
         stage.killLeaders();
         stage.until("every client had led", () -> led.size() == selectors.size());

@@ -1,4 +1,4 @@
-// Tests Curator's locks and semaphores.
+// Tests Curator's locks and semaphores while leaders are killed. Recipes.java runs these tests.
 
 import java.util.Collection;
 import java.util.List;
@@ -27,8 +27,8 @@ final class Locks {
         return stat == null || stat.getNumChildren() == 0;
     }
 
-    // One client at a time has the lock, checked in this process and by the fence. No increment is
-    // lost.
+    // Only one client at a time holds the lock, as checked both in this process and by the `Fence`
+    // counter. No increment is lost.
     static void mutex(Stage stage) throws Exception {
         CuratorFramework checker = stage.client();
         Fence fence = new Fence(checker, "/mutex-fence");
@@ -48,6 +48,7 @@ final class Locks {
                 mutex.release();
             });
         }
+
         stage.killLeaders();
         stage.join();
         Stage.require(fence.number(checker) == stage.progress.get(), "an increment was lost or repeated");
@@ -60,12 +61,14 @@ final class Locks {
         Fence fence = new Fence(checker, "/write-fence");
         Stage.Section writing = new Stage.Section(1);
         Stage.Section reading = new Stage.Section(CONTENDERS);
+
         InterProcessLock one = new InterProcessReadWriteLock(checker, "/read-write").readLock();
         InterProcessLock other = new InterProcessReadWriteLock(stage.client(), "/read-write").readLock();
         acquire(one);
         acquire(other);
         one.release();
         other.release();
+
         AtomicLong written = new AtomicLong();
         for (int number = 0; number < CONTENDERS; number++) {
             CuratorFramework client = stage.client();
@@ -81,6 +84,7 @@ final class Locks {
                 lock.readLock().release();
             });
         }
+
         for (int number = 0; number < 2; number++) {
             CuratorFramework client = stage.client();
             InterProcessReadWriteLock lock = new InterProcessReadWriteLock(client, "/read-write");
@@ -91,26 +95,29 @@ final class Locks {
                 fence.increment(client);
                 written.incrementAndGet();
                 writing.leave();
-                // A writer may continue as a reader, without another writer in between.
+                // A writer may downgrade to a reader, without another writer in between.
                 acquire(lock.readLock());
                 lock.writeLock().release();
                 Stage.require(writing.now() == 0, "another writer preceded the downgraded lock");
                 lock.readLock().release();
             });
         }
+
         stage.killLeaders();
         stage.join();
         Stage.require(written.get() > 0 && fence.number(checker) == written.get(), "an increment was lost or repeated");
     }
 
-    // The number of clients never exceeds the number of leases.
+    // The number of holders never exceeds the number of leases.
     static void semaphore(Stage stage) throws Exception {
         CuratorFramework checker = stage.client();
         Stage.Section section = new Stage.Section(2);
+
         InterProcessSemaphoreV2 both = new InterProcessSemaphoreV2(checker, "/semaphore", 2);
         Collection<Lease> leases = both.acquire(2);
         Stage.require(both.acquire(0, TimeUnit.SECONDS) == null, "a third lease was granted");
         both.returnAll(leases);
+
         for (int number = 0; number < CONTENDERS; number++) {
             InterProcessSemaphoreV2 semaphore = new InterProcessSemaphoreV2(stage.client(), "/semaphore", 2);
             stage.work(() -> {
@@ -123,6 +130,7 @@ final class Locks {
                 semaphore.returnLease(lease);
             });
         }
+
         stage.killLeaders();
         stage.join();
         stage.until("all leases were returned", () -> isEmpty(checker, "/semaphore/leases"));
@@ -146,6 +154,7 @@ final class Locks {
                 locks.release();
             });
         }
+
         stage.killLeaders();
         stage.join();
         Stage.require(fence.number(checker) == stage.progress.get(), "an increment was lost or repeated");

@@ -1,4 +1,5 @@
-// Tests Curator's persistent nodes, group membership and caches.
+// Tests Curator's persistent nodes, group membership and caches while leaders are killed.
+// Recipes.java runs these tests.
 
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
@@ -25,7 +26,7 @@ final class Nodes {
         return text.getBytes(StandardCharsets.UTF_8);
     }
 
-    // In the end, the caches equal the tree.
+    // The caches converge to the tree.
     static void caches(Stage stage) throws Exception {
         CuratorFramework writer = stage.client();
         writer.create().forPath("/cached");
@@ -41,6 +42,7 @@ final class Nodes {
             node.start(true);
             nodes.add(node);
         }
+
         stage.work(() -> {
             String path = "/cached/" + ThreadLocalRandom.current().nextInt(8);
             try {
@@ -51,24 +53,27 @@ final class Nodes {
                 }
                 stage.progress.incrementAndGet();
             } catch (KeeperException.NoNodeException | KeeperException.NodeExistsException refused) {
-                // The znode did not exist, or existed already.
+                // The operations are random, so the znode may be missing or already exist.
             }
         });
+
         stage.killLeaders();
         stage.join();
         if (writer.checkExists().forPath("/cached/0") == null) {
             writer.create().forPath("/cached/0", text("last"));
         }
+
         Map<String, String> tree = new TreeMap<>();
         for (String name : writer.getChildren().forPath("/cached")) {
             Stat stat = new Stat();
             byte[] data = writer.getData().storingStatIn(stat).forPath("/cached/" + name);
             tree.put("/cached/" + name, stat.getMzxid() + " " + Arrays.toString(data));
         }
+
         for (PathChildrenCache cache : children) {
             stage.until("the cached children equalled the tree", () -> {
                 Map<String, String> held = new TreeMap<>();
-                cache.getCurrentData().forEach(it -> held.put(it.getPath(), zxidAndData(it)));
+                cache.getCurrentData().forEach(child -> held.put(child.getPath(), zxidAndData(child)));
                 return held.equals(tree);
             });
             cache.close();
@@ -95,6 +100,7 @@ final class Nodes {
             Stage.require(node.waitForInitialCreate(Stage.WAIT_MAX_S, TimeUnit.SECONDS), "timed out waiting for the znode");
             nodes.add(node);
         }
+
         for (int round = 0; round < Stage.ROUNDS; round++) {
             for (PersistentNode node : nodes) {
                 stage.until("the znode existed", () -> exists(checker, node));
@@ -105,12 +111,14 @@ final class Nodes {
                     return stat != null && stat.getCzxid() > made && exists(checker, node);
                 });
             }
+
             stage.kill();
             for (PersistentNode node : nodes) {
                 stage.until("the znode existed after a leader failure", () -> exists(checker, node));
             }
             stage.heal();
         }
+
         for (PersistentNode node : nodes) {
             String path = node.getActualPath();
             node.setData(text("yours"));
@@ -140,11 +148,13 @@ final class Nodes {
         node.start();
         Stage.require(node.waitForInitialCreate(Stage.WAIT_MAX_S, TimeUnit.SECONDS), "timed out waiting for the znode");
         long made = checker.checkExists().forPath("/outlives").getCzxid();
+
         for (int round = 0; round < Stage.ROUNDS; round++) {
             stage.kill();
             Thread.sleep(ttlMs);
             stage.heal();
         }
+
         checker.sync().forPath("/outlives");
         Stat stat = checker.checkExists().forPath("/outlives");
         Stage.require(stat != null && stat.getCzxid() == made, "the znode was not refreshed");
@@ -152,7 +162,7 @@ final class Nodes {
         stage.until("the znode was deleted", () -> checker.checkExists().forPath("/outlives") == null);
     }
 
-    // All members know the group during leader failures, and notice when one leaves.
+    // All group members see the whole group during leader failures, and notice when one leaves.
     static void groupMember(Stage stage) throws Exception {
         Map<String, GroupMember> group = new TreeMap<>();
         for (int number = 0; number < 5; number++) {
@@ -160,12 +170,14 @@ final class Nodes {
             member.start();
             group.put("member-" + number, member);
         }
+
         for (int round = 0; round < Stage.ROUNDS; round++) {
             stage.until("all members knew the group", () -> knows(group));
             stage.kill();
             group.remove("member-" + round).close();
             stage.until("all members noticed that one had left", () -> knows(group));
             stage.heal();
+
             byte[] newData = text("after failure " + round);
             group.get("member-4").setThisData(newData);
             stage.until("all members knew the new data", () -> group.values().stream()

@@ -1,8 +1,8 @@
-// Tests Curator's queues.
+// Tests Curator's queues while leaders are killed. Recipes.java runs these tests.
 //
-// If the reply to a put is lost, the client repeats it, and the item may be in the queue twice. The
-// recipes document this. So items that are put while leaders fail are compared as a set, and others
-// exactly.
+// If the reply to a put is lost, the client retries it, and the item may be queued twice. The
+// recipes document this. Items that are put during faults are therefore compared as a set, and all
+// other items exactly.
 
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
@@ -44,7 +44,7 @@ final class Queues {
     // Collects the items that a consumer receives, in order.
     private static class Collector implements QueueConsumer<String> {
         final List<String> items = new CopyOnWriteArrayList<>();
-        // Items of the first consumer.
+        // The items received before `drain` replaced the first consumer.
         final List<String> first = new CopyOnWriteArrayList<>();
         final AtomicBoolean isReplaced = new AtomicBoolean();
 
@@ -81,13 +81,13 @@ final class Queues {
     }
 
     private static QueueBuilder<String> builder(CuratorFramework client, QueueConsumer<String> consumer, String path) {
-        // With a lock path, an item is removed after it was processed.
+        // With a lock path, an item is removed only after it has been processed.
         return QueueBuilder.builder(client, consumer, new Text(), path).lockPath(path + "-locks");
     }
 
-    // Starts a second consumer for the remaining items. If the reply to a lock request is lost, the
-    // first consumer repeats it and takes the lock for another's. Such items remain until its
-    // session ends.
+    // Replaces the consumer with a second one, which takes the remaining items. If the reply to a
+    // lock request is lost, the first consumer retries and mistakes its own lock for someone
+    // else's. Such items stay locked until its session ends.
     private static void drain(
             Stage stage,
             CuratorFramework consumers,
@@ -101,7 +101,7 @@ final class Queues {
         QueueBase<String> consumer = next.call();
         consumer.start();
 
-        // The backlog grows with the time that the faults took, so the limit is for each item.
+        // The backlog grows with the duration of the faults, so the timeout applies per item.
         while (!collector.has(put)) {
             int arrived = collector.items.size();
             stage.until("another item had arrived", () -> collector.items.size() > arrived || collector.has(put));
@@ -113,7 +113,7 @@ final class Queues {
         return String.format("%s-%05d", kind, number);
     }
 
-    // Without faults, all items arrive in order and once. With faults, none is lost.
+    // Without faults, all items arrive exactly once and in order. With faults, none is lost.
     static void queue(Stage stage) throws Exception {
         Collector collector = new Collector();
         List<String> inOrder = new ArrayList<>();
@@ -122,6 +122,7 @@ final class Queues {
         DistributedQueue<String> consumer = builder(consumers, collector, "/queue").buildQueue();
         producer.start();
         consumer.start();
+
         for (int number = 0; number < ITEMS; number++) {
             inOrder.add(name("steady", number));
             producer.put(name("steady", number));
@@ -138,6 +139,7 @@ final class Queues {
             stage.progress.incrementAndGet();
             Thread.sleep(5);
         });
+
         stage.killLeaders();
         stage.join();
         Stage.require(producer.flushPuts(Stage.WAIT_MAX_S, TimeUnit.SECONDS), "timed out waiting for puts");
@@ -145,11 +147,12 @@ final class Queues {
         producer.close();
     }
 
-    // Without faults, all items arrive in order and once. With faults, only items arrive that were
-    // put, and none remain. A repeated deletion loses its item, at most one for each fault.
+    // Without faults, all items arrive exactly once and in order. With faults, no unknown item
+    // arrives and none remains. A retried delete loses its item, at most one per fault.
     static void simpleQueue(Stage stage) throws Exception {
         SimpleDistributedQueue producer = new SimpleDistributedQueue(stage.client(), "/simple-queue");
         SimpleDistributedQueue consumer = new SimpleDistributedQueue(stage.client(), "/simple-queue");
+
         for (int number = 0; number < ITEMS; number++) {
             Stage.require(producer.offer(name("steady", number).getBytes(StandardCharsets.UTF_8)), "a put failed");
         }
@@ -175,11 +178,13 @@ final class Queues {
                 stage.progress.incrementAndGet();
             }
         });
+
         stage.killLeaders();
         stage.join();
         for (byte[] item = consumer.poll(); item != null; item = consumer.poll()) {
             taken.add(new String(item, StandardCharsets.UTF_8));
         }
+
         Stage.require(put.containsAll(taken), "an item arrived that was not put");
         Set<String> missing = new HashSet<>(put);
         missing.removeAll(taken);
@@ -197,12 +202,14 @@ final class Queues {
             producer.put(name("priority", priority), priority);
         }
         Stage.require(producer.flushPuts(Stage.WAIT_MAX_S, TimeUnit.SECONDS), "timed out waiting for puts");
+
         Collector collector = new Throttled(stage);
         CuratorFramework consumers = stage.client();
         DistributedPriorityQueue<String> consumer = builder(consumers, collector, "/priority-queue").buildPriorityQueue(0);
         consumer.start();
         stage.killLeaders();
         drain(stage, consumers, () -> builder(stage.client(), collector, "/priority-queue").buildPriorityQueue(0), collector, put);
+
         List<String> received = collector.first.stream().distinct().toList();
         Stage.require(received.equals(received.stream().sorted().toList()), "items not ordered by priority: " + received);
         Stage.require(received.size() >= 2 * Stage.ROUNDS * Stage.STEPS, "too few items arrived: " + received);
@@ -225,11 +232,13 @@ final class Queues {
                 stage.progress.incrementAndGet();
             }
         };
+
         DistributedDelayQueue<String> producer = builder(stage.client(), null, "/delay-queue").buildDelayQueue();
         CuratorFramework consumers = stage.client();
         DistributedDelayQueue<String> consumer = builder(consumers, collector, "/delay-queue").buildDelayQueue();
         producer.start();
         consumer.start();
+
         AtomicInteger number = new AtomicInteger();
         stage.work(() -> {
             long due = System.currentTimeMillis() + 50 + number.get() * 13 % 200;
@@ -238,6 +247,7 @@ final class Queues {
             put.add(item);
             Thread.sleep(10);
         });
+
         stage.killLeaders();
         stage.join();
         Stage.require(producer.flushPuts(Stage.WAIT_MAX_S, TimeUnit.SECONDS), "timed out waiting for puts");
@@ -256,17 +266,20 @@ final class Queues {
             expected.add(name("id", number));
         }
         Stage.require(producer.flushPuts(Stage.WAIT_MAX_S, TimeUnit.SECONDS), "timed out waiting for puts");
+
         for (int number = 0; number < ITEMS; number += 3) {
             Stage.require(producer.remove("id" + number) == 1, number + " was not in the queue exactly once");
             expected.remove(name("id", number));
         }
         Stage.require(producer.remove("id0") == 0, "an item was removed twice");
+
         Collector collector = new Throttled(stage);
         CuratorFramework consumers = stage.client();
         DistributedIdQueue<String> consumer = builder(consumers, collector, "/id-queue").buildIdQueue();
         consumer.start();
         stage.killLeaders();
         drain(stage, consumers, () -> builder(stage.client(), collector, "/id-queue").buildIdQueue(), collector, expected);
+
         Stage.require(expected.containsAll(collector.items), "a removed item arrived");
         producer.close();
     }

@@ -2,10 +2,10 @@
 //
 //     java Recipes HOST:PORT,HOST:PORT,HOST:PORT
 //
-// The program reads the name of a recipe from standard input and checks what that recipe promises.
-// A line on standard output is a request to the test that started this program, and the recipe
-// continues when it reads a line. After a recipe has passed, the program prints `good` and reads
-// the next name. If a recipe fails, the program exits with 1.
+// tests/suite/third_party/clients/recipes.rs starts it. The program reads the name of a recipe from
+// standard input, and checks that recipe's guarantees. To inject a fault, it prints a request such
+// as `kill the leader`, and continues when it reads a line. When a recipe passes, the program
+// prints `good` and reads the next name. If a recipe fails, the program exits with 1.
 
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
@@ -41,9 +41,10 @@ public final class Recipes {
 
     public static void main(String[] arguments) {
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in));
-        // Log output goes to standard error.
+        // Reserve standard output for requests, and send log output to standard error.
         PrintStream requests = System.out;
         System.setOut(System.err);
+
         int status = 0;
         try {
             for (String name = input.readLine(); name != null; name = input.readLine()) {
@@ -59,7 +60,8 @@ public final class Recipes {
             failure.printStackTrace();
             status = 1;
         }
-        // Remaining threads of a recipe must not keep the process alive.
+
+        // A recipe's leftover threads must not keep the process alive.
         Runtime.getRuntime().halt(status);
     }
 }

@@ -1,4 +1,5 @@
-// Provides clients and threads to the recipe tests, and asks the controlling test for faults.
+// The fixture of one recipe test. It creates clients, runs worker threads and collects their
+// failures, and asks the Rust test to kill and restart the leader.
 
 import java.io.BufferedReader;
 import java.io.IOException;
@@ -27,9 +28,9 @@ final class Stage implements AutoCloseable {
         void run() throws Exception;
     }
 
-    // Number of completed steps, whatever a test counts. Faults are injected while it increases.
+    // The number of completed steps, as each test defines them. Faults occur while it increases.
     final AtomicLong progress = new AtomicLong();
-    // Permits for work that would otherwise end before the last fault.
+    // Permits that pace work which would otherwise finish before the last fault.
     final Semaphore permits = new Semaphore(0);
     private volatile boolean over;
 
@@ -54,11 +55,12 @@ final class Stage implements AutoCloseable {
                 .connectionTimeoutMs(15_000)
                 .retryPolicy(new RetryForever(50))
                 .build();
-        client.getConnectionStateListenable().addListener((it, state) -> {
+        client.getConnectionStateListenable().addListener((source, state) -> {
             if (state == ConnectionState.LOST) {
                 failures.add(new AssertionError("a session expired"));
             }
         });
+
         clients.add(client);
         client.start();
         if (!client.blockUntilConnected(WAIT_MAX_S, TimeUnit.SECONDS)) {
@@ -85,13 +87,14 @@ final class Stage implements AutoCloseable {
                 failures.add(failure);
             }
         });
+
         thread.setDaemon(true);
         threads.add(thread);
         thread.start();
         return thread;
     }
 
-    // Kills the leader several times during the work, and checks that the work continues.
+    // Kills the leader several times while the workers run, and checks that they make progress.
     void killLeaders() throws Exception {
         for (int round = 0; round < ROUNDS; round++) {
             advance("before the leader was killed");
@@ -126,6 +129,7 @@ final class Stage implements AutoCloseable {
                 throw failure;
             }
         }
+
         threads.clear();
         check();
         over = false;

@@ -1,4 +1,7 @@
-//! Performs the commands of `libraries/driver.rs` with the crate `zookeeper-client`, and SASL.
+//! Creates znodes and sets watches with the crate `zookeeper-client`, while a test injects faults.
+//!
+//! `tests/suite/third_party/libraries/driver.rs` starts it, and describes the arguments, commands
+//! and reports. It logs in with SASL.
 
 use std::time::Duration;
 use std::{env, fs};
@@ -52,9 +55,9 @@ async fn report_states(mut states: StateWatcher) {
 async fn create(client: Client, path: String) {
     let options = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
     match client.create(&path, b"", &options).await {
-        // The crate returns only the number, after it has checked the rest of the name.
+        // The crate returns only the sequence number, after it has checked the rest of the name.
         Ok((_, sequence)) => println!("created {path} {path}{sequence}"),
-        // `Custom` is an error of the socket, or a read timeout.
+        // `Custom` is a socket error or a read timeout.
         Err(Error::ConnectionLoss | Error::Custom(_)) => println!("lost {path}"),
         Err(error) => println!("failed {path}: {error}"),
     }

@@ -1,4 +1,7 @@
-//! Performs the commands of `libraries/driver.rs` with the crate `zookeeper`.
+//! Creates znodes and sets watches with the crate `zookeeper`, while a test injects faults.
+//!
+//! `tests/suite/third_party/libraries/driver.rs` starts it, and describes the arguments, commands
+//! and reports.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -28,8 +31,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         let line = line?;
         let (command, path) = line.split_once(' ').ok_or("a command needs a path")?;
         if command == "create" {
-let client = client.clone();
-let path = path.to_owned();
+            let client = client.clone();
+            let path = path.to_owned();
             thread::spawn(move || create(&client, &path));
         } else {
             watch(&client, command, path)?;
@@ -39,7 +42,7 @@ let path = path.to_owned();
     Ok(())
 }
 
-/// Logs in by `digest`. The crate does not repeat that after a reconnect.
+/// Logs in with the `digest` scheme. The crate does not log in again after a reconnect.
 fn log_in(client: &ZooKeeper, credentials: &str) -> ZkResult<()> {
     loop {
         match client.add_auth("digest", credentials.into()) {
