@@ -231,9 +231,13 @@ impl Consensus {
     }
 
     /// Replaces the server lines with which this member was started, as a restart with an edited
-    /// file would. The members change when a majority has the same lines.
+    /// file would. A new address of a member applies at once, and the members change when a
+    /// majority has the same lines.
     pub fn request_members(&self, members: &PublishedMembers) {
-        self.member.node.announcements.replace_own(ServerList::parse(&members.lines));
+        let node = &self.member.node;
+        let file = ServerList::parse(&members.lines);
+        node.addresses.reload_file(node.id, &node.announcements.own(), &file);
+        node.announcements.replace_own(file);
     }
 
     /// The server lines for this member's file: the published ones, and its edits that the log does
@@ -247,7 +251,7 @@ impl Consensus {
         let published = ServerList::parse(&self.read(Machine::member_list));
         let lines =
             published.with_edits(&self.member.node.announcements.own(), &self.member.node.addresses.edited());
-        Some(lines.0.into_iter().map(|(id, line)| (id, line)).collect())
+        Some(lines.0)
     }
 
     /// Records a heartbeat of the session's client.

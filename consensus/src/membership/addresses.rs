@@ -28,8 +28,6 @@ pub(crate) struct PeerAddresses {
 
 #[derive(Debug)]
 struct AddressTable {
-    /// The address of each member in the configuration file, as `host:port`.
-    configured: BTreeMap<MemberId, String>,
     known: Mutex<KnownAddresses>,
     /// Counts the changes, to wake waiting tasks.
     changes: watch_channel::Sender<u64>,
@@ -37,6 +35,8 @@ struct AddressTable {
 
 #[derive(Debug, Default)]
 struct KnownAddresses {
+    /// The address of each member in the configuration file, as `host:port`.
+    configured: BTreeMap<MemberId, String>,
     /// The membership in this member's log.
     own: StoredMembership,
     /// The newest membership of any peer, while a new log catches up. Old entries may name the
@@ -66,7 +66,8 @@ impl PeerAddresses {
     /// Creates the table from the configured `host:port` addresses.
     pub(crate) fn new(configured: BTreeMap<MemberId, String>) -> Self {
         let (changes, _) = watch_channel::channel(0);
-        Self { shared: Arc::new(AddressTable { configured, known: Mutex::default(), changes }) }
+        let known = Mutex::new(KnownAddresses { configured, ..KnownAddresses::default() });
+        Self { shared: Arc::new(AddressTable { known, changes }) }
     }
 
     /// Finds the edits in the `file` of member `own`. The membership in the log must be adopted
@@ -77,6 +78,21 @@ impl PeerAddresses {
             return;
         }
         self.update(|known| known.edits = FileEdits::at_start(own, file, last, &known.logged));
+    }
+
+    /// Applies a reload in which the `file` of member `own` gives a member another address than
+    /// `previous` did. The effect is that of a restart with this file.
+    pub(crate) fn reload_file(&self, own: MemberId, previous: &ServerList, file: &ServerList) {
+        let has_moved =
+            |id: &MemberId| file.address(*id).is_some_and(|new| previous.address(*id) != Some(new));
+        if !previous.0.keys().any(has_moved) {
+            return;
+        }
+
+        self.update(|known| {
+            known.configured.extend(file.0.keys().filter_map(|id| Some((*id, file.address(*id)?))));
+            known.edits = FileEdits::at_start(own, file.clone(), Some(known.edits.encode()), &known.logged);
+        });
     }
 
     /// Adopts the membership in this member's own log, even if it is older: the end of the log may
@@ -125,9 +141,8 @@ impl PeerAddresses {
 
     /// The `host:port` of a member. `None` if it is unknown or only known as a wildcard.
     pub(crate) fn address(&self, member: MemberId) -> Option<String> {
-        let configured =
-            || self.shared.configured.get(&member).filter(|address| !address.is_empty()).cloned();
         let known = self.shared.known.lock();
+        let configured = || known.configured.get(&member).filter(|address| !address.is_empty()).cloned();
         if known.edits.overrules(member) {
             return configured();
         }
@@ -203,8 +218,8 @@ impl PeerAddresses {
 
     /// All known members except `own`.
     pub(crate) fn other_members(&self, own: MemberId) -> Vec<MemberId> {
-        let mut all: BTreeSet<MemberId> = self.shared.configured.keys().copied().collect();
-        all.extend(self.shared.known.lock().logged.keys().copied());
+        let known = self.shared.known.lock();
+        let all: BTreeSet<MemberId> = known.configured.keys().chain(known.logged.keys()).copied().collect();
         all.into_iter().filter(|member| *member != own).collect()
     }
 

@@ -7,7 +7,9 @@ use harness::certificates::Certificates;
 use harness::connection::ConnectRequest;
 use harness::load_check::check_load;
 use harness::op::flags::EPHEMERAL;
-use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, accepts_sessions, wait};
+use harness::{
+    Connection, Ensemble, EnsembleOptions, Load, Op, accepts_sessions, output_text, run_corral, wait,
+};
 
 use super::{TIMEOUT_MS, assert_refuses, create, exists, force_new_ensemble};
 use crate::starts::{set_members, start_with};
@@ -186,6 +188,47 @@ fn dead_host_is_replaced_by_a_reload_without_a_disconnect() {
     ensemble.wait_for_line(3, &["this member was removed"]);
     let status = ensemble.ask(3, &["status"]).to_string();
     assert!(!status.contains("writes stop"), "{status}");
+}
+
+#[test]
+fn dead_host_is_replaced_under_its_id_by_a_reload() {
+    // After a reconfig, the addresses in the log take precedence over lines that were not edited.
+    for has_reconfig in [false, true] {
+        let options = EnsembleOptions::members(4).with_config_line("reconfigEnabled=true\nskipACL=yes");
+        let mut ensemble = Ensemble::prepare(&options);
+        (1..=3).for_each(|id| start_with(&mut ensemble, id, &[1, 2, 3]));
+        wait_for_members(&mut ensemble, &[1, 2, 3]);
+        for command in ["demote", "promote"].into_iter().filter(|_| has_reconfig) {
+            let output = run_corral(&["member", command, "3", "--server", &ensemble.address(1).to_string()]);
+            assert!(output.status.success(), "{}", output_text(&output));
+        }
+
+        ensemble.kill(3);
+        ensemble.clear_data(3);
+        ensemble.wait_until_serving();
+        let addresses = [1, 2].map(|id| ensemble.address(id));
+        let load = Load::start(&addresses, 3);
+
+        // The new host of member 3 has the peer address that was reserved for member 4.
+        for id in [1, 2, 3] {
+            let moved = ensemble.config(id).replace("server.3=", "#old=").replace("#server.4=", "server.3=");
+            ensemble.set_config(id, &moved);
+        }
+        ensemble.start_member(3);
+        ensemble.reload(1);
+        ensemble.reload(2);
+        wait_for_members(&mut ensemble, &[1, 2, 3]);
+
+        load.wait_for_progress(WRITES_PER_PHASE);
+        let records = load.pause();
+        check_load(&addresses, &records);
+        assert!(records.iter().all(|record| record.connections_lost == 0), "{records:?}");
+
+        // The new host counts for the quorum.
+        ensemble.kill(1);
+        ensemble.wait_until_serving();
+        create(&ensemble, 3, "/written");
+    }
 }
 
 #[test]
