@@ -26,10 +26,14 @@ pub struct DeliveredEvents {
     /// without an event, because the client could not read the znode, while the exist watch still
     /// waits.
     waiting: HashSet<(WatchKind, ZnodePath), RandomState>,
+    /// The estimated memory of `earlier` and `waiting`.
     bytes: usize,
 }
 
-/// The events of one or more replays.
+/// The set of events that one or more replays send, so that a later replay can leave them out.
+///
+/// A persistent watch may have millions of events, so it is stored as a path and a zxid. A one-shot
+/// watch has at most one event, which is stored itself.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Coverage {
     /// Persistent watches, which receive all events after their zxids, missed and live ones.

@@ -23,14 +23,18 @@ use crate::watch::ArmedWatch;
 /// under the same lock, so that their live events begin where the replay ends. The state does not
 /// change: if the connection breaks, the next member searches again.
 pub struct EventSearch<'a> {
+    /// The state, which stays locked for the whole search.
     machine: &'a Machine,
+    /// The client that has missed the events.
     recipient: Recipient,
+    /// What the earlier replays of the connection cover. [`Self::finish`] adds this one.
     delivered: &'a mut DeliveredEvents,
     /// A list with a lower zxid is stale. `None` if the caller knows that its zxids are right.
     current_from: Option<Zxid>,
+    /// What the replay will cover, for the watches added so far.
     coverage: Coverage,
-    /// The events of one-shot watches.
-    found: Vec<FoundEvent>,
+    /// The events of one-shot watches, in the order in which the watches were added.
+    one_shot_events: Vec<FoundEvent>,
 }
 
 /// What has become of a watch while its client was away.
@@ -51,7 +55,7 @@ impl<'a> EventSearch<'a> {
             delivered,
             current_from: None,
             coverage: Coverage::default(),
-            found: Vec::new(),
+            one_shot_events: Vec::new(),
         }
     }
 
@@ -123,7 +127,7 @@ impl<'a> EventSearch<'a> {
 
     /// The paths of the one-shot watches that have fired, of those added so far.
     pub fn fired(&self) -> impl Iterator<Item = &ZnodePath> {
-        self.found.iter().map(|event| &event.path)
+        self.one_shot_events.iter().map(|event| &event.path)
     }
 
     /// Whether the watches added so far have no events to replay.
@@ -134,11 +138,11 @@ impl<'a> EventSearch<'a> {
     /// Returns the replay up to the present state, and records it as delivered.
     pub fn finish(mut self) -> Replay {
         // Inferred events come first, in the order of their watches.
-        self.found.sort_by_key(|event| event.id);
+        self.one_shot_events.sort_by_key(|event| event.id);
         let coverage = Arc::new(self.coverage);
         let earlier = self.delivered.earlier.clone();
         self.delivered.add(coverage.clone());
-        Replay::new(self.machine, self.recipient, coverage, earlier, self.found.into())
+        Replay::new(self.machine, self.recipient, coverage, earlier, self.one_shot_events.into())
     }
 
     const fn since(&self, since: Zxid) -> FirstEventSearch<'a> {
@@ -203,7 +207,7 @@ impl<'a> EventSearch<'a> {
                         EventKind::Deleted => None,
                         _ => tree.get(path).map(|znode| znode.acl.clone()),
                     };
-                    self.found.push(FoundEvent { id: None, kind, path: path.clone(), acl });
+                    self.one_shot_events.push(FoundEvent { id: None, kind, path: path.clone(), acl });
                 }
                 WatchFate::Settled
             }
@@ -212,7 +216,7 @@ impl<'a> EventSearch<'a> {
                 let is_delivered = earlier.iter().any(|coverage| coverage.contains(id, path));
                 if !is_delivered && self.coverage.one_shot.insert(id) {
                     let acl = history.acl_of_event(position, kind).cloned();
-                    self.found.push(FoundEvent { id: Some(id), kind, path: path.clone(), acl });
+                    self.one_shot_events.push(FoundEvent { id: Some(id), kind, path: path.clone(), acl });
                 }
                 WatchFate::Settled
             }

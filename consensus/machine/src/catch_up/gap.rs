@@ -18,39 +18,45 @@ use crate::command::WatchKind;
 use crate::tree::Tree;
 use crate::znode::Znode;
 
-/// The inference for the transactions after `since` and up to `until`.
+/// The inference for one gap. It has two phases:
+///
+/// 1. [`Self::new`] examines the watched znodes themselves, all at once.
+/// 2. [`Self::compare_next`] walks the subtrees of recursive watches, one znode per call.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Gap {
+    /// The gap begins after this transaction.
     pub(super) since: Zxid,
+    /// The last transaction in the gap.
     pub(super) until: Zxid,
-    /// The events that are ready, each with the zxid that proves it.
-    pub(super) found: VecDeque<(Zxid, FoundEvent)>,
-    /// Whether a watched znode may have changed in these transactions.
+    /// The events that are ready to be sent, each with the zxid that proves it.
+    pub(super) events: VecDeque<(Zxid, FoundEvent)>,
+    /// Whether a watched znode may have changed in the gap, so that the events may be incomplete.
     pub(super) may_hide_events: bool,
-    /// The roots of the subtrees that are still to be compared.
+    /// The roots of the subtrees that are still to be walked. The first one is being walked.
     roots: VecDeque<ZnodePath>,
-    /// The last compared znode of the first subtree.
-    compared: Option<ZnodePath>,
+    /// The position of the walk in the first subtree; `None` before its root.
+    last_compared: Option<ZnodePath>,
+    /// How many more znodes the walk may compare before it gives up.
     znodes_left: usize,
 }
 
 impl Gap {
-    /// Infers the events of the watched znodes themselves. The client has received those from the
-    /// history up to `sent`.
+    /// Infers the events of the watched znodes themselves. The client has received the events of
+    /// the history up to `sent_until`.
     pub(super) fn new(
         machine: &Machine,
         recipient: &Recipient,
         watches: &WatchedPaths,
         (since, until): (Zxid, Zxid),
-        sent: Zxid,
+        sent_until: Zxid,
     ) -> Self {
         let mut gap = Self {
             since,
             until,
-            found: VecDeque::new(),
+            events: VecDeque::new(),
             may_hide_events: false,
             roots: VecDeque::new(),
-            compared: None,
+            last_compared: None,
             znodes_left: CATCH_UP_ZNODES_MAX,
         };
 
@@ -60,7 +66,8 @@ impl Gap {
         paths.dedup_by_key(|(path, _)| *path);
 
         for (path, watched_since) in paths {
-            let surviving = gap.infer_deletion(machine, recipient, path, watched_since.max(since), sent);
+            let surviving =
+                gap.infer_deletion(machine, recipient, path, watched_since.max(since), sent_until);
             let Some(znode) = surviving else { continue };
 
             // `compare_next` walks the subtrees of recursive watches from their outermost roots.
@@ -77,13 +84,13 @@ impl Gap {
     /// Compares one more znode of the watched subtrees. Returns false if none is left.
     pub(super) fn compare_next(&mut self, tree: &Tree, watches: &WatchedPaths) -> bool {
         let Some(root) = self.roots.front() else { return false };
-        let next = match &self.compared {
+        let next = match &self.last_compared {
             None => tree.get(root),
             Some(last) => successor(tree, root, last),
         };
-        let is_root_deleted = next.is_none() && self.compared.is_none();
+        let is_root_deleted = next.is_none() && self.last_compared.is_none();
         self.may_hide_events |= is_root_deleted;
-        self.compared = next.map(|znode| znode.path.clone());
+        self.last_compared = next.map(|znode| znode.path.clone());
 
         match next {
             None => drop(self.roots.pop_front()),
@@ -105,7 +112,7 @@ impl Gap {
         let is_missed = |zxid, kind| zxid <= self.until && is_new(zxid, kind);
         let mut add_event = |zxid, kind| {
             let acl = Some(znode.acl.clone());
-            self.found.push_back((zxid, FoundEvent { id: None, kind, path: znode.path.clone(), acl }));
+            self.events.push_back((zxid, FoundEvent { id: None, kind, path: znode.path.clone(), acl }));
         };
 
         if is_missed(znode.czxid, EventKind::Created) {
@@ -130,7 +137,7 @@ impl Gap {
         recipient: &Recipient,
         path: &ZnodePath,
         since: Zxid,
-        sent: Zxid,
+        sent_until: Zxid,
     ) -> Option<&'a Znode> {
         let Machine { tree, history, .. } = machine;
         let znode = tree.get(path);
@@ -147,10 +154,10 @@ impl Gap {
         };
 
         // The last event of a znode that exists must not be "deleted".
-        let is_outdated = znode.is_some_and(|znode| self.until < znode.czxid && znode.czxid <= sent);
+        let is_outdated = znode.is_some_and(|znode| self.until < znode.czxid && znode.czxid <= sent_until);
         if !is_outdated && let Some(zxid) = deletion {
             let event = FoundEvent { id: None, kind: EventKind::Deleted, path: path.clone(), acl: None };
-            self.found.push_back((zxid, event));
+            self.events.push_back((zxid, event));
         }
 
         let surviving = znode.filter(|znode| znode.czxid <= self.until);

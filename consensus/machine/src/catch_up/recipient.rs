@@ -53,6 +53,7 @@ pub struct MissedEvent<'a> {
 /// An event that has been found, and waits for its place in the replay.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct FoundEvent {
+    /// `None` if the event was inferred.
     pub(super) id: Option<EventId>,
     pub(super) kind: EventKind,
     pub(super) path: ZnodePath,
@@ -63,9 +64,13 @@ pub(super) struct FoundEvent {
 
 /// Receives the events of one step and enforces its budget. All work is charged in bytes of output.
 pub(super) struct Output<'a> {
+    /// Checks ACLs against the client's present identities.
     permission: PermissionCheck<'a>,
+    /// Checks them against [`Recipient::identities_before`], if that is set.
     permission_before: Option<PermissionCheck<'a>>,
+    /// The caller's callback for each event.
     send: &'a mut dyn FnMut(MissedEvent<'_>),
+    /// What is left of the step's budget.
     bytes_left: usize,
 }
 

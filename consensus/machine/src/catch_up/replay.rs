@@ -21,35 +21,50 @@ const ZNODE_COST: usize = 64;
 /// A cursor over the missed events of some watches. Its memory grows with the number of watches,
 /// not of events. It stores its position as a zxid, so it stays valid when a snapshot is installed.
 ///
-/// Inferred events come first, and those from the history follow. If the history drops changes
-/// before the cursor has reached them, their events are inferred at the end.
+/// A replay has four phases. Any of them may be empty, or take several steps.
+///
+/// 1. **Inferred one-shot events.** These events of one-shot watches come from the tree or from the
+///    replicated watches, not from the history. They have no id.
+/// 2. **Gap.** If persistent watches have missed changes that are older than the history, their
+///    events are inferred from the tree.
+/// 3. **History.** The cursor reads the recorded changes in order, and merges in the remaining
+///    events of one-shot watches.
+/// 4. **Second gap.** The history may prune changes between two steps, before the cursor has
+///    reached them. Their events are inferred at the end.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Replay {
+    /// The client and its watches, which never change.
     scope: Arc<ReplayScope>,
-    /// What other replays of the connection send.
+    /// The events that earlier replays of the connection send, and this one must not repeat.
     earlier: Vec<Arc<Coverage>>,
-    /// The events of one-shot watches, in order.
-    found: VecDeque<FoundEvent>,
+    /// The unsent events of one-shot watches: first the inferred ones, then the rest by id.
+    one_shot_events: VecDeque<FoundEvent>,
     /// The watched paths that may have changes ahead; empty once the history has been read. The
     /// list is cut at `FILTERED_ROOTS_MAX + 1` paths, because that many turn the filter off.
     roots: Vec<ZnodePath>,
-    /// The events from `next` up to `last` are still to come.
+    /// The cursor: the first event of the history that is still to come.
     next: EventId,
+    /// The end of the replay, inclusive. The client receives later events live.
     last: EventId,
+    /// The inference of phase 2 or 4, until it is finished.
     gap: Option<Gap>,
-    /// The range of zxids that the history dropped before the cursor had reached them.
-    overtaken: Option<(Zxid, Zxid)>,
+    /// The zxids (start excluded) that the history pruned ahead of the cursor: the second gap.
+    pruned_range: Option<(Zxid, Zxid)>,
+    /// The zxids (start excluded) of the finished gaps that may hide events. Inference sees only
+    /// the last change of each kind, so it cannot recover everything.
     possible_loss: Option<(Zxid, Zxid)>,
-    /// See [`Self::skip`].
-    sent: BTreeSet<EventId>,
-    /// The znodes for which an event outside `sent` was replayed. Their later events must follow.
-    rewound: BTreeSet<Box<str>>,
+    /// The events that the client has received in other ways. See [`Self::skip`].
+    already_received: BTreeSet<EventId>,
+    /// The znodes whose later events must be sent even if they are duplicates, because the replay
+    /// has yielded an older one: an inferred deletion, or an event outside `already_received`.
+    replayed_paths: BTreeSet<Box<str>>,
 }
 
-/// The client of a replay, and its persistent watches.
+/// The client of a replay, and the events that it is to receive.
 #[derive(Debug, PartialEq)]
 struct ReplayScope {
     recipient: Recipient,
+    /// The persistent watches of this replay, and the events of its one-shot watches.
     coverage: Arc<Coverage>,
 }
 
@@ -66,7 +81,7 @@ impl Replay {
         recipient: Recipient,
         coverage: Arc<Coverage>,
         earlier: Vec<Arc<Coverage>>,
-        found: VecDeque<FoundEvent>,
+        one_shot_events: VecDeque<FoundEvent>,
     ) -> Self {
         let watches = &coverage.watches;
         let pruned_to = machine.history.pruned_to();
@@ -84,15 +99,15 @@ impl Replay {
         Self {
             scope,
             earlier,
-            found,
+            one_shot_events,
             roots,
             next,
             last,
             gap,
-            overtaken: None,
+            pruned_range: None,
             possible_loss: None,
-            sent: BTreeSet::new(),
-            rewound: BTreeSet::new(),
+            already_received: BTreeSet::new(),
+            replayed_paths: BTreeSet::new(),
         }
     }
 
@@ -108,25 +123,31 @@ impl Replay {
         roots.map(|(path, _)| path.clone()).collect()
     }
 
-    /// The last transaction that it covers.
+    /// The last transaction that the replay covers.
     pub const fn until(&self) -> Zxid {
         self.last.zxid
     }
 
     /// Leaves out events that the client has received in other ways, unless an older event of their
-    /// znode is sent. Otherwise the last word on a znode that exists again could be "deleted".
-    pub fn skip(&mut self, sent: Vec<EventId>) {
-        self.sent.extend(sent);
+    /// znode is sent. Otherwise the last event of a znode that exists again could be "deleted".
+    pub fn skip(&mut self, already_received: Vec<EventId>) {
+        self.already_received.extend(already_received);
     }
 
     /// Whether no step is left.
     pub fn is_finished(&self) -> bool {
-        self.found.is_empty() && self.roots.is_empty() && self.gap.is_none()
+        self.one_shot_events.is_empty() && self.has_read_history() && self.gap.is_none()
     }
 
     /// Whether the next events of persistent watches are older than the history.
     pub fn lacks_history(&self, machine: &Machine) -> bool {
-        self.gap.is_some() || (!self.roots.is_empty() && self.next.zxid <= machine.history.pruned_to())
+        self.gap.is_some() || (!self.has_read_history() && self.next.zxid <= machine.history.pruned_to())
+    }
+
+    /// Whether the history has nothing more for the persistent watches. This holds from the start
+    /// if none of their paths has changed.
+    const fn has_read_history(&self) -> bool {
+        self.roots.is_empty()
     }
 
     /// The range of zxids (start excluded) in which persistent watches may have lost events. `None`
@@ -137,7 +158,7 @@ impl Replay {
 
     /// Estimated memory in bytes.
     pub fn bytes(&self) -> usize {
-        let paths = self.found.iter().map(|event| &event.path);
+        let paths = self.one_shot_events.iter().map(|event| &event.path);
         let paths = paths.chain(self.scope.coverage.watches.iter().map(|(path, _)| path));
         size_of::<Self>() + paths.map(|path| ENTRY_BYTES + path.len()).sum::<usize>()
     }
@@ -148,48 +169,56 @@ impl Replay {
         let scope = self.scope.clone();
         let out = &mut Output::new(&scope.recipient, bytes, send);
 
-        // Inferred events come first: those of one-shot watches, and then those of the gap.
-        self.send_found(None, out);
-        self.infer(machine, out);
+        // Phase 1: the inferred events of one-shot watches.
+        self.send_one_shot_events(None, out);
 
-        let can_read = out.has_room() && !self.roots.is_empty();
+        // Phase 2, or phase 4 if an earlier step has read the history to its end.
+        self.send_gap_events(machine, out);
+
+        // Phase 3: the history. If a gap is unfinished, it has left no room in the output.
+        let can_read = out.has_room() && !self.has_read_history();
         if can_read && self.read_history(&machine.history, out) == CursorStop::AtEnd {
             self.roots.clear();
-            // The next steps infer the changes that the history has dropped ahead of the cursor.
+
+            // Prepare phase 4, which the next steps run.
             let watches = &scope.coverage.watches;
             self.gap = self
-                .overtaken
-                .map(|dropped| Gap::new(machine, &scope.recipient, watches, dropped, self.last.zxid));
+                .pruned_range
+                .map(|pruned| Gap::new(machine, &scope.recipient, watches, pruned, self.last.zxid));
         }
 
-        if self.roots.is_empty() {
-            self.send_found(Some(self.last), out);
+        // The end of phase 3: the one-shot events that the cursor has not passed.
+        if self.has_read_history() {
+            self.send_one_shot_events(Some(self.last), out);
         }
     }
 
-    /// Sends the events of one-shot watches before `end`, or only the inferred ones.
-    fn send_found(&mut self, end: Option<EventId>, out: &mut Output<'_>) {
+    /// Sends the inferred events of one-shot watches, and then their recorded events before `end`.
+    /// An `end` of `None` means only the inferred events, because no id is less than `None`.
+    fn send_one_shot_events(&mut self, end: Option<EventId>, out: &mut Output<'_>) {
         while out.has_room()
-            && let Some(event) = self.found.pop_front_if(|event| event.id.is_none() || event.id < end)
+            && let Some(event) =
+                self.one_shot_events.pop_front_if(|event| event.id.is_none() || event.id < end)
         {
-            if event.id.is_none_or(|id| self.is_needed(id, &event.path)) {
+            if event.id.is_none_or(|id| self.mark_for_sending(id, &event.path)) {
                 out.send(event.id, event.kind, &event.path, event.acl.as_ref());
             }
         }
     }
 
     /// Sends the events of the gap, until the gap is finished or the output is full.
-    fn infer(&mut self, machine: &Machine, out: &mut Output<'_>) {
-        // The events of the gap must be the last ones if the history was read before it.
-        if self.overtaken.is_some() && self.roots.is_empty() {
-            self.send_found(Some(self.last), out);
+    fn send_gap_events(&mut self, machine: &Machine, out: &mut Output<'_>) {
+        // The events of the second gap must be the last ones, so finish phase 3 first.
+        let is_second_gap = self.pruned_range.is_some() && self.has_read_history();
+        if is_second_gap {
+            self.send_one_shot_events(Some(self.last), out);
         }
 
         while out.has_room()
             && let Some(gap) = &mut self.gap
         {
             out.spend(ZNODE_COST);
-            if let Some((zxid, event)) = gap.found.pop_front() {
+            if let Some((zxid, event)) = gap.events.pop_front() {
                 self.send_inferred(zxid, event, out);
             } else if !gap.compare_next(&machine.tree, &self.scope.coverage.watches) {
                 if gap.may_hide_events {
@@ -204,14 +233,19 @@ impl Replay {
     /// Sends an event of the gap, unless a one-shot watch or an earlier replay delivers it.
     fn send_inferred(&mut self, zxid: Zxid, event: FoundEvent, out: &mut Output<'_>) {
         let FoundEvent { kind, path, acl, .. } = event;
-        let is_recreated = kind == EventKind::Created && self.rewound.contains(path.as_str());
+        let is_recreated = kind == EventKind::Created && self.replayed_paths.contains(path.as_str());
         if kind == EventKind::Deleted {
-            self.rewound.insert(path.as_str().into());
+            self.replayed_paths.insert(path.as_str().into());
         }
 
         // The event of a one-shot watch came before any deletion that was inferred here, and before
         // the events of the history. So it cannot stand in for an event that must follow these.
-        let one_shot_counts = !is_recreated && self.overtaken.is_none();
+        //
+        // For example, `/a` has an exist watch and a persistent watch, and is created, deleted and
+        // created again within the gap. Phase 1 sends "created", and the gap yields "deleted" and
+        // "created". If that last event were dropped as a duplicate, the client would conclude that
+        // `/a` is gone.
+        let one_shot_counts = !is_recreated && self.pruned_range.is_none();
         let key = (kind, path.clone());
         let has_fired = |coverage: &Coverage| one_shot_counts && coverage.inferred.contains(&key);
         if has_fired(&self.scope.coverage) {
@@ -225,19 +259,19 @@ impl Replay {
         out.send(None, kind, &path, acl.as_ref());
     }
 
-    /// Moves the cursor past the changes that the history has dropped, and notes them for a gap.
-    fn pass_dropped_changes(&mut self, history: &History) {
+    /// Moves the cursor past the changes that the history has pruned, and notes them for phase 4.
+    fn pass_pruned_changes(&mut self, history: &History) {
         let pruned_to = history.pruned_to();
         if self.next.zxid <= pruned_to {
-            let since = self.overtaken.map_or(Zxid::new(self.next.zxid.get() - 1), |(since, _)| since);
-            self.overtaken = Some((since, pruned_to.min(self.last.zxid)));
+            let since = self.pruned_range.map_or(Zxid::new(self.next.zxid.get() - 1), |(since, _)| since);
+            self.pruned_range = Some((since, pruned_to.min(self.last.zxid)));
             self.next = EventId::first_after(pruned_to);
         }
     }
 
     /// Sends the events of the history from the cursor on.
     fn read_history(&mut self, history: &History, out: &mut Output<'_>) -> CursorStop {
-        self.pass_dropped_changes(history);
+        self.pass_pruned_changes(history);
 
         let filter = history.filter(self.roots.iter().map(ZnodePath::as_str));
         let mut position = history.position_of(self.next.zxid) + u64::from(self.next.ordinal);
@@ -256,7 +290,7 @@ impl Replay {
 
             // The cursor moves first, so that the next step resumes here if the output is full.
             self.next = self.next.max(first);
-            self.send_found(Some(first), out);
+            self.send_one_shot_events(Some(first), out);
             if !out.has_room() {
                 return CursorStop::OutputFull;
             }
@@ -264,7 +298,7 @@ impl Replay {
             out.spend(CHANGE_COST + change.path.len() / 8);
             for (kind, path) in change.events() {
                 let id = EventId { kind, ..first };
-                if self.is_due(id, path) && self.is_needed(id, path) {
+                if self.fire_watches(id, path) && self.mark_for_sending(id, path) {
                     out.send(Some(id), kind, path, history.acl_of_event(position, kind));
                 }
             }
@@ -274,9 +308,10 @@ impl Replay {
         CursorStop::AtEnd
     }
 
-    /// Whether a watch of this replay receives the event. The event consumes a one-shot watch.
-    fn is_due(&mut self, id: EventId, path: &str) -> bool {
-        let fires_one_shot = self.found.pop_front_if(|event| event.id == Some(id)).is_some();
+    /// Fires the watches of this replay that the event concerns, which consumes a one-shot watch.
+    /// Returns whether any has fired.
+    fn fire_watches(&mut self, id: EventId, path: &str) -> bool {
+        let fires_one_shot = self.one_shot_events.pop_front_if(|event| event.id == Some(id)).is_some();
         if fires_one_shot {
             return true;
         }
@@ -286,21 +321,22 @@ impl Replay {
             && !self.earlier.iter().any(|earlier| earlier.contains(id, path))
     }
 
-    /// Whether an event must be sent in spite of [`Self::skip`]. Once an event of a znode is sent,
-    /// all its later events are sent too.
-    fn is_needed(&mut self, id: EventId, path: &str) -> bool {
-        if self.sent.is_empty() || self.rewound.len() > SENT_EVENTS_REMEMBERED_MAX {
+    /// Returns whether an event must be sent in spite of [`Self::skip`], and notes its znode in
+    /// `replayed_paths`. Once an event of a znode is sent, all its later events are sent too.
+    fn mark_for_sending(&mut self, id: EventId, path: &str) -> bool {
+        if self.already_received.is_empty() || self.replayed_paths.len() > SENT_EVENTS_REMEMBERED_MAX {
             return true;
         }
 
-        let is_new = !self.sent.contains(&id);
+        let is_new = !self.already_received.contains(&id);
         // All such events of a znode are equal, so their order does not matter.
         if id.kind == EventKind::ChildrenChanged {
             return is_new;
         }
+
         if is_new {
-            self.rewound.insert(path.into());
+            self.replayed_paths.insert(path.into());
         }
-        self.rewound.contains(path)
+        self.replayed_paths.contains(path)
     }
 }

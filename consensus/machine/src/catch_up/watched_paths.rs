@@ -14,7 +14,9 @@ pub(super) type PathsSince = HashMap<ZnodePath, Zxid, RandomState>;
 /// Persistent and recursive watches.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct WatchedPaths {
+    /// Each receives the events of its znode, including changes to the list of children.
     pub(super) persistent: PathsSince,
+    /// Each receives the creations, data changes and deletions in its subtree.
     pub(super) recursive: PathsSince,
 }
 

@@ -63,18 +63,25 @@ impl Distance {
 /// The changes from position `first` up to `next`.
 #[derive(Debug)]
 pub(super) struct Chunks {
+    /// The chunks, oldest first. Each begins at a multiple of [`CHUNK_CHANGES`].
     chunks: VecDeque<Chunk>,
+    /// The position of the oldest change. Its chunk may still hold dropped changes before it.
     first: ChangePosition,
+    /// The position of the next change to be added.
     next: ChangePosition,
-    // Seeded randomly in each process, so that clients cannot choose paths that collide.
+    /// Hashes paths for the filters. It is seeded randomly in each process, so that clients cannot
+    /// choose paths that collide.
     hasher: RandomState,
 }
 
+/// Up to [`CHUNK_CHANGES`] consecutive changes.
 #[derive(Debug)]
 struct Chunk {
+    /// The changes, oldest first.
     changes: Vec<StoredChange>,
     /// The ACLs of restricted changes, ordered by the position of the change.
     acls: Vec<(ChangePosition, Box<ChangeAcls>)>,
+    /// The changed paths and their ancestors, so that a search can skip the chunk.
     filter: PathFilter,
 }
 

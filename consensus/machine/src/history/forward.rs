@@ -72,6 +72,8 @@ impl History {
             Chain::Own => links.own,
             Chain::Children => links.children,
         };
+
+        // Follow the chain backwards. For most znodes this finds the oldest change.
         let mut backwards = self.chain(head, chain, path, since);
         let (mut oldest, _) = backwards.by_ref().take(SHORT_CHAIN).last()?;
 

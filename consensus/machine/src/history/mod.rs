@@ -85,10 +85,15 @@ pub struct ChangeAcls {
 /// * the deleted paths in the tree are those whose last change is a deletion.
 #[derive(Debug, Default)]
 pub(crate) struct History {
+    /// Beyond these limits, the oldest transactions are dropped.
     limits: HistoryLimits,
+    /// The changes themselves.
     chunks: Chunks,
+    /// Counts the ACLs of the changes, so that `bytes` includes each distinct ACL once.
     acls: AclReferences,
+    /// The newest transaction that the history may lack.
     pruned_to: Zxid,
+    /// The estimated memory of the changes and their ACLs.
     bytes: u64,
     /// Changes before this position were returned by [`Self::take_changes`].
     taken_until: ChangePosition,

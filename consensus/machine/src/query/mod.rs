@@ -39,7 +39,7 @@ pub(crate) fn answer(
         Read::GetEphemerals { prefix } => Reply::Ephemerals(ephemerals(tree, session, prefix.as_ref())),
         Read::GetAllChildrenNumber { path } => {
             readable(path)?;
-            // ZooKeeper counts `/` as a descendant of the root's other name.
+            // In ZooKeeper the empty path also names the root, and `/` counts as its descendant.
             Reply::Count(as_int(if path.is_empty() { tree.len() } else { tree.descendants(path) }))
         }
         Read::MultiRead(reads) => {
