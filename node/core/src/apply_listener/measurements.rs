@@ -79,7 +79,7 @@ impl ApplyListener {
             }
             Measurement::LogSynced { took, entries } => {
                 summaries.fsynctime.record_duration(took);
-                stages.add(WriteStage::Sync, pauses.without_pause(took));
+                stages.add(WriteStage::Fsync, pauses.without_pause(took));
                 if took > self.slow_sync_threshold {
                     self.report_slow_sync(took, entries);
                 }

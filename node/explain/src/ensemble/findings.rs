@@ -121,7 +121,7 @@ pub(super) fn health(state: &MemberState) -> (&'static str, Tone) {
 
 /// Whether a member's fsyncs are too slow for any kind of disk.
 pub(super) fn has_slow_disk(state: &MemberState) -> bool {
-    state.stage(WriteStage::Sync) > SLOW_SYNC_MICROS
+    state.stage(WriteStage::Fsync) > SLOW_SYNC_MICROS
 }
 
 /// The findings of a member, worst first.
@@ -141,7 +141,7 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     let free_space = "Delete znodes or other files, or enlarge the disk. No restart is needed.";
     let disk = "Check the disk of `dataLogDir`, and what else writes to it.";
     let memory_share = state.memory_max.map_or(0, |max| state.memory * 100 / max.max(1));
-    let sync = state.stage(WriteStage::Sync);
+    let sync = state.stage(WriteStage::Fsync);
     let certificate_left = state.certificate_seconds_left.unwrap_or(i64::MAX);
 
     // Lost or diverged data.

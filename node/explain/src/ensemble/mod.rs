@@ -217,7 +217,7 @@ fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
         Cell::text(&state.version),
         Cell::count(state.feature_level),
         Cell::count(state.connections),
-        Cell::measured(state.recent.stage(WriteStage::Sync)),
+        Cell::measured(state.recent.stage(WriteStage::Fsync)),
         Cell::Bytes(state.memory),
         state.disk_free.map(Cell::Bytes).into(),
     ]

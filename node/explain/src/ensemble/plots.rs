@@ -31,7 +31,7 @@ const PLOTS: [PlotKind; 10] = [
     ("read_p99_ms", |second| second.read_p99, Cell::Micros, Aggregation::Max),
     ("write_p99_ms", |second| second.write_p99, Cell::Micros, Aggregation::Max),
     ("events_per_second", |second| second.events, Cell::Rate, Aggregation::Sum),
-    ("log_sync_ms", |second| second.stage(WriteStage::Sync), Cell::Micros, Aggregation::Max),
+    ("log_sync_ms", |second| second.stage(WriteStage::Fsync), Cell::Micros, Aggregation::Max),
     (
         "connected_sessions",
         |second| second.connections,

@@ -20,7 +20,7 @@ fn roster(write_ms: f32, sync_ms: f32, paused: &[usize]) -> Roster {
 
     states[0].recent.write_mean = write_ms * 1e3;
     for (number, state) in (1..).zip(&mut states) {
-        state.recent.stages[WriteStage::Sync as usize] = sync_ms * 1e3;
+        state.recent.stages[WriteStage::Fsync as usize] = sync_ms * 1e3;
         state.recent.timer_delay = if paused.contains(&number) { 2e6 } else { 0.0 };
     }
 

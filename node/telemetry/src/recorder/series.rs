@@ -55,7 +55,7 @@ pub enum WriteStage {
     /// On the leader, until that entry is committed and applied.
     Commit,
     /// One fsync of the log, excluding process pauses.
-    Sync,
+    Fsync,
     /// One apply of committed entries, excluding process pauses.
     Apply,
 }
@@ -109,7 +109,7 @@ pub enum MemberEventKind {
     LeaderLost,
     /// A snapshot has replaced the state.
     SnapshotInstalled,
-    /// An fsync of the log was slow.
+    /// An fsync of the log was slow. The name is serialized, so it cannot change.
     SlowSync {
         /// The duration in milliseconds.
         millis: i64,
@@ -164,13 +164,15 @@ pub struct Series {
 }
 
 impl Series {
-    pub(super) fn new(share: usize) -> Self {
-        let hour = SERIES_SECONDS_MAX * size_of::<Second>();
+    /// Creates empty rings. `budget_bytes` is the part of the recorder's memory that they may use:
+    /// up to 1/2 for this member's metrics, 1/8 for those of each peer, and 1/32 for the events.
+    pub(super) fn new(budget_bytes: usize) -> Self {
+        let hour_bytes = SERIES_SECONDS_MAX * size_of::<Second>();
         Self {
-            seconds: Ring::new(hour.min(share / 2)),
-            events: Ring::new(share / 32),
+            seconds: Ring::new(hour_bytes.min(budget_bytes / 2)),
+            events: Ring::new(budget_bytes / 32),
             peers: BTreeMap::new(),
-            peer_bytes: hour.min(share / 8),
+            peer_bytes: hour_bytes.min(budget_bytes / 8),
         }
     }
 

@@ -7,7 +7,7 @@
 mod wording;
 
 use node_core::stuck_work::WorkKind;
-use node_telemetry::recorder::series::WriteStage::{Apply, Commit, Sync};
+use node_telemetry::recorder::series::WriteStage::{Apply, Commit, Fsync};
 use proto::MemberId;
 use proto::limits::PAUSE_MIN;
 pub(super) use wording::{add_stages, describe};
@@ -150,7 +150,7 @@ fn find_cause<'a>(
     }
 
     let needed = last_of_quorum(roster, leader_id, leader);
-    let sync = needed.1.stage(Sync);
+    let sync = needed.1.stage(Fsync);
     let round_trip = needed.1.round_trip(leader_id).unwrap_or(0.0);
 
     let starved = [(leader_id, leader), (id, worst)].into_iter().find(|(_, state)| was_paused(state));
@@ -215,9 +215,9 @@ fn last_of_quorum<'a>(
     leader: &'a MemberState,
 ) -> (MemberId, &'a MemberState) {
     let voters = roster.voters();
-    let cost = |state: &MemberState| state.stage(Sync) + state.round_trip(leader_id).unwrap_or(0.0);
+    let cost = |state: &MemberState| state.stage(Fsync) + state.round_trip(leader_id).unwrap_or(0.0);
     let mut answering: Vec<_> = voters.iter().filter_map(|id| Some((*id, roster.states.get(id)?))).collect();
-    answering.retain(|(_, state)| state.stage(Sync) > 0.0);
+    answering.retain(|(_, state)| state.stage(Fsync) > 0.0);
     answering.sort_by(|(_, a), (_, b)| cost(a).total_cmp(&cost(b)));
     answering.get(voters.len() / 2).or(answering.last()).copied().unwrap_or((leader_id, leader))
 }

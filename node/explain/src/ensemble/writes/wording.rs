@@ -1,5 +1,5 @@
 //! Turns the verdict about writes into text, and builds the table of write stages.
-use node_telemetry::recorder::series::WriteStage::{Apply, Batch, Commit, Connection, Sync};
+use node_telemetry::recorder::series::WriteStage::{Apply, Batch, Commit, Connection, Fsync};
 use proto::MemberId;
 
 use super::{Cause, Reporter, WritesVerdict, hanging, was_paused};
@@ -108,8 +108,8 @@ fn describe_cause(
             )
         }
         Cause::Disk(needed @ (id, state)) => {
-            let sync = state.stage(Sync);
-            let slow = roster.states.values().filter(|member| member.stage(Sync) > sync / 2.0).count();
+            let sync = state.stage(Fsync);
+            let slow = roster.states.values().filter(|member| member.stage(Fsync) > sync / 2.0).count();
             let others = if slow > 1 { format!(". {slow} members have such a disk") } else { String::new() };
             let cause = format!(
                 "an fsync of the log takes {} on member {id}, which the quorum needs{others}",
@@ -190,7 +190,7 @@ pub(in crate::ensemble) fn add_stages(answer: &mut Answer, roster: &Roster) {
             .map(|micros| if total > 0.0 { micros } else { 0.0 });
 
         let durations =
-            of_writes.into_iter().chain([state.stage(Sync), state.stage(Apply)]).map(Cell::measured);
+            of_writes.into_iter().chain([state.stage(Fsync), state.stage(Apply)]).map(Cell::measured);
         [Cell::count(id.get()), Cell::Rate(state.recent.writes)].into_iter().chain(durations).collect()
     });
 
@@ -219,7 +219,7 @@ fn delays(id: MemberId, state: &MemberState, leader: MemberId) -> Vec<Evidence> 
     let round_trip = state
         .round_trip(leader)
         .map(|micros| change(&format!("A round trip from member {id} to the leader"), micros, 0.0));
-    [stage("An fsync", Sync), stage("An apply", Apply)].into_iter().chain(round_trip).collect()
+    [stage("An fsync", Fsync), stage("An apply", Apply)].into_iter().chain(round_trip).collect()
 }
 
 /// Evidence that compares a current duration with its usual value, if that is known.

@@ -6,7 +6,7 @@ use proto::ZnodePath;
 use proto::limits::{ITEMS_PER_LOCK_MAX, LOCK_CHILDREN_MAX};
 
 use super::cycles::Waits;
-use super::queue::{Lock, Recipe, is_queued};
+use super::queue::{Contender, Lock, Recipe, is_queued};
 use super::verdict::{Doubt, LockFacts, LockVerdict, judge};
 use super::{address_of, stuck_evidence};
 use crate::answer::{Answer, Cell, Conclusion, Evidence, Link, Tone, format};
@@ -16,6 +16,11 @@ use crate::{Inquiry, Parameters, Rejection};
 
 /// The most ephemeral znodes that the search for locks reads.
 const EPHEMERALS_MAX: usize = 10 * LOCK_CHILDREN_MAX;
+
+/// The most locks that [`stuck_locks`] examines, which keeps the overview cheap. It is a quarter of
+/// the items that an answer may read at once. ("Lock" in `ITEMS_PER_LOCK_MAX` is the read lock on
+/// the replica, not a client's lock.)
+const EXAMINED_LOCKS_MAX: usize = ITEMS_PER_LOCK_MAX / 4;
 
 /// The locks that a viewer may read, and counts of what was left out.
 #[derive(Default)]
@@ -29,7 +34,8 @@ pub(super) struct LockList {
 
 /// Answers `corral locks`, with the longest wait first.
 pub(crate) fn locks(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<Answer, Rejection> {
-    let mut listing = LockList::of(inquiry, true);
+    let includes_singles = true;
+    let mut listing = LockList::of(inquiry, includes_singles);
     let waits_since = |lock: &Lock| lock.waiters().next().and_then(|waiter| waiter.since);
     listing.locks.sort_by_key(|lock| waits_since(lock).unwrap_or(Millis::MAX));
 
@@ -76,14 +82,15 @@ pub(crate) fn stuck_locks(inquiry: &mut Inquiry<'_>) -> Vec<Evidence> {
     // These warnings are optional in the overview, so a truncated search must not mark it as
     // partial.
     let was_partial = inquiry.is_partial;
-    let mut locks = LockList::of(inquiry, true).locks;
+    let includes_singles = true;
+    let mut locks = LockList::of(inquiry, includes_singles).locks;
     inquiry.is_partial = was_partial;
 
     locks.retain(|lock| lock.recipe != Recipe::Unknown && lock.waiters().next().is_some());
     // Check queues first. There may be many single-znode locks, because service registrations look
     // the same.
     locks.sort_by_key(|lock| lock.recipe == Recipe::Single);
-    locks.truncate(ITEMS_PER_LOCK_MAX / 4);
+    locks.truncate(EXAMINED_LOCKS_MAX);
     if locks.is_empty() {
         return Vec::new();
     }
@@ -120,9 +127,10 @@ impl LockList {
             }
         }
 
+        let ignores_no_contender = |_: &Contender| false;
         for path in paths {
             match require_readable(inquiry, &path) {
-                Ok(()) => listing.locks.push(Lock::read(inquiry, &path, |_| false)),
+                Ok(()) => listing.locks.push(Lock::read(inquiry, &path, ignores_no_contender)),
                 Err(_) => listing.hidden += 1,
             }
         }
