@@ -16,7 +16,9 @@ use tokio::sync::Notify;
 /// The progress that this member has not proposed yet.
 #[derive(Debug, Default)]
 pub(crate) struct IdleWatchers {
+    /// For each session, the zxid up to which its client has received all events.
     received: Mutex<BTreeMap<SessionId, Zxid>>,
+    /// Wakes [`Self::run`] when an entry is added.
     added: Notify,
 }
 

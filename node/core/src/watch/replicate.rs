@@ -24,10 +24,16 @@ pub(crate) struct WatchUpdate {
 }
 
 /// The watch updates of one connection.
+///
+/// A change has three phases: it is *queued* by [`Self::record`], *in flight* from
+/// [`Self::next_update`] on, and *replicated* after [`Self::applied`].
 #[derive(Debug, Default)]
 pub(crate) struct WatchReplicator {
+    /// Changes that are not proposed yet, oldest first.
     queued: VecDeque<WatchChange>,
+    /// The client's progress for the next update to report; `None` if there is nothing new.
     received_zxid: Option<Zxid>,
+    /// The number of the latest update. The first has the number 1.
     last_number: u64,
     /// Updates that are proposed and not applied.
     in_flight: VecDeque<UpdateInFlight>,
@@ -40,7 +46,9 @@ pub(crate) struct WatchReplicator {
 /// An update that is proposed and not applied.
 #[derive(Debug)]
 struct UpdateInFlight {
+    /// Its [`WatchUpdate::number`].
     number: u64,
+    /// How many changes it has.
     changes: usize,
     /// Size of its paths.
     bytes: usize,

@@ -13,7 +13,9 @@ use proto::limits::SENT_EVENTS_REMEMBERED_MAX;
 /// The memory of the records of all connections.
 #[derive(Debug)]
 pub(super) struct SentEventsMemory {
+    /// The memory that is allocated at present.
     bytes: AtomicU64,
+    /// From this size on, no record may allocate more.
     bytes_max: u64,
 }
 
@@ -36,7 +38,9 @@ impl SentEventsMemory {
 /// The first events that a connection has sent, without a gap. The default remembers none.
 #[derive(Debug, Default)]
 pub(super) struct SentEvents {
+    /// The events, in the order in which they were sent.
     events: Vec<EventId>,
+    /// Whether events are still added. Once a limit is reached, it stays false until a reset.
     is_recording: bool,
 }
 

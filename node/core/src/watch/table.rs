@@ -45,7 +45,9 @@ impl Kind {
 /// The connections that watch one path.
 #[derive(Debug, Default)]
 struct PathEntry {
+    /// Those with a data watch or an exist watch.
     data: WatcherSet,
+    /// Those with a child watch.
     child: WatcherSet,
     /// Those with a persistent watch, and those with a recursive one. Few paths have any.
     persistent: Option<Box<[WatcherSet; 2]>>,
@@ -117,6 +119,7 @@ pub(crate) fn unshared_bytes(path: &str) -> u64 {
 /// The paths that one connection watches.
 #[derive(Debug, Default)]
 struct WatchedPaths {
+    /// The paths, as a set.
     all: IncrementalMap<Arc<str>, (), Hashing>,
     /// Their [`unshared_bytes`].
     bytes: u64,
@@ -156,12 +159,16 @@ impl WatchedPaths {
 /// Invariants:
 /// * every path in `nodes` has a watcher;
 /// * a path is in `paths` of a connection exactly if the connection watches it;
-/// * `entries` counts the watches as ZooKeeper does, and `bytes` their estimated memory.
+/// * `entries` and `bytes` are the totals over both indexes.
 #[derive(Debug, Default)]
 pub(super) struct Table {
+    /// The index by path: the connections that watch each path.
     nodes: IncrementalMap<Arc<str>, PathEntry, Hashing>,
+    /// The index by connection: the paths that each [`WatcherId`] watches.
     paths: Vec<WatchedPaths>,
+    /// The number of watches, as ZooKeeper counts them.
     entries: usize,
+    /// The estimated memory of all watches.
     bytes: u64,
 }
 
@@ -292,8 +299,7 @@ impl Table {
         self.remove_kinds(id, path, &Kind::ALL);
     }
 
-    /// Returns the number of watches. A persistent watch counts twice, as in
-    /// ZooKeeper.
+    /// Returns the number of watches. A persistent watch counts twice, as in ZooKeeper.
     pub(super) const fn len(&self) -> usize {
         self.entries
     }

@@ -13,11 +13,11 @@ use proto::{Id, Text, Zxid};
 /// The requests of a list, until the client sends something other than lists and logins.
 #[derive(Debug)]
 pub(super) struct LateLogin {
-    /// Each with the zxid up to which its persistent watches had received their events.
+    /// The requests, each with the zxid up to which its persistent watches had their events.
     requests: Vec<(SetWatches, Zxid)>,
     /// The identities for which their events were sent.
     identities: Arc<[Id]>,
-    /// Their estimated memory.
+    /// The estimated memory of the requests.
     pub(super) bytes: usize,
 }
 

@@ -77,18 +77,22 @@ pub(super) fn catch_up(consensus: &Consensus, client: &mut ClientState, mailbox:
 pub(super) struct CatchUpState {
     /// Whether the session had another connection before.
     has_reconnected: bool,
+    /// How far the catch-up has come.
     phase: Phase,
     /// The last zxid that the client named in its connect request.
     client_zxid: Zxid,
     /// A list of watches with a lower zxid is stale.
     lists_current_from: Zxid,
-    /// Whether the session's `received` zxid counts too.
+    /// Whether events up to the session's replicated `received` zxid count as delivered, even if
+    /// `client_zxid` is older (`corral.inferDelivery`).
     infers_delivery: bool,
     /// Late watches whose events are not sent yet. Their number is bounded by what earlier members
     /// of the session may have in flight.
     late_watches: Vec<SetWatches>,
+    /// The kinds of watches that the client's lists have covered. Late watches of these kinds are
+    /// ignored.
     listed_kinds: ListedKinds,
-    /// Whether an ACL has held back a missed event.
+    /// Whether an ACL has withheld a missed event.
     has_withheld_event: bool,
     /// The estimated memory of the watches in the client's lists.
     listed_bytes: u64,
@@ -101,12 +105,12 @@ pub(super) struct CatchUpState {
     delivered_to_old_watches: Option<DeliveredEvents>,
 }
 
-/// What a client has sent since its connect response.
+/// The phase of a catch-up, which depends on what the client has sent since its connect response.
 #[derive(Debug)]
 enum Phase {
-    /// It has sent nothing but logins.
+    /// It has sent nothing but logins. Step 1 is still to come.
     LoggingIn,
-    /// It has sent nothing but logins and these watches.
+    /// It has sent nothing but logins and these watches. Step 1 has run, and the list may continue.
     Listing(Box<WatchList>, LateLogin),
     /// It has sent another request, or its session is new.
     Done,
@@ -162,12 +166,12 @@ impl CatchUpState {
     pub(super) fn is_complete(&self) -> bool {
         match &self.phase {
             Phase::LoggingIn => false,
-            Phase::Listing(list, _) => !list.may_continue(),
+            Phase::Listing(list, _) => !list.may_have_more_requests(),
             Phase::Done => true,
         }
     }
 
-    /// Records that an ACL has held back a missed event.
+    /// Records that an ACL has withheld a missed event.
     pub(super) const fn event_withheld(&mut self) {
         self.has_withheld_event = true;
     }

@@ -2,15 +2,23 @@
 //!
 //! A client can give up a watch without telling the server: Java's `removeWatches` for one watcher
 //! does. ZooKeeper forgets such a watch at the next reconnect. So does Corral, once it has the
-//! client's complete list. The protocol does not mark the end of a list, but libraries agree:
+//! client's complete list. The protocol does not mark the end of a list, so Corral infers it from
+//! the sizes of the requests.
 //!
-//! * They split a long list into [full](FULL_WATCH_LIST_BYTES) requests and one short request. Java
-//!   sends the short request first, and Go sends it last.
-//! * So a list is complete when it has a short request, and a request of another kind follows.
+//! Libraries split a long list into requests of about 128 KiB. A request is *full* if its paths
+//! take at least 120 KiB ([`FULL_WATCH_LIST_BYTES`]), and *short* otherwise. A list of 300 KiB
+//! arrives like this:
 //!
-//! Until then an unlisted watch is *held back*: it stays replicated, and sends no events. If the
-//! list evidently has more requests, no watch is held back, so that the missed events of all of
-//! them arrive in one order.
+//! * Java sends the short request first: 44 KiB, 128 KiB, 128 KiB.
+//! * Go sends it last: 128 KiB, 128 KiB, 44 KiB.
+//!
+//! So a list is complete when it has a short request, and a request of another kind follows.
+//!
+//! Until then an unlisted watch is *held back*: it stays replicated, and sends no events. But no
+//! watch is held back if the first request shows that more will follow, so that the missed events
+//! of the whole list arrive in one order. That is the case if the request is full (Go), or if the
+//! replicated watches that it leaves out would fill another request (Java).
+
 use consensus::random::Hashing;
 use hashbrown::HashSet;
 use machine::WatchKind;
@@ -47,13 +55,15 @@ impl ListedKinds {
 /// The list that a client sends before all other requests, as far as it has arrived.
 #[derive(Debug)]
 pub(super) struct WatchList {
-    /// The replicated watches that no request has named, by [`slot`].
+    /// The replicated watches that no request has named, by [`normalized_kind`].
     unlisted: HashSet<(ZnodePath, WatchKind), Hashing>,
+    /// The kinds of watches that the requests so far can carry. The list says nothing about others.
     kinds: ListedKinds,
-    /// The kinds of unlisted watches that are held back.
-    held_back: ListedKinds,
-    /// The number of such watches.
+    /// The kinds of unlisted watches that are held back. The first request decides this.
+    held_back_kinds: ListedKinds,
+    /// The number of watches that are still held back.
     held_back_count: usize,
+    /// Whether a short request has arrived. Without one, the list is incomplete.
     has_short_request: bool,
     /// Whether the size of the latest request, or of the unlisted watches, suggests that another
     /// one follows.
@@ -68,9 +78,9 @@ impl WatchList {
         request: &SetWatches,
     ) -> Self {
         let mut list = Self {
-            unlisted: known.map(|(path, kind)| (path.clone(), slot(kind))).collect(),
+            unlisted: known.map(|(path, kind)| (path.clone(), normalized_kind(kind))).collect(),
             kinds,
-            held_back: ListedKinds::None,
+            held_back_kinds: ListedKinds::None,
             held_back_count: 0,
             has_short_request: false,
             expects_more: false,
@@ -84,7 +94,7 @@ impl WatchList {
         list.expects_more |= fill_a_request;
 
         if !list.expects_more {
-            list.held_back = kinds;
+            list.held_back_kinds = kinds;
             list.held_back_count = count;
         }
         list
@@ -95,8 +105,8 @@ impl WatchList {
         let lists = WatchKind::lists(request);
         for (kind, paths) in lists {
             for path in paths.iter().filter_map(|path| ZnodePath::parse(path).ok()) {
-                let was_unlisted = self.unlisted.remove(&(path, slot(kind)));
-                if was_unlisted && self.held_back.contains(kind) {
+                let was_unlisted = self.unlisted.remove(&(path, normalized_kind(kind)));
+                if was_unlisted && self.held_back_kinds.contains(kind) {
                     self.held_back_count -= 1;
                 }
             }
@@ -108,13 +118,13 @@ impl WatchList {
     }
 
     /// Returns whether another request may name a watch that has not received its missed events.
-    pub(super) const fn may_continue(&self) -> bool {
+    pub(super) const fn may_have_more_requests(&self) -> bool {
         self.expects_more || self.held_back_count > 0
     }
 
     /// Returns whether a replicated watch must send no events unless a request names it.
     pub(super) fn holds_back(&self, path: &ZnodePath, kind: WatchKind) -> bool {
-        self.held_back.contains(kind) && self.is_unlisted(path, kind)
+        self.held_back_kinds.contains(kind) && self.is_unlisted(path, kind)
     }
 
     /// Returns whether the list proves that the event of a replicated watch has not arrived. A
@@ -134,7 +144,7 @@ impl WatchList {
     }
 
     fn is_unlisted(&self, path: &ZnodePath, kind: WatchKind) -> bool {
-        self.unlisted.contains(&(path.clone(), slot(kind)))
+        self.unlisted.contains(&(path.clone(), normalized_kind(kind)))
     }
 }
 
@@ -145,6 +155,6 @@ fn is_full<'a>(paths: impl Iterator<Item = &'a str>) -> bool {
 
 /// Maps exist watches to data watches. A session has one of them at a path, and its client may list
 /// the other kind.
-const fn slot(kind: WatchKind) -> WatchKind {
+const fn normalized_kind(kind: WatchKind) -> WatchKind {
     if matches!(kind, WatchKind::Exist) { WatchKind::Data } else { kind }
 }

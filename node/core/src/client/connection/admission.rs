@@ -1,4 +1,6 @@
-//! Estimates the cost of the next request, and asks the [budget](crate::overload::budget) for room.
+//! Admits requests to the log pool and the reply pool of the [budget](crate::overload::budget).
+//!
+//! Each function estimates the cost of the next request, and asks its pool for room.
 
 use std::task::Waker;
 

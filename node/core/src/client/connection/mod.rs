@@ -11,7 +11,9 @@
 //!
 //! * [`phase`] says how far the connection is from its end.
 //! * [`deadlines`] has all timeouts and timers.
-//! * [`requests`] decodes and starts requests, as far as their [`admission`] allows.
+//! * [`inbox`] buffers the received bytes, and admits them to the pools for requests and uploads.
+//! * [`requests`] decodes and starts requests. [`admission`] first admits each write to the log
+//!   pool, and each read to the reply pool.
 //! * [`deliveries`] encodes the mailbox, and [`replay`] the missed events in it. [`live_events`]
 //!   merges the events of persistent watches into that order.
 //! * [`tls_records`] gives each packet of the outbox its own records, if the client uses TLS.

@@ -8,12 +8,14 @@
 //! |---|---|---|
 //! | connect | `throttle`: connections per second | the connection is closed |
 //! | receive | `throttle`: bytes of large requests | the connection is closed |
-//! | receive slowly | pool `uploads` | the rest of the frame stays in the kernel |
-//! | decode | pool `requests`, and the length of the pipeline | the socket is not read |
-//! | work | pool `threads` | the connection waits for a time slice |
+//! | receive slowly | pool `uploads` (`inbox.rs`) | the rest of the frame stays in the kernel |
+//! | decode | pool `requests` (`inbox.rs`), and the pipeline's length | the socket is not read |
+//! | work | pool `threads` (`mod.rs`) | the connection waits for a time slice |
 //! | start | `throttle`: requests in flight, and full disks | the request waits, or fails |
-//! | propose | pool `log` | the write waits |
-//! | answer | pool `replies`, and the size of the outbox | the read waits |
+//! | propose | pool `log` (`admission.rs`) | the write waits |
+//! | answer | pool `replies` (`admission.rs`), and the size of the outbox | the read waits |
+//!
+//! Each pool is enforced by the file in parentheses, which is in `client/connection`.
 //!
 //! A limit per connection would not be enough, because there may be thousands. A fixed share
 //! for each would be too small for a value of one megabyte. So each resource is a [`Pool`], and

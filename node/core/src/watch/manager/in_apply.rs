@@ -1,4 +1,8 @@
 //! Sets and removes the watches of interleaved requests, and tells their connection.
+//!
+//! A request is *interleaved* if it stands between two writes of its connection. Apply answers it
+//! right after the first write, so the connection learns of its watches through its mailbox.
+
 use machine::WatchKind;
 use parking_lot::MutexGuard;
 use proto::request::WatcherType;
@@ -11,8 +15,11 @@ use crate::watch::kinds_of;
 /// A connection's watches, for a caller that holds the write lock on the replica.
 pub(crate) struct WatcherInApply<'a> {
     manager: &'a WatchManager,
+    /// The interleaved requests, with the connection's id in the watch table.
     waiting: &'a WaitingReads,
+    /// The connection's mailbox, which is told of each watch that is set or removed.
     mailbox: &'a Mailbox,
+    /// The transaction after which the requests are answered.
     zxid: Zxid,
 }
 

@@ -27,21 +27,29 @@ const PATHS_REMOVED_PER_LOCK: usize = 1_024;
 /// All watches of this member's clients.
 #[derive(Debug, Default)]
 pub struct WatchManager {
+    /// The watch table and its connections.
     state: Mutex<State>,
     /// The events of the persistent watches.
     pub(crate) queues: Arc<EventQueues>,
+    /// See [`Self::last_zxid`].
     last_zxid: AtomicU64,
+    /// The memory of the [`SentEvents`] of all connections, which counts against `bytes_max`.
     sent_memory: SentEventsMemory,
     /// The memory limit for all watches, in bytes.
     bytes_max: Option<u64>,
     metrics: Arc<Metrics>,
+    /// ZooKeeper's last deletions, for the watchers that reconnect after a migration.
     imported: Arc<ImportedDeletions>,
 }
 
+/// The part of the [`WatchManager`] that its lock protects.
 #[derive(Debug, Default)]
 struct State {
+    /// The watches, by path and by connection.
     table: Table,
+    /// The connections, indexed by [`WatcherId`]; `None` for one that has closed.
     watchers: Vec<Option<WatcherState>>,
+    /// The ids of closed connections whose watches are all removed, for reuse.
     free_ids: Vec<WatcherId>,
     /// The sum of [`Watcher::list_bytes`].
     list_bytes: u64,
@@ -63,9 +71,11 @@ struct WatcherState {
 #[derive(Debug)]
 pub(crate) struct Watcher {
     manager: Arc<WatchManager>,
+    /// The connection's index in the table.
     id: WatcherId,
     /// What a catch-up keeps of the client's lists, beyond the size of its watches.
     list_bytes: u64,
+    /// The first events that the connection has sent, while late watches may arrive.
     sent: SentEvents,
 }
 
@@ -137,7 +147,9 @@ impl WatchManager {
 struct WatchEdit<'a> {
     manager: &'a WatchManager,
     state: &'a mut State,
+    /// The connection whose watches change.
     id: WatcherId,
+    /// The changes to persistent watches. They enter the mailbox together, after the edit.
     updates: Vec<ReaderUpdate>,
 }
 

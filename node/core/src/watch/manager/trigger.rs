@@ -29,10 +29,12 @@ impl WatchManager {
     }
 }
 
-/// The work on one transaction.
+/// Fires the watches of one transaction.
 struct Trigger<'a> {
     manager: &'a WatchManager,
+    /// The watch table, which stays locked for the whole transaction.
     state: &'a mut State,
+    /// Remembers whether everybody may read an ACL, because many changes share one.
     acl_checks: AclCheckCache<()>,
 }
 
