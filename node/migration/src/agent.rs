@@ -133,7 +133,9 @@ pub fn run(
         AgentCommand::Report => serde_json::to_string(&with_old_servers(report(&load()?)?)?),
         AgentCommand::Request(wanted) => serde_json::to_string(&request(&load()?, &wanted)?),
         AgentCommand::AwaitDrain => serde_json::to_string(&await_drain(&Control::of(&load()?))?),
-        AgentCommand::SendExport => return Ok(output.write_all(&export::read_own(&Control::of(&load()?))?)?),
+        AgentCommand::SendExport => {
+            return Ok(output.write_all(&export::read_retired_snapshot(&Control::of(&load()?))?)?);
+        }
         AgentCommand::Install { installation, is_member: true } => {
             let record = Control::of(&load()?).record()?;
             serde_json::to_string(&install(&record.from, &record.old_servers, &installation, input)?)

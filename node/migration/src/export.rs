@@ -2,6 +2,16 @@
 //!
 //! ZooKeeper keeps its files in a directory named `version-2`. An export is such a directory with
 //! one snapshot. It is written under a staging name, and then renamed.
+//!
+//! [`run`] is the command `corral export`. The other entry points serve the return from Corral to
+//! ZooKeeper:
+//!
+//! 1. A *retired member* is one that has stopped serving for that return. It exports its state with
+//!    `write_retired_snapshot` into `dataDir/migration`. `Control` is the handle of that directory,
+//!    through which the operator's commands talk to the member's process.
+//! 2. On each ZooKeeper server, `check_installable` and `install` replace the data with the export.
+//! 3. `installed` and `installed_zxid` recognize such data afterwards.
+
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown};
@@ -22,7 +32,7 @@ use super::control::{Control, ignore_missing};
 use super::record::Export;
 
 /// The directory with a retired member's snapshot, inside its migration directory.
-const OWN_SNAPSHOT: &str = "export";
+const RETIRED_SNAPSHOT_DIRECTORY: &str = "export";
 
 /// The file that describes the export from which a `version-2` was created. ZooKeeper ignores it.
 const INSTALLED: &str = "from-corral";
@@ -53,11 +63,15 @@ pub fn run(config: &Config, parent: &Path, print: Print) -> Result<()> {
     Ok(())
 }
 
-/// Writes the snapshot of a retired member.
-pub(super) fn write_own(config: &Config, control: &Control, cluster: Option<u64>) -> Result<Export> {
+/// Writes the snapshot of a retired member, and returns its description.
+pub(super) fn write_retired_snapshot(
+    config: &Config,
+    control: &Control,
+    cluster: Option<u64>,
+) -> Result<Export> {
     let (machine, LogPosition { term, index }) = offline::last_state(&config.consensus)?;
     let mut snapshot = Vec::new();
-    let directory = control.directory.join(OWN_SNAPSHOT);
+    let directory = control.directory.join(RETIRED_SNAPSHOT_DIRECTORY);
     write_snapshot(&machine, &mut snapshot)?;
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
     fs::write(directory.join("snapshot"), &snapshot)?;
@@ -71,12 +85,14 @@ pub(super) fn write_own(config: &Config, control: &Control, cluster: Option<u64>
     })
 }
 
-pub(super) fn read_own(control: &Control) -> io::Result<Vec<u8>> {
-    fs::read(control.directory.join(OWN_SNAPSHOT).join("snapshot"))
+/// Reads the snapshot of a retired member, to send it to a ZooKeeper server.
+pub(super) fn read_retired_snapshot(control: &Control) -> io::Result<Vec<u8>> {
+    fs::read(control.directory.join(RETIRED_SNAPSHOT_DIRECTORY).join("snapshot"))
 }
 
-pub(super) fn delete_own(control: &Control) -> io::Result<()> {
-    ignore_missing(fs::remove_dir_all, &control.directory.join(OWN_SNAPSHOT))
+/// Deletes the snapshot of a retired member, if there is one.
+pub(super) fn delete_retired_snapshot(control: &Control) -> io::Result<()> {
+    ignore_missing(fs::remove_dir_all, &control.directory.join(RETIRED_SNAPSHOT_DIRECTORY))
 }
 
 /// The export from which this server's data was created. The server may have served since.
@@ -111,9 +127,9 @@ pub(super) fn check_installable(server: &ZooKeeperConfig, epoch: Option<u64>) ->
     }
 
     let directory = server.data_dir.join(DIRECTORY);
-    let own_epoch = fs::read_to_string(directory.join("currentEpoch")).unwrap_or_default().trim().parse();
+    let server_epoch = fs::read_to_string(directory.join("currentEpoch")).unwrap_or_default().trim().parse();
     ensure!(
-        epoch.is_none_or(|epoch| own_epoch.unwrap_or(0) <= epoch),
+        epoch.is_none_or(|epoch| server_epoch.unwrap_or(0) <= epoch),
         "{} is newer than Corral's state, so ZooKeeper has served from it. To give up what it has \
          accepted, rename the directory to {DIRECTORY}.kept",
         directory.display()
@@ -146,10 +162,16 @@ pub(super) fn install(server: &ZooKeeperConfig, export: &Export, snapshot: &[u8]
     Ok(durable::rename(&staged, &server.data_dir.join(DIRECTORY))?)
 }
 
+/// What the operator must know before ZooKeeper serves from this state.
 fn warnings(config: &Config, machine: &Machine) -> Vec<String> {
-    let own = machine.sessions().filter(|session| session.password != session_password(session.id)).count();
-    let expire = (own > 0 && config.zookeeper_passwords != RolloutStage::Send)
-        .then(|| format!("{own} sessions will expire, because `corral.zookeeperPasswords` is not `send`"));
+    // ZooKeeper derives a session's password from its id, so it rejects one that Corral has chosen.
+    let with_corral_password =
+        machine.sessions().filter(|session| session.password != session_password(session.id)).count();
+    let expire = (with_corral_password > 0 && config.zookeeper_passwords != RolloutStage::Send).then(|| {
+        format!(
+            "{with_corral_password} sessions will expire, because `corral.zookeeperPasswords` is not `send`"
+        )
+    });
     expire.into_iter().chain(export::warnings(machine)).collect()
 }
 

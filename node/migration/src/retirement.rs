@@ -30,7 +30,7 @@ pub(super) fn run(mut process: Process<'_>) -> Result<()> {
     process.control.publish(&report);
 
     let cluster = process.record.origin.as_ref().map(|origin| origin.cluster);
-    match export::write_own(process.config, process.control, cluster) {
+    match export::write_retired_snapshot(process.config, process.control, cluster) {
         Ok(export) => {
             report.details = format!("zxid {} is exported", Zxid::new(export.zxid));
             report.export = Some(export);
@@ -59,7 +59,7 @@ pub(super) fn run(mut process: Process<'_>) -> Result<()> {
         process
             .update(|record| record.handle_while_retired(&request, report.zookeeper_serves_at.is_some()))?;
         if !process.record.is_retired {
-            export::delete_own(process.control)?;
+            export::delete_retired_snapshot(process.control)?;
             report = Report::new(process.config, Phase::Starting);
         }
         process.control.answer(&report)?;

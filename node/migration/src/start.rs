@@ -124,7 +124,7 @@ pub fn prepare(
         record.origin = None;
         record.from = from.map(path::absolute).transpose()?.unwrap_or(record.from);
         control.save(&record)?;
-        export::delete_own(&control)?;
+        export::delete_retired_snapshot(&control)?;
     }
 
     // PID 1 in a container ignores signals for which it has no handler.
