@@ -2,6 +2,9 @@
 //!
 //! These requests are sent before this member opens its own data, so they carry no cluster id, and
 //! the peers treat the sender as a foreign member.
+//!
+//! `Recollection` and `Recall` are the released gRPC names of the service and the method of the
+//! [`log_state_query`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,7 +72,12 @@ impl ClusterProbe {
     /// Whether a member is the only voter of its ensemble, as it is after a forced new ensemble.
     pub async fn is_only_voter(&self, peer: MemberId) -> bool {
         let disk = ask_disk(&self.config, &self.network, peer).await;
-        disk.is_some_and(|disk| disk.members_at.is_some() && disk.is_alone(peer))
+        disk.is_some_and(|disk| {
+            // `members_at` is the log id of the peer's newest membership entry. Without one, its
+            // voters come from its configuration, or are unknown.
+            let has_membership_in_log = disk.members_at.is_some();
+            has_membership_in_log && disk.is_alone(peer)
+        })
     }
 }
 

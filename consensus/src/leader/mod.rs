@@ -24,8 +24,9 @@
 //!    until the client's member reports when it really was.
 //! 2. Members report the requests of their clients, and each report moves a deadline. Time in which
 //!    clients cannot be served does not count.
-//! 3. A deadline passes. [`SessionExpiry`] pushes an expiry into the [`Sequencer`], where it waits
-//!    in one queue with the writes of all clients.
+//! 3. A deadline passes, and `SessionClocks::has_expired` in `session_tracker/mod.rs` decides that
+//!    the session has expired. [`SessionExpiry`] pushes an expiry into the [`Sequencer`], where it
+//!    waits in one queue with the writes of all clients.
 //! 4. The sequencer packs the waiting transactions into an entry. It adds the time and the leader's
 //!    flags, and appends the entry in its own term or not at all.
 //! 5. Each member applies the entry. The expiry names the attachment of the session, so it has no

@@ -1,4 +1,7 @@
-//! Stops a member: finishes its proposals, transfers leadership and closes log and state.
+//! Stops consensus: finishes its proposals, transfers leadership and closes log and state.
+//!
+//! This is one step in stopping a member. `node/server` stops the whole member, including its
+//! client connections.
 
 use std::sync::Arc;
 

@@ -67,14 +67,14 @@ impl DigestComparison {
             let started_at = Instant::now();
             due_at = started_at + COMPARISON_INTERVAL;
             if self.node.leadership.borrow().is_self {
-                // The result goes into the log, and a failed attempt changes nothing.
+                // `run` records its result in the Raft log, and a failed attempt changes nothing.
                 let _ = self.run().await;
                 repeat_after = REPEAT_PAUSE_MIN.max(REPEAT_PAUSE_FACTOR * started_at.elapsed());
             }
         }
     }
 
-    /// Appends a digest marker to the log and returns every member's digest there. All members
+    /// Appends a digest marker to the Raft log and returns every member's digest there. All members
     /// learn which of them differ.
     ///
     /// # Errors
@@ -109,7 +109,8 @@ impl DigestComparison {
         Ok(digests)
     }
 
-    /// Records the result in the log. If the leader runs an older build, only this member knows it.
+    /// Records the result in the Raft log. If the leader runs an older build, only this member
+    /// knows the result.
     async fn report(&self, members: &BTreeSet<MemberId>) {
         let differing = Vec::from_iter(members.iter().copied());
         let Leadership { leader, is_self, .. } = *self.node.leadership.borrow();

@@ -1,4 +1,8 @@
 //! Keeps the connections to the other members.
+//!
+//! There are up to four connections to each peer: for urgent messages (heartbeats, votes and
+//! queries), for log entries, for snapshots, and for proposals. On a single TCP connection, a
+//! heartbeat would queue behind a snapshot or a batch of entries (head-of-line blocking).
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -54,9 +58,9 @@ struct PeersInner {
     log_start: LogStart,
     addresses: PeerAddresses,
     election: Election,
-    /// The connections to each member, with the machine that they lead to.
+    /// The connections to each member, with the host that they lead to.
     connections: Mutex<HashMap<MemberId, (Destination, MemberConnections)>>,
-    /// The connections for proposals, with the machines that they lead to.
+    /// The connections for proposals, with the hosts that they lead to.
     proposal_connections: Mutex<HashMap<MemberId, (Destination, ReopeningConnection)>>,
     /// The member's own runtime, which serves the connections, whichever thread opens them.
     runtime: Handle,
@@ -70,7 +74,7 @@ struct PeersInner {
     snapshot_slot: SnapshotSlot,
 }
 
-/// The machine that a connection leads to. A new machine may have the host name of the old one,
+/// The host that a connection leads to. A new host may have the name of the old one,
 /// while connections to the old one are still open.
 #[derive(Debug, PartialEq, Eq)]
 struct Destination {
@@ -358,7 +362,7 @@ impl Peers {
         }
 
         let connection = make(&destination.address)?;
-        // This also drops the connections to an old machine.
+        // This also drops the connections to an old host.
         connections.insert(peer, (destination, connection.clone()));
         Some(connection)
     }

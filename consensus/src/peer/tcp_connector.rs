@@ -62,7 +62,9 @@ impl Service<Uri> for TcpConnector {
             let stream = connecting.await?;
             was_connected.store(true, Ordering::Relaxed);
 
-            // A sandbox may lack the option. A slow link then only needs more bandwidth.
+            // `TCP_NOTSENT_LOWAT` limits the unsent bytes in the socket. A keep-alive request
+            // queues behind them, and could time out on a slow link. A sandbox may lack the option,
+            // which only raises the bandwidth that a link needs.
             let _ = SockRef::from(stream.inner()).set_tcp_notsent_lowat(PEER_UNSENT_BYTES_MAX);
             Ok(stream)
         })

@@ -15,7 +15,7 @@ pub(crate) struct Disk {
     /// Its ensemble. Older builds reveal it only to a member of another ensemble.
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) log: PeerLogState,
-    /// The entry with its newest membership.
+    /// The log id of its newest membership entry; `None` if it has none.
     pub(crate) members_at: Option<LogId>,
     pub(crate) members: BTreeSet<MemberId>,
     /// The sets of voters in its log, or in its file while the log is empty. There is none if an

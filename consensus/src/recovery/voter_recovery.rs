@@ -7,6 +7,15 @@
 //! their terms and logs (`bootstrap::join`), as in Viewstamped Replication. Until it has
 //! caught up with a leader, it may do only what follows from their answers.
 //! `docs/internals/voter-recovery.md` has the proof.
+//!
+//! To *follow* a leader, to *promise* and to *acknowledge* entries are one permission: the member's
+//! answers count toward the leader's quorum. A recovering member gains it when enough peers have
+//! answered. The flag `may_follow` records that, and the log stores the flag as `may_promise`. The
+//! method `may_promise` is also true for a member that is not recovering. Without the permission,
+//! the member *abstains*, although it may be allowed to *learn*: to accept entries uncounted.
+//!
+//! `Election::voter_recovery` holds the [`VoterRecovery`] of this file. The rules are all here, and
+//! [`election`](crate::election) enforces them.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -20,6 +20,8 @@ impl SimCluster {
         let any_of = |millis: &[u64]| Duration::from_millis(self.rng.choose(millis));
         self.tick = any_of(&[100, 200, 500, 500, 2_000, 2_000, 3_000]);
         self.sync_limit = any_of(&[1_000, 1_000, 2_000, 4_000, 5_000]);
+
+        // `chance` takes a probability per thousand, so 400 is 40%.
         if self.rng.chance(400) {
             self.timeouts = ElectionTimeouts::default();
         }
@@ -33,8 +35,9 @@ impl SimCluster {
         self.restore_distances();
     }
 
-    /// Ends all late, lost and duplicated messages, and restores the configured round-trip times.
-    pub(super) fn calm_network(&self) {
+    /// Stops injecting late, lost and duplicated messages, and restores the configured round-trip
+    /// times. A random delay of up to 3 ms remains.
+    pub(super) fn clear_network_faults(&self) {
         self.network.set_faults(NetworkFaults { delay: 0..3, late: 0, lost: 0, duplicated: 0 });
         self.restore_distances();
     }

@@ -59,7 +59,7 @@ pub fn run_directed(
             Configuration::Drawn => unstarted.draw_configuration(),
         }
 
-        cluster.calm_network();
+        cluster.clear_network_faults();
         cluster.builds.set_raise_after(Some(Duration::ZERO));
         supervise(cluster.clone());
 

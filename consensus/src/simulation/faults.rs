@@ -218,7 +218,7 @@ pub(crate) fn end_faults(cluster: &Arc<SimCluster>) {
     cluster.network.close_ports([]);
     cluster.network.stall_large_messages([]);
     cluster.network.limit_bandwidth([], 1);
-    cluster.calm_network();
+    cluster.clear_network_faults();
 
     for member in 1..=cluster.size {
         cluster.set_disk_latency(member, 0..2, 0..2);

@@ -1,4 +1,4 @@
-//! Tracks when each client was last heard from, while this member leads.
+//! Decides on the leader when a session has expired, by tracking when its client was last heard.
 //!
 //! Each member periodically sends the leader a *report* of the sessions that were active. The
 //! leader moves their deadlines, and its answer confirms to the member that it may keep serving

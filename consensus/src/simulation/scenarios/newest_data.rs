@@ -55,7 +55,7 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>) {
     let rng = SimRng::new(seed);
     let mut cluster = SimCluster::new(rng.clone(), checker, bug, true, Arc::new(NoWorkload));
     Arc::get_mut(&mut cluster).unwrap().draw_configuration();
-    cluster.calm_network();
+    cluster.clear_network_faults();
 
     let members = start_at_newest_level(&cluster).await;
     all_votes_recovered(&cluster).await;
