@@ -47,8 +47,9 @@ const STRICT: [&str; 15] = [
     "tickTime",
 ];
 
-/// Keys that enable a security feature. ZooKeeper reads `true # comment` as false, which no
-/// operator intends.
+/// Keys that enable a security feature. ZooKeeper takes a trailing comment as part of the value, so
+/// it reads `sslQuorum=true # comment` as false. No operator intends that, so for these keys Corral
+/// reads such a value as true, and warns.
 const PROTECTIONS: [&str; 10] = [
     "admin.forceHttps",
     "admin.needClientAuth",
@@ -77,7 +78,9 @@ pub(super) fn is_strict(key: &str) -> bool {
     key.starts_with("corral.") || STRICT.contains(&key)
 }
 
-/// Whether this key weakens access control. Such a key is honored only where ZooKeeper reads it.
+/// Whether this key weakens access control. Corral accepts other keys even in a form that ZooKeeper
+/// ignores, such as `zookeeper.skipACL` in `zoo.cfg` or `-DskipACL` among the JVM flags. It ignores
+/// these keys in such a form, so that a setting without effect in ZooKeeper never opens access.
 pub(super) fn opens_access(key: &str) -> bool {
     ["allowSaslFailedClients", "letAnySaslUserDoX", "skipACL"].contains(&key)
 }
