@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the images and packages that the `containers` test suite needs from a static server, and
-# prints `export` commands with their names. The Makefile uses it like this:
+# Builds the images and packages that the `containers` test suite needs from a statically linked
+# binary, and prints `export` commands with their names. The Makefile uses it like this:
 #
 #     source <(containers.sh BINARY [--basic])    --basic skips the images with Java, and the chart
 set -euo pipefail

@@ -1,6 +1,9 @@
 //! Checks that replies stay consistent while members are killed.
 //!
 //! Also checks that the checker finds injected inconsistencies.
+//!
+//! The *reference observer* is an extra non-voting member that is never killed and keeps the whole
+//! log. The checker reads that log to learn the outcome of writes that got no reply.
 
 use std::time::Duration;
 
@@ -52,21 +55,25 @@ fn checker_finds_every_injected_bug() {
     // On a busy machine, the history of one run may be too short for some of the bugs.
     for _ in 0..4 {
         let recorded = consistent_history(rng.u64(..));
-        remaining.retain(|(bug, rule)| {
-            let injections = (0..4).filter(|number| {
+        for (bug, rule) in std::mem::take(&mut remaining) {
+            let mut was_injected = false;
+            for number in 0..4 {
                 let mut history = recorded.clone();
                 if !bug.inject(&mut history, &mut rng) {
-                    return false;
+                    continue;
                 }
+                was_injected = true;
 
                 let verdict = check(&history);
-                let is_found = verdict.count_by_kind().contains_key(rule);
+                let is_found = verdict.count_by_kind().contains_key(&rule);
                 assert!(is_found, "{bug:?} {number}:\n{verdict}");
                 eprintln!("{bug:?} {number}: {:?}", verdict.count_by_kind());
-                true
-            });
-            injections.count() == 0
-        });
+            }
+
+            if !was_injected {
+                remaining.push((bug, rule));
+            }
+        }
 
         if remaining.is_empty() {
             return;

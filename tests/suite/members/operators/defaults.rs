@@ -31,7 +31,7 @@ fn option_overrides_variable_and_variable_overrides_file() {
 }
 
 #[test]
-fn invalid_file_stops_commands_but_not_the_probe() {
+fn invalid_defaults_file_fails_commands_except_health() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1));
     let file = ensemble.directory(1).join("client.env");
     fs::write(&file, "CORRAL_SERVERS=zoo1\n").unwrap();

@@ -1,4 +1,4 @@
-//! Tests what scripts rely on: failed output is noticed, and errors in JSON have a reason.
+//! Tests the exit codes and output that scripts rely on, such as write errors and errors in JSON.
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 
@@ -42,12 +42,15 @@ fn watch_ends_when_its_reader_leaves_or_its_disk_is_full() {
     let mut client = ensemble.open(1);
     let mut piped = command(&ensemble, "watch /a").spawn().unwrap();
     let mut full = command(&ensemble, "watch /a").stdout(File::create("/dev/full").unwrap()).spawn().unwrap();
+
+    // Each command reports on standard error when its watch is set.
     for watch in [&mut piped, &mut full] {
-        let mut notes = BufReader::new(watch.stderr.as_mut().unwrap()).lines();
-        assert!(notes.next().unwrap().unwrap().contains("watches /a"));
+        let mut stderr_lines = BufReader::new(watch.stderr.as_mut().unwrap()).lines();
+        assert!(stderr_lines.next().unwrap().unwrap().contains("watches /a"));
     }
 
-    // The session timeout is long, because the tour pauses a watch for as long as its reader takes.
+    // `corral watch` asks for a long session timeout, so that it survives being suspended, as in
+    // `docs/tour.md`. `cons` shows each timeout as `to=`, in milliseconds: here 30 minutes.
     assert_eq!(ensemble.four_letter(1, "cons").unwrap().matches("to=1800000").count(), 2);
 
     succeed(&mut client, [create("/a")]);
