@@ -215,6 +215,8 @@ impl Sessions {
     }
 
     /// Records that a client may lack events after `zxid`.
+    ///
+    /// It follows the admission of a watch update, which has marked the session as changed.
     pub(crate) fn lower_received(&mut self, id: SessionId, zxid: Zxid) {
         if let Some(session) = self.sessions.get_mut(&id) {
             session.received = session.received.min(zxid);

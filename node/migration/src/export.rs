@@ -74,7 +74,8 @@ pub(super) fn write_retired_snapshot(
     let directory = control.directory.join(RETIRED_SNAPSHOT_DIRECTORY);
     write_snapshot(&machine, &mut snapshot)?;
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-    fs::write(directory.join("snapshot"), &snapshot)?;
+    // The record that names this snapshot is durable, so the snapshot must be too.
+    durable::replace(&directory.join("snapshot"), &snapshot)?;
 
     Ok(Export {
         cluster,
