@@ -17,7 +17,7 @@
 //!    `members`, `auth`, `security`, `throttle` and `memory`.
 //!
 //! Files and variables are read through a [`HostEnvironment`], which tests replace. A new key needs
-//! a row in `keys`, from which `make bless` writes `docs/keys.md`, and a field in [`Config`] that
+//! a row in `keys`, from which `make bless` writes `docs/reference/keys.md`, and a field in [`Config`] that
 //! `validate` fills.
 
 mod auth;

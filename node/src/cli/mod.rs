@@ -434,13 +434,13 @@ variables can also be [set in a file](security.md#credentials-for-commands):
         let text = INTRODUCTION.to_owned() + &reference(&mut command, "corral");
         let text: String = text.lines().map(|line| line.trim_end().to_owned() + "\n").collect();
 
-        let page = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/commands.md");
+        let page = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/commands.md");
         if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
             std::fs::write(&page, &text).unwrap();
         }
         assert!(
             std::fs::read_to_string(page).unwrap() == text,
-            "docs/commands.md is out of date: run `make bless`"
+            "docs/reference/commands.md is out of date: run `make bless`"
         );
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Each key is listed once, in `supported` or in `unsupported`, without the prefix `zookeeper.`
 //! that its system property has. A name that ends in `*` matches all keys with that prefix. The
-//! test in `reference` generates `docs/keys.md` from both lists.
+//! test in `reference` generates `docs/reference/keys.md` from both lists.
 
 #[cfg(test)]
 mod reference;

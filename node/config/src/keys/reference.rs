@@ -1,4 +1,4 @@
-//! Writes `docs/keys.md` from the lists of keys, and checks that the page is up to date.
+//! Writes `docs/reference/keys.md` from the lists of keys, and checks that the page is up to date.
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -21,14 +21,14 @@ other places where a key can be set. `make bless` writes this page from `node/co
 fn documentation_lists_every_key() {
     let sections: String = TOPICS.iter().map(supported_section).collect();
     let text = [HEAD, &sections, &unsupported_section()].concat();
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/keys.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/keys.md");
 
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-        std::fs::write(&page, &text).expect("docs/keys.md is writable");
+        std::fs::write(&page, &text).expect("docs/reference/keys.md is writable");
     }
 
-    let current = std::fs::read_to_string(page).expect("docs/keys.md exists");
-    assert!(current == text, "docs/keys.md is out of date: run `make bless`");
+    let current = std::fs::read_to_string(page).expect("docs/reference/keys.md exists");
+    assert!(current == text, "docs/reference/keys.md is out of date: run `make bless`");
 }
 
 fn supported_section(topic: &Topic) -> String {

@@ -20,7 +20,7 @@ fn manual_has_the_stored_figures() {
     let scenarios = stored::<Run>();
     let loads = stored::<Turn>();
 
-    check_page("docs/benchmarks.md", |page| {
+    check_page("docs/reference/benchmarks.md", |page| {
         replace_block(page, "machine", &machine(&scenarios.about));
         replace_block(page, "method", &method(&scenarios.about, ""));
         for name in ["throughput", "watchers", "memory", LARGE_LOADS] {

@@ -10,7 +10,7 @@ mod monitoring;
 mod throttling;
 mod tls;
 
-/// All topics, in the order of `docs/keys.md`.
+/// All topics, in the order of `docs/reference/keys.md`.
 pub(super) const TOPICS: &[Topic] = &[
     ensemble::MEMBERS,
     ensemble::TIMEOUTS,
@@ -29,7 +29,7 @@ pub(super) const TOPICS: &[Topic] = &[
     monitoring::AUDIT_LOG,
 ];
 
-/// A section of `docs/keys.md`.
+/// A section of `docs/reference/keys.md`.
 #[cfg_attr(not(test), expect(dead_code, reason = "only the test that writes the page reads the texts"))]
 pub(super) struct Topic {
     /// The heading. Other pages link to it.
