@@ -5,7 +5,7 @@ use std::ops::BitOr;
 
 use crate::Text;
 
-/// A set of permissions: the bits of `docs/protocol.md`, "Permissions". Unknown bits are kept.
+/// A set of permissions: the bits of `proto/protocol.md`, "Permissions". Unknown bits are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Permissions(i32);
 

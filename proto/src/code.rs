@@ -1,6 +1,6 @@
 //! Defines the error codes that a client can receive.
 
-/// Why a request failed: the numbers of `docs/protocol.md`, "Error codes". Some clients throw an
+/// Why a request failed: the numbers of `proto/protocol.md`, "Error codes". Some clients throw an
 /// exception on an unknown number, so there are no others.
 #[repr(i32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]

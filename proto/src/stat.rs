@@ -1,6 +1,6 @@
 //! Defines the metadata of a znode.
 
-/// The `Stat` record of `docs/protocol.md`, "Stat rules", with the types of the client protocol.
+/// The `Stat` record of `proto/protocol.md`, "Stat rules", with the types of the client protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stat {
     /// Zxid of the transaction that created the znode.

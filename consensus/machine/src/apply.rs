@@ -254,7 +254,7 @@ impl Machine {
     }
 
     /// Publishes the member list. The version of the znode does not change; the text contains a
-    /// version of its own, which is the zxid of this transaction (`docs/protocol.md`, "Stat rules"
+    /// version of its own, which is the zxid of this transaction (`proto/protocol.md`, "Stat rules"
     /// and "`/zookeeper/config` and reconfig").
     fn set_member_list(&mut self, lines: &[Text]) -> (Outcome, Effects) {
         if config_znode::equals(&self.tree, lines) {

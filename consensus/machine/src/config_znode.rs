@@ -1,4 +1,4 @@
-//! Reads and writes the member list at `/zookeeper/config` (`docs/protocol.md`,
+//! Reads and writes the member list at `/zookeeper/config` (`proto/protocol.md`,
 //! "`/zookeeper/config` and reconfig"), and holds the pending reconfiguration.
 
 use std::borrow::Cow;

@@ -120,7 +120,7 @@ impl Machine {
     /// same lock.
     ///
     /// # Errors
-    /// The error codes of `docs/protocol.md`, "Opcodes".
+    /// The error codes of `proto/protocol.md`, "Opcodes".
     pub fn read(&self, read: &Read, session: SessionId, identities: Identities<'_>) -> Result<Reply, Code> {
         query::answer(&self.tree, read, session, &acl::PermissionCheck::new(identities))
     }

@@ -1,4 +1,4 @@
-//! Parses and formats the znodes that define a quota (`docs/protocol.md`, "Quotas").
+//! Parses and formats the znodes that define a quota (`proto/protocol.md`, "Quotas").
 
 use std::fmt::Write as _;
 

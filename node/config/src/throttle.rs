@@ -1,6 +1,6 @@
 //! Reads the limits on requests and new connections that apply across all clients.
 //!
-//! See `docs/protocol.md`, "Limits and throttling".
+//! See `proto/protocol.md`, "Limits and throttling".
 use std::time::Duration;
 
 use super::error::ConfigError;

@@ -1,4 +1,4 @@
-//! Decodes connect requests, and encodes and decodes their responses (`docs/protocol.md`,
+//! Decodes connect requests, and encodes and decodes their responses (`proto/protocol.md`,
 //! "Connection start").
 
 use bytes::{Bytes, BytesMut};

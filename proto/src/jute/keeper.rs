@@ -1,4 +1,4 @@
-//! Decodes requests in ClickHouse Keeper's dialect (`docs/protocol.md`, "Keeper's extensions").
+//! Decodes requests in ClickHouse Keeper's dialect (`proto/protocol.md`, "Keeper's extensions").
 
 use bytes::Bytes;
 

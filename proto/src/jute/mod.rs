@@ -1,4 +1,4 @@
-//! Encodes and decodes the client protocol (`docs/protocol.md`, "Framing" to "Records").
+//! Encodes and decodes the client protocol (`proto/protocol.md`, "Framing" to "Records").
 //!
 //! All numbers are big endian. The format is ZooKeeper's Jute.
 

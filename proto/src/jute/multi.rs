@@ -1,4 +1,4 @@
-//! Encodes and decodes multi requests (`docs/protocol.md`, "multi and multiRead").
+//! Encodes and decodes multi requests (`proto/protocol.md`, "multi and multiRead").
 
 use bytes::BytesMut;
 
@@ -52,7 +52,7 @@ pub(super) fn read_write(kind: i32, reader: &mut Reader) -> Result<Write, Malfor
 }
 
 /// Applies the rules for creates in a multi, where ZooKeeper checks the flags a second time
-/// (`docs/protocol.md`, "multi and multiRead").
+/// (`proto/protocol.md`, "multi and multiRead").
 fn apply_multi_rules(op: OpCode, create: Create) -> Result<Create, Malformed> {
     match (op, create.flags) {
         (OpCode::CreateTtl, 5 | 6) => Ok(create),

@@ -1,4 +1,4 @@
-//! Checks the encoding of each record of `docs/protocol.md`, "Records", byte for byte.
+//! Checks the encoding of each record of `proto/protocol.md`, "Records", byte for byte.
 
 use bytes::{Bytes, BytesMut};
 

@@ -18,7 +18,7 @@ pub trait Writer {
     fn text(&mut self, value: &str);
     /// Writes the count that precedes a list.
     fn count(&mut self, value: usize);
-    /// Writes the record of `docs/protocol.md`, "Stat rules": 68 bytes.
+    /// Writes the record of `proto/protocol.md`, "Stat rules": 68 bytes.
     fn stat(&mut self, value: &Stat);
 }
 

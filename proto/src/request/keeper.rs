@@ -1,6 +1,6 @@
 //! Defines the requests that ClickHouse Keeper adds to ZooKeeper's protocol.
 //!
-//! `docs/protocol.md`, "Keeper's extensions", has their rules, and `jute::keeper` their encodings.
+//! `proto/protocol.md`, "Keeper's extensions", has their rules, and `jute::keeper` their encodings.
 
 use super::Create;
 use crate::{Stat, Text, Version};

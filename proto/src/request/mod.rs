@@ -10,7 +10,7 @@ use crate::{Acl, Code, SessionId, Text, Version, Zxid};
 pub use keeper::{Details, Dialect, KeeperWrite, List};
 pub use own::{SERVER_FACTS, ServerFacts, ZnodeCounters};
 
-/// The operations of `docs/protocol.md`, "Opcodes". The values are those of the client protocol.
+/// The operations of `proto/protocol.md`, "Opcodes". The values are those of the client protocol.
 #[repr(i32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the names are the protocol's own")]
@@ -117,7 +117,7 @@ impl OpCode {
 
     /// Whether the opcode is reserved for ZooKeeper's own servers: createSession and
     /// deleteContainer. ZooKeeper accepts them from every client without checking an ACL
-    /// (`docs/protocol.md`, "Malformed and unknown input").
+    /// (`proto/protocol.md`, "Malformed and unknown input").
     pub const fn is_internal(number: i32) -> bool {
         matches!(number, -10 | 20)
     }
@@ -253,7 +253,7 @@ impl Write {
     }
 }
 
-/// A request to change the members of the ensemble (`docs/protocol.md`, "`/zookeeper/config` and
+/// A request to change the members of the ensemble (`proto/protocol.md`, "`/zookeeper/config` and
 /// reconfig").
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reconfig {
@@ -314,7 +314,7 @@ pub enum Lifetime {
 }
 
 impl Create {
-    /// Returns the kind of znode to create (`docs/protocol.md`, "Create flags"). As in ZooKeeper,
+    /// Returns the kind of znode to create (`proto/protocol.md`, "Create flags"). As in ZooKeeper,
     /// flags 4 mean a plain persistent znode unless the operation is `createContainer`.
     ///
     /// # Errors

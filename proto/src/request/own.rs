@@ -1,4 +1,4 @@
-//! Defines what Corral's own commands ask of a server (`docs/protocol.md`, "Corral's extensions").
+//! Defines what Corral's own commands ask of a server (`proto/protocol.md`, "Corral's extensions").
 use serde::{Deserialize, Serialize};
 
 use crate::Text;

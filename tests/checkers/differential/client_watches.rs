@@ -109,7 +109,7 @@ impl ClientWatches {
 /// A client can list both an exists watch and another watch on the same path, if an ACL has hidden
 /// an event from it. When the event for one of them arrives, libraries drop both, but both servers
 /// keep the other. This client keeps it too, because Corral deliberately differs for watches that a
-/// client drops silently (`docs/protocol.md`, "What Corral does instead").
+/// client drops silently (`proto/protocol.md`, "What Corral does instead").
 fn is_cause_of_missed_event(watch: Watch, event: EventKind) -> bool {
     watch.is_fired_by(event) && (watch == Watch::Exists) == (event == EventKind::Created)
 }

@@ -122,7 +122,7 @@ impl fmt::Display for Coverage {
             let count = self.intended.get(&number).copied().unwrap_or_default();
             writeln!(
                 f,
-                "  {count:>9} {} (docs/protocol.md, {}): {}",
+                "  {count:>9} {} (proto/protocol.md, {}): {}",
                 intended.name, intended.section, intended.reason
             )?;
         }

@@ -1,4 +1,4 @@
-//! Decodes requests and replies into named fields (`docs/protocol.md`, "Records").
+//! Decodes requests and replies into named fields (`proto/protocol.md`, "Records").
 
 use bytes::Bytes;
 use proto::jute::read::{Malformed, Reader};

@@ -1,4 +1,4 @@
-//! Checks that a server keeps the rules of `docs/protocol.md`, "Rules of the wire".
+//! Checks that a server keeps the rules of `proto/protocol.md`, "Rules of the wire".
 //!
 //! Client libraries rely on habits of ZooKeeper that no specification states, and each relies on
 //! different ones. A test client that tolerates a deviation would hide it. So every connection of

@@ -9,7 +9,7 @@ pub(crate) fn sections(text: &str) -> Vec<String> {
     let comments = comments.map(|line| line.trim_start_matches(['/', '!']).trim());
     let text = comments.collect::<Vec<_>>().join(" ");
 
-    let named = text.split("`docs/protocol.md`, ").skip(1).filter(|rest| rest.starts_with('"'));
+    let named = text.split("`proto/protocol.md`, ").skip(1).filter(|rest| rest.starts_with('"'));
     let until_end = named.map(|rest| rest.split([')', ':', '.']).next().unwrap_or_default().to_owned());
     until_end
         .flat_map(|named| named.split('"').skip(1).step_by(2).map(str::to_owned).collect::<Vec<_>>())
@@ -45,7 +45,7 @@ pub(crate) fn make_commands(document: &str) -> BTreeSet<String> {
 
 #[test]
 fn cited_sections_are_found() {
-    let comment = "/// As it should be (`docs/protocol.md`,\n/// \"A b\" and \"C\"). \"No\".\n// `docs/protocol.md`, \"D\": x";
+    let comment = "/// As it should be (`proto/protocol.md`,\n/// \"A b\" and \"C\"). \"No\".\n// `proto/protocol.md`, \"D\": x";
     assert_eq!(sections(comment), ["A b", "C", "D"]);
 }
 

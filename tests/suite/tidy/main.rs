@@ -125,7 +125,7 @@ fn files_say_their_purpose() {
 
 #[test]
 fn sections_cited_in_comments_exist() {
-    let document = read("docs/protocol.md");
+    let document = read("proto/protocol.md");
     let headings: BTreeSet<&str> = document
         .lines()
         .filter(|line| line.starts_with('#'))

@@ -31,7 +31,7 @@ const SASL_SUPER_USER: &str = "super";
 /// How many hash buckets are swept for unused ACLs each time an ACL is added.
 const BUCKETS_PER_SWEEP: usize = 4;
 
-/// Whether the client has this permission on a znode with this ACL (`docs/protocol.md`,
+/// Whether the client has this permission on a znode with this ACL (`proto/protocol.md`,
 /// "Matching").
 pub fn permits(acl: &[Acl], identities: Identities<'_>, permission: Permissions) -> bool {
     acl.is_empty()
@@ -47,7 +47,7 @@ pub fn is_readable(acl: &[Acl]) -> bool {
 }
 
 /// Validates the ACL of a request: removes duplicates, and replaces the scheme `auth` with the
-/// client's authenticated identities (`docs/protocol.md`, "Validation and expansion").
+/// client's authenticated identities (`proto/protocol.md`, "Validation and expansion").
 /// `entries_left` is the number of entries that `auth` may still expand to in this request, and is
 /// reduced accordingly.
 ///

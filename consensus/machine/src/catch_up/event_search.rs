@@ -67,7 +67,7 @@ impl<'a> EventSearch<'a> {
         self
     }
 
-    /// Adds the watches that a client lists (`docs/protocol.md`, "SetWatches"). Persistent watches
+    /// Adds the watches that a client lists (`proto/protocol.md`, "SetWatches"). Persistent watches
     /// get no events up to `received`. One-shot watches do, because a client lists only those whose
     /// event has not arrived.
     pub fn add_listed(&mut self, watches: &SetWatches, received: Zxid) -> SetWatches {

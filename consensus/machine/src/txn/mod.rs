@@ -1,6 +1,6 @@
 //! Performs one write of a session on the tree.
 //!
-//! Each operation checks its errors in the order of `docs/protocol.md`, "Opcodes", because clients
+//! Each operation checks its errors in the order of `proto/protocol.md`, "Opcodes", because clients
 //! can observe that order.
 
 mod check;

@@ -1,6 +1,6 @@
 //! Validates reconfiguration requests.
 //!
-//! Errors are checked in the order of `docs/protocol.md`, "`/zookeeper/config` and reconfig". The
+//! Errors are checked in the order of `proto/protocol.md`, "`/zookeeper/config` and reconfig". The
 //! leader then changes the membership, which the tree alone cannot do. Only the leader knows
 //! whether a majority of the new voters is in sync. ZooKeeper checks that before it checks
 //! permissions; here it comes last.

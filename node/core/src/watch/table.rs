@@ -1,4 +1,4 @@
-//! Indexes watches by path and by connection (`docs/protocol.md`, "Watches").
+//! Indexes watches by path and by connection (`proto/protocol.md`, "Watches").
 //!
 //! A change fires the one-shot watches here. Persistent watches are only listed: their events pass
 //! through the [queues](crate::events).

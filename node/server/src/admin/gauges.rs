@@ -1,6 +1,6 @@
 //! Computes the gauges that `mntr`, the AdminServer and Prometheus report.
 //!
-//! Gauges that ZooKeeper's dashboards use keep ZooKeeper's names (`docs/protocol.md`, "Metrics").
+//! Gauges that ZooKeeper's dashboards use keep ZooKeeper's names (`proto/protocol.md`, "Metrics").
 use std::fmt;
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Builds the JSON bodies of the AdminServer's answers (`docs/protocol.md`, "AdminServer").
+//! Builds the JSON bodies of the AdminServer's answers (`proto/protocol.md`, "AdminServer").
 use node_config::{Config, PeerAddress, version, with_brackets};
 use node_core::serving::Serving;
 use node_telemetry::metrics;

@@ -1,6 +1,6 @@
 //! Flattens all metrics into names and numbers, for `mntr` and the AdminServer's `monitor`.
 //!
-//! See `docs/protocol.md`, "Kinds and naming".
+//! See `proto/protocol.md`, "Kinds and naming".
 use node_telemetry::metrics::{Detail, Distribution, Quantiles, Sample, Unit, Value};
 
 use super::gauges::{Gauge, GaugeValue, corral_gauges, integer, zookeeper_gauges};

@@ -1,6 +1,6 @@
 //! Implements `corral quota`, which lists, sets and deletes quotas.
 //!
-//! Quotas are stored in the same znodes that zkCli uses (`docs/protocol.md`, "Quotas").
+//! Quotas are stored in the same znodes that zkCli uses (`proto/protocol.md`, "Quotas").
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail, ensure};

@@ -1,6 +1,6 @@
 //! Defines the counters and summaries that ZooKeeper's dashboards use.
 //!
-//! They have ZooKeeper's names (`docs/protocol.md`, "Metrics").
+//! They have ZooKeeper's names (`proto/protocol.md`, "Metrics").
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 

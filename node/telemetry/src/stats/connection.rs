@@ -427,7 +427,7 @@ impl UnpublishedTraffic {
 }
 
 /// ZooKeeper's abbreviation of an operation, and whether it goes through the log
-/// (`docs/protocol.md`, "Connection line"). `None` for authentication, whose latency ZooKeeper does
+/// (`proto/protocol.md`, "Connection line"). `None` for authentication, whose latency ZooKeeper does
 /// not count.
 const fn operation(op: OpCode) -> Option<(&'static str, Kind)> {
     Some(match op {

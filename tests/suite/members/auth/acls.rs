@@ -186,7 +186,7 @@ fn unreadable_znode_is_hidden_from_every_operation() {
     assert!(full_acl[0].starts_with("31 digest:anna:") && full_acl[0].len() > 30, "{full_acl:?}");
 }
 
-/// `docs/protocol.md`, "ACL filter": an event is sent only to clients that may read its znode.
+/// `proto/protocol.md`, "ACL filter": an event is sent only to clients that may read its znode.
 #[test]
 fn watch_events_are_filtered_by_acl() {
     let ensemble =

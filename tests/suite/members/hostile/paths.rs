@@ -1,4 +1,4 @@
-//! Tests invalid paths in every operation that has one (`docs/protocol.md`, "Validation").
+//! Tests invalid paths in every operation that has one (`proto/protocol.md`, "Validation").
 
 use bytes::BytesMut;
 use harness::codes::{BAD_ARGUMENTS, MALFORMED, NO_NODE, NO_WATCHER};

@@ -1,6 +1,6 @@
 //! Orders the requests of one session: decides which may run now.
 //!
-//! Replies are sent in the order of requests (`docs/protocol.md`, "Rules of the wire"):
+//! Replies are sent in the order of requests (`proto/protocol.md`, "Rules of the wire"):
 //! * A write may be proposed while earlier writes are in flight, because the log keeps their order.
 //! * Every other request reads this member's state. It waits until all requests before it are
 //!   answered, and later writes wait for it.

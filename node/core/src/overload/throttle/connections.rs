@@ -1,4 +1,4 @@
-//! Limits the rate of new connections with a token bucket and random drops (`docs/protocol.md`,
+//! Limits the rate of new connections with a token bucket and random drops (`proto/protocol.md`,
 //! "Limits and throttling").
 //!
 //! The throttle is pure: the caller passes in time and random numbers.

@@ -1,4 +1,4 @@
-//! Limits the requests in flight of all clients of this member (`docs/protocol.md`, "Limits and
+//! Limits the requests in flight of all clients of this member (`proto/protocol.md`, "Limits and
 //! throttling").
 //!
 //! If the operator has set no limits, a pass of a connection's loop reads no counter here.

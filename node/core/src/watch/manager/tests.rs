@@ -1,4 +1,4 @@
-//! Tests which connections receive which events, with scripts (`docs/protocol.md`, "Transactions
+//! Tests which connections receive which events, with scripts (`proto/protocol.md`, "Transactions
 //! and events" and "Resulting behaviour").
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;

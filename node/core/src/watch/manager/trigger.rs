@@ -1,4 +1,4 @@
-//! Turns the changes of a transaction into events (`docs/protocol.md`, "Transactions and events").
+//! Turns the changes of a transaction into events (`proto/protocol.md`, "Transactions and events").
 
 use std::cell::LazyCell;
 use std::sync::Arc;

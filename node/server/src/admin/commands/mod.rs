@@ -1,7 +1,7 @@
 //! Defines the AdminServer's commands and chooses their answers.
 //!
 //! [`answer`] is a pure function of the request and a [`Report`]. If a command needs I/O or has a
-//! side effect, the [`CommandAnswer`] tells the HTTP handler what to do. See `docs/protocol.md`,
+//! side effect, the [`CommandAnswer`] tells the HTTP handler what to do. See `proto/protocol.md`,
 //! "AdminServer".
 use consensus::{LeaderRequestError, MemberDigest, StaleBackup};
 use node_core::serving::Serving;

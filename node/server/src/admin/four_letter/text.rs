@@ -1,7 +1,7 @@
 //! Writes the text answers of the four-letter words.
 //!
 //! Tools parse this output, so the names, order and separators match ZooKeeper's
-//! (`docs/protocol.md`, "Four-letter words").
+//! (`proto/protocol.md`, "Four-letter words").
 use std::fmt::{Display, Write as _};
 
 use node_config::version;

@@ -76,7 +76,7 @@ pub(super) fn sequence_number(path: &str) -> Option<u32> {
     digits.parse().ok().filter(|_| !digits.starts_with('+'))
 }
 
-/// The counter in a stat: `cversion = 2 × counter - children` (`docs/protocol.md`, "Stat rules").
+/// The counter in a stat: `cversion = 2 × counter - children` (`proto/protocol.md`, "Stat rules").
 pub(super) const fn counter_of(stat: &Stat) -> u32 {
     stat.cversion.wrapping_add(stat.num_children).cast_unsigned() / 2
 }
