@@ -11,12 +11,16 @@
 //!
 //! A block that no test runs gives the reason after its language: `sh not-run="needs a registry"`.
 //! The suite `tidy` rejects a block that has neither a test nor a reason.
+//!
+//! A test that generates a table of the manual passes it to [`check_generated_part`].
 
 mod block;
+mod generated;
 mod output;
 mod shell;
 
 pub use block::{Block, Step, parse};
+pub use generated::check_generated_part;
 pub use shell::{Finished, Shell};
 
 use crate::containers::root;

@@ -2,11 +2,8 @@
 //!
 //! `make bless` rewrites the tables. Any other run compares them with the pages.
 
-use std::{env, fs};
-
+use harness::manual::check_generated_part;
 use proto::limits;
-
-use crate::source::{read, root};
 
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
@@ -141,22 +138,6 @@ fn sizing_table() -> String {
         pool_divisor = limits::CLIENT_POOL_DIVISOR,
         rounded = connections / 10 * 10,
     )
-}
-
-/// Compares the text between the two markers of a page with `expected`, or rewrites it.
-fn check_generated_part(page: &str, expected: &str) {
-    const BEGIN: &str = "<!-- `make bless` generates this part by tests/suite/tidy/limits.rs. -->\n\n";
-    const END: &str = "\n<!-- End of the generated part. -->\n";
-
-    let text = read(page);
-    let (before, rest) = text.split_once(BEGIN).expect("the page has a generated part");
-    let (current, after) = rest.split_once(END).expect("the generated part has an end");
-
-    if env::var_os("UPDATE_GOLDENFILES").is_some() {
-        fs::write(root().join(page), [before, BEGIN, expected, END, after].concat()).unwrap();
-    } else {
-        assert!(current == expected, "{page} is out of date: run `make bless`");
-    }
 }
 
 /// Formats bytes in the largest unit that divides them, such as "768 KiB".

@@ -3,6 +3,7 @@
 
 mod blocks;
 mod build;
+mod chart;
 mod documents;
 mod gates;
 mod layers;
@@ -11,6 +12,7 @@ mod links;
 mod races;
 mod source;
 mod style;
+mod verdicts;
 
 use std::collections::BTreeSet;
 use std::fs;

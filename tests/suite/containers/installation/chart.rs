@@ -79,8 +79,7 @@ fn values_render_to_valid_resources() {
 }
 
 #[test]
-fn each_value_has_an_effect_and_a_row_in_the_documents() {
-    let page = fs::read_to_string(root().join("docs/kubernetes.md")).unwrap();
+fn each_value_has_an_effect() {
     let schema = fs::read_to_string(root().join("deploy/helm/values.schema.json")).unwrap();
     let schema: Value = serde_json::from_str(&schema).unwrap();
     let base = "backup.enabled=true,serviceMonitor.enabled=true,auth.jaasSecret=a,restore.file=a,\
@@ -104,13 +103,12 @@ fn each_value_has_an_effect_and_a_row_in_the_documents() {
         assert_ne!(render(&format!("{base},{change}")), unchanged, "{change} is ignored");
     }
 
-    // Every value in the schema is documented, and is among the changes above.
+    // Every value in the schema is among the changes above. The suite `tidy` checks the manual.
     for (name, value) in schema["properties"].as_object().unwrap() {
         let below = value["properties"].as_object().filter(|_| !["affinity", "resources"].contains(&&**name));
         let paths =
             below.map_or(vec![name.clone()], |all| all.keys().map(|key| format!("{name}.{key}")).collect());
         for path in paths {
-            assert!(page.contains(&format!("`{path}`")), "the page lacks {path}");
             // A parent chart sets the first two, and the test above covers the third.
             let is_exempt = ["global", "enabled", "storage.persistent"].contains(&&*path);
             assert!(is_exempt || changes.contains(&path), "{path} is not tried");

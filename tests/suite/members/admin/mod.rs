@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 mod documented;
 mod formats;
+mod metrics_reference;
 
 const TIMEOUT_MS: i32 = 30_000;
 
