@@ -1,4 +1,4 @@
-# docs/kubernetes.md describes each value, and values.schema.json rejects all others.
+# docs/reference/chart.md describes each value, and values.schema.json rejects all others.
 image: corral:latest
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []

@@ -25,7 +25,7 @@ groups:
             Run `corral status`. Start the members that are down, or repair the network, until a
             majority of the voters reach each other. A member without a leader logs its contact
             with each other member. If there is a leader, Prometheus cannot reach it. See
-            "No leader" in docs/troubleshooting.md.
+            "No leader" in docs/repair/troubleshooting.md.
 
       - alert: CorralMemberDown
         expr: up{job=~".*corral.*"} == 0
@@ -58,8 +58,8 @@ groups:
           summary: "{{ $labels.instance }} began with an empty disk and is not in sync yet"
           action: >-
             The member must reach all other voters to get its vote. Run `corral status`, and start
-            those that are down. Replace no other disk meanwhile. See "Replace or repair a disk" in
-            docs/recovery.md.
+            those that are down. Replace no other disk meanwhile. See "Replace a disk" in
+            docs/operate/members.md.
 
       # The threshold leaves room for a rolling restart of five members.
       - alert: CorralFrequentElections
@@ -82,7 +82,7 @@ groups:
           summary: "The znode {{ $labels.key }} has reached {{ $value }} % of a limit"
           action: >-
             `corral status` says whether it is its value, its list of children or its sequence
-            counter. See "Shared ensembles" in docs/production.md.
+            counter. See "Shared ensembles" in docs/reference/sizing.md.
 
       - alert: CorralWritesRejected
         expr: max by (job) (increase(corral_writes_refused_full_total[5m])) > 0
@@ -93,7 +93,7 @@ groups:
           action: >-
             Run `corral status` to see which is lacking. Delete znodes, which still works, or free
             disk space, or raise `corral.memoryMaxMiB`. See "Rejected writes and watches" in
-            docs/troubleshooting.md.
+            docs/repair/troubleshooting.md.
 
       - alert: CorralMemoryNearLimit
         expr: corral_world_bytes / corral_world_bytes_max > 0.9
@@ -104,7 +104,7 @@ groups:
           summary: "{{ $labels.instance }} has used over 90 % of its memory limit"
           action: >-
             Run `corral top` to see who writes. Delete znodes, or give all members more memory and
-            raise `corral.memoryMaxMiB`. See "Memory limit" in docs/production.md.
+            raise `corral.memoryMaxMiB`. See "Memory limit" in docs/reference/sizing.md.
 
       - alert: CorralWatchesRejected
         expr: increase(corral_watches_refused_total[5m]) > 0
@@ -125,7 +125,7 @@ groups:
           summary: "{{ $labels.instance }} is waiting for disk space and falls behind"
           action: >-
             Stop the program that fills the disk and delete its files, or enlarge the disk. The
-            member continues without a restart. See "Full disks" in docs/troubleshooting.md.
+            member continues without a restart. See "Full disks" in docs/repair/troubleshooting.md.
 
       - alert: CorralDiskLow
         expr: corral_disk_low == 1
@@ -136,7 +136,7 @@ groups:
           summary: "A disk of {{ $labels.instance }} is nearly full"
           action: >-
             The member's log names the directory. Delete znodes or other files, or enlarge the
-            disk. See "Full disks" in docs/troubleshooting.md.
+            disk. See "Full disks" in docs/repair/troubleshooting.md.
 
       - alert: CorralDiskSlow
         expr: rate(fsynctime_sum{job=~".*corral.*"}[5m]) / rate(fsynctime_count[5m]) > 100
@@ -160,7 +160,8 @@ groups:
             The {{ $labels.key }} of {{ $labels.instance }} has been unfinished for
             {{ printf "%.0f" $value }} ms
           action: >-
-            Run `corral status`, which names the disk, the thread or the link. Do not stop another member in the meantime. See "Slow or half broken" in docs/troubleshooting.md.
+            Run `corral status`, which names the disk, the thread or the link. Do not stop another
+            member in the meantime. See "A member stalls" in docs/repair/troubleshooting.md.
 
       # A member keeps 512 file descriptors for itself, and clients get the rest.
       - alert: CorralConnectionsNearLimit
@@ -183,8 +184,8 @@ groups:
         annotations:
           summary: "The members of {{ $labels.job }} have different data"
           action: >-
-            `corral status` names the members and the command. See "Compare members" and "Restored
-            snapshots and copies" in docs/recovery.md. The alert ends when they are equal again.
+            `corral status` names the members and the command. See "Restored snapshots and clones"
+            in docs/repair/disaster-recovery.md. The alert ends when they are equal again.
 
       - alert: CorralHistorySetAside
         expr: corral_histories_aside > 0
@@ -204,7 +205,8 @@ groups:
           summary: "The ZooKeeper ensemble that {{ $labels.job }} has replaced serves again"
           action: >-
             Stop ZooKeeper now, because two clients can hold the same lock.
-            `corral migrate --status` names the server. See "Verdicts" in docs/migration.md.
+            `corral migrate --status` names the server. See "Verdicts" in
+            docs/reference/migration.md.
 
       - alert: CorralWatchEventsMissed
         expr: increase(corral_catch_ups_not_whole_total[15m]) > 0
@@ -225,7 +227,7 @@ groups:
           summary: "No backup of {{ $labels.job }} was saved for more than a day"
           action: >-
             Read the log of the job that runs `corral backup`, or set one up. See "Back up" in
-            docs/operations.md.
+            docs/operate/backup.md.
 
   - name: corral-security
     rules:
@@ -238,7 +240,7 @@ groups:
             The {{ $labels.key }} certificate of {{ $labels.instance }} has less than a week left
           action: >-
             Replace the files of the key store. The member loads them without a restart. See
-            "Renewal" in docs/security.md.
+            "Renew a certificate" in docs/operate/security.md.
 
       - alert: CorralCertificateFilesFaulty
         expr: corral_certificate_files_faulty == 1
@@ -249,7 +251,7 @@ groups:
           summary: "The {{ $labels.key }} certificate files of {{ $labels.instance }} are faulty"
           action: >-
             The member's log says which check has failed. Correct the files before the next
-            restart. See "Renewal" in docs/security.md.
+            restart. See "Renewal" in docs/reference/security.md.
 
       - alert: CorralAuditLinesLost
         expr: increase(corral_audit_lines_lost_total[15m]) > 0
@@ -259,4 +261,4 @@ groups:
           summary: "{{ $labels.instance }} loses lines of its audit log"
           action: >-
             The member's log has the error. Make `corral.auditFile` writable before the next
-            restart, which would fail. See "Audit log" in docs/security.md.
+            restart, which would fail. See "Lost audit lines" in docs/reference/security.md.

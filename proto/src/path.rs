@@ -10,8 +10,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::Code;
 
 /// A valid path: absolute, without forbidden characters and without an empty, `.` or `..` component
-/// (`proto/protocol.md`, "Validation"). It is one pointer wide, because a tree holds millions, and a
-/// clone copies no bytes.
+/// (`proto/protocol.md`, "Validation"). It is one pointer wide, because a tree holds millions, and
+/// a clone copies no bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ZnodePath(ArcStr);
 

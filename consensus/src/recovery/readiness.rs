@@ -97,7 +97,7 @@ impl NotReadyReason {
                 "Keep that member running: it may have the only copy of these writes. If it is not \
                  elected, find out why with `corral status --server HOST:PORT`."
             }
-            Self::Removed => "Stop a removed member, or add it again: see docs/operations.md.",
+            Self::Removed => "Stop a removed member, or add it again: see docs/operate/members.md.",
             Self::NotAdded => {
                 "If only this member has its server line, add it to the other files and reload those \
                  members, or use `corral member add LINE`. If they have that line, `corral status --server \

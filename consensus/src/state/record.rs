@@ -19,7 +19,7 @@ use super::history_codec;
 
 /// Instructions to the operator for a damaged state.
 pub(super) const RECOVERY_HINT: &str = "If the other members have a quorum, run `corral recover` with this member's \
-     configuration, and start it again: it receives a snapshot. Otherwise put the files back, or see docs/recovery.md";
+     configuration, and start it again: it receives a snapshot. Otherwise put the files back, or see docs/repair/disaster-recovery.md";
 
 /// The ACL of most znodes.
 static OPEN_ACL: LazyLock<ArcSlice<Acl>> = LazyLock::new(|| [Acl::open()].into());

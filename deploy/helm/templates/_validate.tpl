@@ -80,6 +80,6 @@
 {{- end -}}
 {{- $storage := dig "metadata" "annotations" "corral/storage" "" .running -}}
 {{- if and $claims $storage (ne $storage (toJson $values.storage)) -}}
-{{- fail "Kubernetes cannot change the `storage` of a StatefulSet: see \"Larger volumes\" in docs/kubernetes.md" -}}
+{{- fail "Kubernetes cannot change the `storage` of a StatefulSet: see \"Larger volumes\" in docs/deploy/kubernetes.md" -}}
 {{- end -}}
 {{- end -}}

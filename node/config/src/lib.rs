@@ -17,8 +17,8 @@
 //!    `members`, `auth`, `security`, `throttle` and `memory`.
 //!
 //! Files and variables are read through a [`HostEnvironment`], which tests replace. A new key needs
-//! a row in `keys`, from which `make bless` writes `docs/reference/keys.md`, and a field in [`Config`] that
-//! `validate` fills.
+//! a row in `keys`, from which `make bless` writes `docs/reference/keys.md`, and a field in
+//! [`Config`] that `validate` fills.
 
 mod auth;
 mod auth_to_local;

@@ -388,7 +388,7 @@ variables can also be [set in a file](security.md#credentials-for-commands):
 | `-s`, `--server` | a connect string, or for some commands AdminServers. By default `$CORRAL_SERVER`, or this host's member |
 | `--auth` | credentials such as `digest:user:password`, or `x509` for the certificate. By default `$CORRAL_AUTH` |
 | `--tls` | use TLS, with the stores in `$CORRAL_TRUST_STORE` and `$CORRAL_KEY_STORE`. By default if `$CORRAL_TLS` is `true` and a server is named |
-| `--json` | print JSON, [also for errors](znodes.md#scripts) |
+| `--json` | print JSON, [also for errors](dumps.md#scripts) |
 | `-h`, `--help` | print the help, which has these options in full |
 ";
 

@@ -5,7 +5,8 @@ use node_remote::explain_error;
 use proto::Code;
 use serde::Serialize;
 
-/// The `reason` field of a JSON error. The names must never change; `docs/znodes.md` lists them.
+/// The `reason` field of a JSON error. The names must never change; `docs/reference/dumps.md` lists
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Reason {

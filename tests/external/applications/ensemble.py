@@ -114,7 +114,7 @@ class Ensemble:
         return successors
 
     def switch_to(self, successors: list[Member]) -> None:
-        """Runs the command of docs/migration.md, with `nsenter` for `ssh` and `kill` for systemd."""
+        """Runs the command of docs/deploy/migration.md, with `nsenter` for `ssh` and `kill` for systemd."""
         for member, (host, directory) in zip(self._members, self._homes):
             (directory / "network").symlink_to(host.namespace)
             (directory / "zookeeper.pid").write_text(str(member.process.pid))

@@ -189,7 +189,7 @@ def restore(zk: Release) -> None:
 
 
 def earlier_chart(zk: Release) -> None:
-    """Upgrades a release of preview 2's chart, as docs/previews.md describes."""
+    """Upgrades a release of preview 2's chart, as docs/reference/upgrade-notes.md describes."""
     zk.install_chart_of("d418bb7")
     # That chart offers only pod names, with which kazoo can lose its session in any rollout.
     services = zk.helm("template", "zk", CHART, "--show-only=templates/service.yaml")
@@ -235,7 +235,7 @@ def fill_history(zk: Release) -> None:
 
 
 def migration(zk: Release) -> None:
-    """Migrates from ZooKeeper by the steps of docs/migration.md."""
+    """Migrates from ZooKeeper by the steps of docs/deploy/migration.md."""
     lines = ["dataDir=/data", "clientPort=2181", "tickTime=2000", "initLimit=10", "syncLimit=5"]
     lines += ["quorumListenOnAllIPs=true", "admin.enableServer=false", "4lw.commands.whitelist=*"]
     lines += [

@@ -44,7 +44,7 @@ fn no_watch_event_is_lost_while_members_fail() {
     }
 
     // Clients that do not send their watches sometimes receive an event twice, after their old home
-    // member was frozen or partitioned: docs/guarantees.md, "Limits".
+    // member was frozen or partitioned: docs/develop/guarantees.md, "Limits".
     // `make check-watches` runs all combinations.
     for (behaviors, faults) in [
         (ReconnectBehavior::ALL.to_vec(), vec![FaultKind::Kill, FaultKind::KillAndWait]),

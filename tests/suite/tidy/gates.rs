@@ -73,7 +73,7 @@ fn is_selected(test: &Test, checklist: &str) -> bool {
 }
 
 fn cited_tests_without_a_gate(checklist: &str) -> Vec<String> {
-    let page = read("docs/guarantees.md");
+    let page = read("tests/guarantees.md");
     let proofs = page.lines().filter_map(|row| row.strip_suffix("` |")?.rsplit_once("| `"));
     let names: Vec<&str> =
         proofs.flat_map(|(_, names)| names.split("`, `")).filter(|name| name.contains('_')).collect();

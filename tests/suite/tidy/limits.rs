@@ -26,12 +26,12 @@ const CLIENT_POOLS: u64 = 8;
 fn documentation_lists_every_limit_for_clients() {
     let head = "| limit | value | above it |\n|---|---|---|\n";
     let table = [head, &request_limits(), &connection_limits(), &watch_limits()].concat();
-    check_generated_part("docs/compatibility.md", &table);
+    check_generated_part("docs/reference/limits.md", &table);
 }
 
 #[test]
 fn documentation_lists_every_part_of_the_memory() {
-    check_generated_part("docs/production.md", &sizing_table());
+    check_generated_part("docs/reference/sizing.md", &sizing_table());
 }
 
 fn request_limits() -> String {
@@ -64,7 +64,7 @@ fn connection_limits() -> String {
          | bytes that a client can send in one round trip \
          | what a socket buffer of {window} holds. The first {wide_min} connections of a member that \
          send much are exempt until they close, or up to {wide_max} with a higher \
-         [memory limit](production.md#memory-limit) \
+         [memory limit](sizing.md#memory-limit) \
          | the client waits, which slows large writes from another region |\n\
          | unread events of persistent watches | those of the last {changes} changes, or {change_bytes} \
          | the connection is closed |\n",
@@ -85,12 +85,12 @@ fn connection_limits() -> String {
 
 fn watch_limits() -> String {
     format!(
-        "| watches of a connection | 1/{divisor} of the [memory limit](production.md#memory-limit) \
+        "| watches of a connection | 1/{divisor} of the [memory limit](sizing.md#memory-limit) \
          | `SystemError` (-1) |\n\
          | replicated watches | {of_session} for one session, and {of_all} for all sessions \
          | further watches are lost if the client reconnects and does not list them |\n\
          | history of changes, for missed events | {changes} changes, or {change_bytes} \
-         | older events are [derived from the tree](protocol.md#145-beyond-the-history) |\n\
+         | older events are [derived from the tree](../../proto/protocol.md#145-beyond-the-history) |\n\
          | znodes below recursive watches from which one reconnect derives events | {compared} \
          | the client misses the changes of the other znodes |\n",
         divisor = limits::CLIENT_WATCHES_DIVISOR * limits::CONNECTION_WATCHES_DIVISOR,
@@ -126,7 +126,7 @@ fn sizing_table() -> String {
          | a snapshot that arrives, or writes that wait for the disks | `L` | {second_copy} MiB |\n\
          | the history of changes | {history} MiB | {history} MiB |\n\
          | the local table of watches | `L / {watch_divisor}` | {watches} MiB |\n\
-         | [buffers of all connections](troubleshooting.md#slow-clients) \
+         | [buffers of all connections](../repair/troubleshooting.md#slow-clients) \
          | about `{CLIENT_POOLS} × L / {pool_divisor}`, between {buffers_min} and {buffers_max} MiB \
          | {buffers} MiB |\n\
          | the program, its caches and the recorder of the default size | {program} MiB | {program} MiB |\n\

@@ -223,7 +223,7 @@ fn code_on_the_page_for_clients_comes_from_the_tested_examples() {
     let examples = files(&root().join("docs/examples"), &|_| true);
     let examples: String = examples.iter().map(|file| fs::read_to_string(file).unwrap()).collect();
 
-    let page = read("docs/clients.md");
+    let page = read("docs/develop/clients.md");
     let blocks =
         page.split("```").filter_map(|block| block.strip_prefix("python").or(block.strip_prefix("java")));
     let lines: Vec<&str> = blocks.flat_map(str::lines).map(str::trim).collect();
@@ -231,6 +231,12 @@ fn code_on_the_page_for_clients_comes_from_the_tested_examples() {
     assert_none(&Vec::from_iter(
         lines.into_iter().filter(|line| !examples.contains(line)).map(str::to_owned),
     ));
+}
+
+#[test]
+fn page_for_a_hardened_ensemble_shows_the_tested_configuration() {
+    let block = format!("```properties\n{}```", read("docs/examples/hardened.cfg"));
+    assert!(read("docs/deploy/hardened-ensemble.md").contains(&block));
 }
 
 #[track_caller]

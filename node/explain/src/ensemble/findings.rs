@@ -173,7 +173,7 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     check(is_unnamed, "data differs", bad, "has found that the members have different data", remedy);
 
     let text = "has detected that the old ZooKeeper ensemble is serving again";
-    check(state.zookeeper_serves, "split brain", bad, text, "Stop ZooKeeper: see docs/migration.md.");
+    check(state.zookeeper_serves, "split brain", bad, text, "Stop ZooKeeper: see docs/deploy/migration.md.");
 
     // Blocked work.
     check(state.is_disk_full, "disk full", bad, "is waiting for disk space", free_space);
@@ -234,7 +234,7 @@ fn findings(state: &MemberState) -> Vec<Finding> {
 
     let text =
         "has moved its diverged data aside: it may contain acknowledged writes that the ensemble has lost";
-    let remedy = "Save what you need from `diverged-*` in its `dataDir` and `dataLogDir`, and delete both: see docs/recovery.md.";
+    let remedy = "Save what you need from `diverged-*` in its `dataDir` and `dataLogDir`, and delete both: see docs/repair/disaster-recovery.md.";
     check(state.has_history_aside, "writes lost", warning, text, remedy);
 
     // Members that are behind, cannot vote or are draining.

@@ -116,7 +116,7 @@ let time = format::time(event.time);
         EventVerdict::PossiblyLost => {
             says(Tone::Bad, "Corral may have lost the event: a limit was reached before the client reconnected.".to_owned())
                 .because(describe_timeline(timeline))
-                .advise("Have the client read its znodes again. docs/guarantees.md has the limits.")
+                .advise("Have the client read its znodes again. docs/develop/guarantees.md has the limits.")
         }
         EventVerdict::Unknown(doubt) => describe_doubt(facts, zxid, doubt),
     }

@@ -86,7 +86,7 @@ pub(super) fn authorize(
 }
 
 /// Authorizes a command that disrupts clients. As with ZooKeeper's `reconfig`, an open root znode
-/// is not enough, except on `localhost`: see `docs/security.md`, "AdminServer".
+/// is not enough, except on `localhost`: see `docs/reference/security.md`, "AdminServer".
 pub(super) fn authorize_maintenance(
     context: &ServerContext,
     headers: &HeaderMap,

@@ -427,8 +427,8 @@ impl UnpublishedTraffic {
 }
 
 /// ZooKeeper's abbreviation of an operation, and whether it goes through the log
-/// (`proto/protocol.md`, "Connection line"). `None` for authentication, whose latency ZooKeeper does
-/// not count.
+/// (`proto/protocol.md`, "Connection line"). `None` for authentication, whose latency ZooKeeper
+/// does not count.
 const fn operation(op: OpCode) -> Option<(&'static str, Kind)> {
     Some(match op {
         OpCode::Create

@@ -1,4 +1,5 @@
-//! Removes intended differences in the events after a reconnect (`proto/protocol.md`, "SetWatches").
+//! Removes intended differences in the events after a reconnect (`proto/protocol.md`,
+//! "SetWatches").
 //!
 //! ZooKeeper compares the lists of watches with the stats of znodes. Corral knows which events the
 //! client missed, and their zxids.

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/failover-tests.md, and checks what a client of member 1 sees.
+"""Runs the commands of docs/develop/failover-tests.md, and checks what a client of member 1 sees.
 
     failover_page.py compose|ensemble HOSTS
 
@@ -17,7 +17,7 @@ from pathlib import Path
 from kazoo.client import KazooClient
 
 KIND, HOSTS = sys.argv[1:]
-PAGE = (Path(__file__).parents[4] / "docs/failover-tests.md").read_text()
+PAGE = (Path(__file__).parents[4] / "docs/develop/failover-tests.md").read_text()
 FUNCTIONS = "".join(re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL))
 
 # For each section of the page, the states that the client must see before the fault is undone.

@@ -14,7 +14,7 @@ use crate::prepared;
 
 #[test]
 fn restart_recipe_keeps_the_quorum() {
-    let [_, restart, _, _, _] = runnable_blocks("docs/operations.md");
+    let [_, restart, _] = runnable_blocks("docs/operate/restart.md");
     let cluster = Cluster::up();
     cluster.wait_until_serving();
     let started_at = || docker(&["inspect", "--format", "{{.State.StartedAt}}", &cluster.container(0)]);
@@ -39,7 +39,7 @@ fn restart_recipe_keeps_the_quorum() {
 
 #[test]
 fn restore_recipe_returns_to_the_backup() {
-    let [_, _, _, restore, _] = runnable_blocks("docs/recovery.md");
+    let [_, _, restore] = runnable_blocks("docs/operate/backup.md");
     let cluster = Cluster::up();
     cluster.wait_until_serving();
     let server = cluster.addresses[0].to_string();

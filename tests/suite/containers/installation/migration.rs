@@ -38,7 +38,8 @@ fn switch(hosts: &[Container]) {
 
     // Use the manual's commands, because systemd treats the package's init script differently from
     // a unit.
-    let commands: String = manual::blocks("docs/migration.md").into_iter().map(|block| block.text).collect();
+    let commands: String =
+        manual::blocks("docs/deploy/migration.md").into_iter().map(|block| block.text).collect();
     let documented = |option: &str| {
         let (_, rest) = commands.split_once(&format!("{option} 'ssh {{host}} ")).unwrap();
         on_host(&format!("sh -c {}", rest.split('\'').next().unwrap().replace("sudo ", "")))

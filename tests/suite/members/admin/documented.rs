@@ -14,7 +14,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 
 /// The part of a page in which every snake-case name is a metric, a command or a field.
 fn part_about_monitoring<'a>(page: &Path, text: &'a str) -> &'a str {
-    if page.ends_with("monitoring.md") {
+    if page.ends_with("monitoring.md") || page.ends_with("admin-server.md") {
         return text;
     }
     if page.ends_with("compatibility.md") {
@@ -37,9 +37,10 @@ fn each_documented_metric_exists() {
     let [prometheus, mntr, answers] =
         [&prometheus, &mntr, &answers].map(|text| words(text).collect::<BTreeSet<_>>());
 
-    let directories =
-        ["docs", "docs/internals"].map(|directory| fs::read_dir(root().join(directory)).unwrap());
-    let pages = directories.into_iter().flatten().map(|entry| entry.unwrap().path());
+    // The files directly in `docs` are only the table of contents and a picture.
+    let directories = fs::read_dir(root().join("docs")).unwrap();
+    let directories = directories.filter_map(|entry| fs::read_dir(entry.unwrap().path()).ok());
+    let pages = directories.flatten().map(|entry| entry.unwrap().path());
     let pages = pages.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
     let mut missing = BTreeSet::new();
     for page in pages.chain(["README.md", "CHANGELOG.md"].map(|name| root().join(name))) {

@@ -34,5 +34,5 @@ fn commands_of_the_readme_print_what_the_page_shows() {
 
 #[test]
 fn commands_of_the_tour_print_what_the_page_shows() {
-    check_transcript("docs/tour.md");
+    check_transcript("docs/evaluate/tour.md");
 }

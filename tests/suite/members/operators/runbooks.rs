@@ -30,7 +30,7 @@ fn assert_has(printed: &str, part: &str) {
 
 /// The configuration line with which the security page creates the user `super`.
 fn super_user_line() -> String {
-    let mut blocks = manual::blocks("docs/security.md").into_iter();
+    let mut blocks = manual::blocks("docs/reference/security.md").into_iter();
     blocks.find(|block| block.text.contains("superDigest")).unwrap().text
 }
 
@@ -60,8 +60,8 @@ fn restart(ensemble: &mut Ensemble, id: usize, block: &Block) {
 
 #[test]
 fn rolling_restart_between_the_checks_of_an_upgrade_keeps_sessions_and_data() {
-    let [before_upgrade] = runnable_blocks("docs/upgrades.md");
-    let [restart_member, _, _, _, _] = runnable_blocks("docs/operations.md");
+    let [before_upgrade] = runnable_blocks("docs/operate/upgrade.md");
+    let [restart_member, _, _] = runnable_blocks("docs/operate/restart.md");
     let mut ensemble = start(3);
     create(&ensemble, 1, "/kept");
     let mut session = Session::open(&ensemble.addresses(), TIMEOUT_MS).unwrap();
@@ -79,7 +79,7 @@ fn rolling_restart_between_the_checks_of_an_upgrade_keeps_sessions_and_data() {
 
 #[test]
 fn restart_recipe_refuses_to_stop_a_member_that_the_quorum_needs() {
-    let [restart_member, _, _, _, _] = runnable_blocks("docs/operations.md");
+    let [restart_member, _, _] = runnable_blocks("docs/operate/restart.md");
     let mut ensemble = start(3);
     ensemble.kill(3);
     ensemble.wait_until_serving();
@@ -93,7 +93,7 @@ fn restart_recipe_refuses_to_stop_a_member_that_the_quorum_needs() {
 
 #[test]
 fn drain_moves_a_client_to_another_member() {
-    let [_, _, drain, _, _] = runnable_blocks("docs/operations.md");
+    let [_, _, drain] = runnable_blocks("docs/operate/restart.md");
     let ensemble = start(3);
     create(&ensemble, 2, "/app");
     let client = shell_on(&ensemble, 2);
@@ -110,7 +110,7 @@ fn drain_moves_a_client_to_another_member() {
 
 #[test]
 fn member_commands_add_promote_remove_and_replace() {
-    let [_, _, _, change_members, _] = runnable_blocks("docs/operations.md");
+    let [change_members] = runnable_blocks("docs/operate/members.md");
     let [log_in, add, promote, remove, replace] = &change_members.steps()[..] else {
         panic!("{change_members:?}")
     };
@@ -153,8 +153,8 @@ fn member_commands_add_promote_remove_and_replace() {
 
 #[test]
 fn restore_returns_all_members_to_the_backup() {
-    let [_, _, _, _, back_up] = runnable_blocks("docs/operations.md");
-    let [_, _, restore, _, compare] = runnable_blocks("docs/recovery.md");
+    let [back_up, restore, _] = runnable_blocks("docs/operate/backup.md");
+    let [compare, _, _] = runnable_blocks("docs/repair/disaster-recovery.md");
     let mut ensemble = start(3);
     let shell = shell_on(&ensemble, 1);
     shell.succeed("corral create /before data");
@@ -174,8 +174,8 @@ fn restore_returns_all_members_to_the_backup() {
 
 #[test]
 fn survivor_reports_the_lost_majority_and_begins_a_new_ensemble() {
-    let [status] = runnable_blocks("docs/troubleshooting.md");
-    let [print_zxid, confirm, _, _, _] = runnable_blocks("docs/recovery.md");
+    let [status] = runnable_blocks("docs/repair/troubleshooting.md");
+    let [_, print_zxid, confirm] = runnable_blocks("docs/repair/disaster-recovery.md");
     let mut ensemble = start(3);
     let shell = shell_on(&ensemble, 1);
     create(&ensemble, 1, "/kept");
@@ -201,7 +201,7 @@ fn survivor_reports_the_lost_majority_and_begins_a_new_ensemble() {
 
 #[test]
 fn acls_hide_a_secret_and_let_another_user_read_its_parent() {
-    let [set_acls, _, _] = runnable_blocks("docs/znodes.md");
+    let [set_acls, _, _] = runnable_blocks("docs/operate/znodes.md");
     let ensemble = start(1);
     let shell = shell_on(&ensemble, 1);
     shell.succeed("corral create /app blue && echo hidden > password.txt");
@@ -217,7 +217,7 @@ fn acls_hide_a_secret_and_let_another_user_read_its_parent() {
 
 #[test]
 fn quota_has_a_soft_and_a_hard_limit() {
-    let [_, set_quota, _] = runnable_blocks("docs/znodes.md");
+    let [_, set_quota, _] = runnable_blocks("docs/operate/znodes.md");
     let ensemble = start(1);
     let shell = shell_on(&ensemble, 1);
     create(&ensemble, 1, "/app");
@@ -231,7 +231,7 @@ fn quota_has_a_soft_and_a_hard_limit() {
 
 #[test]
 fn subtree_returns_from_a_backup_and_a_dump_and_reaches_another_server() {
-    let [_, _, subtrees] = runnable_blocks("docs/znodes.md");
+    let [_, _, subtrees] = runnable_blocks("docs/operate/znodes.md");
     let old = start(1);
     let new = start(1);
     let shell = shell_on(&old, 1)
@@ -252,7 +252,7 @@ fn subtree_returns_from_a_backup_and_a_dump_and_reaches_another_server() {
 
 #[test]
 fn explanation_names_the_author_of_a_deletion() {
-    let [explain] = runnable_blocks("docs/console.md");
+    let [explain] = runnable_blocks("docs/repair/explain.md");
     let ensemble = start(1);
     let shell = shell_on(&ensemble, 1);
     shell.succeed("corral create /app a && corral create /app/config b && corral rm /app/config");
@@ -262,7 +262,7 @@ fn explanation_names_the_author_of_a_deletion() {
 
 #[test]
 fn printed_digest_makes_a_super_user() {
-    let [print_digest] = runnable_blocks("docs/security.md");
+    let [print_digest] = runnable_blocks("docs/reference/security.md");
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_config_line(&super_user_line()));
     let shell = shell_on(&ensemble, 1);
 

@@ -60,7 +60,7 @@ pub(super) const SASL: Topic = Topic {
             &["java.security.auth.login.config"],
             "none",
             "[JAAS file](security.md#sasl) with the users and their passwords, or with a \
-             [keytab](kerberos.md). Without it, the keys below have no effect",
+             [keytab](../operate/kerberos.md). Without it, the keys below have no effect",
         ),
         row(&["sasl.serverconfig"], "`Server`", "section of that file with the users"),
         row(
@@ -88,7 +88,7 @@ pub(super) const SASL: Topic = Topic {
         row(
             &["security.auth_to_local"],
             "`DEFAULT`",
-            "[rules](kerberos.md#names-in-acls) that shorten principals",
+            "[rules](security.md#kerberos-names-in-acls) that shorten principals",
         ),
         row(
             &["kerberos.removeHostFromPrincipal"],

@@ -43,19 +43,19 @@ pub(super) const CONNECTIONS: Topic = Topic {
             &["corral.inferDelivery"],
             "`true`",
             "whether a reconnected client is spared events that have evidently arrived. Set `false` \
-             [for very slow clients](guarantees.md#limits)",
+             [for very slow clients](../develop/guarantees.md#when-events-can-be-lost)",
         ),
         row(
             &["corral.closeConfirmsDelivery"],
             "`false`",
             "whether a client that answers the close of a stopping member has received all events. Set \
-             `true` only [without a proxy that closes both sides](guarantees.md#proxies)",
+             `true` only [without a proxy that closes both sides](../develop/guarantees.md#proxies)",
         ),
-        row(&["corral.keeperPort"], "none", "[port for ClickHouse](clickhouse.md), usually 9181"),
+        row(&["corral.keeperPort"], "none", "[port for ClickHouse](../evaluate/clickhouse.md), usually 9181"),
         row(
             &["corral.limitError"],
             "`SystemError`",
-            "the [error at the limits](compatibility.md#the-error-at-a-limit) of memory and disk space: \
+            "the [error at the limits](limits.md#the-error-at-a-limit) of memory and disk space: \
              `SystemError` (-1), `OperationTimeout` (-7) or `ThrottledOp` (-127). `corral.keeperPort` \
              always uses `OperationTimeout`",
         ),

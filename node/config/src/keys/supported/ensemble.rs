@@ -20,7 +20,7 @@ pub(super) const MEMBERS: Topic = Topic {
         row(
             &["corral.reloadServerLines"],
             "`false`",
-            "whether edited server lines [change the members](operations.md#by-server-lines) without a reload",
+            "whether edited server lines [change the members](../operate/members.md#add-members) without a reload",
         ),
         row(
             &["standaloneEnabled"],
@@ -31,7 +31,7 @@ pub(super) const MEMBERS: Topic = Topic {
         row(
             &["reconfigEnabled"],
             "`false`",
-            "whether clients may [change the members](operations.md#by-command)",
+            "whether clients may [change the members](../operate/members.md#change-members-by-command)",
         ),
         row(
             &["quorumListenOnAllIPs"],
@@ -58,19 +58,19 @@ pub(super) const MEMBERS: Topic = Topic {
         row(
             &["corral.featureLevelMax"],
             "no limit",
-            "newest [feature level](upgrades.md#feature-levels) that the leader may choose without \
+            "newest [feature level](../operate/upgrade.md#feature-levels) that the leader may choose without \
              `corral level raise`; one member with a lower value is enough",
         ),
         row(
             &["corral.migrateFrom"],
             "none",
-            "`zoo.cfg` of the ZooKeeper ensemble that a member without data [follows](migration.md)",
+            "`zoo.cfg` of the ZooKeeper ensemble that a member without data [follows](../deploy/migration.md)",
         ),
         row(
             &["corral.zookeeperPasswords"],
             "`off`",
             "`send` gives sessions ZooKeeper's passwords, which can be guessed, for [the way \
-             back](migration.md#going-back); `accept` [ends that](migration.md#finishing)",
+             back](../deploy/migration.md#going-back); `accept` [ends that](../deploy/migration.md#finishing)",
         ),
     ],
 };
@@ -97,7 +97,7 @@ pub(super) const TIMEOUTS: Topic = Topic {
         row(
             &["syncLimit"],
             "5",
-            "ticks that [slow work](troubleshooting.md#slow-or-half-broken) gets: an fsync, an answer of \
+            "ticks that [slow work](../repair/troubleshooting.md#a-member-stalls) gets: an fsync, an answer of \
              another member, forwarding a write, or applying a committed write. The member then stops serving \
              until that ends. A standalone server always uses 5, and keeps serving",
         ),
@@ -146,19 +146,19 @@ pub(super) const STORAGE: Topic = Topic {
             "512",
             "free space that each disk should keep in MiB, at most a quarter of the disk; 0 for none. \
              With a smaller reserve other than 0, the state is written in smaller files. See [full \
-             disks](troubleshooting.md#full-disks)",
+             disks](../repair/troubleshooting.md#full-disks)",
         ),
         row(
             &["corral.memoryMaxMiB"],
-            "[by available memory](production.md#memory-limit)",
+            "[by available memory](sizing.md#memory-limit)",
             "largest estimated size of znodes, sessions and watches in MiB; 0 for no limit. See [memory \
-             limit](production.md#memory-limit)",
+             limit](sizing.md#memory-limit)",
         ),
         row(
             &["corral.overlapSyncs"],
             "`false`",
             "whether up to four fsyncs of the log run at the same time. For [network \
-             volumes](troubleshooting.md#slow-writes)",
+             volumes](../repair/troubleshooting.md#slow-writes)",
         ),
         row(
             &["corral.syncDelayMs"],

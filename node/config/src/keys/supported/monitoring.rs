@@ -6,7 +6,7 @@ pub(super) const ADMIN_SERVER: Topic = Topic {
     title: "AdminServer and console",
     introduction: Some("[Security](security.md#adminserver) says who may use which command."),
     rows: &[
-        row(&["admin.enableServer"], "`true`", "whether the [AdminServer](monitoring.md#adminserver) runs"),
+        row(&["admin.enableServer"], "`true`", "whether the [AdminServer](admin-server.md#adminserver) runs"),
         row(
             &["admin.serverAddress"],
             "all interfaces, but only `ruok` for other hosts",
@@ -17,7 +17,7 @@ pub(super) const ADMIN_SERVER: Topic = Topic {
         row(
             &["admin.snapshot.enabled"],
             "`true`",
-            "whether the AdminServer serves [backups](operations.md#back-up)",
+            "whether the AdminServer serves [backups](../operate/backup.md#back-up)",
         ),
         row(&["admin.rateLimiterIntervalInMS"], "300", "shortest time between two backups"),
         row(
@@ -68,14 +68,14 @@ pub(super) const METRICS: Topic = Topic {
         row(
             &["4lw.commands.whitelist"],
             "`srvr`",
-            "[four-letter words](monitoring.md#four-letter-words) that are answered, separated by commas; \
+            "[four-letter words](admin-server.md#four-letter-words) that are answered, separated by commas; \
              `*` for all. `srvr` and Corral's own always are, and `isro` with `readonlymode.enabled`",
         ),
         row(
             &["metricsProvider.className"],
             "none",
             "a class named `PrometheusMetricsProvider` opens a separate port for \
-             [Prometheus](monitoring.md#prometheus)",
+             [Prometheus](../operate/monitoring.md#scrape-the-members)",
         ),
         row(&["metricsProvider.httpHost"], "`0.0.0.0`", "address at which that port listens"),
         row(

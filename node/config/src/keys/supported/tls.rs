@@ -4,7 +4,7 @@ use super::{Topic, row};
 /// TLS on the client ports.
 pub(super) const CLIENTS: Topic = Topic {
     title: "TLS for clients",
-    introduction: Some("[Hardening](hardening.md#3-move-the-clients-to-tls) has an example."),
+    introduction: Some("[Hardening](../operate/security.md#3-move-the-clients-to-tls) has an example."),
     rows: &[
         row(
             &["secureClientPort"],
@@ -66,7 +66,7 @@ pub(super) const MEMBERS: Topic = Topic {
             &["portUnification"],
             "`false`",
             "whether the peer port accepts connections with and without TLS, for the [change of a running \
-             ensemble](hardening.md#2-encrypt-the-traffic-between-members)",
+             ensemble](../operate/security.md#2-encrypt-the-traffic-between-members)",
         ),
         row(
             &["ssl.quorum.hostnameVerification"],
