@@ -11,7 +11,7 @@ import org.apache.zookeeper.client.ZKClientConfig;
  * Counts the events that Curator's PersistentWatcher delivers for 60 creates, across reconnects.
  *
  * It prints three counts: one for plain Curator, which sees duplicates, and two with
- * ExactlyOnceZooKeeper, the fix from docs/clients.md. tests/suite/third_party/clients/examples.rs
+ * ExactlyOnceZooKeeper, the fix from docs/develop/clients.md. tests/suite/third_party/clients/examples.rs
  * starts it with a connect string.
  */
 public class Repeats {

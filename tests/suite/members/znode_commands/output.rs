@@ -50,7 +50,8 @@ fn watch_ends_when_its_reader_leaves_or_its_disk_is_full() {
     }
 
     // `corral watch` asks for a long session timeout, so that it survives being suspended, as in
-    // `docs/tour.md`. `cons` shows each timeout as `to=`, in milliseconds: here 30 minutes.
+    // `docs/evaluate/tour.md`. `cons` shows each timeout as `to=`, in milliseconds: here 30
+    // minutes.
     assert_eq!(ensemble.four_letter(1, "cons").unwrap().matches("to=1800000").count(), 2);
 
     succeed(&mut client, [create("/a")]);
