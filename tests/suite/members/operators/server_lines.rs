@@ -198,8 +198,9 @@ fn dead_host_is_replaced_under_its_id_by_a_reload() {
         let mut ensemble = Ensemble::prepare(&options);
         (1..=3).for_each(|id| start_with(&mut ensemble, id, &[1, 2, 3]));
         wait_for_members(&mut ensemble, &[1, 2, 3]);
-        for command in ["demote", "promote"].into_iter().filter(|_| has_reconfig) {
-            let output = run_corral(&["member", command, "3", "--server", &ensemble.address(1).to_string()]);
+        if has_reconfig {
+            let line = ensemble.server_line(3, "participant");
+            let output = run_corral(&["member", "add", &line, "--server", &ensemble.address(1).to_string()]);
             assert!(output.status.success(), "{}", output_text(&output));
         }
 
