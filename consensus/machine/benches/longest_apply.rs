@@ -1,9 +1,9 @@
 //! Measures the worst-case time to apply one command to a large state.
 //!
-//! A member answers no client while it applies a command. It answers no heartbeat either, unless
-//! `Machine::is_bulk` predicts that the command is slow, so the second column must stay far below
-//! the election timeout. Both columns show CPU time, so other processes on the machine do not
-//! count.
+//! Each case prints two columns. The first is its longest apply, during which a member answers no
+//! client. The second leaves out the commands that `Machine::is_bulk` predicts to be slow, because
+//! those run on another thread. It is how long heartbeats wait, and must stay far below the
+//! election timeout. Both columns show CPU time, so other processes on the machine do not count.
 
 mod client;
 
@@ -11,6 +11,7 @@ use std::io::{self, Write as _};
 use std::time::Duration;
 
 use machine::{Action, Applied, Command, Machine};
+use proto::op::flags::EPHEMERAL;
 use proto::request::{Create, Write};
 use proto::{Acl, Attachment, Id, Permissions, Version, limits};
 use rustix::time::{ClockId, clock_gettime};
@@ -19,9 +20,6 @@ use client::{Client, apply, command, create, open};
 
 /// Children of each parent.
 const SIBLINGS: usize = 1_000;
-
-/// The flag of a request that creates an ephemeral znode.
-const EPHEMERAL: i32 = 1;
 
 type Case = (&'static str, usize, fn(&mut Applies, usize));
 
@@ -95,7 +93,7 @@ impl Applies {
     }
 
     /// Forgets the applies that only prepared the state.
-    fn start(&mut self) {
+    fn reset_longest(&mut self) {
         self.longest = Duration::ZERO;
         self.longest_unpredicted = Duration::ZERO;
     }
@@ -115,7 +113,7 @@ fn create_znodes(applies: &mut Applies, count: usize) {
 
 fn delete_znodes(applies: &mut Applies, count: usize) {
     create_znodes(applies, count);
-    applies.start();
+    applies.reset_longest();
 
     let mut client = Client::open(&mut applies.machine, 2);
     for number in 0..count {
@@ -185,7 +183,7 @@ fn end_watcher(applies: &mut Applies, count: usize) {
 
 fn end(applies: &mut Applies, client: &Client) {
     applies.machine.take_changes();
-    applies.start();
+    applies.reset_longest();
     applies
         .apply(&command(Action::ExpireSession { session: client.session, attachment: Attachment::new(1) }));
 }
@@ -201,13 +199,13 @@ fn fire_watches(applies: &mut Applies, count: usize) {
     }
 
     applies.machine.take_changes();
-    applies.start();
+    applies.reset_longest();
     applies.apply(&client.write(Write::Delete { path: "/hosts".into(), version: Version::ANY }));
 }
 
 fn set_quota(applies: &mut Applies, count: usize) {
     create_znodes(applies, count);
-    applies.start();
+    applies.reset_longest();
 
     let mut client = Client::open(&mut applies.machine, 2);
     for path in ["", "/zookeeper_limits", "/zookeeper_stats"] {

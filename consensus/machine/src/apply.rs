@@ -22,7 +22,7 @@ use crate::outcome::{Applied, Change, EndedSession, Outcome, OverQuota};
 use crate::records::GlobalsRecord;
 use crate::session::{Admission, Session, Sessions};
 use crate::tree::Tree;
-use crate::txn::{Txn, delete_ephemerals, delete_if_expired, reconfig};
+use crate::txn::{Txn, delete_ephemerals, delete_if_expired, validate_reconfig};
 use crate::watch::{ArmedWatch, SetResult, UpdateId, Watches};
 use crate::{config_znode, one_shot};
 
@@ -283,12 +283,13 @@ impl Machine {
         let identities = Identities { address: &live_session.address, authenticated };
         let is_pending = self.pending_reconfig.get().is_some();
 
-        match reconfig(&self.tree, self.features(), identities, flags, is_pending, request) {
+        match validate_reconfig(&self.tree, self.features(), identities, flags, is_pending, request) {
             Ok(lines) => {
                 self.pending_reconfig.start(Reconfiguration { session, attachment, seq, lines });
                 Outcome::ReconfigStarted { session, attachment }
             }
             Err(code) => {
+                // A rejected request takes a zxid, like any other failed write.
                 self.globals.next_zxid();
                 Outcome::Answered { session, attachment, seq, result: Err(code) }
             }
@@ -321,6 +322,9 @@ impl Machine {
 
     /// Applies the changes of a watch update in order. An update from an earlier attachment may be
     /// a duplicate, or may be out of date: see [`Watches`].
+    ///
+    /// A watch is *late* if it becomes known only after the session has moved to another
+    /// connection. The outcome lists such watches, so that the new member sends their events.
     fn update_watches(
         &mut self,
         id: SessionId,
@@ -345,6 +349,7 @@ impl Machine {
         match self.sessions.admit_watch_update(id, attachment, number, seen.min(self.globals.last_zxid)) {
             Admission::OutOfOrder => return Outcome::OutOfOrder,
             Admission::Duplicate => return outcome_of(None, 0),
+            // `Fenced` means an earlier attachment here. Its watches still count.
             Admission::Next(_) | Admission::Fenced => {}
         }
 

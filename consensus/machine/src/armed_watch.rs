@@ -4,10 +4,12 @@ use proto::{EventKind, Zxid};
 
 use crate::command::WatchKind;
 
-/// One watch of a session.
+/// One watch that a session has set ("armed"). A one-shot watch stays here after it has fired,
+/// until the client is known to have received the event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArmedWatch {
-    /// Its kind. [`WatchKind::Data`] and [`WatchKind::Exist`] are the same mode.
+    /// Its kind. At one path, a session has a [`WatchKind::Data`] or a [`WatchKind::Exist`] watch,
+    /// never both.
     pub kind: WatchKind,
     /// The last zxid that the client had seen when the watch was set.
     pub set_at: Zxid,

@@ -1,6 +1,6 @@
 //! Builds a state incrementally from a stream of changed records.
 //!
-//! This suits a source that keeps changing, such as a server that is being followed.
+//! A migration uses this while it follows a ZooKeeper ensemble, whose state keeps changing.
 
 use proto::ZnodePath;
 

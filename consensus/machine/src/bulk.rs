@@ -1,8 +1,9 @@
 //! Predicts whether commands take long to apply.
 //!
 //! A small command can have a large effect: the end of a session deletes all its ephemeral znodes.
-//! The prediction only selects the thread that applies the commands. It affects no outcome, so it
-//! may differ between members, and it may overestimate.
+//! So this counts the *items* that commands touch, that is znodes and watches. Commands with too
+//! many items are *bulk* commands, and are applied on a separate thread. The prediction affects no
+//! outcome, so it may differ between members, and it may overestimate.
 //!
 //! Handing every apply to a separate thread would need no prediction, but would cost two more
 //! wake-ups for each write.

@@ -1,4 +1,4 @@
-//! Remembers which records have changed since they were last taken.
+//! Remembers the keys of the records that have changed, so that only those are written to disk.
 
 use std::borrow::Borrow;
 use std::hash::Hash;

@@ -1,4 +1,8 @@
 //! Defines the commands that the replicated log carries to the state machine.
+//!
+//! A command is an [`Action`] with the leader's time and settings. Many actions name an
+//! *attachment*: a number that increases each time a session gets a new connection, so that
+//! commands from an earlier connection can be told apart.
 
 use std::fmt;
 
@@ -116,8 +120,8 @@ pub enum Action {
         /// fired until then are removed.
         seen: Zxid,
     },
-    /// Records the progress of idle watchers, so that they stay within the history. Takes no
-    /// zxid.
+    /// Records that idle watchers have missed no event, so that a later catch-up need not begin
+    /// before the start of the history. Takes no zxid.
     ConfirmEvents {
         /// Lets the proposing member recognize the command when it is applied.
         id: u64,

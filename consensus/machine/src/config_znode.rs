@@ -34,7 +34,9 @@ pub struct Reconfiguration {
 /// The pending reconfiguration: at most one at a time.
 #[derive(Debug, Default)]
 pub(crate) struct PendingReconfig {
+    /// The reconfiguration that the leader has yet to finish.
     current: Option<Reconfiguration>,
+    /// Whether `current` has changed since the last [`Self::take_changed`].
     changed: bool,
 }
 

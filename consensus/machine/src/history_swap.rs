@@ -1,4 +1,7 @@
 //! Lets a new state replace the current one without holding both histories in memory.
+//!
+//! The history of recent changes is large. So a member that installs a snapshot discards its old
+//! history first, and then adds the transactions of the new one to the new state one by one.
 
 use crate::apply::Machine;
 use crate::history::{History, HistoryLimits, HistoryRecord};

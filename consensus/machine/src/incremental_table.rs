@@ -25,9 +25,11 @@ const BUCKETS_PER_STEP: usize = 16;
 /// * `old` is empty before `table` is full.
 #[derive(Debug)]
 pub(crate) struct IncrementalTable<T> {
+    /// The table that receives new elements.
     table: HashTable<T>,
     /// The table from before the last change of size, until all of its elements have moved.
     old: HashTable<T>,
+    /// The next bucket of `old` whose element moves.
     next_moved: usize,
 }
 
@@ -150,7 +152,7 @@ impl<T> IncrementalTable<T> {
             }
             self.begin_move();
         }
-        if self.old.num_buckets() > 1 {
+        if self.is_resizing() {
             self.move_some(rehash);
         }
     }
@@ -158,13 +160,19 @@ impl<T> IncrementalTable<T> {
     /// Releases the memory of a large, mostly empty table, in steps. Call it at each removal.
     pub(crate) fn shrink(&mut self, rehash: impl Fn(&T) -> u64) {
         let eighth = self.table.num_buckets() / 8;
-        if self.old.num_buckets() > 1 {
+        if self.is_resizing() {
             self.move_some(rehash);
         } else if eighth >= STEPWISE_FROM && self.table.len() < eighth {
             self.begin_move();
         }
     }
 
+    /// Whether `old` is still allocated. An unallocated table reports one bucket.
+    fn is_resizing(&self) -> bool {
+        self.old.num_buckets() > 1
+    }
+
+    /// Replaces `table` by an empty one of a suitable size, into which its elements will move.
     fn begin_move(&mut self) {
         // The old table must be empty before the new one is full, even if removals have left it
         // with few elements.

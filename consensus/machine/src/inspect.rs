@@ -26,7 +26,9 @@ pub struct FoundChange {
 /// Where a search of the history continues.
 #[derive(Clone, Copy, Debug)]
 pub struct HistoryCursor {
+    /// The newest transaction to report.
     until: Zxid,
+    /// The position in the history before which the search continues.
     before: u64,
 }
 
@@ -110,8 +112,8 @@ impl Machine {
         self.tree.ephemerals_from(session, first)
     }
 
-    /// Picks the few watches that are recorded at the end of a session, ordered by path. At an
-    /// expiry, it searches for those that may have an event for the client, and prefers them.
+    /// Picks a few watches of an ending session for `corral explain`, ordered by path. At an
+    /// expiry, it prefers those that may have an event for the client.
     pub(crate) fn watches_to_record(
         &self,
         session: SessionId,
@@ -119,7 +121,7 @@ impl Machine {
     ) -> Vec<(ZnodePath, ArmedWatch)> {
         let is_preferred =
             |watch: &ArmedWatch| !is_expiry || watch.fired.is_some() || !watch.kind.is_one_shot();
-        let part = |wanted| {
+        let with_preference = |wanted| {
             self.watches
                 .of_session(session)
                 .take(LOCK_CHILDREN_MAX)
@@ -127,7 +129,8 @@ impl Machine {
                 .filter(move |(_, (_, watch))| is_preferred(watch) == wanted)
         };
 
-        let mut chosen = Vec::from_iter(part(true).chain(part(false)).take(ENDED_SESSION_PATHS_MAX));
+        let mut chosen =
+            Vec::from_iter(with_preference(true).chain(with_preference(false)).take(ENDED_SESSION_PATHS_MAX));
         chosen.sort_unstable_by_key(|(place, _)| *place);
         chosen.into_iter().map(|(_, (path, watch))| (path.clone(), watch)).collect()
     }

@@ -84,9 +84,11 @@ pub(crate) struct Features {
     pub(crate) has_time_in_session_ids: bool,
     /// Whether one command can confirm the events of many sessions.
     pub(crate) has_event_confirmations: bool,
-    /// Whether a persistent watch remembers a missed deletion of its znode beyond the history.
+    /// Whether a persistent watch remembers a missed deletion of its znode after the history has
+    /// dropped it.
     pub(crate) remembers_deletions: bool,
-    /// Whether Keeper's `createIfNotExists` of an existing znode needs only the right to read it.
+    /// Whether ClickHouse Keeper's `createIfNotExists` of an existing znode needs only the right to
+    /// read it.
     pub(crate) readers_may_ensure_znodes: bool,
     /// Whether administrators can raise the versions and the sequence counter of a znode.
     pub(crate) raises_counters: bool,

@@ -1,7 +1,8 @@
 //! Finds the first event that a one-shot watch has missed.
 //!
-//! The history has the exact event if it reaches back far enough. Otherwise there is a *gap* before
-//! the start of the history, and the event is inferred from the znode's stat.
+//! The history of recent changes has the exact event if it reaches back far enough. Otherwise there
+//! is a *gap* between the zxid at which the watch was waiting and the start of the history, and the
+//! event is inferred from the znode's stat.
 
 use proto::{EventKind, Zxid};
 
@@ -20,7 +21,7 @@ pub(crate) enum FirstEvent {
     Unknown,
     /// The state of the tree implies this event.
     Inferred(EventKind),
-    /// The history contains this event.
+    /// The history contains this event: the position of its change, its kind, and its transaction.
     Recorded(ChangePosition, EventKind, Zxid),
 }
 
@@ -55,6 +56,8 @@ impl FirstEventSearch<'_> {
             return FirstEvent::Waiting;
         }
 
+        // If the znode's existence at the end of the gap contradicts the kind of the watch, the
+        // znode was created or deleted within the gap.
         let first = self.first_change(Chain::Own, path).map(|(_, change)| change.kind);
         let znode = self.tree.get(path);
         let was_missing_after_gap = first.map_or(znode.is_none(), |kind| kind == ChangeKind::Created);
@@ -75,9 +78,11 @@ impl FirstEventSearch<'_> {
     pub(crate) fn first_of_replicated(&self, path: &str, watch: &ArmedWatch) -> FirstEvent {
         let pruned_to = self.history.pruned_to();
         match watch.fired {
+            // It has fired, and the history has dropped that change.
             Some(fired) if fired.zxid <= pruned_to => FirstEvent::Inferred(fired.kind),
+            // It was already waiting at `since`, and has not fired.
             None if watch.set_at <= self.since => FirstEvent::Waiting,
-            // The kind of the watch says nothing about the znode at `since`.
+            // It was set after `since`, so its kind says nothing about the znode at `since`.
             None if self.since < pruned_to => {
                 let first = self.shown_by_stat(path, watch.kind).or_else(|| self.recorded(path, watch.kind));
                 first.unwrap_or(FirstEvent::Unknown)

@@ -1,4 +1,7 @@
 //! Defines the result of applying a command.
+//!
+//! A command that "takes a zxid" is a transaction that clients can notice. An *attachment* is a
+//! number that increases each time a session gets a new connection.
 
 use proto::request::SetWatches;
 use proto::{Acl, ArcSlice, Attachment, Code, EventKind, Reply, Seq, SessionId, Text, ZnodePath, Zxid};

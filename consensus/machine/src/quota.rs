@@ -1,4 +1,9 @@
 //! Parses and formats the znodes that define a quota (`proto/protocol.md`, "Quotas").
+//!
+//! A quota on `/a`, its *subject*, consists of two znodes with a text like `count=4,bytes=5`:
+//!
+//! * `/zookeeper/quota/a/zookeeper_limits` contains the limits, which a client writes;
+//! * `/zookeeper/quota/a/zookeeper_stats` contains the usage, which the servers maintain.
 
 use std::fmt::Write as _;
 
@@ -44,7 +49,7 @@ fn subject<'a>(path: &'a str, name: &str) -> Option<&'a str> {
 /// The value of a missing number. As a limit, it means unlimited.
 const MISSING: i64 = -1;
 
-/// The numbers of a limits or usage znode, by name.
+/// The numbers of a limits or usage znode, by name. ZooKeeper's class has the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StatsTrack {
     pub(crate) count: i64,

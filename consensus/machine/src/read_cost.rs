@@ -1,4 +1,4 @@
-//! Predicts and spreads the work of a read, so that no read holds the lock for long.
+//! Predicts and spreads the work of a read, so that no read holds the replica's lock for long.
 
 use proto::limits::{INTERLEAVED_REPLY_BYTES_MAX, LISTED_CHILD_BYTES, MULTI_READ_BYTES_MAX};
 use proto::request::Read;
@@ -36,6 +36,7 @@ impl Machine {
             Read::GetEphemerals { .. } => self.tree.ephemerals_count_of(session) * LISTED_CHILD_BYTES,
             Read::List(list) => {
                 let listed = size(&list.path, Znode::children_count) * LISTED_CHILD_BYTES;
+                // Add the data of the children only if it is wanted and the list is short.
                 if listed > INTERLEAVED_REPLY_BYTES_MAX || !list.details.is_some_and(|details| details.data) {
                     return listed;
                 }

@@ -1,8 +1,12 @@
 //! Tracks which events each session has received, and remembers the deletions that it has missed.
 //!
-//! Idle watchers have their progress confirmed, so that they stay within the history. When the
-//! history drops a deletion that a watcher has not received, the deletion is recorded on its
-//! persistent watch, because the tree cannot show it.
+//! A client that reconnects receives the events after its session's `received` zxid. They come from
+//! the history of recent changes, which drops its oldest ones. This file has two defences:
+//!
+//! * An *idle watcher* is a client whose watches have had no events. Its member regularly confirms
+//!   that it has missed nothing, so that `received` does not fall behind the start of the history.
+//! * When the history drops a deletion that a watcher has not received, the deletion is recorded on
+//!   its persistent watch, because the tree cannot show it.
 
 use std::collections::BTreeSet;
 
@@ -47,9 +51,10 @@ impl Machine {
         }
     }
 
-    /// Runs when the feature level starts to remember deletions. None has been recorded so far, so
-    /// a missing record proves nothing for clients that are already behind the history. They get
-    /// the event that the lower levels would send.
+    /// Runs once, when the feature level starts to remember deletions. Until then none was
+    /// recorded, so the lack of a record proves nothing for a client that is already behind the
+    /// history. Presumes that such a client has missed the deletion of each watched znode that is
+    /// missing, as the lower levels do.
     pub(crate) fn presume_missed_deletions(&mut self) {
         let pruned_to = self.history.pruned_to();
         let behind = self.sessions().filter(|session| session.received < pruned_to);

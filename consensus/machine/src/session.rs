@@ -92,8 +92,11 @@ pub(crate) enum Admission<'a> {
 ///   that have one.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
+    /// The sessions by id.
     sessions: IncrementalMap<SessionId, Session>,
+    /// The session of each connection.
     by_connection: IncrementalMap<ConnectionId, SessionId>,
+    /// The sessions whose records must be written again.
     changed: ChangedKeys<SessionId>,
 }
 

@@ -30,8 +30,8 @@ impl ZnodeKind {
     }
 }
 
-/// Links to the newest changes of a path in the history: the low 32 bits of their positions. A link
-/// that is unset or out of date points to an unrelated change.
+/// Links to the newest changes of a path in the history of recent changes: the low 32 bits of their
+/// positions there. A link that is unset or out of date points to an unrelated change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LastChanges {
     /// The newest change of the znode itself.

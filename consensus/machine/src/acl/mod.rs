@@ -1,4 +1,8 @@
 //! Validates ACLs, matches them against clients, and stores each distinct ACL once.
+//!
+//! An ACL entry grants permissions to an id of the form `scheme:id`, such as `world:anyone`,
+//! `ip:10.0.0.0/8` or `digest:alice:hash`. The pseudo-scheme `auth` in a request stands for all
+//! identities that the client has authenticated as.
 
 mod permission_cache;
 mod scheme;
@@ -123,6 +127,7 @@ pub(crate) struct AclCache {
     last: Option<(ArcSlice<Acl>, usize)>,
     /// The bucket of `by_content` from which unused ACLs are removed next.
     next_swept: usize,
+    /// See [`Self::bytes`].
     bytes: u64,
 }
 

@@ -11,13 +11,13 @@ use crate::command::Identities;
 /// The longest ACL, in entries, that is checked again instead of cached.
 const UNCACHED_ENTRIES_MAX: usize = 32;
 
-/// A cache of check results by ACL and question. An ACL may have tens of thousands of entries, and
-/// one request may need it tens of thousands of times, so each question is answered once for a long
-/// ACL.
+/// Caches the results of checks on long ACLs. `Q` is the question that was asked of an ACL, such as
+/// the wanted permissions. An ACL may have tens of thousands of entries, and one request may check
+/// it tens of thousands of times, so each question is answered only once.
 #[derive(Debug)]
 pub struct AclCheckCache<Q>(BTreeMap<(AclAddress, Q), CachedResult>);
 
-/// The address of an ACL.
+/// The memory address of an ACL, which identifies it without reading its entries.
 type AclAddress = usize;
 
 /// The ACL, which keeps its address from being reused, and the result.

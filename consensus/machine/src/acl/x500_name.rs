@@ -1,4 +1,7 @@
 //! Validates X.500 names of certificate subjects as Java's `X500Principal` does.
+//!
+//! A name is a list of `type=value` attributes, such as `CN=alice,O=Example`. A value is plain text
+//! with backslash escapes, text in double quotes, or `#` followed by hexadecimal DER.
 
 /// Attribute types with a keyword.
 const KEYWORDS: &[&str] = &[
@@ -127,7 +130,9 @@ fn is_encoded(hex: &str) -> bool {
 
     let Some((&length, rest)) = bytes.get(1..).and_then(|bytes| bytes.split_first()) else { return false };
     match length {
+        // DER's short form: the byte is the length.
         0..=0x7f => rest.len() == usize::from(length),
+        // The long form: the low bits say how many bytes of the length follow.
         0x81..=0x84 => {
             let (size, value) = rest.split_at(rest.len().min(usize::from(length & 0x7f)));
             size.len() == usize::from(length & 0x7f)

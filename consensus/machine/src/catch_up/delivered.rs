@@ -1,4 +1,8 @@
 //! Tracks which missed events a connection receives, so that it receives none twice.
+//!
+//! A client that reconnects may send its watches in several overlapping lists. Each list gets a
+//! *replay*, a cursor over the events that its watches have missed (see the parent module). The
+//! *coverage* of a replay is the set of events that it sends, which later replays leave out.
 
 use std::sync::Arc;
 
@@ -13,8 +17,8 @@ use crate::history::{ChangePosition, History, StoredChange};
 /// Estimated memory of an entry besides its path.
 pub(super) const ENTRY_BYTES: usize = 64;
 
-/// The events that the replays of one connection cover. A client may send its watches in several
-/// overlapping lists. The caller starts afresh when the client may have set the same watches again.
+/// The events that the replays of one connection cover. The caller starts afresh when the client
+/// may have set the same watches again.
 #[derive(Debug, Default)]
 pub struct DeliveredEvents {
     /// The coverage of earlier replays. Each replay needs its own view of those before it, and
@@ -40,7 +44,7 @@ pub(super) struct Coverage {
     pub(super) watches: WatchedPaths,
     /// Events of one-shot watches from the history.
     pub(super) one_shot: HashSet<EventId, RandomState>,
-    /// Events of one-shot watches that were inferred.
+    /// Events of one-shot watches that were inferred, from the tree or from a replicated watch.
     pub(super) inferred: HashSet<(EventKind, ZnodePath), RandomState>,
 }
 
@@ -65,6 +69,8 @@ impl EventId {
     /// The lowest id that a later event can have.
     #[must_use]
     pub const fn successor(self) -> Self {
+        // A change has at most two events: that of its znode, and then `ChildrenChanged` of the
+        // parent.
         match self.kind {
             EventKind::ChildrenChanged => {
                 Self { ordinal: self.ordinal + 1, kind: EventKind::Created, ..self }

@@ -1,4 +1,11 @@
 //! Collects the watches of a reconnecting client, and prepares the replay of their missed events.
+//!
+//! The caller creates an [`EventSearch`], adds watches, and calls [`EventSearch::finish`] for the
+//! [`Replay`], a cursor over the events. Watches come from three sources:
+//!
+//! * *listed* watches are those in the client's `setWatches` request;
+//! * *replicated* watches are those that the state machine has recorded for the session;
+//! * *late* watches were replicated only after the session had moved to its present connection.
 
 use std::sync::Arc;
 
@@ -29,7 +36,8 @@ pub struct EventSearch<'a> {
     recipient: Recipient,
     /// What the earlier replays of the connection cover. [`Self::finish`] adds this one.
     delivered: &'a mut DeliveredEvents,
-    /// A list with a lower zxid is stale. `None` if the caller knows that its zxids are right.
+    /// A client's list that names a lower zxid is stale. `None` if the caller knows that its zxids
+    /// are right.
     current_from: Option<Zxid>,
     /// What the replay will cover, for the watches added so far.
     coverage: Coverage,
@@ -145,12 +153,15 @@ impl<'a> EventSearch<'a> {
         Replay::new(self.machine, self.recipient, coverage, earlier, self.one_shot_events.into())
     }
 
-    const fn since(&self, since: Zxid) -> FirstEventSearch<'a> {
+    const fn search_since(&self, since: Zxid) -> FirstEventSearch<'a> {
         FirstEventSearch { tree: &self.machine.tree, history: &self.machine.history, since }
     }
 
+    /// The first event of a watch that the client lists with the zxid `since`.
     fn first_of_listed(&self, path: &str, kind: WatchKind, since: Zxid) -> FirstEvent {
-        let Some(current_from) = self.current_from else { return self.since(since).first_of(path, kind) };
+        let Some(current_from) = self.current_from else {
+            return self.search_since(since).first_of(path, kind);
+        };
         let session = self.recipient.session;
         ListedWatch { machine: self.machine, session, path, kind, since }.first_event(current_from)
     }
@@ -169,10 +180,11 @@ impl<'a> EventSearch<'a> {
 
         // No reply that sets a watch has the zxid 0, so a client that names 0 does not track zxids.
         let since = if since == Zxid::ZERO { watch.set_at } else { since };
-        let first = self.since(since).first_of_replicated(path, &watch);
+        let first = self.search_since(since).first_of_replicated(path, &watch);
         self.add_one_shot(path, watch.kind, first)
     }
 
+    /// Adds a persistent or recursive watch, unless an earlier replay covers its events.
     fn add_persistent(&mut self, path: ZnodePath, kind: WatchKind, since: Zxid) {
         let is_recursive = kind == WatchKind::Recursive;
         let is_known = self.delivered.earlier.iter().any(|earlier| {

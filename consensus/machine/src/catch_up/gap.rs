@@ -2,8 +2,9 @@
 //!
 //! The *gap* is the range between the last zxid that a client has seen and the start of the
 //! history. The zxids in a znode's stat prove a creation or a write in that range. A missing znode,
-//! however, may never have existed, so a deletion needs a witness: either the replicated watch, or
-//! the member that followed ZooKeeper during a migration.
+//! however, may never have existed, so a deletion needs a *witness*: either the replicated watch,
+//! which notes a deletion that its client has missed, or the member that followed ZooKeeper during
+//! a migration. `docs/internals/watches.md` has the background.
 
 use std::collections::VecDeque;
 
@@ -146,7 +147,8 @@ impl Gap {
 
         let deletion = match evidence {
             Deletion::At(zxid) if zxid <= self.until => Some(zxid),
-            // At this level no watch is a witness, and a spurious event is better than a lost one.
+            // At this feature level, watches note no deletions. A spurious event is better than a
+            // lost one.
             Deletion::Unknown if !machine.features().remembers_deletions => {
                 (was_missing && since >= recipient.imported.until).then_some(self.until)
             }
@@ -178,6 +180,7 @@ enum Deletion {
     Unknown,
 }
 
+/// Looks for evidence that `path` was deleted after `since`, or that it was not.
 fn deletion_since(machine: &Machine, recipient: &Recipient, path: &ZnodePath, since: Zxid) -> Deletion {
     let imported = &recipient.imported;
     let kinds = [WatchKind::Persistent, WatchKind::Recursive].into_iter();

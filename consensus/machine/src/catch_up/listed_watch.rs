@@ -3,10 +3,10 @@
 //! A list normally carries a zxid at which all its watches were waiting. The kind of a watch then
 //! tells whether its znode existed at that zxid, and the history has the first event after it.
 //!
-//! But aiozk always sends 0, and other clients send a zxid of an earlier session. A data watch may
-//! then be on a znode that did not exist yet at that zxid, which would look like a deletion. So the
-//! zxid is trusted only if nothing contradicts it. Otherwise the event comes from the replicated
-//! watch, or from the stat of the znode as in ZooKeeper.
+//! But the Python client aiozk always sends 0, and other clients send a zxid of an earlier session.
+//! A data watch may then be on a znode that did not exist yet at that zxid, which would look like a
+//! deletion. So the zxid is trusted only if nothing contradicts it. Otherwise the event comes from
+//! the replicated watch, or from the stat of the znode as in ZooKeeper.
 
 use proto::{EventKind, SessionId, Zxid};
 
@@ -72,6 +72,7 @@ impl ListedWatch<'_> {
         has_changed.then_some(event)
     }
 
+    /// Whether an earlier znode at this path may have been deleted.
     fn may_have_been_deleted(&self) -> bool {
         let Machine { tree, history, .. } = self.machine;
         let mut changes = history.znode_changes(tree, self.path, Zxid::ZERO);

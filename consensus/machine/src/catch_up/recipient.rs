@@ -1,4 +1,7 @@
-//! Describes the client of a replay, and decides which events it may see.
+//! Describes the client that receives missed events, and decides which of them it may see.
+//!
+//! The events come from a *replay*, a cursor that yields them in bounded *steps* (see the parent
+//! module). An event is *withheld* if the ACL of its znode does not let the client read it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

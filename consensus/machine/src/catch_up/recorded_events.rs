@@ -30,10 +30,11 @@ impl Machine {
             return None;
         }
 
-        // With more roots than this, the filter is off.
+        // One root beyond the maximum is enough to turn the filter off, so take no more.
         let roots: Vec<_> = roots.take(FILTERED_ROOTS_MAX + 1).collect();
         let filter = history.filter(roots.into_iter());
 
+        // Read the changes in order, and skip the chunks of the history that the filter rules out.
         let mut position = history.position_of(first.zxid) + u64::from(first.ordinal);
         let mut previous = None;
         let changes = std::iter::from_fn(move || {
@@ -51,6 +52,7 @@ impl Machine {
             Some((position - 1, id, change))
         });
 
+        // A change has an event for its znode, and possibly one for its parent.
         let events = changes.flat_map(move |(position, id, change)| {
             change.events().map(move |(kind, path)| RecordedEvent {
                 id: EventId { kind, ..id },

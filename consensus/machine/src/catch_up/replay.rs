@@ -1,4 +1,9 @@
 //! Walks the history in bounded steps, and yields the missed events in their order.
+//!
+//! The *history* is the log of recent changes in the replicated state. Changes that a client has
+//! missed but that the history has already pruned form a *gap*, and their events are *inferred*
+//! from the tree. Each step has a budget in bytes, which pays for sent events and for searching.
+//! The parent module gives the overview.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -112,7 +117,7 @@ impl Replay {
     }
 
     /// The watched paths that may have missed changes. All recursive watches are among them,
-    /// because the history has no chain for a whole subtree.
+    /// because the history indexes changes by path, not by subtree.
     fn roots_with_changes(machine: &Machine, watches: &WatchedPaths) -> Vec<ZnodePath> {
         let Machine { tree, history, .. } = machine;
         let changed = watches.persistent.iter().filter(|(path, since)| {

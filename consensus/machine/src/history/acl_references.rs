@@ -1,4 +1,10 @@
 //! Counts the memory of the ACLs that changes in the history refer to, each distinct ACL once.
+//!
+//! Equal ACLs may exist as several *copies*, each in its own allocation, and members share copies
+//! differently. The estimate must be equal on all members, so it counts by content. But one
+//! transaction may refer to an ACL of ten thousand entries tens of thousands of times, so counting
+//! a reference must not read the entries. Hence two levels: references are counted by the address
+//! of their copy, and copies by content.
 
 use proto::{Acl, ArcSlice};
 
@@ -7,15 +13,13 @@ use crate::incremental_map::IncrementalMap;
 /// Estimated memory of an ACL entry besides its text.
 const ACL_ENTRY_BYTES: usize = 64;
 
-/// Counts references first by address, and then by content. One transaction may refer to an ACL of
-/// ten thousand entries tens of thousands of times, so counting a reference must not read the
-/// entries. But members share copies differently, so the estimated memory depends only on the
-/// content.
+/// The reference counts of all ACLs in the history.
 #[derive(Debug, Default)]
 pub(super) struct AclReferences {
-    /// References by address. Each of them keeps the copy alive, so the address is not reused.
+    /// The number of references to each copy, by its memory address. Each of them keeps the copy
+    /// alive, so the address is not reused.
     references: IncrementalMap<usize, usize>,
-    /// The number of those addresses by content.
+    /// The number of copies of each ACL.
     copies: IncrementalMap<ArcSlice<Acl>, usize>,
 }
 
@@ -23,8 +27,8 @@ impl AclReferences {
     /// Counts one more reference, which the caller must keep until it removes it. Returns the
     /// memory that this adds.
     pub(super) fn add(&mut self, acl: &ArcSlice<Acl>) -> u64 {
-        let is_new = increment(self.references.get_or_default(&acl.as_ptr().addr()))
-            && increment(self.copies.get_or_default(acl));
+        let is_new_copy = increment(self.references.get_or_default(&acl.as_ptr().addr()));
+        let is_new = is_new_copy && increment(self.copies.get_or_default(acl));
         if is_new { acl_bytes(acl) } else { 0 }
     }
 

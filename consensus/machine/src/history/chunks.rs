@@ -1,4 +1,9 @@
-//! Stores changes in chunks that are allocated and freed as a whole.
+//! Stores the changes of the history in chunks that are allocated and freed as a whole.
+//!
+//! Changes are numbered consecutively, and that number is their *position*. A *chunk* holds 64
+//! consecutive changes and a Bloom filter of their paths, so that a search can skip it. Each change
+//! also links back to the previous change of the same path, and to the previous creation or
+//! deletion among its siblings. These linked lists are the *chains* of [`super::History`].
 
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
@@ -31,12 +36,12 @@ pub(crate) struct StoredChange {
     pub(crate) kind: ChangeKind,
     /// Whether ACLs restrict who may receive the event.
     has_acls: bool,
-    /// Distances to the previous change in the chain of its path and in that of its parent's
-    /// children. The chain ends if the change at that position belongs to another one.
+    /// How far back the previous change is in each of the two chains, indexed by [`super::Chain`].
+    /// If the change at that position belongs to another path, the chain ends here.
     pub(super) previous: [Distance; 2],
 }
 
-/// A distance in positions, or 0 for none. Three bytes suffice for the oldest change.
+/// A difference of positions, or 0 for no link. Three bytes suffice to reach the oldest change.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Distance([u8; 3]);
 
@@ -204,7 +209,7 @@ impl Chunks {
         let mut end = before.min(self.next);
         let mut read = 0;
 
-        // Each round covers one chunk. A chunk that is skipped counts as one change.
+        // Each iteration covers one chunk. A chunk that is skipped counts as one change.
         while end > self.first && read < limit {
             let start = ((end - 1) / CHUNK_CHANGES * CHUNK_CHANGES).max(self.first);
             read += 1;

@@ -1,4 +1,8 @@
 //! Reads the history from older to newer changes.
+//!
+//! A change is addressed by its *position*, a consecutive number. Changes are stored in *chunks*,
+//! each with a Bloom filter of its paths, which lets a reader skip chunks outside the subtrees that
+//! it wants. A *chain* links the changes of one path, or of its children, from newest to oldest.
 
 use proto::{Acl, ArcSlice, EventKind, Zxid};
 
@@ -101,6 +105,7 @@ impl History {
     }
 
     /// The zxid such that all later changes together fill `1 / divisor` of the history's capacity.
+    /// For example, with room for 1,600 changes and a divisor of 16, it is 100 changes back.
     pub(crate) fn zxid_before_last(&self, divisor: u64) -> Zxid {
         let bytes_per_change = (self.bytes / self.len().max(1) as u64).max(1);
         let capacity = (self.limits.bytes / bytes_per_change).min(self.limits.changes as u64);

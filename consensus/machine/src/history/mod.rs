@@ -3,6 +3,10 @@
 //! Sessions that reconnect need this history: the tree shows the current state, but not that a
 //! znode was deleted and created again, or created and deleted again. Every member drops the same
 //! changes at the same time, because replicated results depend on the content.
+//!
+//! The changes form one sequence, in which each has a *position*. New ones are appended, and the
+//! oldest are *pruned*. [`chunks`] stores the sequence, [`forward`] reads it in order, and
+//! [`History`] describes the *chains* that find the changes of one path without a scan.
 
 mod acl_references;
 mod chunks;
@@ -95,7 +99,7 @@ pub(crate) struct History {
     pruned_to: Zxid,
     /// The estimated memory of the changes and their ACLs.
     bytes: u64,
-    /// Changes before this position were returned by [`Self::take_changes`].
+    /// Changes before this position were returned by [`Self::take_changes`], for the disk.
     taken_until: ChangePosition,
     /// Transactions that were returned by [`Self::take_changes`] and have been dropped since.
     dropped: Vec<Zxid>,
@@ -343,6 +347,7 @@ impl History {
 }
 
 impl StoredChange {
+    /// Whether this change belongs to the given chain of `path`.
     fn is_of(&self, chain: Chain, path: &str) -> bool {
         match chain {
             Chain::Own => *self.path == *path,

@@ -1,5 +1,6 @@
-//! Filters chunks of changes by the subtrees that they may concern.
+//! Implements the Bloom filter with which a search skips a chunk (64 changes) of the history.
 
+/// The size of the filter, in 64-bit words.
 const WORDS: usize = 32;
 const BITS: u64 = WORDS as u64 * 64;
 
@@ -27,6 +28,7 @@ impl PathFilter {
     }
 }
 
+/// The two bits of a path: one from each half of its hash.
 const fn bits(path: PathHash) -> [u64; 2] {
     [path.0 % BITS, (path.0 >> 32) % BITS]
 }

@@ -1,4 +1,7 @@
 //! Answers the reads that ClickHouse Keeper adds to ZooKeeper's.
+//!
+//! These are a *list*, which can filter the children and return their stats and data, and a
+//! multiRead that allows more kinds of reads. Both can be expensive, so [`Cost`] limits them.
 
 use proto::limits::{KEEPER_DATA_BYTES_MAX, KEEPER_REPLY_BYTES_MAX, LISTED_CHILD_BYTES};
 use proto::reply::Listing;
@@ -12,7 +15,7 @@ use crate::znode::Znode;
 
 /// Answers one list.
 pub(super) fn list(tree: &Tree, request: &List, permissions: &PermissionCheck<'_>) -> Result<Reply, Code> {
-    Cost::default().add(tree, Some(request), || list_unchecked(tree, request, permissions))?
+    Cost::default().add(tree, Some(request), || list_without_limit(tree, request, permissions))?
 }
 
 /// Answers a multiRead. Its parts fail independently, unless all together exceed the limit.
@@ -35,7 +38,7 @@ pub(super) fn multi_read(
             _ => return Err(Code::MarshallingError),
         };
         let answer = || match list {
-            Some(list) => list_unchecked(tree, list, permissions),
+            Some(list) => list_without_limit(tree, list, permissions),
             None => super::answer(tree, read, session, permissions),
         };
         Ok((op, cost.add(tree, list, answer)?))
@@ -46,12 +49,15 @@ pub(super) fn multi_read(
 /// What the answers to one request have cost so far.
 #[derive(Default)]
 struct Cost {
+    /// Estimated bytes of the replies, without the data of znodes.
     bytes: usize,
+    /// Bytes of the data of znodes.
     data_bytes: usize,
 }
 
 impl Cost {
-    /// Returns an answer, or fails if it exceeds a limit. The children of a list count before they
+    /// Runs `answer` and adds its cost. The outer error means that a limit is exceeded, which fails
+    /// the whole request; the inner result is the answer. The children of a list count before they
     /// are examined, because a filter can turn much work into a short reply.
     fn add(
         &mut self,
@@ -76,7 +82,8 @@ impl Cost {
     }
 }
 
-fn list_unchecked(tree: &Tree, request: &List, permissions: &PermissionCheck<'_>) -> Result<Reply, Code> {
+/// Answers a list without checking its cost.
+fn list_without_limit(tree: &Tree, request: &List, permissions: &PermissionCheck<'_>) -> Result<Reply, Code> {
     let parent = find(tree, &request.path, permissions, Permissions::READ)?;
     let details = request.details.unwrap_or_default();
 

@@ -94,6 +94,7 @@ pub(crate) fn quotas(tree: &Tree) -> impl Iterator<Item = Quota> {
     })
 }
 
+/// Returns the znode at a path, if the client has `permission` on it.
 pub(crate) fn find<'a>(
     tree: &'a Tree,
     path: &str,
@@ -105,6 +106,7 @@ pub(crate) fn find<'a>(
     Ok(znode)
 }
 
+/// Returns the znode at a path, regardless of its ACL.
 pub(crate) fn lookup<'a>(tree: &'a Tree, path: &str) -> Option<&'a Znode> {
     // ZooKeeper stores the root under both names.
     tree.get(if path.is_empty() { "/" } else { path })

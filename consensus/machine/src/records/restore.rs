@@ -1,4 +1,11 @@
-//! Restores the replicated state from records.
+//! Restores the replicated state from records, and rejects records that are not a complete state.
+//!
+//! [`restore`] works in four steps:
+//!
+//! 1. It reads the global values, the sessions and the znodes.
+//! 2. It links the remaining children to their parents, and checks the tree.
+//! 3. It reads the *transactions*, which are the records of the history, in the order of zxids.
+//! 4. It builds the watch table, whose records may have come at any point.
 
 use std::vec;
 
@@ -41,15 +48,15 @@ pub(crate) fn restore(
     let mut reconfiguration = None;
     let mut pending_children = PendingChildren::default();
     tree.reserve(znodes.min(RESERVE_MAX));
-    let mut newest = Zxid::ZERO;
+    let mut newest_in_tree = Zxid::ZERO;
     let mut reader = RecordReader::new(batches.into_iter());
-    let mut transaction = None;
+    let mut first_transaction = None;
 
     // Everything up to the first transaction: the history needs the complete tree.
     while let Some(record) = reader.next(&tree) {
         match record {
             Record::History(first) => {
-                transaction = Some(first);
+                first_transaction = Some(first);
                 break;
             }
             Record::Globals(record) => match globals.replace(record) {
@@ -69,7 +76,7 @@ pub(crate) fn restore(
             Record::Znode(record) => {
                 let path = record.path.clone();
                 let znode = from_record(&mut tree, record);
-                newest = newest.max(znode.newest_zxid());
+                newest_in_tree = newest_in_tree.max(znode.newest_zxid());
                 if !tree.insert_unlinked(Box::new(znode)) {
                     return Err(RestoreError::Duplicate(RecordKey::Znode(path)));
                 }
@@ -84,12 +91,12 @@ pub(crate) fn restore(
     if let Some(orphan) = pending_children.finish(&mut tree) {
         return Err(RestoreError::MissingParent(orphan));
     }
-    check_invariants(globals, newest, &tree, &sessions)?;
+    check_invariants(globals, newest_in_tree, &tree, &sessions)?;
     sessions.take_changed();
 
     // The transactions, and the records that may follow them.
     let mut history = History::new(HistoryLimits::default(), globals.pruned_to);
-    if let Some(first) = transaction {
+    if let Some(first) = first_transaction {
         restore_transaction(globals, &mut tree, &mut history, first)?;
     }
     while let Some(record) = reader.next(&tree) {
@@ -157,13 +164,14 @@ fn keep_unordered(
 /// Children that are still to be added to their parents.
 #[derive(Default)]
 struct PendingChildren {
-    /// The parent and its children so far. If records are ordered by path, a parent comes before
-    /// its children, and most of these follow each other. A sorted run of children is turned into a
-    /// set at once.
+    /// The current *run*: a parent, and its children that have come one after another. If records
+    /// are ordered by path, most children arrive in long runs, which are added to the parent at
+    /// once.
     run: Option<(ZnodePath, Vec<ZnodePath>)>,
     /// Children whose parent was not there yet, by parent.
     by_missing_parent: HashMap<String, Vec<ZnodePath>, RandomState>,
-    /// The parent and the length of each added run. Its ancestors may come later.
+    /// The parent and the length of each added run. The descendant counts of its ancestors are
+    /// updated at the end, because these may come later.
     added_runs: Vec<(ZnodePath, usize)>,
 }
 
@@ -229,11 +237,9 @@ fn restore_watches(
             session.is_some_and(|session| tombstone.by.attachment <= session.attachment)
         };
 
-        if session.is_none()
-            || record.watches.is_empty() && record.tombstones.is_empty()
-            || !record.watches.iter().all(is_valid)
-            || !record.tombstones.iter().all(is_past)
-        {
+        let is_empty = record.watches.is_empty() && record.tombstones.is_empty();
+        let is_consistent = record.watches.iter().all(is_valid) && record.tombstones.iter().all(is_past);
+        if session.is_none() || is_empty || !is_consistent {
             return Err(RestoreError::InvalidWatch(record.session, record.path));
         }
 

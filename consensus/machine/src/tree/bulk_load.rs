@@ -1,4 +1,4 @@
-//! Builds a tree from many znodes that come in any order.
+//! Builds a tree from many znodes that come in any order, as in a restore or a migration.
 
 use std::hash::BuildHasher;
 
@@ -85,11 +85,14 @@ impl Tree {
         let mut paths = vec![root];
         while let Some(path) = paths.last().cloned() {
             match self.get(&path).map(|znode| znode.children().next().cloned()) {
+                // Descend to a leaf.
                 Some(Some(child)) => paths.push(child),
+                // A leaf: remove it.
                 Some(None) => {
                     self.remove(&path);
                     self.unlink(&path);
                 }
+                // It is gone: return to its parent.
                 None => drop(paths.pop()),
             }
         }

@@ -4,6 +4,11 @@
 //! But most changes are close to the previous one. So the update is deferred: the ancestors of the
 //! last changed parent share one pending delta, and a change visits only the znodes between its own
 //! parent and that one.
+//!
+//! For example, 100 creates below `/a/b/c` only raise the pending delta to 100, which a read of
+//! `/a` or `/a/b` adds to the stored count. If the next create is below `/a/x/y`, the delta is
+//! written into `/a/b`, which leaves the shared ancestors, and subtracted from `/a/x`, which joins
+//! them.
 
 use proto::path::ancestors;
 
@@ -16,6 +21,7 @@ use crate::znode::Znode;
 pub(super) struct Uncounted {
     /// The parent that changed last.
     below: String,
+    /// What each ancestor of `below` must add to its stored count.
     descendants: u32,
 }
 
@@ -38,17 +44,17 @@ impl Tree {
     pub(crate) fn count_in_ancestors(&mut self, parent: &str, children: i32) {
         let Uncounted { mut below, descendants } = std::mem::take(&mut self.uncounted);
         if below != parent {
-            self.add_to_own_ancestors(&below, parent, descendants);
-            self.add_to_own_ancestors(parent, &below, descendants.wrapping_neg());
+            self.add_to_unshared_ancestors(&below, parent, descendants);
+            self.add_to_unshared_ancestors(parent, &below, descendants.wrapping_neg());
             parent.clone_into(&mut below);
         }
         self.uncounted = Uncounted { below, descendants: descendants.wrapping_add_signed(children) };
     }
 
     /// Adds to the count of those ancestors of `path` that are not ancestors of `other`.
-    fn add_to_own_ancestors(&mut self, path: &str, other: &str, descendants: u32) {
-        let is_own = |ancestor: &&str| *ancestor != "/" && !is_ancestor(ancestor, other);
-        for ancestor in ancestors(path).take_while(is_own) {
+    fn add_to_unshared_ancestors(&mut self, path: &str, other: &str, descendants: u32) {
+        let is_unshared = |ancestor: &&str| *ancestor != "/" && !is_ancestor(ancestor, other);
+        for ancestor in ancestors(path).take_while(is_unshared) {
             // Only damaged records lack an ancestor, and their restore fails.
             if let Some(ancestor) = self.get_mut(ancestor) {
                 ancestor.add_deeper_descendants(descendants);

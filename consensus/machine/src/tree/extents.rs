@@ -1,7 +1,8 @@
 //! Indexes the few znodes with a large value, a long list of children or a high sequence counter.
 //!
-//! Warnings about such znodes then need no walk through the tree. The index affects no outcome, and
-//! members may differ in which of the smaller znodes it contains.
+//! These three quantities are the *extents* of a znode. With the index, warnings about a znode that
+//! nears a limit need no walk through the tree. The index affects no outcome, and members may
+//! differ in which of the smaller znodes it contains.
 
 use std::collections::BTreeSet;
 
@@ -37,9 +38,12 @@ pub struct NearLimit {
 /// The index. It may have paths whose znodes are below all limits.
 #[derive(Debug, Default)]
 pub(super) struct Extents {
-    /// Ordered by the logarithm of their size, which few writes change.
+    /// The znodes with large values, by size class: the binary logarithm of the size, which few
+    /// writes change.
     values: BTreeSet<(u32, ZnodePath)>,
+    /// The encoded size of each long list of children.
     list_bytes: IncrementalMap<ZnodePath, usize>,
+    /// The znodes whose sequence counter is near its end.
     sequences: BTreeSet<ZnodePath>,
 }
 
@@ -115,6 +119,7 @@ impl Tree {
         let Extents { values, list_bytes, sequences } = &self.extents;
         let percent = move |bytes: usize| bytes as u64 * 100 / bytes_max.max(1) as u64;
 
+        // Largest class first. A value of a class is smaller than `2 << class` bytes.
         let values =
             values.iter().rev().take_while(move |(class, _)| percent(2 << class) >= NEAR_LIMIT_PERCENT);
         let values = values
@@ -147,11 +152,12 @@ impl Tree {
     }
 }
 
+/// The bytes of a child's name in a reply, with its length prefix.
 fn listed_bytes(child: &ZnodePath) -> usize {
     size_of::<i32>() + child.name().len()
 }
 
-/// A counter that has overflowed is above 100.
+/// How much of its 31 bits a sequence counter has used. One that has overflowed is above 100.
 fn sequence_percent(sequence: i32) -> u64 {
     (u64::from(sequence.cast_unsigned()) * 100) >> 31
 }

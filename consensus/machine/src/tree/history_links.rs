@@ -1,7 +1,9 @@
 //! Links each path to its newest changes in the history, whether it has a znode or not.
 //!
+//! The history is the sequence of recent changes, and a *link* is the position of a change in it.
 //! The links are in the znode, which a write has just looked up. A separate index of the history
-//! would cost as much as the write itself.
+//! would cost as much as the write itself. When a znode is deleted, its links move to the table
+//! `deleted`, until the deletion leaves the history.
 
 use proto::ZnodePath;
 

@@ -14,6 +14,7 @@ use crate::znode::ZnodeKind;
 /// The ephemeral znodes by session, the container and TTL znodes, and the quotas.
 #[derive(Debug, Default)]
 pub(super) struct Indexes {
+    /// The ephemeral znodes of each session.
     ephemerals: IncrementalMap<SessionId, BTreeSet<ZnodePath>>,
     ephemerals_count: usize,
     /// Container and TTL znodes. Ordered, so that a caller can read them in batches.

@@ -48,7 +48,7 @@ impl Tree {
                 self.quota_paths().any(|other| path::ancestors(other).any(|above| above == quota_path));
             let usage_znode =
                 self.get(&quota::stats_path(quota_path)).filter(|usage_znode| usage_znode.version == 0);
-            if let Some(usage_znode) = usage_znode.filter(|_| !has_inner) {
+            if !has_inner && let Some(usage_znode) = usage_znode {
                 let (count, bytes) = self.count_subtree(quota_path, &BTreeMap::new());
                 let usage = StatsTrack::parse_usage(usage_znode.data.as_deref());
                 assert_eq!(

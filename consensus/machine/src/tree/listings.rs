@@ -51,11 +51,13 @@ impl Tree {
 #[derive(Debug, Default)]
 pub(super) struct Listings(Mutex<Cache>);
 
+/// The encoded lists, with least-recently-used eviction.
 #[derive(Debug, Default)]
 struct Cache {
     by_parent: HashMap<ZnodePath, Listing, RandomState>,
     /// The parents by their [`Listing::last_use`].
     by_use: BTreeMap<u64, ZnodePath>,
+    /// Estimated memory of all lists.
     bytes: usize,
 }
 
@@ -113,10 +115,13 @@ impl Cache {
 /// * a run has the names of exactly these children, unless it is in `stale`. Then it has none.
 #[derive(Debug)]
 struct Listing {
+    /// The encoded names of each run, by the lowest path that belongs to it.
     runs: BTreeMap<ZnodePath, Names>,
+    /// The keys of the runs that must be encoded again.
     stale: BTreeSet<ZnodePath>,
     /// Estimated memory of the runs that are not stale.
     bytes: usize,
+    /// Increases with each access to any list.
     last_use: u64,
 }
 
@@ -157,6 +162,7 @@ impl Listing {
             let next = self.runs.range::<ZnodePath, _>(after).next().map(|(next, _)| next.clone());
             let count = children.partition_point(|child| next.as_ref().is_none_or(|next| *child < next));
             match next {
+                // Split a long run. The rest becomes a new stale run.
                 _ if count > 2 * RUN_NAMES => {
                     self.runs.insert(children[RUN_NAMES].clone(), Names::default());
                     self.stale.insert(children[RUN_NAMES].clone());

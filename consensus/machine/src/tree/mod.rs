@@ -1,4 +1,17 @@
 //! Stores the znodes by path and keeps parents and children consistent.
+//!
+//! The tree is one hash table from paths to znodes, and each znode lists the paths of its children.
+//! The methods here check no permissions and no versions: `txn` does that first. The submodules
+//! maintain derived data, so that no request has to walk the tree:
+//!
+//! | module | keeps |
+//! |---|---|
+//! | `indexes` | the ephemeral, container and TTL znodes, and the quotas |
+//! | `descendants` | the number of znodes below each path |
+//! | `extents` | the znodes that near a size limit |
+//! | `listings` | long lists of children, encoded for replies |
+//! | `history_links` | where the newest changes of each path are in the history |
+//! | `memory_size` | the estimated memory |
 
 mod bulk_load;
 mod descendants;
@@ -55,15 +68,20 @@ pub(crate) struct Tree {
     // Keyed by path. Boxed, because a hash table doubles as it grows and is up to half empty: an
     // empty slot should cost a pointer, not a znode.
     znodes: IncrementalTable<Box<Znode>>,
+    /// Hashes the paths for `znodes`.
     hasher: RandomState,
     indexes: Indexes,
     extents: Extents,
+    /// Bytes of all paths and data.
     data_bytes: u64,
     /// The number of znodes that have children.
     parents: usize,
+    /// Each distinct ACL, stored once.
     acls: AclCache,
+    /// The paths whose records must be written again.
     changed: ChangedKeys<ZnodePath>,
     listings: Listings,
+    /// The deferred update of the descendant counts.
     uncounted: Uncounted,
     /// Links into the history for paths without a znode, as long as their deletion is in the
     /// history.

@@ -11,8 +11,8 @@ use crate::znode::Znode;
 pub(crate) struct SavedParent {
     pub(super) pzxid: Zxid,
     pub(super) children_created: i32,
-    /// Whether a created child has taken over the links of a deleted one. The links cannot tell,
-    /// because 0 is a valid position too.
+    /// Whether the created child has taken over the history links of a deleted znode at its path.
+    /// The links themselves cannot tell, because 0 is a valid position too.
     pub(super) child_had_links: bool,
 }
 

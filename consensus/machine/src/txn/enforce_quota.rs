@@ -1,7 +1,9 @@
 //! Enforces quota limits and updates quota usage.
 //!
-//! The usage of a quota is the text of a znode that clients can read and write. It changes in the
-//! same transaction as the znodes that it counts, without a new version, a new time or an event.
+//! A quota is a pair of znodes below `/zookeeper/quota`: one with its limits, and one with its
+//! *usage*, the number of znodes and bytes in the subtree. Clients can read and write both. The
+//! usage changes in the same transaction as the znodes that it counts, without a new version, a new
+//! time or an event. To *recount* is to compute it again by walking the subtree.
 
 use std::collections::{BTreeMap, BTreeSet};
 

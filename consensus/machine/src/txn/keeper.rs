@@ -1,4 +1,7 @@
 //! Performs the writes that ClickHouse Keeper adds to ZooKeeper's.
+//!
+//! These are two checks (that a znode does not exist, and that its stat has given values), a create
+//! that tolerates an existing znode, and the removal of a whole subtree.
 
 use proto::limits::{REMOVED_PATH_BYTES_MAX, REMOVED_ZNODES_MAX};
 use proto::request::{Create, KeeperWrite};
@@ -9,7 +12,9 @@ use super::{Txn, check, create, delete};
 /// What the recursive removals of a transaction have deleted so far.
 #[derive(Default)]
 pub(super) struct Removed {
+    /// The number of znodes.
     znodes: usize,
+    /// The sum of `ancestor_path_bytes` over them, which measures the work on their ancestors.
     path_bytes: usize,
 }
 
@@ -31,6 +36,7 @@ pub(super) fn perform(txn: &mut Txn<'_>, write: &KeeperWrite) -> Result<Reply, C
     }
 }
 
+/// Compares the stat of a znode with `expected`, in which -1 matches any value.
 fn check_stat(txn: &Txn<'_>, path: &str, version: Version, expected: &Stat) -> Result<Reply, Code> {
     check::check(txn, path, version)?;
     let fields = |stat: &Stat| {
@@ -49,7 +55,8 @@ fn check_stat(txn: &Txn<'_>, path: &str, version: Version, expected: &Stat) -> R
 }
 
 fn create_if_not_exists(txn: &mut Txn<'_>, request: &Create) -> Result<Reply, Code> {
-    if request.mode(true)?.sequential {
+    let ttl_enabled = true;
+    if request.mode(ttl_enabled)?.sequential {
         return Err(Code::BadArguments);
     }
     match create::create(txn, request) {

@@ -13,6 +13,7 @@ use proto::{Code, Reply};
 
 use super::Txn;
 
+/// Performs a write, and rolls it back with `ThrottledOp` (-127) if the znodes have grown.
 pub(super) fn perform(txn: &mut Txn<'_>, write: &Write) -> Result<Reply, Code> {
     txn.undo = Some(Vec::new());
     let before = txn.tree.memory_bytes();

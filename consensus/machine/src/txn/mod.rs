@@ -34,17 +34,24 @@ use crate::znode::Znode;
 use undo::Undo;
 
 pub(crate) use delete::{delete_ephemerals, delete_if_expired};
-pub(crate) use reconfig::reconfig;
+pub(crate) use reconfig::validate_reconfig;
 
 /// A transaction in progress.
 pub(crate) struct Txn<'a> {
     pub(crate) tree: &'a mut Tree,
+    /// The rules of the current feature level.
     features: &'static Features,
+    /// The zxid that the transaction takes.
     pub(crate) zxid: Zxid,
+    /// The replicated clock.
     pub(crate) time: Millis,
+    /// The session that writes.
     pub(crate) session: SessionId,
+    /// Checks ACLs against the client's identities.
     permissions: PermissionCheck<'a>,
+    /// The leader's settings, from the log entry.
     pub(crate) flags: EntryFlags,
+    /// The znodes that it has changed so far, in order.
     pub(crate) changes: SmallVec<[Change; 1]>,
     /// The first quota limit that it exceeded, or would have exceeded.
     pub(crate) over_quota: Option<Box<OverQuota>>,
@@ -52,6 +59,7 @@ pub(crate) struct Txn<'a> {
     auth_entries_left: usize,
     /// Znodes that were read so far to recount quotas.
     znodes_counted: usize,
+    /// What its recursive removals have deleted so far, which is limited.
     removed: keeper::Removed,
     /// Quotas to recount once all deletions are done; `None` if each deletion recounts at once.
     outer_quotas: Option<BTreeSet<String>>,
@@ -96,6 +104,7 @@ impl<'a> Txn<'a> {
         }
     }
 
+    /// Performs any write, regardless of the memory limit.
     fn perform_any(&mut self, write: &Write) -> Result<Reply, Code> {
         match write {
             Write::Multi(operations) => multi::multi(self, operations),

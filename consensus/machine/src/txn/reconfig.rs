@@ -1,9 +1,11 @@
-//! Validates reconfiguration requests.
+//! Validates a `reconfig` request, and computes the member list that it asks for.
 //!
-//! Errors are checked in the order of `proto/protocol.md`, "`/zookeeper/config` and reconfig". The
-//! leader then changes the membership, which the tree alone cannot do. Only the leader knows
-//! whether a majority of the new voters is in sync. ZooKeeper checks that before it checks
-//! permissions; here it comes last.
+//! Nothing changes here. `apply` records a valid request as pending, the leader then changes Raft's
+//! membership, and a later command publishes the new list.
+//!
+//! Errors are checked in the order of `proto/protocol.md`, "`/zookeeper/config` and reconfig". One
+//! check is left to the leader: whether a majority of the new voters is in sync. ZooKeeper checks
+//! that before the permissions; here it comes last.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,11 +21,12 @@ use crate::entry_flags::EntryFlags;
 use crate::level::Features;
 use crate::tree::{CONFIG, Tree};
 
+/// The addresses and the role of each member, by id.
 type Members = BTreeMap<u64, ServerLine>;
 
-/// Returns the new member list, ordered by member id. `is_pending` says that another
-/// reconfiguration is pending.
-pub(crate) fn reconfig(
+/// Returns the requested member list, ordered by member id, or the error for the client.
+/// `is_pending` says that another reconfiguration is pending.
+pub(crate) fn validate_reconfig(
     tree: &Tree,
     features: &Features,
     identities: Identities<'_>,
@@ -38,7 +41,8 @@ pub(crate) fn reconfig(
     if is_pending {
         return Err(Code::ReconfigInProgress);
     }
-    if request.version != -1 && request.version != version {
+    let accepts_any_version = request.version == -1;
+    if !accepts_any_version && request.version != version {
         return Err(Code::BadVersion);
     }
 
@@ -54,7 +58,8 @@ pub(crate) fn reconfig(
     Ok(requested.iter().map(|(id, line)| config_znode::format_member(*id, line)).collect())
 }
 
-/// The requested members; `None` if the request is malformed.
+/// The complete list in the request, or else `members` with its removals and additions. `None` if
+/// the request is malformed.
 fn requested_members(mut members: Members, features: &Features, request: &Reconfig) -> Option<Members> {
     if let Some(all) = &request.members {
         let lines = all.split([',', '\n']).map(str::trim);
@@ -96,5 +101,6 @@ fn has_duplicate_address(members: &Members) -> bool {
             .map(move |client| format!("{}:{}", own(&client.host), client.port))
     });
 
-    !peers.chain(clients).all(|address| taken.insert(address))
+    let are_all_distinct = peers.chain(clients).all(|address| taken.insert(address));
+    !are_all_distinct
 }

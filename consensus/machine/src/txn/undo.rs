@@ -14,6 +14,7 @@ pub(super) enum Undo {
     Delete { znode: Box<Znode>, parent: SavedParent },
     SetData { path: ZnodePath, before: SavedData },
     SetAcl { path: ZnodePath, before: SavedAcl },
+    // The usage znode of a quota was written.
     Usage { path: ZnodePath, before: Option<ArcSlice<u8>> },
 }
 

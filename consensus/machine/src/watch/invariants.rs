@@ -1,4 +1,7 @@
-//! Checks the invariants of the watches.
+//! Checks the invariants of the replicated watches, for tests.
+//!
+//! It recounts the watches at all paths, and compares the result with the running totals and with
+//! the index by session.
 
 use super::{ArmedWatch, FiredEvent, Watches, memory_bytes};
 
@@ -8,7 +11,7 @@ impl Watches {
         self.tombstones.assert_invariants();
 
         let mut bytes = 0;
-        let mut pairs = 0;
+        let mut session_paths = 0;
         let mut watches = 0;
         let mut fired_watches = 0;
 
@@ -48,7 +51,7 @@ impl Watches {
                 bytes += memory_bytes(path);
                 watches += 1;
             }
-            pairs += self.live(path_watches.sessions()).count();
+            session_paths += self.live(path_watches.sessions()).count();
         }
 
         assert_eq!(bytes, self.bytes, "memory of watches");
@@ -64,7 +67,7 @@ impl Watches {
             "count of watches by session"
         );
         assert_eq!(
-            pairs,
+            session_paths,
             self.sessions.values().map(|listed| listed.paths.len()).sum(),
             "count of watched paths by session"
         );

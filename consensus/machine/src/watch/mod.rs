@@ -7,7 +7,11 @@
 //! Members report watches asynchronously, because no read waits for its watch to be replicated. The
 //! result must therefore not depend on when an update arrives. Each update carries the zxid at
 //! which it was true, a newer one wins over an older one, and the client drops events for watches
-//! that it does not have.
+//! that it does not have. A removed watch leaves a *tombstone*, a record of the removal, so that a
+//! late update does not restore it.
+//!
+//! Each watch is stored under its path, where changes fire it. Each session also lists the paths
+//! that it watches. See `docs/internals/watches.md` for the design.
 
 mod invariants;
 mod packed;
@@ -78,11 +82,13 @@ const RANGE_PATHS_MIN: usize = 16;
 /// The watches of one session.
 #[derive(Debug, Default)]
 struct SessionWatches {
-    // Ordered, so that a caller can read many in batches and release the lock between them.
+    /// The watched paths. Ordered, so that a caller can read many in batches and release the lock
+    /// between them.
     paths: BTreeSet<ZnodePath>,
     /// One-shot watches that have fired, ordered by the zxid of their event, as the client
     /// acknowledges events in this order.
     fired: BTreeSet<(Zxid, ZnodePath, Mode)>,
+    /// The number of watches.
     watches: usize,
     /// Their estimated memory.
     bytes: u64,
@@ -99,13 +105,17 @@ struct SessionWatches {
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
     limits: WatchLimits,
-    // Boxed, because a hash table doubles as it grows and is up to half empty: an empty slot should
-    // cost a pointer, not a watch.
+    /// The watches at each path. Boxed, because a hash table doubles as it grows and is up to half
+    /// empty: an empty slot should cost a pointer, not a watch.
     paths: IncrementalMap<ZnodePath, Box<PathWatches>>,
+    /// The index by session.
     sessions: IncrementalMap<SessionId, SessionWatches>,
+    /// The number of watches.
     len: usize,
+    /// Their estimated memory, without the tombstones.
     bytes: u64,
     tombstones: Tombstones,
+    /// The keys of the records that must be written again.
     changed: ChangedKeys<(SessionId, ZnodePath)>,
     /// Sessions that have ended, and whose paths are not listed in `changed`.
     ended: Vec<SessionId>,

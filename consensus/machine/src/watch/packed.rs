@@ -5,7 +5,8 @@ use proto::{EventKind, SessionId, Zxid};
 use super::{ArmedWatch, FiredEvent};
 use crate::command::WatchKind;
 
-/// The mode of a watch. A session has at most one watch of each mode at a path.
+/// The kind of a watch, with data and exist watches as one. A session has at most one watch of each
+/// mode at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Mode {
     Data,

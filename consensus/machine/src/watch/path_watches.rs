@@ -2,7 +2,7 @@
 //!
 //! A sorted vector takes the least memory, but each change shifts its tail. If thousands of
 //! sessions end together, that takes quadratic time. So a long list of watches is split into short
-//! vectors, which are indexed by a B-tree.
+//! vectors, called *chunks*, which a B-tree indexes by their highest session id.
 //!
 //! Even so, finding one session misses the CPU caches several times. So the watches of ended
 //! sessions are removed lazily, in one pass, once those sessions are the majority. Until then,
@@ -28,27 +28,36 @@ type Chunk = SmallVec<[PackedWatch; 1]>;
 /// The watches of one path, ordered by session and mode.
 #[derive(Debug)]
 pub(super) enum PathWatches {
+    /// A single chunk.
     Few(Chunk),
+    /// Several chunks. A path that has become `Many` never goes back.
     Many(Box<Chunks>),
 }
 
+/// The watches of a path with many watchers.
+///
 /// Invariants:
 /// * the watches of a session are in the first chunk whose key is not below the session;
 /// * only the last chunk may be empty.
 #[derive(Debug)]
 pub(super) struct Chunks {
+    /// The chunks, each under an upper bound of its sessions.
     by_last_session: BTreeMap<SessionId, Chunk>,
+    /// The number of watches, including those of ended sessions.
     len: usize,
-    /// The sessions that have watches here, and those of them that have ended.
+    /// The number of sessions that have watches here.
     sessions: usize,
+    /// How many of these sessions have ended.
     ended: usize,
-    /// For data watches and for child watches.
+    /// The one-shot watches that may fire, indexed by [`Mode`]: data watches, then child watches.
     waiting: [Waiting; 2],
 }
 
 /// The watches of one mode that were set since a change last fired that mode. Some may be gone.
+/// This lets a change visit only their chunks, instead of all.
 #[derive(Debug, Default)]
 struct Waiting {
+    /// The number of these watches.
     count: usize,
     /// The sessions of the first of these watches. The list is complete while there are fewer
     /// watches than chunks.
@@ -200,6 +209,7 @@ impl PathWatches {
         // them all. Every watch is older than the event, so none is left waiting afterwards.
         for mode in modes {
             let Waiting { count, sessions } = std::mem::take(&mut chunks.waiting[*mode as usize]);
+            // If the list of sessions is incomplete, all chunks must be visited.
             if count > sessions.len() {
                 chunks.by_last_session.values_mut().for_each(&mut fire_in);
                 continue;

@@ -1,4 +1,8 @@
-//! Defines the record of a session's watches at one path.
+//! Defines the record of a session's watches at one path, as it is stored on disk.
+//!
+//! Members report new and removed watches in numbered *updates*. A removal leaves a *tombstone*, so
+//! that an older update that arrives late does not restore the watch. An *attachment* is a number
+//! that increases each time the session gets a new connection.
 
 use proto::{Attachment, SessionId, ZnodePath};
 use smallvec::SmallVec;
@@ -13,14 +17,13 @@ pub struct WatchRecord {
     pub session: SessionId,
     /// The path.
     pub path: ZnodePath,
-    /// Its watches, at most one of each mode, ordered by mode.
+    /// Its watches, ordered by kind: at most one of each, where data and exist count as one.
     pub watches: SmallVec<[ArmedWatch; 1]>,
     /// Tombstones of removed watches that may still be reported late, in the same order.
     pub tombstones: Vec<WatchTombstone>,
 }
 
-/// Identifies a watch update. Updates are ordered as the client received the
-/// answers.
+/// Identifies a watch update. Updates are ordered as the client received the answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UpdateId {
     /// The attachment that the update is about.

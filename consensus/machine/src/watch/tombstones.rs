@@ -1,7 +1,8 @@
 //! Keeps tombstones of removed watches, so that a late update does not restore one.
 //!
-//! A member that is partitioned or suspended may report a watch long after the client has moved to
-//! another member and removed the watch there. Without a tombstone it would look like a new watch.
+//! A *tombstone* records which update removed a watch. A member that is partitioned or suspended
+//! may report a watch long after the client has moved to another member and removed the watch
+//! there. Without a tombstone it would look like a new watch.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +16,7 @@ use crate::incremental_map::IncrementalMap;
 /// constant, because members of all releases must compute the same sum.
 const TOMBSTONE_BYTES: u64 = 80;
 
+/// The update that removed each watch of one session.
 type SessionTombstones = BTreeMap<(ZnodePath, Mode), UpdateId>;
 
 /// The tombstones of all sessions.
@@ -96,6 +98,7 @@ impl Tombstones {
     /// order.
     pub(super) fn session_paths(&self) -> impl Iterator<Item = (SessionId, &ZnodePath)> {
         self.sessions.iter().flat_map(|(session, tombstones)| {
+            // The keys are sorted, so the tombstones of one path are adjacent.
             let mut last: Option<&ZnodePath> = None;
             let paths = tombstones.keys().map(|(path, _)| path);
             paths.filter(move |path| last.replace(path) != Some(path)).map(|path| (*session, path))

@@ -1,16 +1,15 @@
-//! Tests commands that take long, and their prediction.
+//! Tests `Machine::is_bulk`, which predicts whether commands take long, and the end of sessions
+//! with many watches.
 
 use std::collections::BTreeMap;
 
 use machine::{Action, Command, Machine, RecordKey, WatchKind};
 use proto::limits::{APPLY_BULK_ITEMS, APPLY_TRANSACTIONS_PER_LOCK_MAX};
+use proto::op::flags::EPHEMERAL;
 use proto::request::{Create, Write};
 use proto::{Attachment, SessionId, Version};
 
 use crate::client::{Client, apply, command, create};
-
-/// The flag of a request that creates an ephemeral znode.
-const EPHEMERAL: i32 = 1;
 
 fn expiry(client: &Client) -> Command {
     command(Action::ExpireSession { session: client.session, attachment: Attachment::new(1) })

@@ -1,5 +1,8 @@
 //! Checks that catch-up returns exactly the events that a client has missed.
 //!
+//! *Catch-up* computes the events for a client that reconnects. They come from the *history* of
+//! recent changes, or are inferred from the tree if they are older.
+//!
 //! A seeded random workload of one session runs on a small tree, and the test keeps a complete log
 //! of its changes. Now and then it asks for the events since some zxid, and compares them with the
 //! log as far as the history reaches back. For older events it only checks that none is invented.
@@ -21,7 +24,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::replay::{CatchUp, recipient, step};
 
-/// Several chunks of changes, but fewer than the workload produces.
+/// A history that spans several of its 64-change chunks, but less than the workload produces.
 const HISTORY_LIMITS: HistoryLimits = HistoryLimits { changes: 700, bytes: u64::MAX };
 
 #[test]
@@ -41,7 +44,7 @@ fn catch_up_returns_exactly_the_missed_events() {
 
         workload.machine.assert_invariants();
         assert!(
-            workload.events_missed > 1_000 && workload.waiting > 100,
+            workload.events_missed > 1_000 && workload.watches_waiting > 100,
             "too little variety: {} events missed, {} watches waiting",
             workload.events_missed,
             workload.waiting
@@ -255,17 +258,24 @@ fn create(path: Text, acl: Acl) -> Write {
     Write::Create(Create { path, data: None, acl, flags: 0, ttl: None, container: false, with_stat: false })
 }
 
+/// One session that writes and watches at random, with a full record of what has happened.
 struct RandomWorkload {
     rng: SmallRng,
     machine: Machine,
     session: SessionId,
+    /// The number of the next write.
     seq: Seq,
+    /// All changes so far, each with its transaction.
     log: Vec<(Zxid, Change)>,
+    /// How many events the checked catch-ups have returned.
     events_missed: usize,
-    waiting: usize,
+    /// How many one-shot watches they have left waiting.
+    watches_waiting: usize,
     /// Every watch that the client has set, with the zxid of the answer.
     watches: Vec<(ZnodePath, WatchKind, Zxid)>,
+    /// The watches that the next update will report.
     unreported: Vec<WatchChange>,
+    /// The number of the last watch update.
     updates: u64,
 }
 
@@ -290,7 +300,7 @@ impl RandomWorkload {
             seq,
             log: Vec::new(),
             events_missed: 0,
-            waiting: 0,
+            watches_waiting: 0,
             watches: Vec::new(),
             unreported: Vec::new(),
             updates: 0,
@@ -336,6 +346,7 @@ impl RandomWorkload {
         ZnodePath::parse(&path).expect("a legal path")
     }
 
+    /// Checks each kind of watch at some random paths, from a random past zxid.
     fn check_catch_up(&mut self) {
         let last = self.machine.last_zxid().get();
         let since = Zxid::new(last.saturating_sub(self.rng.random_range(0..900)));
@@ -344,6 +355,7 @@ impl RandomWorkload {
             let existed = self.existed(&path, since);
             let list = |wanted: bool| if wanted { vec![Text::from(path.as_str())] } else { Vec::new() };
             let none = SetWatches { relative_zxid: since, ..SetWatches::default() };
+            // Each list, whether it receives the znode's own events, and whether those of children.
             let one_shots = [
                 (SetWatches { data: list(existed), ..none.clone() }, true, false),
                 (SetWatches { exist: list(!existed), ..none.clone() }, true, false),
@@ -353,11 +365,13 @@ impl RandomWorkload {
             for (watches, own, children) in one_shots {
                 let is_set =
                     !(watches.data.is_empty() && watches.exist.is_empty() && watches.child.is_empty());
-                let of_children = |event: &&Event| children && event.kind == EventKind::ChildrenChanged;
                 let wanted: Vec<_> = self.events_since(since, &path, |event| {
-                    event.path == path
-                        && (own && event.kind != EventKind::ChildrenChanged || of_children(&event))
-                        || children && event.path == path && event.kind == EventKind::Deleted
+                    let fires = match event.kind {
+                        EventKind::ChildrenChanged => children,
+                        EventKind::Deleted => own || children,
+                        EventKind::Created | EventKind::DataChanged => own,
+                    };
+                    event.path == path && fires
                 });
                 let first: Vec<_> = wanted.into_iter().take(usize::from(is_set)).collect();
                 self.check(&watches, &first);
@@ -454,6 +468,7 @@ impl RandomWorkload {
         missed_events
     }
 
+    /// The event that fires a one-shot watch, according to the log.
     fn first_after(&self, path: &ZnodePath, kind: WatchKind, set_at: Zxid) -> Option<Event> {
         let hits = |event: &Event| match (kind, event.kind) {
             (WatchKind::Child, EventKind::ChildrenChanged | EventKind::Deleted) => event.path == *path,
@@ -463,11 +478,13 @@ impl RandomWorkload {
         self.events_since(set_at, path, hits).into_iter().next()
     }
 
+    /// Compares the catch-up of a list with `expected`, or only looks for invented events if the
+    /// list is older than the history.
     fn check(&mut self, watches: &SetWatches, expected: &[Event]) {
         let CatchUp { events, waiting, .. } =
             CatchUp::of_client_list(&self.machine, self.recipient(), watches, watches.relative_zxid);
         self.events_missed += events.len();
-        self.waiting += waiting.data.len() + waiting.exist.len() + waiting.child.len();
+        self.watches_waiting += waiting.data.len() + waiting.exist.len() + waiting.child.len();
 
         if watches.relative_zxid >= self.pruned_to() {
             assert_eq!(events, expected, "{watches:?}");

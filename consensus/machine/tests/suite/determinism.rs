@@ -2,7 +2,8 @@
 //!
 //! A seeded random workload of several sessions runs on a small tree, so that commands often
 //! conflict. One machine applies all commands. A second one is restored again and again, either
-//! from a full set of records or from older records with all later changes.
+//! from a full set of records or from older records with all later changes. *Records* are the keys
+//! and values in which the state is written to disk.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +12,7 @@ use machine::{
     Action, Applied, Command, ConnectionId, EntryFlags, FeatureLevel, HistoryLimits, Machine, Operation,
     Outcome, Record, RecordKey, WatchChange, WatchKind, WatchLimits,
 };
+use proto::op::flags::{CONTAINER, EPHEMERAL, EPHEMERAL_SEQUENTIAL, PERSISTENT, SEQUENTIAL, TTL};
 use proto::request::{Create, KeeperWrite, Write};
 use proto::{
     Acl, Attachment, Code, Id, MemberId, OpCode, Permissions, Reply, Seq, SessionId, Text, Version,
@@ -22,10 +24,12 @@ use rand::{RngExt, SeedableRng};
 /// Fewer changes than happen between two restores, so that the history drops some.
 const HISTORY_LIMITS: HistoryLimits = HistoryLimits { changes: 20, bytes: 2_000 };
 
-/// Limit for the tombstones of a session, for the same reason.
+/// Limit for a session's tombstones, the records of its removed watches. Low, so that some are
+/// dropped.
 const TOMBSTONES_MAX: usize = 3;
 
-/// Runs from this seed on have the newest level, and Keeper's writes too.
+/// Runs from this seed on have the newest feature level, and also send the writes that ClickHouse
+/// Keeper adds to ZooKeeper's.
 const FIRST_KEEPER_SEED: u64 = 60;
 
 #[test]
@@ -56,9 +60,13 @@ fn run_is_reproducible_by_seed() {
 /// The result of one run.
 #[derive(Debug, PartialEq, Eq)]
 struct RunResult {
+    /// The checksum of the final state.
     digest: u64,
+    /// Container and TTL znodes that expired.
     znodes_expired: usize,
+    /// Writes that exceeded a quota.
     over_quota: usize,
+    /// Writes that were rejected at the memory limit.
     memory_full: usize,
     /// The largest number of tombstones of one session.
     tombstones_max: usize,
@@ -69,12 +77,14 @@ fn run(seed: u64) -> RunResult {
     let mut client = Client::new(seed);
     let mut original = Machine::new();
     set_limits(&mut original);
-    for to in (1..).map_while(FeatureLevel::from_number).filter(|_| client.has_keeper_writes) {
-        original.apply(&Command {
-            time: 0,
-            flags: EntryFlags::default(),
-            action: Action::RaiseFeatureLevel { to },
-        });
+    if client.has_keeper_writes {
+        for to in (1..).map_while(FeatureLevel::from_number) {
+            original.apply(&Command {
+                time: 0,
+                flags: EntryFlags::default(),
+                action: Action::RaiseFeatureLevel { to },
+            });
+        }
     }
 
     let mut stored = StoredRecords::default();
@@ -111,6 +121,7 @@ fn run(seed: u64) -> RunResult {
         assert_eq!(original.state_bytes(), restored.state_bytes(), "seed {seed}, step {step}: {command:?}");
         client.learn(&applied);
 
+        // Restore from the accumulated changes, or from all records in a random order.
         if step % 29 == 0 {
             stored.write(original.take_changes());
             restored = restore(&stored);
@@ -209,15 +220,19 @@ impl StoredRecords {
     }
 }
 
+/// Generates random commands for all sessions, and counts their outcomes.
 struct Client {
     rng: SmallRng,
     has_keeper_writes: bool,
+    /// The number of the last connection.
     connection: u64,
     /// The number of the last applied watch update of each session's current attachment.
     last_updates: BTreeMap<SessionId, u64>,
+    /// The leader's clock.
     time: i64,
     /// The live sessions, each with its attachment and the number of its next write.
     sessions: Vec<(SessionId, Attachment, Seq)>,
+    // The outcomes so far, which show that the workload has enough variety.
     rejected: usize,
     done: usize,
     multis_done: usize,
@@ -228,7 +243,8 @@ struct Client {
     over_quota: usize,
     /// Writes that were rejected because the memory limit was reached.
     memory_full: usize,
-    last: Zxid,
+    /// The zxid after the last command.
+    last_zxid: Zxid,
 }
 
 impl Client {
@@ -249,7 +265,7 @@ impl Client {
             znodes_expired: 0,
             over_quota: 0,
             memory_full: 0,
-            last: Zxid::ZERO,
+            last_zxid: Zxid::ZERO,
         }
     }
 
@@ -307,7 +323,7 @@ impl Client {
 
     /// Updates what the clients know from the outcome, as a member does.
     fn learn(&mut self, applied: &Applied) {
-        self.last = applied.zxid;
+        self.last_zxid = applied.zxid;
         self.over_quota += usize::from(applied.over_quota.is_some());
         match &applied.outcome {
             Outcome::WatchesUpdated { session, attachment, number, current, .. } => {
@@ -395,9 +411,10 @@ impl Client {
     }
 
     fn past(&mut self) -> Zxid {
-        Zxid::new(self.last.get().saturating_sub(self.rng.random_range(0..60)))
+        Zxid::new(self.last_zxid.get().saturating_sub(self.rng.random_range(0..60)))
     }
 
+    /// A write of a random session. One in ten has a wrong sequence number or attachment.
     fn operation(&mut self, op: OpCode, write: Option<Write>) -> Action {
         let (session, attachment, seq) = self.session();
         let (attachment, seq) = match self.rng.random_range(0..30) {
@@ -445,10 +462,11 @@ impl Client {
 
     fn create(&mut self, path: Text, in_multi: bool) -> Write {
         let (flags, ttl, container) = match self.rng.random_range(0..8) {
-            0 => (5, Some(self.rng.random_range(1..60)), false),
-            1 => (2, None, true),
-            _ if in_multi => (self.rng.random_range(1..4), None, false),
-            _ => (self.rng.random_range(0..5), None, false),
+            0 => (TTL, Some(self.rng.random_range(1..60)), false),
+            // A sequential container.
+            1 => (SEQUENTIAL, None, true),
+            _ if in_multi => (self.rng.random_range(EPHEMERAL..EPHEMERAL_SEQUENTIAL + 1), None, false),
+            _ => (self.rng.random_range(PERSISTENT..CONTAINER + 1), None, false),
         };
 
         let data = self.data();
@@ -475,7 +493,7 @@ impl Client {
                     path,
                     data,
                     acl,
-                    flags: 0,
+                    flags: PERSISTENT,
                     ttl: None,
                     container: false,
                     with_stat: true,

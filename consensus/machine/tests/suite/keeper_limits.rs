@@ -1,4 +1,4 @@
-//! Tests the limits on the work of Keeper's operations.
+//! Tests the limits on the work of the operations that ClickHouse Keeper adds to ZooKeeper's.
 
 use machine::{Action, FeatureLevel, Identities, Machine, Outcome};
 use proto::limits::{KEEPER_REPLY_BYTES_MAX, LISTED_CHILD_BYTES, REMOVED_ZNODES_MAX};
@@ -7,7 +7,7 @@ use proto::{Code, Reply};
 
 use crate::client::{Client, apply, command, create};
 
-/// A machine at the newest level, with these znodes.
+/// A machine at the newest feature level, with these znodes.
 fn machine_with(paths: impl IntoIterator<Item = String>) -> (Machine, Client) {
     let mut machine = Machine::new();
     for to in (1..).map_while(FeatureLevel::from_number) {
@@ -73,6 +73,7 @@ fn reads_are_limited_by_their_bytes_and_by_the_children_that_they_examine() {
         Read::List(List { path: path.into(), watch: false, ephemeral, details })
     };
 
+    // Each read, and how many of it fit into one multiRead. The data may be 1,536 MiB in all.
     for (read, count_max) in [
         (list("/a", Some(true), None), KEEPER_REPLY_BYTES_MAX / LISTED_CHILD_BYTES / CHILDREN),
         (list("/a/1", None, Some(Details { stats: false, data: true })), 1_536),

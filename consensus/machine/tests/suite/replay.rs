@@ -1,4 +1,4 @@
-//! Runs a catch-up to its end, for the other tests.
+//! Computes all events that a reconnecting client has missed, for the other tests.
 
 use std::sync::Arc;
 
@@ -8,8 +8,11 @@ use proto::{Event, SessionId, ZnodePath, Zxid};
 
 /// What a returning client receives.
 pub(crate) struct CatchUp {
+    /// The missed events.
     pub(crate) events: Vec<Event>,
+    /// The watches that still wait for events.
     pub(crate) waiting: SetWatches,
+    /// Whether it is certain that no event was lost.
     pub(crate) is_complete: bool,
 }
 
@@ -31,6 +34,7 @@ pub(crate) fn step(replay: &mut Replay, machine: &Machine, bytes: usize) -> Vec<
 }
 
 impl CatchUp {
+    /// For the watches that the client lists, with a zxid that counts as right.
     pub(crate) fn of_list(
         machine: &Machine,
         client: Recipient,
@@ -53,6 +57,7 @@ impl CatchUp {
         Self::run(machine, search.add_listed(list, Zxid::ZERO), search.finish())
     }
 
+    /// For the session's replicated watches. The client has the events up to `seen`.
     pub(crate) fn of_session(
         machine: &Machine,
         client: Recipient,

@@ -1,11 +1,15 @@
 //! Checks that a restored state equals the original, and that incomplete or damaged records are
 //! rejected.
+//!
+//! *Records* are the keys and values in which the state is written to disk. Most tests take those
+//! of a small sample state, damage one of them, and restore the state from the result.
 
 use machine::{
     Action, ArmedWatch, ChangeAcls, ChangeKind, Command, ConnectionId, EntryFlags, FeatureLevel, FiredEvent,
     GlobalsRecord, HistoryRecord, Machine, Operation, Outcome, Record, RecordKey, RestoreError, Session,
     WatchChange, WatchKind, WatchRecord, ZnodeKind, ZnodeRecord,
 };
+use proto::op::flags::{EPHEMERAL, PERSISTENT, SEQUENTIAL};
 use proto::request::{Create, Write};
 use proto::{
     Acl, Attachment, EventKind, Id, MemberId, OpCode, Permissions, Seq, SessionId, Text, Version, ZnodePath,
@@ -25,7 +29,9 @@ fn sample_records() -> Vec<Record> {
         panic!("the session was not opened");
     };
 
-    for (seq, (path, flags)) in [("/a", 0), ("/a/b", 0), ("/e", 1)].into_iter().enumerate() {
+    for (seq, (path, flags)) in
+        [("/a", PERSISTENT), ("/a/b", PERSISTENT), ("/e", EPHEMERAL)].into_iter().enumerate()
+    {
         let data = Some(bytes::Bytes::from_static(b"data"));
         let acl = Some(vec![Acl::open()]);
         let create =
@@ -121,6 +127,7 @@ fn history(records: &mut [Record]) -> &mut HistoryRecord {
     found.expect("a transaction in the history")
 }
 
+/// Checks that the sample records fail to restore with `expected` after `damage`.
 #[track_caller]
 fn check(damage: impl FnOnce(&mut Vec<Record>), expected: &RestoreError) {
     let mut records = sample_records();
@@ -414,7 +421,7 @@ fn written_data_does_not_keep_the_request_frame() {
             path: "/a".into(),
             data,
             acl: acl(),
-            flags: 0,
+            flags: PERSISTENT,
             ttl: None,
             container: false,
             with_stat: false,
@@ -469,7 +476,7 @@ fn sequence_counter_wraps_to_negative_numbers() {
             path: "/a/n".into(),
             data: None,
             acl,
-            flags: 2,
+            flags: SEQUENTIAL,
             ttl: None,
             container: false,
             with_stat: false,

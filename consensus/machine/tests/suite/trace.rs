@@ -26,8 +26,8 @@
 //! > s1 malformed             sends a write whose body cannot be parsed
 //! > s1 exists /a             reads; also get, getacl, ls, ls2, ephemerals, count
 //! > s1 multiread get /a | ls /b
-//! > s1 rmr /a limit=9        Keeper's writes; also ensure (as create), absent /a version=0,
-//!                            checkstat /a version=0 children=2 mzxid=3
+//! > s1 rmr /a limit=9        ClickHouse Keeper's writes; also ensure (as create), absent /a
+//!                            version=0, checkstat /a version=0 children=2 mzxid=3
 //! > s1 list /a filter=1      Keeper's list; stats data, or details for neither
 //! > s1 keeperread get /a     Keeper's multiRead
 //! > s1 setwatches since=3    sends watch lists after a reconnect; data=/a,/b exist=/c child=/d
@@ -115,10 +115,13 @@ fn golden_traces_match() {
 }
 
 #[derive(Default)]
+/// Runs one script. It holds the state, and the settings that the script has made.
 struct Runner {
     machine: Machine,
+    /// The records as they would be on disk, built from the changes after each command.
     stored: BTreeMap<RecordKey, Record>,
     clients: BTreeMap<String, Client>,
+    /// The number of the last connection.
     connections: u64,
     time: i64,
     flags: EntryFlags,
@@ -254,6 +257,7 @@ impl goldenscript::Runner for Runner {
 }
 
 impl Runner {
+    /// Runs the command `verb` of the client `name`. `full` prints all fields of a Stat.
     fn act(&mut self, name: &str, verb: &str, words: &mut Words, full: bool) -> Fallible<String> {
         let mut client = self.clients.entry(name.to_owned()).or_default().clone();
         let output = match verb {
@@ -470,7 +474,8 @@ impl Runner {
             }
             Outcome::Attached { session, attachment, connection, previous, timeout_ms, .. } => {
                 format!(
-                    "attached {session} at {connection} after {previous} attachment={attachment} timeout={timeout_ms}"
+                    "attached {session} at {connection} after {previous} attachment={attachment} \
+                     timeout={timeout_ms}"
                 )
             }
             Outcome::AttachRejected { connection, session } => {
@@ -581,6 +586,7 @@ impl Runner {
     }
 }
 
+/// The script's names for [`WatchKind::ALL`], in the same order.
 const KINDS: [&str; 5] = ["data", "exist", "child", "persistent", "recursive"];
 
 fn lists(watches: &SetWatches) -> [&Vec<Text>; 5] {
