@@ -1,14 +1,21 @@
-//! Compacts the log, which is limited by number of entries and by size.
+//! Decides when old log entries are deleted, which openraft calls a *purge*.
 //!
-//! openraft could limit the number by itself, but it ignores members that are receiving a snapshot;
-//! see `peer/log_holds.rs`. The newest entries before the durable state are kept for members that
-//! were down for a short time.
+//! An entry may be purged once its changes are durable in the state on disk. There are two limits:
 //!
-//! Entries may have any size, and openraft keeps every entry that it is still sending to a slow
-//! member. So when the log exceeds its size limit, the state on disk is flushed at once and the log
-//! is purged until half of the limit is left. Replication to members that still need purged entries
-//! is cut off; openraft then sends them a snapshot. The limit is lower while a disk is low on
-//! space.
+//! * **Number of entries.** After a flush of the state, all but the last `retention.keep` entries
+//!   that it covers are purged. Those are kept for members that were down for a short time.
+//!   openraft could enforce this limit itself, but it would also purge the entries that a member
+//!   needs after the snapshot that it is receiving. Such a member has a *hold* on the log
+//!   (`peer/log_holds.rs`).
+//! * **Size.** Entries may have any size, and openraft keeps every entry that it is still sending
+//!   to a slow member. So when the log exceeds its size limit, the state is flushed at once and the
+//!   log is purged until half of the limit is left. Replication to members that still need purged
+//!   entries is cut off; openraft then sends them a snapshot. The limit is lower while a disk is
+//!   low on space.
+//!
+//! This task deletes no files itself. It asks openraft to purge, and openraft calls
+//! `LogStore::purge` (`log/store/raft_storage.rs`). The log thread then records the purge, and
+//! `JournalWriter::free` (`log/journal/writer.rs`) recycles or deletes the unused segment files.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -29,8 +36,8 @@ use crate::peer::Peers;
 use crate::raft::types::{LogId, TypeConfig};
 use crate::state::durable::DurablePosition;
 
-/// Upper limit for [`LogCompaction::batch_min`], however rarely the state is flushed.
-const BATCH_MIN_MAX: u64 = 10_000;
+/// Upper limit for [`LogCompaction::purge_threshold`], however rarely the state is flushed.
+const PURGE_THRESHOLD_MAX: u64 = 10_000;
 
 /// Pause after a flush of the state, in which the followers receive the entries that it covers. A
 /// log that exceeds its size limit does not wait for this.
@@ -46,6 +53,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The task that compacts the log.
 pub(crate) struct LogCompaction {
     pub(crate) node: Arc<RaftNode>,
+    /// The position up to which the state on disk is durable.
     pub(crate) durable: DurablePosition,
     pub(crate) log: LogStore,
     pub(crate) peers: Peers,
@@ -60,12 +68,13 @@ impl LogCompaction {
 
     async fn enforce_limits(&self) -> Result<Infallible, Stopped> {
         let metronome = self.peers.election().metronome;
+        // What openraft calls building a snapshot is a flush of the state.
         let mut flushes = self.node.raft.watch_snapshot_progress();
-        let mut requested = 0;
+        let mut requested_end = 0;
 
         loop {
             self.limit_size().await?;
-            requested = self.limit_entries(requested).await?;
+            requested_end = self.limit_entries(requested_end).await?;
 
             let flushed = async {
                 let changed = flushes.changed().await;
@@ -82,9 +91,11 @@ impl LogCompaction {
         }
     }
 
-    /// Purges all entries but the newest ones, as soon as there are enough of them. `requested` is
-    /// the end of the last purge that was requested here. Returns its new value.
-    async fn limit_entries(&self, requested: u64) -> Result<u64, Stopped> {
+    /// Purges all entries but the newest ones, as soon as there are enough of them.
+    ///
+    /// `requested_end` is the index of the first entry that the previous request has kept. Returns
+    /// its new value.
+    async fn limit_entries(&self, requested_end: u64) -> Result<u64, Stopped> {
         let (durable, purged) = {
             // Read in place: the metrics change all the time, and copying them is expensive.
             let metrics = self.node.raft.metrics();
@@ -92,12 +103,12 @@ impl LogCompaction {
             (self.durable.purgeable(&current), current.purged)
         };
 
-        // A member that receives the state up to `held` needs the entry after it next, and the id
-        // of the entry at `held` to check that they follow.
+        // A member that receives a snapshot up to index `held` needs the entries after it, and also
+        // the id of the entry at `held`, to check that they follow its snapshot.
         let held = self.peers.holds().lowest_index().unwrap_or(u64::MAX);
         let end = next_index(durable).saturating_sub(self.retention.keep).min(held);
-        if end < next_index(purged).max(requested) + self.batch_min() {
-            return Ok(requested);
+        if end < next_index(purged).max(requested_end) + self.purge_threshold() {
+            return Ok(requested_end);
         }
 
         // Raft purges at once, or when it no longer needs these entries for replication.
@@ -106,24 +117,24 @@ impl LogCompaction {
     }
 
     /// Smallest number of entries to purge at a time, because each purge costs an fsync.
-    fn batch_min(&self) -> u64 {
-        (self.retention.snapshot_every / 10).clamp(1, BATCH_MIN_MAX)
+    fn purge_threshold(&self) -> u64 {
+        (self.retention.snapshot_every / 10).clamp(1, PURGE_THRESHOLD_MAX)
     }
 
     /// Purges the log until it is within its size limit.
     async fn limit_size(&self) -> Result<(), Stopped> {
-        let mut is_blocked = false;
+        let mut has_timed_out = false;
         while let Some(upto) = self.log.purge_target(self.node.disk_space.log_bytes_max(&self.retention)) {
-            is_blocked = !self.purge_to(upto, is_blocked).await?;
+            has_timed_out = !self.purge_to(upto, has_timed_out).await?;
             sleep(PURGE_PAUSE).await;
         }
         Ok(())
     }
 
-    /// Purges the log up to this entry. Returns whether that was done in time. `is_blocked` means
-    /// that the last attempt was not.
-    async fn purge_to(&self, upto: LogId, is_blocked: bool) -> Result<bool, Stopped> {
-        if !is_blocked && self.peers.holds().lowest_index().is_some_and(|held| held < upto.index()) {
+    /// Purges the log up to this entry. Returns whether that was done in time. `has_timed_out`
+    /// means that the previous attempt was not.
+    async fn purge_to(&self, upto: LogId, has_timed_out: bool) -> Result<bool, Stopped> {
+        if !has_timed_out && self.peers.holds().lowest_index().is_some_and(|held| held < upto.index()) {
             warn!(
                 bytes_max = self.node.disk_space.log_bytes_max(&self.retention),
                 "the log limit forces a purge of entries that a member needs after its snapshot; \
@@ -131,6 +142,7 @@ impl LogCompaction {
             );
         }
 
+        // Flush the state first, unless it is durable up to there.
         if self.purgeable() < Some(upto) {
             self.node.raft.trigger().snapshot().await?;
             if !self.wait_for(|current| self.durable.purgeable(current) >= Some(upto)).await? {
@@ -140,19 +152,22 @@ impl LogCompaction {
 
         self.node.raft.trigger().purge_log(upto.index()).await?;
         let mut floor = upto.index() + 1;
-        if is_blocked {
-            // openraft purges up to a position of its own choice or not at all, and that position
-            // may be later.
+        if has_timed_out {
+            // openraft purges either up to a position of its own choice or not at all. That
+            // position may be after `upto`, so cut off the members that need entries before it too.
             let kept_from = self.purgeable().map_or(0, |durable| durable.index());
             floor = floor.max(kept_from.saturating_sub(self.retention.keep));
         }
 
+        // openraft keeps the entries that it is sending. So stop replication to the members that
+        // need entries before `floor`, and allow it again after the wait.
         self.peers.stop_replication_below(floor);
         let purged = self.wait_for(|current| current.purged >= Some(upto)).await;
         self.peers.stop_replication_below(0);
         purged
     }
 
+    /// The last entry that may be purged now.
     fn purgeable(&self) -> Option<LogId> {
         self.durable.purgeable(&self.node.raft.metrics().borrow_watched())
     }

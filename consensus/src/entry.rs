@@ -1,7 +1,24 @@
 //! Encodes proposals as log entries, and decodes entries into commands.
 //!
-//! A transaction is encoded once, by the member that proposes it. The leader copies it unread into
-//! a batch, and every member decodes the batch when it applies it.
+//! Each change of the state has three forms:
+//!
+//! 1. A [`Proposal`] is what a member wants to append for one of its clients.
+//! 2. A *transaction* is the protobuf encoding of a proposal, or of a decision of the leader, such
+//!    as an expiry. It is encoded once, by the member that proposes it. The leader copies it unread
+//!    into a *batch*, which is one log entry with a timestamp.
+//! 3. A [`Command`] is a decoded transaction. Every member decodes the batch when it applies it.
+//!
+//! Several names in `proto/log.proto` differ from those in the code:
+//!
+//! | protobuf | meaning |
+//! |---|---|
+//! | `Act` | the [`Action`] of a transaction |
+//! | `Home` | the client connection of a session |
+//! | `Reap` | the removal of an expired container or TTL znode |
+//! | `Name`, `Ensemble` | the cluster id, and the member list |
+//! | `WatchNote`, `armed` | a change of a watch, and whether it is set or removed |
+//! | `rules`, `mark` | the [`EntryFlags`] and the digest marker of a batch |
+//! | `refusal` | the error code of a rejected reconfiguration, or 0 |
 
 use std::num::NonZeroU64;
 
@@ -110,9 +127,11 @@ pub(crate) fn encode_expiry(session: SessionId, attachment: Attachment) -> Bytes
     encode_transaction(transaction::Act::Expire(log::Expire { session, attachment }))
 }
 
-/// Encodes an entry that sets the replicated clock to more than an hour before `wall`. Its
-/// transaction is the expiry of a session that cannot exist, because only transactions move the
-/// clock.
+/// Encodes an entry that sets the replicated clock back, to an hour before `wall`. The replicated
+/// clock ignores smaller steps back.
+///
+/// Only transactions move that clock, so the entry has one without any other effect: the expiry of
+/// a session that cannot exist.
 pub(crate) fn encode_clock_reset(wall: Millis) -> Bytes {
     let no_effect = encode_expiry(SessionId::NONE, Attachment::new(0));
     encode_batch(wall - CLOCK_SET_BACK_MIN, EntryFlags::default(), vec![no_effect])
@@ -184,7 +203,9 @@ pub(crate) fn encode_comparison(time: Millis, differing: Vec<MemberId>) -> Bytes
 /// The contents of an entry.
 pub(crate) struct DecodedBatch {
     pub(crate) commands: Vec<Command>,
+    /// The id of the marker, if this entry is one of [`encode_digest_marker`].
     pub(crate) digest_marker: Option<NonZeroU64>,
+    /// The result, if this entry is one of [`encode_comparison`].
     pub(crate) comparison: Option<log::Comparison>,
 }
 
@@ -281,7 +302,10 @@ pub(crate) fn decode_action(bytes: Bytes) -> Result<Action, Fault> {
     })
 }
 
-/// The operation shares the bytes of the whole entry, with its path and data. The state machine
+/// Parses the body of a write. An invalid body is the client's error and no fault, so it yields an
+/// operation without a `write`.
+///
+/// The path and the data of the operation share the buffer of the whole entry. So the state machine
 /// copies what it keeps. Otherwise one small znode would keep a megabyte of other transactions in
 /// memory.
 fn decode_operation(op: i32, body: Bytes) -> Result<Operation, Fault> {
@@ -430,7 +454,8 @@ mod tests {
         assert_eq!(operation.write, Some(Write::Delete { path, version: Version::ANY }));
     }
 
-    /// The numbers are permanent, because logs contain them.
+    /// The op codes are permanent, because logs contain them: 503 is ClickHouse Keeper's recursive
+    /// removal, -14 is a multi from a client of Keeper, and 14 is ZooKeeper's multi.
     #[test]
     fn keepers_operations_are_valid_only_in_keepers_multi() {
         let multi =

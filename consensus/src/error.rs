@@ -39,7 +39,7 @@ impl Fault {
             return matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
         }
 
-        // RocksDB's C interface has only the text. It recovers from no other error.
+        // RocksDB's C interface exposes only the error text. RocksDB recovers from no other error.
         let text = cause.downcast_ref::<rocksdb::Error>().map(AsRef::<str>::as_ref);
         text.is_some_and(|text| text.contains("IO error: No space left on device"))
     }
@@ -61,13 +61,15 @@ impl From<Fault> for io::Error {
 /// Why a member must stop, and restart after [`set_aside`](crate::offline::set_aside).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Restart {
-    /// The member may have writes that the ensemble has lost.
+    /// Its log has diverged from that of the majority, so it may have writes that the ensemble has
+    /// lost.
     #[error("its log has diverged from the majority")]
     Outvoted,
-    /// The ensemble has all writes of the member.
+    /// It has started with an outdated log, and must receive the data again. The ensemble has all
+    /// its writes.
     #[error("its log is older than one that this member has had since")]
     Refill,
-    /// The member bootstraps or joins an ensemble like a new member.
+    /// Its data is discarded, and it bootstraps or joins an ensemble like a new member.
     #[error("no client has written to its data, and the voters in its configuration do not share it")]
     Empty,
 }

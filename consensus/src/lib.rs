@@ -227,7 +227,12 @@ impl Consensus {
     /// Whether a quorum can rely on `member`. Another member is asked, and must answer.
     pub async fn is_member_fit(&self, member: MemberId) -> bool {
         let check = &self.member.sync_check();
-        if member == check.node.id { self.is_fit() } else { check.check_peer(member, true).await.is_ok() }
+        let must_answer = true;
+        if member == check.node.id {
+            self.is_fit()
+        } else {
+            check.check_peer(member, must_answer).await.is_ok()
+        }
     }
 
     /// Replaces the server lines with which this member was started, as a restart with an edited
@@ -289,8 +294,8 @@ impl Consensus {
     }
 
     /// The time up to which a leader with a quorum has confirmed the heartbeats of this member's
-    /// sessions. It may count all later time against them. The caller compares this with its own
-    /// clock, so the answer stays true when the tasks of this crate are blocked.
+    /// sessions. The leader may count all later time toward their timeouts. The caller compares the
+    /// result with its own clock, so it stays valid while the tasks of this crate are blocked.
     pub fn sessions_confirmed_at(&self) -> Instant {
         self.member.session_touches.confirmed_at()
     }

@@ -28,11 +28,15 @@ pub(crate) struct RaftNode {
     pub(crate) replica: Arc<Replica>,
     /// The state on disk.
     pub(crate) store: StateStore,
+    /// The digests of the state, by which members are compared.
     pub(crate) digests: MarkerDigests,
     pub(crate) disk_space: Arc<DiskSpace>,
+    /// The peer address of every member.
     pub(crate) addresses: PeerAddresses,
+    /// The server lines in each member's configuration file.
     pub(crate) announcements: Announcements,
     pub(crate) election: Election,
+    /// Which member leads.
     pub(crate) leadership: watch_channel::Receiver<Leadership>,
     pub(crate) status: watch_channel::Receiver<Status>,
 }

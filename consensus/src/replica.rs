@@ -1,4 +1,8 @@
 //! Holds the replicated state under one lock, and calls listeners after each apply.
+//!
+//! Clients take the read lock, and apply takes the write lock. It is a blocking lock, although its
+//! users are async tasks, because it is usually held only briefly. Longer waits and longer applies
+//! run in [`beside_other_tasks`], which hands the thread's other tasks over to another thread.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -84,6 +88,7 @@ pub(crate) struct Replica {
     listener: Arc<dyn ApplyListener>,
     /// Notified once after each batch of commands, and after each snapshot.
     changed: Notify,
+    /// Closed while a client is in a long wait for the lock, so that the others need not block too.
     pub(crate) read_gate: ReadGate,
 }
 
@@ -154,11 +159,13 @@ impl Replica {
         let mut rest = commands;
         let mut locked = self.machine.try_write_for(APPLY_LOCK_WAIT);
 
-        // Usually the lock is free and the work is short, so the other tasks can wait.
+        // The usual case: the lock is free and the commands touch few znodes and watches. The other
+        // tasks of this thread can wait that long.
         if let Some(machine) = locked.take_if(|machine| !machine.is_bulk(commands)) {
             rest = self.apply_locked(machine, rest, changes);
         }
 
+        // The remaining commands are applied in steps, with the lock released in between.
         if !rest.is_empty() {
             beside_other_tasks(|| {
                 while !rest.is_empty() {

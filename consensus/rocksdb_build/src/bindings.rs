@@ -2,6 +2,15 @@
 //!
 //! Only the forms that occur in this header are supported: structs, anonymous enums, functions and
 //! function pointers. The header's version is pinned, and any other form fails the build.
+//!
+//! The header is split into tokens, and each declaration is matched as a slice pattern:
+//!
+//! ```text
+//! extern int f(const char* name);
+//! unsafe extern "C" { pub fn f(_: *const libc::c_char) -> libc::c_int; }
+//! ```
+//!
+//! Each parser below returns `None` for a form that it does not know.
 
 /// C types and their Rust equivalents. The first match wins, so longer names come first.
 const TYPES: [(&[&str], &str); 15] = [
@@ -26,7 +35,8 @@ const VOID: &str = "libc::c_void";
 
 /// Translates a preprocessed header, which has no comments or macros.
 pub(crate) fn translate(header: &str) -> Result<String, String> {
-    let pad = |text: String, sign: char| text.replace(sign, &format!(" {sign} "));
+    // Surround the punctuation with spaces, so that whitespace separates all tokens.
+    let pad = |text: String, symbol: char| text.replace(symbol, &format!(" {symbol} "));
     let padded = "(){}[],;*=".chars().fold(header.to_owned(), pad);
     let tokens: Vec<&str> = padded.split_whitespace().collect();
 
@@ -41,15 +51,19 @@ pub(crate) fn translate(header: &str) -> Result<String, String> {
     Ok(items.join("\n"))
 }
 
+/// Translates one declaration, given without its semicolon.
 fn declaration(tokens: &[&str]) -> Option<String> {
     match tokens {
+        // An opaque struct, which is only used through pointers.
         ["typedef", "struct", _, name] => Some(format!("#[repr(C)] pub struct {name}([u8; 0]);")),
         ["typedef", "struct", _, "{", fields @ .., "}", name] => {
-            let field = |field| variable(field).map(|(name, kind)| format!("pub {name}: {kind}, "));
+            let field = |field| variable(field).map(|(name, rust_type)| format!("pub {name}: {rust_type}, "));
             let fields: String = split(fields, ";").map(field).collect::<Option<_>>()?;
             Some(format!("#[repr(C)] #[derive(Clone, Copy)] pub struct {name} {{ {fields}}}"))
         }
-        ["typedef", alias @ ..] => variable(alias).map(|(name, kind)| format!("pub type {name} = {kind};")),
+        ["typedef", alias @ ..] => {
+            variable(alias).map(|(name, rust_type)| format!("pub type {name} = {rust_type};"))
+        }
         ["enum", "{", variants @ .., "}"] => constants(variants),
         ["extern", function @ ..] => {
             let (result, [name, "(", parameters @ .., ")"]) = leading_type(function)? else { return None };
@@ -59,6 +73,8 @@ fn declaration(tokens: &[&str]) -> Option<String> {
     }
 }
 
+/// Translates the variants of an enum to constants. As in C, a variant without a value is one more
+/// than the previous one.
 fn constants(variants: &[&str]) -> Option<String> {
     let mut next = "0".to_owned();
     let constant = |variant: &[&str]| {
@@ -75,21 +91,24 @@ fn constants(variants: &[&str]) -> Option<String> {
 
 /// Parses a parameter, field or type alias, and returns its name and type.
 fn variable<'a>(tokens: &'a [&'a str]) -> Option<(&'a str, String)> {
+    // An array parameter is a pointer to its element.
     if let [element @ .., name, "[", "]"] = tokens {
         return Some((name, leading_type(&[element, &["*"]].concat())?.0));
     }
 
-    let (kind, rest) = leading_type(tokens)?;
-    let callback = |list| Some(format!("Option<unsafe extern \"C\" fn{}>", signature(list, &kind)?));
+    let (rust_type, rest) = leading_type(tokens)?;
+    let callback = |list| Some(format!("Option<unsafe extern \"C\" fn{}>", signature(list, &rust_type)?));
     match rest {
-        [] => Some(("_", kind)),
-        [name] => Some((name, kind)),
+        [] => Some(("_", rust_type)),
+        [name] => Some((name, rust_type)),
+        // Function pointers, without and with a name.
         ["(", "*", ")", "(", parameters @ .., ")"] => Some(("_", callback(parameters)?)),
         ["(", "*", name, ")", "(", parameters @ .., ")"] => Some((name, callback(parameters)?)),
         _ => None,
     }
 }
 
+/// Returns the part of a Rust signature that follows the function's name: `(_: u8) -> f64`.
 fn signature(parameters: &[&str], result: &str) -> Option<String> {
     let parameters = split(parameters, ",").filter(|parameter| *parameter != ["void"]);
     let parameters = parameters.map(|parameter| Some(format!("_: {}", variable(parameter)?.1)));
@@ -101,18 +120,21 @@ fn signature(parameters: &[&str], result: &str) -> Option<String> {
 fn leading_type<'a>(tokens: &'a [&'a str]) -> Option<(String, &'a [&'a str])> {
     let mut is_const = tokens.starts_with(&["const"]);
     let tokens = &tokens[usize::from(is_const)..];
-    let known = TYPES.iter().find_map(|(words, kind)| Some((kind, tokens.strip_prefix(*words)?)));
-    let (kind, mut rest) = known.or_else(|| tokens.split_first())?;
-    let mut kind = (*kind).to_owned();
 
+    // A name that is not in `TYPES`, such as `rocksdb_t`, is the same in Rust.
+    let known = TYPES.iter().find_map(|(words, rust_type)| Some((rust_type, tokens.strip_prefix(*words)?)));
+    let (rust_type, mut rest) = known.or_else(|| tokens.split_first())?;
+    let mut rust_type = (*rust_type).to_owned();
+
+    // Each `*` adds a pointer, which is `*const` if the type that it points to is `const`.
     while let [modifier @ ("*" | "const"), after @ ..] = rest {
         if *modifier == "*" {
-            kind = format!("*{} {kind}", if is_const { "const" } else { "mut" });
+            rust_type = format!("*{} {rust_type}", if is_const { "const" } else { "mut" });
         }
         is_const = *modifier == "const";
         rest = after;
     }
-    Some((kind, rest))
+    Some((rust_type, rest))
 }
 
 /// Splits at the separators outside brackets.

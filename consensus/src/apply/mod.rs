@@ -1,8 +1,14 @@
 //! Applies committed entries to the replica, and builds and installs snapshots.
 //!
-//! [`Applier`] is openraft's state machine. It decodes entries into commands, applies them to the
-//! [`Replica`] in memory, and queues the resulting changes for the [`StateStore`], which writes
-//! them in the background.
+//! [`Applier`] is openraft's state machine. For each run of committed entries, it:
+//!
+//! 1. decodes them into commands ([`DecodedEntries`]);
+//! 2. applies the commands to the [`Replica`], which is the state in memory;
+//! 3. tells openraft that they are applied;
+//! 4. queues the changed records for the [`StateStore`], which writes them in the background.
+//!
+//! "Building a snapshot" only flushes the state on disk ([`SnapshotBuilder`]). Installing a
+//! snapshot from the leader replaces both the state on disk and the replica.
 
 use std::io;
 use std::num::NonZeroU64;
@@ -37,18 +43,25 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, Applier>;
 /// Applies committed entries to the replica and queues the changes for the state store. It waits
 /// for the disk only when the store's queue is full.
 pub(crate) struct Applier {
+    /// For reading large entries again, because openraft passes them without their transactions.
     log: LogStore,
     replica: Arc<Replica>,
     store: StateStore,
+    /// The last applied entry, and the membership at that entry.
     progress: AppliedPosition,
+    /// The position up to which the state on disk would survive a crash.
     durable: DurablePosition,
+    /// Computes the digest of the state at each *digest marker*, an entry that asks for one.
     digests: MarkerDigests,
     /// The newest feature level that this build supports.
     newest_level: FeatureLevel,
     failure: ApplyFailure,
     lock: ApplyLock,
+    /// Times the waits for the state store, so that a stalled apply can be detected.
     store_waits: WorkClock,
+    /// The evidence by which members detect diverged logs. See [`crate::lineage`].
     lineage: Lineage,
+    /// Told which members had a different digest at the last comparison.
     differences: Differences,
     /// Off only for openraft's test suite, which applies entries with gaps.
     checks_order: bool,
@@ -57,7 +70,8 @@ pub(crate) struct Applier {
 /// Why the state machine has stopped. openraft may report only that its worker is gone.
 pub(crate) type ApplyFailure = Arc<OnceLock<String>>;
 
-/// While this lock is held, all of the replica's changes have been passed to the state store.
+/// Held during each apply and each installation of a snapshot. Any other holder thus pauses apply,
+/// and knows that all of the replica's changes have been passed to the state store.
 pub(crate) type ApplyLock = Arc<tokio::sync::Mutex<()>>;
 
 impl Applier {
@@ -95,6 +109,7 @@ impl Applier {
         Self { lineage, differences, ..self }
     }
 
+    /// Moves the applied position to `progress`, and publishes it.
     fn advance(&mut self, progress: AppliedPosition) {
         self.lineage.set_applied(progress.applied, &progress.lineage);
         if progress.differing != self.progress.differing {
@@ -108,7 +123,7 @@ impl Applier {
         Self { store_waits, ..self }
     }
 
-    /// Receives the error with which an apply or the installation of a snapshot fails.
+    /// A cell that is set to the first error of an apply or of the installation of a snapshot.
     pub(crate) fn failure(&self) -> ApplyFailure {
         self.failure.clone()
     }
@@ -127,6 +142,7 @@ impl Applier {
         &self.durable
     }
 
+    /// Applies the entries in groups, whose size [`DecodedEntries::must_be_applied`] limits.
     async fn apply_entries(
         &mut self,
         mut entries: impl Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin,
@@ -141,6 +157,8 @@ impl Applier {
             }
 
             decoded.add(&self.progress, entry, responder)?;
+
+            // Stop before an entry that raises the feature level beyond what this build supports.
             if let Some(Action::RaiseFeatureLevel { to }) = decoded.commands.last().map(|last| &last.action)
                 && *to > self.newest_level
             {
@@ -152,14 +170,16 @@ impl Applier {
             }
         }
 
-        // The leader lets its streams send the commit index before it answers a lone write.
-        // Otherwise the client's next read at another member would often miss that write.
+        // If there is a single write, yield first, so that the leader's replication tasks send the
+        // commit index before its client is answered. Otherwise the client's next read at another
+        // member would often miss that write.
         if decoded.responders.len() == 1 && decoded.commands.len() == 1 {
             tokio::task::yield_now().await;
         }
         Ok(self.apply_decoded(&mut decoded).await?)
     }
 
+    /// Installs a snapshot: first on disk, and then in the replica.
     async fn replace_state(&mut self, data: SnapshotHandle) -> io::Result<()> {
         invariants::check_keeps(self.progress.applied, data.meta().last_log_id)?;
 
@@ -172,7 +192,7 @@ impl Applier {
 
         let replica = self.replica.clone();
         let (machine, progress) = blocking(move || {
-            // The history of the snapshot needs this memory.
+            // Free the old history of changes first, because that of the snapshot needs the memory.
             replica.discard_history();
             received.install()
         })
@@ -207,6 +227,8 @@ impl Applier {
         for chunk in commands.chunks(limits::APPLY_TRANSACTIONS_PER_LOCK_MAX) {
             self.replica.apply(chunk, &mut changes);
         }
+
+        // Measure the delay since the leader's timestamp. A clock reset has no real timestamp.
         if let Some(last) = commands.last().filter(|last| !entry::is_clock_reset(last)) {
             let delay = u64::try_from(clock::wall() - last.time).unwrap_or(0);
             self.replica.measured(Measurement::Propagated(Duration::from_millis(delay)));
@@ -234,6 +256,7 @@ struct DecodedEntries {
     commands: Vec<Command>,
     /// Their encoded size. A decoded multi is several times larger.
     bytes: usize,
+    /// The callbacks that tell openraft that an entry is applied.
     responders: Vec<ApplyResponder<TypeConfig>>,
     /// The log position after these entries; `None` if there are none.
     progress: Option<AppliedPosition>,
@@ -337,7 +360,9 @@ impl RaftStateMachine<TypeConfig> for Applier {
 pub(crate) struct SnapshotBuilder {
     store: StateStore,
     durable: DurablePosition,
+    /// The last applied entry at the time of the request. The flush covers at least this one.
     applied: Option<LogId>,
+    /// The last zxid at that time, for the measurement.
     zxid: proto::Zxid,
     replica: Arc<Replica>,
 }

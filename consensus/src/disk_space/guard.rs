@@ -1,4 +1,8 @@
 //! Retries a write that has failed because the disk is full.
+//!
+//! The guard first frees space from its *ballast*, a file that only reserves disk space. When that
+//! is used up, it waits and retries until the write succeeds or the member stops. See
+//! [`disk_space`](super) for the other defenses against a full disk.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -11,8 +15,8 @@ use super::ballast::Ballast;
 use crate::Fault;
 use crate::runtime::work_clock::WorkClock;
 
-/// Bytes of ballast that are freed for each attempt. A program that keeps filling the disk takes
-/// what the write leaves.
+/// Bytes of ballast that are freed for each attempt. The ballast is freed in small steps, because a
+/// program that keeps filling the disk takes whatever the write leaves.
 const RELEASE_BYTES: u64 = 1 << 20;
 
 /// Guards the writes of the log, or those of the state. The default is for commands that work on a
@@ -20,11 +24,16 @@ const RELEASE_BYTES: u64 = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct SpaceGuard {
     pub(super) ballast: Ballast,
+    /// See [`Self::unit`].
     unit: u64,
+    /// Whether a write may wait for space. It is cleared when the member stops.
     may_wait: AtomicBool,
+    /// The number of writes that are waiting for space.
     waiting_writes: AtomicUsize,
     written_bytes: AtomicU64,
+    /// Notified each time `written_bytes` reaches another multiple of `unit`.
     growth: Notify,
+    /// Times the running writes, including their waits.
     writes: WorkClock,
 }
 
@@ -48,7 +57,8 @@ impl SpaceGuard {
         Self { ballast: Ballast::open(dir), unit, may_wait: AtomicBool::new(true), ..Self::default() }
     }
 
-    /// The size in bytes of one step of writing, such as a flush. The reserve holds 64 of them.
+    /// The size in bytes of one step of writing, such as a flush of RocksDB. It is 1/64 of the free
+    /// space that the disk should keep, but between 512 KiB and 8 MiB.
     pub(crate) fn unit(&self) -> u64 {
         self.unit
     }

@@ -3,14 +3,14 @@
 //! Each disk has a *reserve*: free space for what is in flight, for compactions and for deletes.
 //! Four defenses take effect in turn as the free space shrinks.
 //!
-//! 1. Log and state are sized by their disk. The log takes at most a quarter of it, and RocksDB
-//!    works in steps that fit into the reserve ([`SpaceGuard::unit`]).
+//! 1. Log and state are sized by their disk. The log takes at most a quarter of it. RocksDB writes
+//!    in *units* of about 1/64 of the reserve ([`SpaceGuard::unit`]), so that its work fits there.
 //! 2. Below its reserve a disk is *low*. The member compacts its log, compacts deleted data away
 //!    (`state/reclaim.rs`), and tells the leader, which may reject writes that add data
 //!    (`leader/disk_limit.rs`).
-//! 3. Another program can take the reserve too. So log and state each hold a [`ballast`] file,
-//!    and release its space when they need it. The state's ballast grows when a compaction
-//!    is overdue.
+//! 3. Another program can take the reserve too. So log and state each hold a [`ballast`], a file
+//!    that only occupies space, and shrink it when they need that space. The state's ballast grows
+//!    when a compaction of RocksDB is overdue.
 //! 4. A write that still finds no space waits for some ([`guard`]). It is not acknowledged
 //!    meanwhile, so nothing is lost.
 
@@ -58,6 +58,7 @@ struct Disk {
     dir: PathBuf,
     has_log: bool,
     has_state: bool,
+    /// Free bytes; `u64::MAX` until the first measurement.
     free: AtomicU64,
     /// Bytes that may be used before the disk is low.
     headroom: AtomicU64,
@@ -90,6 +91,7 @@ pub(crate) struct StateSize {
 struct Usage {
     size: u64,
     free: u64,
+    /// The free space that it should keep.
     reserve: u64,
 }
 
@@ -226,7 +228,8 @@ impl DiskSpace {
             self.state.ballast.release(u64::MAX);
         }
 
-        // Space that was released must not count as free, or it would end the low state.
+        // `spare` is the free space less what the ballasts lack. Space that they have released must
+        // not count as free, or the disk would no longer count as low.
         let mut spare = usage.free;
         let mut fit = |guard: &SpaceGuard, wanted: u64| {
             let missing = wanted.saturating_sub(guard.ballast.bytes());
@@ -279,10 +282,12 @@ impl Usage {
         Some(Self { size, free, reserve: configured_reserve.min(size / DISK_RESERVE_DIVISOR) })
     }
 
+    /// Whether less than a quarter of the reserve would be left during a compaction of this size.
     fn is_nearly_full(&self, compaction_bytes: u64) -> bool {
         self.free < self.reserve / 4 + compaction_bytes
     }
 
+    /// See [`SpaceGuard::unit`].
     fn unit(&self) -> u64 {
         match self.reserve {
             0 => DISK_UNIT_BYTES_MAX,
@@ -290,13 +295,16 @@ impl Usage {
         }
     }
 
+    /// The size of the log's ballast.
     fn log_ballast(&self) -> u64 {
         DISK_UNIT_BYTES_MAX.min(self.reserve / 8)
     }
 
-    /// Room for one compaction. A usual one writes neither more than the state nor much more than
-    /// 24 units. RocksDB does nothing else until a larger one fits, so that needs room too, and
-    /// some for the flushes that come before it.
+    /// The size of the state's ballast: room for one compaction.
+    ///
+    /// A usual compaction writes neither more than the state nor much more than 24 units. If a
+    /// larger one is due, RocksDB does nothing else until it fits. The ballast then covers that
+    /// compaction, and the flushes that come before it.
     fn state_ballast(&self, state: StateSize) -> u64 {
         if self.reserve == 0 {
             return 0;
@@ -311,7 +319,8 @@ impl Usage {
     }
 }
 
-/// The two thresholds add hysteresis, so that a disk does not change its state every second.
+/// Whether a disk is low. It becomes low below its reserve, and recovers only at 9/8 of it. This
+/// hysteresis keeps it from changing its state every second.
 fn is_low(was_low: bool, free: u64, reserve: u64) -> bool {
     let threshold = if was_low { reserve + reserve / 8 } else { reserve };
     free < threshold

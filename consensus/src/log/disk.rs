@@ -10,7 +10,7 @@ use super::write_batch::LogBatch;
 use crate::Fault;
 use crate::raft::types::Entry;
 
-/// Writes batches: the journal, or in tests a disk that fails or waits.
+/// The storage that the log thread writes to: the journal, or in tests a disk that fails or waits.
 pub(super) trait Disk: Send + 'static {
     /// Writes all changes of the batch or none. With `sync`, they are durable on return.
     fn write(&mut self, batch: LogBatch, sync: bool) -> Result<(), Fault>;
@@ -72,6 +72,7 @@ impl LogLimits {
 
     /// For a log that keeps at most `bytes_max` of entries.
     pub(super) fn for_log(bytes_max: u64) -> Self {
+        // About 32 segments per log.
         let segment = usize::try_from(bytes_max / 32).unwrap_or(usize::MAX);
         let segment = segment.clamp(LOG_SEGMENT_BYTES_MIN, LOG_SEGMENT_BYTES_MAX);
         Self { memory: LOG_CACHE_BYTES_MAX, segment }

@@ -3,6 +3,10 @@
 //! Each entry is read once for each follower and once to be applied, nearly always right after it
 //! was written, so these reads need no disk access. An entry that is not yet on disk is always
 //! here, because openraft reads what it has just appended.
+//!
+//! Each append has a [`Ticket`]. Its entries are *unsaved* until the log thread reports that ticket
+//! as written, and only then may they be evicted. The cache also knows the bounds of the whole log,
+//! which begins after the *purge point*, the last entry that compaction has deleted.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -24,13 +28,17 @@ pub(super) type Ticket = u64;
 /// * all entries are after the purge point;
 /// * every entry that is not yet on disk is here.
 pub(super) struct EntryCache {
+    /// The purge point.
     purged: Option<LogId>,
+    /// The last entry, or the purge point if no entry follows it.
     last: Option<LogId>,
     /// Index of the oldest entry of the log, in memory or not.
     start: u64,
     entries: VecDeque<CachedEntry>,
+    /// Size of `entries`. Above `bytes_max`, the oldest saved entries are evicted.
     bytes: usize,
     bytes_max: usize,
+    /// The ticket of the last append that is on disk.
     saved: Ticket,
     /// Appends that are not yet on disk, with their bytes and their last entry.
     unsaved: VecDeque<(Ticket, usize, Option<LogId>)>,
@@ -41,6 +49,7 @@ pub(super) struct EntryCache {
 
 struct CachedEntry {
     entry: Entry,
+    /// The append that has added it.
     ticket: Ticket,
     bytes: usize,
 }
@@ -186,6 +195,7 @@ impl EntryCache {
         (on_disk, in_memory)
     }
 
+    /// Drops the oldest entries while the cache is too large, but only those that are on disk.
     fn evict(&mut self) {
         while self.bytes > self.bytes_max {
             let Some(cached) = self.entries.pop_front_if(|cached| cached.ticket <= self.saved) else { break };

@@ -38,7 +38,7 @@ impl Log {
     }
 
     /// Opens the log in `dir` or creates one, and reads all of it. The log keeps at most
-    /// `bytes_max` of entries.
+    /// `bytes_max` of entries. `sync_delay` and `overlaps_syncs` are those of [`crate::Config`].
     ///
     /// # Errors
     /// A [`Fault`] if the log belongs to another member, is damaged or has a gap.
@@ -63,7 +63,7 @@ impl Log {
         }
 
         // A killed process may have left its last frame unsynced, and Raft assumes that it is
-        // durable.
+        // durable. Any write with an fsync ensures that.
         writer.write(initial_records(member), true)?;
         writer.prepare_next_segment();
 
@@ -111,7 +111,8 @@ pub(super) fn open_journal(
     let failed = |error| Fault::disk(format!("open the log in {}", dir.display()), error);
     // Before anything else, so that two processes do not create a log in the same directory.
     let lock = journal::lock(dir)?;
-    // A lost mark does no harm, because the segments name their format too.
+    // The file `CURRENT` is simply written again if it is lost, because the segments name their
+    // format too.
     if !has_journal(dir)? {
         mark_journal(dir).map_err(failed)?;
     }
@@ -178,6 +179,7 @@ fn check_owner(writer: &mut JournalWriter, dir: &Path, member: MemberId) -> Resu
 
     match (format, owner) {
         (None, None) if journal.entries(0).next().is_some() => Err(unmarked_log(dir)),
+        // A new log. Its member starts in voter recovery, which the empty record stands for.
         (None, None) => {
             let mut batch = initial_records(member);
             batch.put(&keys::RECOVERY_KEY, []);

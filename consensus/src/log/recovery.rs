@@ -1,4 +1,8 @@
-//! Reads and verifies a whole log when it is opened.
+//! Loads the log when it is opened: verifies all entries, and decodes the metadata records.
+//!
+//! Despite its name, this file does not implement *voter recovery*, in which a member that starts
+//! with an empty log regains its vote. It only loads the flags that record the progress of that
+//! procedure. See [`crate::recovery::voter_recovery`] and `docs/internals/voter-recovery.md`.
 
 use std::ops::Range;
 
@@ -6,7 +10,7 @@ use openraft::entry::RaftEntry;
 use prost::Message;
 use proto::{ClusterId, MemberId, log, state};
 
-use super::entry_cache::EntryCache;
+use super::entry_cache::{EntryCache, Ticket};
 use super::keys;
 use super::record::{self, RECOVERY_HINT};
 use crate::Fault;
@@ -14,6 +18,10 @@ use crate::lineage::EntryFingerprints;
 use crate::membership::incarnations::{Incarnation, IncarnationTable};
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId, Vote};
+
+/// The ticket of all entries that are loaded from disk. The cache uses tickets to track which
+/// appends are saved, and those of new appends start at 1.
+const LOADED_TICKET: Ticket = 0;
 
 /// A log on disk, real or simulated.
 pub(super) trait LogReader {
@@ -26,23 +34,31 @@ pub(super) trait LogReader {
 
 /// The content of a log, as read from disk.
 pub(super) struct LogContents {
+    /// The newest entries, and the bounds of the log.
     pub(super) cache: EntryCache,
+    /// A hash of each entry, by which members detect diverged logs.
     pub(super) fingerprints: EntryFingerprints,
     pub(super) vote: Option<Vote>,
+    /// The last commit index that was saved.
     pub(super) committed: Option<LogId>,
-    /// Voter recovery has not finished.
+    /// Voter recovery has not finished. The next four flags are set only during it.
     pub(super) is_recovering: bool,
     /// This log replaces one with which this member may have voted.
     pub(super) may_have_lost_votes: bool,
-    /// This member knows the terms of enough peers to follow a leader.
+    /// This member knows the terms of enough peers, so its acknowledgements may count toward a
+    /// quorum.
     pub(super) may_promise: bool,
-    /// This log is new, but lacks no acknowledged write.
+    /// This log is known to lack no acknowledged write, although it is new. The name does not mean
+    /// that it was emptied.
     pub(super) is_cleared: bool,
-    /// This log was created without a state.
+    /// This log was created without a state, so all its content comes from a leader.
     pub(super) began_empty: bool,
     /// The cluster id, if this member knows it.
     pub(super) cluster: Option<ClusterId>,
+    /// The highest known incarnation of each member, which orders the logs of one member id.
     pub(super) incarnations: IncarnationTable,
+    /// The server lines in `zoo.cfg` at the last start, and which of them an operator has edited so
+    /// that they override the addresses in the log. See `membership/file_edits.rs`.
     pub(super) file_edits: Option<log::FileEdits>,
 }
 
@@ -67,8 +83,8 @@ pub(super) fn load(log: &dyn LogReader, memory: usize) -> Result<LogContents, Fa
         cluster: metadata_number(log, &keys::CLUSTER_KEY)?.and_then(ClusterId::new),
         incarnations: decode_incarnations(log)?,
         vote: decode_metadata::<state::Vote>(log, &keys::VOTE_KEY)?.map(convert::decode_vote),
-        // Records reach the disk in one order, so this changes nothing. If they did not,
-        // openraft could not start.
+        // The commit index is written after the entries that it covers, so it is normally not ahead
+        // of them. The `min` is a safeguard, because openraft could not start with such an index.
         committed: committed.min(cache.last()),
         cache,
         fingerprints,
@@ -81,6 +97,7 @@ pub(super) fn purge_point(log: &dyn LogReader) -> Result<Option<LogId>, Fault> {
 }
 
 /// Reads all entries after `purged`, and checks that they have no gap and that no log id decreases.
+/// Returns a cache with the newest `memory` bytes of them, and the fingerprints of all.
 fn check_sequence(
     purged: Option<LogId>,
     entries: impl Iterator<Item = Result<Entry, Fault>>,
@@ -100,8 +117,10 @@ fn check_sequence(
         }
 
         fingerprints.push(&entry);
-        cache.append([entry], 0);
-        cache.saved(0);
+
+        // The entry is already on disk, so mark it as saved, which allows the cache to evict it.
+        cache.append([entry], LOADED_TICKET);
+        cache.saved(LOADED_TICKET);
     }
     Ok((cache, fingerprints))
 }
@@ -143,6 +162,7 @@ pub(super) fn metadata_number(log: &dyn LogReader, key: &[u8]) -> Result<Option<
     Ok(Some(u64::from_be_bytes(value)))
 }
 
+/// Reads the incarnations, which are stored as pairs of big-endian numbers: member id, incarnation.
 fn decode_incarnations(log: &dyn LogReader) -> Result<IncarnationTable, Fault> {
     let value = log.metadata(&keys::INCARNATIONS_KEY)?.unwrap_or_default();
     let (numbers, extra_bytes) = value.as_chunks::<8>();
@@ -160,10 +180,12 @@ fn decode_metadata<M: Message + Default>(log: &dyn LogReader, key: &[u8]) -> Res
     M::decode(value.as_slice()).map(Some).map_err(|_| invalid_metadata(key))
 }
 
+/// The index of the entry after this one, or 0 for `None`.
 pub(super) fn next_index(purged: Option<LogId>) -> u64 {
     purged.map_or(0, |purged| purged.index() + 1)
 }
 
+/// The fault for a log in which entry `found` comes in place of entry `expected`.
 pub(super) fn gap(expected: u64, found: u64) -> Fault {
     Fault::Damaged(format!(
         "the log has a gap: entry {expected} is missing, the next one is {found}. {RECOVERY_HINT}"

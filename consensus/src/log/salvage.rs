@@ -1,4 +1,8 @@
 //! Repairs a log with missing segments, if the state already contains their entries.
+//!
+//! A *segment* is one file of the log, which a cleanup job may have deleted. If the remaining
+//! segments continue where the state on disk ends, nothing is lost. The repair then purges the log
+//! up to that position, as a compaction would have.
 
 use std::path::Path;
 use std::time::Duration;
@@ -37,6 +41,8 @@ pub(crate) fn salvage(dir: &Path, applied: Option<LogId>) -> Result<Salvaged, Fa
         return Ok(Salvaged::Lost(newest.display().to_string()));
     }
 
+    // Read what follows the last gap. A missing first segment leaves no gap between segments, and
+    // shows only by the entries that are missing after the purge point.
     let (rest, gap) = Journal::open_after_gaps(dir)?;
     let purged = recovery::purge_point(&rest)?;
     let lacks_first_entries = rest.first_index().is_some_and(|first| first > next_index(purged));
@@ -62,8 +68,9 @@ pub(crate) fn salvage(dir: &Path, applied: Option<LogId>) -> Result<Salvaged, Fa
     Ok(Salvaged::Purged)
 }
 
-/// Whether the journal has all entries of its member that follow `applied`. Without any entry, it
-/// does not show where the missing ones ended.
+/// Whether the journal continues the state without a gap: it has all entries that its member wrote
+/// after `applied`. A journal without entries does not, because it cannot show where the missing
+/// ones ended.
 fn continues(journal: &Journal, applied: LogId) -> Result<bool, Fault> {
     let Some(first) = journal.first_index() else { return Ok(false) };
     if first > applied.index() {

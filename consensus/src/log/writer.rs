@@ -1,4 +1,10 @@
 //! Writes the log to disk on its own thread, with one fsync for all waiting jobs (group commit).
+//!
+//! The thread repeats these steps:
+//!
+//! 1. It takes the queued [`LogJob`]s, and collects their changes in one [`PendingWrite`].
+//! 2. It writes them atomically, and notifies the callers that wait for them.
+//! 3. It waits for the next job. If the log stays idle, it writes the commit index meanwhile.
 
 use std::io;
 use std::sync::Arc;
@@ -28,9 +34,12 @@ use crate::runtime::work_clock::{RunningWork, WorkClock};
 /// its term, a truncation before the entries that replace the old ones, entries before the commit
 /// index that covers them.
 pub(super) enum LogJob {
+    /// Appends entries.
+    ///
     /// `committed` is the commit index at the time of the append. It causes no write of its own: if
     /// the newest value is lost, the leader sends it again. The same holds for `won_vote`, a saved
-    /// vote whose candidate has won since.
+    /// vote whose candidate has won since. When the entries are durable, the thread reports the
+    /// `ticket` to the entry cache, and calls `flushed` for openraft.
     Append {
         entries: Vec<Entry>,
         won_vote: Option<Vote>,
@@ -38,26 +47,34 @@ pub(super) enum LogJob {
         ticket: Ticket,
         flushed: IOFlushed<TypeConfig>,
     },
+    /// Saves a vote, and answers `saved` when it is durable.
     Vote {
         vote: Vote,
         saved: oneshot::Sender<Result<(), io::Error>>,
     },
+    /// Saves the flags of voter recovery. See [`keys::RECOVERY_KEY`].
     SaveRecovery {
         flags: u8,
     },
+    /// Deletes those flags.
     RecoveryFinished,
     SaveClusterId(ClusterId),
+    /// Saves which server lines in `zoo.cfg` override the addresses in the log.
     SaveFileEdits(log::FileEdits),
+    /// Saves the highest known incarnation of each member, and answers `saved` when it is durable.
     SaveIncarnations {
         table: IncarnationTable,
         saved: oneshot::Sender<Result<(), io::Error>>,
     },
+    /// Removes the entries from this index on.
     Truncate {
         from: u64,
     },
+    /// Removes the entries up to and including this one, and frees their space.
     Purge {
         upto: LogId,
     },
+    /// Rewrites the log files that another program has deleted.
     RestoreDeletedFiles,
     /// Ends the thread. `committed` is written and fsynced.
     Stop {
@@ -93,6 +110,7 @@ pub(super) fn start<D: Disk>(
     std::thread::Builder::new().name("log".to_owned()).spawn(move || writer.run(&timer, &commit_index))
 }
 
+/// The state of the log thread.
 pub(super) struct LogWriter<D, S> {
     pub(super) disk: D,
     pub(super) jobs: mpsc::Receiver<LogJob>,
@@ -112,16 +130,25 @@ enum Waiter {
 pub(super) struct PendingWrite {
     pub(super) batch: LogBatch,
     waiters: Vec<Waiter>,
+    /// The number of jobs.
     jobs: usize,
+    /// How many of them are appends.
     appends: usize,
+    /// The size of their entries.
     bytes: usize,
+    /// The number of their entries.
     entries: usize,
     /// The last append among them.
     appended: Option<Ticket>,
+    /// Whether any job needs an fsync.
     sync: bool,
+    /// Whether entries are purged, so that their space can be freed afterwards.
     purged: bool,
+    /// Whether deleted files must be rewritten first.
     restores_files: bool,
+    /// Whether the thread ends after this write.
     pub(super) stop: bool,
+    /// Counts the write as running until it is dropped.
     running: Option<RunningWork>,
 }
 
@@ -177,13 +204,15 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
         let mut has_written = false;
         let mut written_index = None;
         loop {
+            // The delay grows with the fsync time, so that on a slow disk the next job rarely has
+            // to wait for the extra write.
             let delay = limits::LOG_IDLE_FRAME_DELAY + 4 * self.syncs.duration();
             if let Ok(job) = timer.block_on(async { timeout(delay, self.jobs.recv()).await }) {
                 return Ok(job);
             }
 
             // The log is idle.
-            let (committed, is_last) = commit_index();
+            let (committed, is_all_committed) = commit_index();
             // A job that has just arrived may bring the entries that this index covers.
             if let Ok(job) = self.jobs.try_recv() {
                 return Ok(Some(job));
@@ -198,7 +227,7 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
             }
 
             // The commit index cannot rise any further without new entries.
-            if is_last {
+            if is_all_committed {
                 return Ok(self.jobs.blocking_recv());
             }
         }

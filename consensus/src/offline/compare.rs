@@ -1,4 +1,9 @@
 //! Compares the data of stopped members at the same position of the log.
+//!
+//! Members stop at different positions, so their states cannot be compared as they are. The *common
+//! position* is the last entry that any of them knows to be committed. Each state is loaded into
+//! memory, and advanced to there from a log. If two digests then differ, the states are searched
+//! for the first record that differs.
 
 use std::path::PathBuf;
 
@@ -88,6 +93,7 @@ pub fn compare(all: &[MemberData]) -> Result<Comparison, Fault> {
     let committed = |opened: &OpenedMember<'_>| opened.log.as_ref().and_then(|(_, log)| log.committed);
     let target = opened.iter().map(|opened| opened.applied.max(committed(opened))).max().flatten();
 
+    // The reference is the first member that reaches the target: its number, state and digest.
     let mut reference: Option<(usize, Machine, u64)> = None;
     let mut members = Vec::new();
     let mut difference = None;
@@ -176,8 +182,10 @@ fn check_same_ensemble(opened: &[OpenedMember<'_>]) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Applies the missing entries. Returns their number and whether they came from another log, or why
-/// it is not possible.
+/// Applies the entries that `member` lacks up to `target`, from its own log or else from another.
+///
+/// The inner result is the number of entries and whether they came from another member's log, or
+/// the reason why no log has them.
 fn advance(
     machine: &mut Machine,
     member: &OpenedMember<'_>,

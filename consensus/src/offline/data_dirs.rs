@@ -1,4 +1,13 @@
 //! Locks and renames the data directories of a stopped member.
+//!
+//! The two directories are `dataLogDir/log` and `dataDir/state`. Old data is never deleted, but
+//! *moved aside*. So they may have these siblings:
+//!
+//! | name | content |
+//! |---|---|
+//! | `log.new`, `state.new` | new data that is being written (see `installation.rs`) |
+//! | `log.aside-TIME`, `state.aside-TIME` | data that was replaced |
+//! | `diverged-TIME` | data whose log had diverged from that of the majority |
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -14,7 +23,7 @@ use super::staging_lock::delete_abandoned;
 use crate::runtime::clock;
 use crate::{Config, Fault, state};
 
-/// The name prefix of a directory that holds a diverged log, or its state, after it was outvoted.
+/// The name prefix of a directory that holds a diverged log, or its state.
 pub(super) const DIVERGED_PREFIX: &str = "diverged-";
 
 /// The name suffix of a staging directory, which will replace the log or the state.
@@ -95,7 +104,7 @@ impl DataDirs {
         }
     }
 
-    /// The directories in which [`set_aside`](super::set_aside) has left a state.
+    /// The `diverged-TIME` directories in which [`set_aside`](super::set_aside) has left a state.
     pub fn histories_aside(&self) -> Vec<PathBuf> {
         siblings(&self.state, DIVERGED_PREFIX)
     }
@@ -103,8 +112,8 @@ impl DataDirs {
     /// All directories with data that this member has given up, including diverged data.
     pub fn directories_aside(&self) -> BTreeSet<PathBuf> {
         let replaced = [siblings(&self.state, "state.aside-"), siblings(&self.log, "log.aside-")];
-        let outvoted = [self.histories_aside(), siblings(&self.log, DIVERGED_PREFIX)];
-        replaced.into_iter().chain(outvoted).flatten().collect()
+        let diverged = [self.histories_aside(), siblings(&self.log, DIVERGED_PREFIX)];
+        replaced.into_iter().chain(diverged).flatten().collect()
     }
 
     /// Creates `dataDir` and `dataLogDir` if they are missing.
@@ -120,6 +129,8 @@ impl DataDirs {
 
     /// When run as root, gives `path` to the user who owns the member's other directories.
     pub(super) fn give_to_member(&self, path: &Path) -> Result<(), Fault> {
+        // The owner of the first of these that is not root's: `state`, `dataDir`, `log`,
+        // `dataLogDir`.
         let known = [&self.state, &self.log].into_iter().flat_map(|dir| dir.ancestors().take(2));
         let owner = known.filter_map(|dir| fs::metadata(dir).ok()).find(|found| found.uid() != 0);
         match owner.filter(|_| rustix::process::geteuid().is_root()) {

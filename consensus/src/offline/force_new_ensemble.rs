@@ -1,4 +1,8 @@
-//! Creates a new ensemble from one surviving member.
+//! Creates a new ensemble from one surviving member (`corral recover --force-new-ensemble`).
+//!
+//! This is for an ensemble that has lost its majority for good. The *survivor's* state is loaded,
+//! and the rest of its log is applied. The result is written back with a new cluster id, and with
+//! the survivor as the only member. Restoring a backup and renumbering a server reuse these steps.
 //!
 //! All sessions end. Their clients may have seen writes that the survivor lacks, so two of them
 //! could otherwise hold the same lock.
@@ -58,7 +62,9 @@ pub struct NewEnsemble {
 pub(super) struct LoadedSurvivor {
     pub(super) survivor: Survivor,
     pub(super) machine: Machine,
+    /// The last entry of its log, or of its state if that is later.
     pub(super) last: LogId,
+    /// The highest term in its vote or in `last`.
     pub(super) term: u64,
 }
 
@@ -199,7 +205,8 @@ fn apply_log(
         ));
     }
 
-    let follows = match progress.applied {
+    // The entries are applied only if the log continues the state.
+    let continues_state = match progress.applied {
         // After a power loss the state can contain entries that replaced the end of the log. After
         // an earlier, unfinished run of this command, the log is still that of the old ensemble.
         Some(applied) => match log.log_id_at(applied.index())? {
@@ -209,7 +216,7 @@ fn apply_log(
         None => true,
     };
 
-    for log_entry in log.entries_after(progress.applied).take_while(|_| follows) {
+    for log_entry in log.entries_after(progress.applied).take_while(|_| continues_state) {
         let log_entry = log_entry?;
         match &log_entry.payload {
             EntryPayload::Blank => {}

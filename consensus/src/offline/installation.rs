@@ -13,9 +13,9 @@
 //! log with `STATE-PENDING`, or a state that has only a ready log. So an operator who removes both
 //! directories cancels the installation. So does an older release that continues with the old log.
 //!
-//! Empty disks have no lock file that would reveal a running member. So a starting member and a
-//! command must claim them, one at a time: the member by creating `log`, the command by creating
-//! `state.new`. Whichever comes second refuses.
+//! Empty disks have no lock file that would reveal a running member. So a starting member and an
+//! admin command such as a restore must *claim* them, one at a time: the member by creating `log`,
+//! the command by creating `state.new`. Whichever comes second refuses.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -58,6 +58,7 @@ impl DataDirs {
 
         let _lock = self.lock_installation()?;
 
+        // Interrupted before step 2: cancel the installation.
         let is_log_ready = self.ready_log().exists();
         let is_old_log_aside = self.state.exists() && !Log::exists_in(&self.log);
         if is_log_ready && !is_old_log_aside {
@@ -68,6 +69,7 @@ impl DataDirs {
             return Ok(None);
         }
 
+        // Interrupted later: complete it.
         if is_log_ready {
             self.move_log_into_place()?;
         } else if !self.is_state_pending() {
@@ -155,6 +157,8 @@ impl DataDirs {
         )))
     }
 
+    /// Renames `new_log` to `log.ready`, and does steps 2 to 4. Returns the new paths of the old
+    /// directories.
     fn commit(&self, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
         self.give_to_member(new_log)?;
 
@@ -168,10 +172,12 @@ impl DataDirs {
         Ok(old_log.into_iter().chain(old_state).collect())
     }
 
+    /// Step 2. Returns the new path of the old log, if there was one.
     fn move_log_into_place(&self) -> Result<Option<PathBuf>, Fault> {
         Self::replace(&self.log, &self.ready_log())
     }
 
+    /// Steps 3 and 4. Returns the new path of the old state, if one was moved aside.
     fn move_state_into_place(&self) -> Result<Option<PathBuf>, Fault> {
         if !self.is_state_pending() {
             return Ok(None);

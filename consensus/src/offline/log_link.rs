@@ -1,7 +1,9 @@
 //! Ties a state to its log, so that a missing or swapped log directory is noticed.
 //!
 //! The state is written in the background, so the newest acknowledged writes are only in the log.
-//! The link consists of small files, which older builds ignore. Data without them is accepted.
+//! The link consists of three small files, named by the constants below: the log has a random id,
+//! the state remembers that id, and a marker says whether the state is complete without the log.
+//! Older builds ignore these files, and data without them is accepted.
 
 use std::fs;
 use std::io;
@@ -84,15 +86,16 @@ fn has_other_members(config: &Config) -> bool {
     config.members.len() + config.observers.len() > 1
 }
 
-/// Records that the open log and state belong together. The link is durable on return.
+/// Records that the open log and state belong together. A log without an id gets `random` as its
+/// id. The link is durable on return.
 ///
 /// # Errors
 /// A [`Fault`] if the state was last used with another log.
 pub(crate) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
-    let found = read(&dirs.log, ID_FILE)?;
+    let found_id = read(&dirs.log, ID_FILE)?;
     let old_link = read(&dirs.state, LINK_FILE)?;
     let expected = old_link.as_deref().and_then(|link| link.lines().next());
-    if found.as_deref().zip(expected).is_some_and(|(found, expected)| found != expected) {
+    if found_id.as_deref().zip(expected).is_some_and(|(found_id, expected)| found_id != expected) {
         return Err(Fault::Other(format!(
             "the log in {} is not the one that the state was last used with, which was in {}. Correct \
              `dataLogDir`. If the other log is lost, or if the member has run without its volume since, move this \
@@ -102,13 +105,13 @@ pub(crate) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
         )));
     }
 
-    let id = found.clone().unwrap_or_else(|| format!("{random:016x}"));
+    let id = found_id.clone().unwrap_or_else(|| format!("{random:016x}"));
     let link = format!("{id}\n{}\n", dirs.log.display());
     // The state first: after a crash in between, a log without a number is accepted.
     if old_link.as_ref() != Some(&link) {
         write(&dirs.state, LINK_FILE, &link)?;
     }
-    if found.is_none() {
+    if found_id.is_none() {
         write(&dirs.log, ID_FILE, &id)?;
     }
 

@@ -1,4 +1,8 @@
 //! Creates the data of a member of a new ensemble from records that arrive over time.
+//!
+//! A migration from ZooKeeper uses this. It calls [`NewMember::create`], writes the converted
+//! znodes and sessions as records, and ends with [`NewMember::finish`]. Until then, the data stays
+//! in the staging directory `state.new`.
 
 use std::path::PathBuf;
 

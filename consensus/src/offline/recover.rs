@@ -1,7 +1,11 @@
-//! Prepares a member with damaged or outvoted data to receive everything from the others.
+//! Replaces damaged or diverged data by an empty log, so that the leader refills the member.
 //!
-//! An empty directory is not enough, because it may belong to a new member. Two members with
-//! emptied directories could then bootstrap a new ensemble together.
+//! [`recover`] does this for `corral recover`, and [`set_aside`] for a member that has asked for a
+//! restart. The old directories are renamed, not deleted.
+//!
+//! The new log records that the member may have voted. An empty directory is not enough, because it
+//! may belong to a new member. Two members with emptied directories could then bootstrap a new
+//! ensemble together.
 
 use std::fs;
 use std::path::PathBuf;
@@ -82,14 +86,15 @@ fn set_diverged_aside(dirs: &DataDirs) -> Result<Vec<PathBuf>, Fault> {
     let _locks = dirs.lock()?;
     let name = format!("{DIVERGED_PREFIX}{}", clock::wall());
 
-    let keep = |old: PathBuf| {
+    // Moves `log.aside-TIME` to `diverged-TIME/log`, and the state likewise.
+    let move_to_diverged = |old: PathBuf| {
         let kept = old.with_file_name(&name).join(old.file_stem().unwrap_or_default());
         let moved = fs::create_dir_all(old.with_file_name(&name)).and_then(|()| fs::rename(&old, &kept));
         moved.map_err(|error| io_fault("rename", &old, error))?;
         sync_parent(&kept).and_then(|()| sync_parent(&old)).map(|()| kept)
     };
 
-    reset_to_empty_log(dirs, read_cluster_id(dirs))?.into_iter().map(keep).collect()
+    reset_to_empty_log(dirs, read_cluster_id(dirs))?.into_iter().map(move_to_diverged).collect()
 }
 
 /// Gives the member an empty log. Returns the new paths of the old directories.

@@ -1,4 +1,8 @@
 //! Rewrites the data of a standalone server without `myid` under its newly configured id.
+//!
+//! Such a server runs as member 0, and both its log and its membership name that id. When it gets
+//! a `myid`, the data must be rewritten for the new id. `lifecycle/first_id.rs` decides whether
+//! that is safe.
 
 use std::path::PathBuf;
 

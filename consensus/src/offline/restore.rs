@@ -4,6 +4,10 @@
 //! either putting the whole backup in its log, or a period in which its members have different
 //! states. The new state has no member list, so that clients are not sent to the members of the old
 //! ensemble.
+//!
+//! A backup file consists of a head, the records of the state in *pieces*, and a tail with the
+//! checksums (`snapshot/backup.rs`). The new ensemble begins in a new *epoch*, the upper 32 bits of
+//! a zxid, so that its zxids are above all that the backup has.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -121,16 +125,16 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
     let mut machine = Machine::restore(records).map_err(|error| invalid_state(path, &error))?;
     let sessions = machine.stats().sessions;
 
-    let base = machine.next_epoch(options.zxids_above);
+    let epoch_start = machine.next_epoch(options.zxids_above);
     // All members that restore the same backup with the same options get the same cluster id. So
     // they reject a member that was restored from another backup.
-    let id = backup.digest.wrapping_add(base.get()).max(1);
+    let id = backup.digest.wrapping_add(epoch_start.get()).max(1);
     let cluster = ClusterId::new(id).ok_or_else(|| Fault::Other("invalid cluster id".to_owned()))?;
     machine.start_new_cluster(cluster, options.zxids_above);
 
     let (old, is_old_zxid_unknown) = if has_data { replaced_state(&dirs) } else { (None, false) };
     if let Some(old) = old {
-        check_zxids_increase(dirs.member, &old, base, &machine)?;
+        check_zxids_increase(dirs.member, &old, epoch_start, &machine)?;
     }
 
     let membership = membership(config)?;
@@ -157,8 +161,8 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
     })
 }
 
-/// What can be read of the old data, and whether its last writes may be missing. Damaged data may
-/// be replaced: it can be the reason for the restore.
+/// Returns the old state if it can be read, and whether its last writes may be missing. Damaged
+/// data may be replaced: it can be the reason for the restore.
 fn replaced_state(dirs: &DataDirs) -> (Option<Machine>, bool) {
     // After a crash, only the log has the last writes. An unfinished restore leaves a foreign log.
     match load(dirs).ok().filter(|loaded| loaded.survivor.cluster == loaded.machine.cluster()) {
@@ -167,18 +171,24 @@ fn replaced_state(dirs: &DataDirs) -> (Option<Machine>, bool) {
     }
 }
 
-/// Checks that the new zxids are higher than the old ones, or that the data is the result of an
-/// unfinished restore of the same backup.
-fn check_zxids_increase(member: MemberId, old: &Machine, base: Zxid, new: &Machine) -> Result<(), Fault> {
+/// Checks that the new ensemble begins in a later epoch than the old data, or that the old data is
+/// the result of an unfinished restore of the same backup.
+fn check_zxids_increase(
+    member: MemberId,
+    old: &Machine,
+    epoch_start: Zxid,
+    new: &Machine,
+) -> Result<(), Fault> {
     let is_same_restore = old.cluster() == new.cluster() && old.last_zxid() == new.last_zxid();
     let old = old.last_zxid();
-    if is_same_restore || old.get() >> 32 < base.get() >> 32 {
+    if is_same_restore || old.get() >> 32 < epoch_start.get() >> 32 {
         return Ok(());
     }
 
     Err(Fault::Other(format!(
-        "the data of member {member} stands at zxid {old}, and the new ensemble would begin at {base}: clients \
-         that know the old one would be rejected. On all members add --zxids-above {old}"
+        "the data of member {member} stands at zxid {old}, and the new ensemble would begin at \
+         {epoch_start}: clients that know the old one would be rejected. On all members add \
+         --zxids-above {old}"
     )))
 }
 
@@ -305,7 +315,8 @@ impl PartReader<'_> {
         part.ok_or_else(|| self.damaged("a part cannot be decoded"))
     }
 
-    /// Reads a length as protobuf encodes it: seven bits in a byte, the lowest first.
+    /// Reads a length as a protobuf varint: up to ten bytes with seven bits each, the lowest first.
+    /// The high bit is set in all bytes but the last.
     fn length(&mut self) -> Result<usize, Fault> {
         let mut bytes = Vec::new();
         loop {

@@ -1,4 +1,8 @@
 //! Implements openraft's `AsyncRuntime` on tokio, with support for simulated processes.
+//!
+//! Nearly everything is delegated to openraft's `TokioRuntime`. The exceptions let a seed repeat a
+//! simulation: tasks belong to the current simulated process, random numbers come from that
+//! process, and the watch channel is our own.
 
 use std::fmt;
 use std::future::Future;

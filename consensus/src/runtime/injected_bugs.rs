@@ -1,4 +1,8 @@
 //! Injects bugs that the simulation must detect.
+//!
+//! A simulation that detects nothing would pass too. So tests switch on one [`Bug`] at a time, and
+//! require a failure. The code under test asks [`is_injected`] at the place where the bug would be.
+//! `make simulate BUG=LocalClock` shows such a failure. Each variant describes the wrong behavior.
 
 use machine::{Action, Command, Machine};
 
@@ -31,10 +35,12 @@ pub enum Bug {
     IncarnationNotSaved,
     /// Calls in flight continue after the peer was replaced by another machine.
     ReplacedPeerKeepsCalls,
-    /// Equal terms and indexes count as proof that two logs have not diverged. All bugs but the
-    /// next include this one.
+    /// Equal terms and indexes count as proof that two logs have not diverged. Every other bug
+    /// except `NewestDataOutvoted` disables that check too, so that it cannot hide the bug from the
+    /// oracles.
     HistoryNotChecked,
-    /// A member that has just started trusts its disk. Every other bug includes this one.
+    /// A member that has just started trusts its disk, and does not ask the voters for newer
+    /// commits. Every other bug disables that question too, for the same reason.
     NewestDataOutvoted,
     /// A majority of members with new logs starts serving together with the one surviving member.
     LostMajorityIgnored,
@@ -77,7 +83,8 @@ pub enum Bug {
     VotesInterrupted,
     /// Confirmations never expire: a member considers its sessions confirmed forever.
     ConfirmationNeverAges,
-    /// A member answers for 3/8 of the timeout after a confirmation, and relies on its close.
+    /// A member answers its client for 3/8 of the session timeout after a confirmation, instead of
+    /// 1/3.
     LeaseTooLong,
     /// A leader renews a session although the next leader may end it sooner.
     RenewalIgnoresSuccessor,
@@ -101,7 +108,8 @@ pub enum Bug {
     ReadIndexWithoutQuorum,
     /// A read index is returned before it is applied.
     ReadIndexNotAwaited,
-    /// A read index lacks the entries that a follower may have committed before its leader.
+    /// A read index lacks the entries that a follower may have committed before its leader (early
+    /// commit).
     ReadIndexIgnoresAnnouncement,
     /// A follower commits an entry before its leader's fsync.
     CommitBeforeLeaderFsync,

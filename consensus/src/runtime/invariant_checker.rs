@@ -1,4 +1,13 @@
 //! Records the events of a simulation and checks its invariants.
+//!
+//! Simulated members report each entry that they write, each position that they apply, and each
+//! term in which they lead. The first report becomes the reference, and any later one that
+//! disagrees is a violation. All events also enter the *trace hash*, which shows whether two runs
+//! were equal.
+//!
+//! Restoring an old copy of a disk may legitimately *fork* the log, so that two members have
+//! different entries at one index. The checks are then suspended until the members agree again.
+//! That starts a new *baseline*, in which all earlier references are forgotten.
 #![allow(clippy::print_stdout, reason = "a verbose run prints its events")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,11 +35,13 @@ pub(crate) struct InvariantChecker {
 
 #[derive(Default)]
 struct Observations {
+    /// A hash over all events so far.
     trace_hash: u64,
     events: u64,
     counts: EventCounts,
     /// The kinds of event in `counts` that are injected faults.
     faults: BTreeSet<&'static str>,
+    /// The first violation.
     violation: Option<String>,
     /// For each log entry, by term and index: a hash of its bytes, and the term of the entry before
     /// it if known.
@@ -47,7 +58,7 @@ struct Observations {
     leaders: BTreeMap<u64, u64>,
     /// Whether a disk has gone back in time, and the members have not agreed on one log since.
     may_fork: bool,
-    /// How often they have agreed again.
+    /// The number of the current baseline: how often the members have agreed again after a restore.
     baseline: u64,
     /// For each machine: the hashes of its state on disk in its current run, by log index.
     histories: BTreeMap<u64, BTreeMap<u64, u64>>,
@@ -147,10 +158,11 @@ impl InvariantChecker {
         let Some((first, second)) = inner.histories.get(&one).zip(inner.histories.get(&other)) else {
             return;
         };
-        let common =
+        // The last index that both have applied, and whether their states differ there.
+        let last_common =
             first.iter().rev().find_map(|(index, state)| Some((*index, second.get(index)? != state)));
         drop(inner);
-        if let Some((index, true)) = common {
+        if let Some((index, true)) = last_common {
             self.report_violation(&format!(
                 "members {one} and {other} serve in one ensemble, and have different states at entry {index}"
             ));
@@ -170,7 +182,7 @@ impl InvariantChecker {
         self.inner.lock().trace_hash
     }
 
-    /// How often each fault and each other event occurred.
+    /// How often each kind of event occurred: first the injected faults, then all other events.
     pub(crate) fn counts(&self) -> (EventCounts, EventCounts) {
         let inner = self.inner.lock();
         inner.counts.iter().partition(|(kind, _)| inner.faults.contains(*kind))
@@ -199,10 +211,11 @@ impl InvariantChecker {
             *known
         };
 
-        if known.0 != hash || before.is_some_and(|before| known.1 != Some(before)) {
+        let (known_hash, known_before) = known;
+        if known_hash != hash || before.is_some_and(|before| known_before != Some(before)) {
             self.report_fork(&format!(
-                "logs do not match: entry {index} of term {term} on member {member} differs from an earlier write \
-                 ({:?} and {known:?})",
+                "logs do not match: entry {index} of term {term} on member {member} differs from an \
+                 earlier write ({:?} and {known:?})",
                 (hash, before)
             ));
         }
@@ -213,19 +226,20 @@ impl InvariantChecker {
     pub(crate) fn check_applied(&self, member: u64, term: u64, index: u64, state: u64) {
         self.record("log positions applied", &[member, term, index, state]);
         let mut inner = self.inner.lock();
-        let known = *inner.committed.entry(index).or_insert(term);
-        let seen = *inner.disk_hashes.entry(index).or_insert(state);
+        let known_term = *inner.committed.entry(index).or_insert(term);
+        let known_state = *inner.disk_hashes.entry(index).or_insert(state);
         inner.histories.entry(member).or_default().insert(index, state);
         drop(inner);
 
-        if known != term {
+        if known_term != term {
             self.report_fork(&format!(
-                "a committed entry was overwritten: member {member} applied entry {index} of term {term}, another \
-                 member had applied one of term {known}"
+                "a committed entry was overwritten: member {member} applied entry {index} of term {term}, \
+                 another member had applied one of term {known_term}"
             ));
-        } else if seen != state {
+        } else if known_state != state {
             self.report_fork(&format!(
-                "states differ: the records of member {member} at entry {index} are not those of another member"
+                "states differ: the records of member {member} at entry {index} are not those of \
+                 another member"
             ));
         }
     }
@@ -244,12 +258,12 @@ impl InvariantChecker {
     /// Checks that a transaction has the same outcome on all members.
     pub(crate) fn check_outcome(&self, member: u64, applied: &Applied) {
         let zxid = applied.zxid;
-        let is_known = {
+        let is_equal = {
             let mut inner = self.inner.lock();
             let known = inner.outcomes.entry(zxid).or_insert_with(|| applied.clone());
             known.outcome == applied.outcome && known.changes == applied.changes
         };
-        if !is_known {
+        if !is_equal {
             self.report_fork(&format!(
                 "transaction {:x} has another outcome on member {member} than on an earlier one",
                 zxid.get()
@@ -270,6 +284,7 @@ impl InvariantChecker {
     }
 }
 
+/// Adds a number to a hash. It is fast and deterministic, not cryptographic.
 pub(crate) fn mix_hash(hash: u64, number: u64) -> u64 {
     (hash ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29)
 }

@@ -1,7 +1,14 @@
-//! Lets tasks wait for a lock without a thread for each of them.
+//! Lets client connections wait for the replica's lock without a thread for each of them.
 //!
-//! A task that has waited too long for the lock closes the gate, and keeps waiting on a thread of
-//! its own. The other tasks check the gate before they try the lock, and yield while it is closed.
+//! The lock is the `RwLock` around the state in memory (`Replica::machine` in `replica.rs`). Apply
+//! takes it for writing, and connections take it for reading, which blocks their thread during a
+//! long apply. It is a *read* gate because only those readers pass it. Apply never does.
+//!
+//! 1. A reader that has waited for longer than `CLIENT_LOCK_WAIT` closes the gate, and keeps
+//!    waiting on a thread of its own (`Replica::read_blocking`).
+//! 2. The other connections check the gate before they try the lock (`Consensus::is_readable`).
+//!    While it is closed, they postpone their reads, and their threads stay free.
+//! 3. When the last waiting reader has the lock, the gate opens and wakes those connections.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,9 +16,10 @@ use std::task::Waker;
 
 use parking_lot::Mutex;
 
-/// Closed while a thread is in a long wait for a lock.
+/// Closed while a reader is in a long wait for the replica's lock.
 #[derive(Debug, Default)]
 pub(crate) struct ReadGate {
+    /// The number of those readers. The gate is open at 0.
     waiting_threads: AtomicUsize,
     /// The tasks that have found the gate closed.
     tasks: Mutex<Vec<Waker>>,
@@ -33,7 +41,8 @@ impl ReadGate {
             return true;
         }
 
-        // The gate may have opened before the lock was taken, and then nobody would wake the task.
+        // Check again under the mutex. If the gate has opened in between, nobody would wake the
+        // task.
         let mut tasks = self.tasks.lock();
         let is_open = self.waiting_threads.load(Relaxed) == 0;
         if !is_open {

@@ -1,4 +1,9 @@
 //! Runs the tasks of one simulated member process. A crash ends them all at once.
+//!
+//! All members of a simulation share one thread and one tokio runtime. A [`SimProcess`] groups the
+//! tasks of one member, so that they can be paused or killed together. Each task is wrapped in a
+//! [`ProcessFuture`], which makes its process the [`current`] one while it is polled. That is how
+//! the code under test finds its clock, its random numbers and its injected bug.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -37,8 +42,8 @@ pub(crate) fn is_simulation() -> bool {
     RUNS_SIMULATION.get()
 }
 
-/// Records a wait for a channel without a sender. Panics if a task loops on one, because simulated
-/// time would stand still.
+/// Records a wait on a watch channel whose senders are all gone, which returns at once. Panics if a
+/// task loops on such a wait, because simulated time would stand still.
 pub(super) fn record_futile_wait() {
     const WAITS_AT_ONCE_MAX: u32 = 10_000;
     thread_local!(static WAITS: Cell<Option<(Instant, u32)>> = const { Cell::new(None) });
@@ -69,9 +74,11 @@ pub(crate) struct SimProcess {
     pub(crate) member: u64,
     pub(crate) checker: Arc<InvariantChecker>,
     pub(crate) rng: SimRng,
+    /// The bug that is injected into its code, if any.
     pub(crate) bug: Option<Bug>,
     /// See [`super::tiny_stores`].
     pub(crate) has_tiny_stores: bool,
+    /// How often its tasks were polled.
     wakeups: AtomicU64,
     inner: Mutex<ProcessState>,
 }
@@ -87,6 +94,7 @@ struct ProcessState {
     exempt: Option<TaskGroup>,
     resumed_at: Option<Instant>,
     tasks: Vec<AbortHandle>,
+    /// The length of `tasks` at which the finished ones are removed.
     prune_at: usize,
 }
 
@@ -179,6 +187,7 @@ impl SimProcess {
     /// the other group is blocked.
     pub(crate) fn pause_except(&self, exempt: Option<TaskGroup>) {
         let mut inner = self.inner.lock();
+        // A group stays exempt only if an earlier pause that still lasts has exempted it too.
         inner.exempt = exempt.filter(|_| inner.paused.is_none() || inner.exempt == exempt);
         inner.paused.get_or_insert_default();
     }
@@ -235,6 +244,8 @@ impl<T> Drop for ProcessFuture<T> {
     }
 }
 
+/// Makes a process the current one until it is dropped, and records a panic in that process. It
+/// holds the process that was current before.
 struct CurrentProcessGuard(Option<Arc<SimProcess>>);
 
 impl CurrentProcessGuard {

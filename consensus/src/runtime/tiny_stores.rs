@@ -1,6 +1,8 @@
 //! Shrinks the bounded stores for some seeds, so that they overflow within a short simulation.
 //!
-//! In production that can take months. The log and its cache are small for most seeds anyway.
+//! These are the history of changes and the tombstones of watches, and any other limit that is read
+//! through [`limit_or`]. In production, an overflow can take months. The log and its cache are
+//! small for most seeds anyway.
 
 use machine::{HistoryLimits, Machine, WatchLimits};
 

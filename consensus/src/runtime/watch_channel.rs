@@ -1,8 +1,9 @@
 //! Shares a value with tasks that wait for its changes, like tokio's watch channel.
 //!
-//! Tokio spreads the receivers over eight lists at random. So a simulated seed would not repeat its
-//! run, and each change locks all eight lists, although openraft changes several channels in each
-//! step. This channel has one list, and wakes the receivers in the order of their waits.
+//! Tokio's channel spreads its waiting receivers over eight lists at random. With it, a simulated
+//! seed would not repeat its run. Each change also locks all eight lists, and openraft changes
+//! several channels in each step. This channel has one list, and wakes the receivers in the order
+//! in which they began to wait.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -53,6 +54,7 @@ impl<T> Drop for OpenChannel<T> {
 #[derive(Debug)]
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
+    /// The version of the last value that it has seen.
     seen: u64,
 }
 
@@ -148,6 +150,7 @@ impl<T> Shared<T> {
         value
     }
 
+    /// Waits for another version than `seen`, and returns it. Fails if all senders are gone first.
     async fn version_after(&self, seen: u64) -> Result<u64, RecvError> {
         loop {
             // In this order, so that neither a wake-up nor the last value is lost.

@@ -122,6 +122,7 @@ impl ApplyListener for ApplyRecorder {
 
 /// Returns a callback that reports the state of a member to the invariant checker. Every
 /// `DIGEST_INTERVAL` entries, it also reports a digest of the in-memory state.
+/// `own` is set to the member once it has started.
 pub(crate) fn state_check(
     member: u64,
     own: Arc<OnceLock<Weak<Member>>>,
@@ -132,7 +133,7 @@ pub(crate) fn state_check(
 
         // Computing a digest is expensive.
         let is_due = is_in_memory && applied.index().is_multiple_of(DIGEST_INTERVAL);
-        if let Some(running) = own.get().filter(|_| is_due).and_then(Weak::upgrade) {
+        if is_due && let Some(running) = own.get().and_then(Weak::upgrade) {
             checker.check_digest(member, applied.index(), running.node.replica.read(Machine::digest));
         }
     })

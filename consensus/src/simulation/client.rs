@@ -3,12 +3,22 @@
 //! Each client has a znode that only it writes. Each write is a multi that increments a number in
 //! this znode and does one other operation. The number therefore shows which writes were applied,
 //! in order and atomically, and the version of the znode counts them.
+//!
+//! | znodes | purpose |
+//! |---|---|
+//! | `/c3` | the znode of client 3, with the number of its last applied write |
+//! | `/c3/p17` | a persistent child, created by its write 17 |
+//! | `/e/e-…`, `/s/s-…` | ephemeral and sequential znodes, which all clients create |
+//!
+//! When a connection breaks, the outcome of the writes *in flight* is unknown. After reconnecting,
+//! the client reads its number to learn which of them were applied ([`ClientHistory`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use machine::{Machine, Outcome, WatchChange, WatchKind};
 use parking_lot::Mutex;
+use proto::op::flags::{EPHEMERAL_SEQUENTIAL, PERSISTENT, SEQUENTIAL};
 use proto::{OpCode, Reply, ZnodePath};
 use tokio::time::{sleep, timeout};
 
@@ -26,6 +36,7 @@ pub(crate) struct ClientHistory(Mutex<HistoryState>);
 
 #[derive(Default)]
 struct HistoryState {
+    /// The number of the client.
     number: u64,
     /// Whether the client's znode exists.
     created: bool,
@@ -45,7 +56,9 @@ struct HistoryState {
 #[derive(Clone, Copy, Debug)]
 enum ExtraOperation {
     Nothing,
+    /// Creates a persistent child, named after the number of the write.
     Create,
+    /// Deletes the child that the write with this number has created.
     Delete(u64),
     Ephemeral,
     Sequential,
@@ -134,9 +147,10 @@ pub(crate) struct Client {
     cluster: Arc<SimCluster>,
     rng: SimRng,
     history: Arc<ClientHistory>,
+    /// The member that it connects to next.
     member: u64,
     /// The number of its last write.
-    last: u64,
+    last_write: u64,
 }
 
 impl Client {
@@ -151,7 +165,7 @@ impl Client {
             rng,
             history,
             member,
-            last: 0,
+            last_write: 0,
         }
     }
 
@@ -199,6 +213,8 @@ impl Client {
             if self.cluster.is_over() {
                 return Ok(());
             }
+
+            // Sometimes do something else before the writes. The ranges are percentages.
             match self.rng.in_range(0..100) {
                 0..3 => {
                     // Stay silent for about the length of a short session timeout, or longer.
@@ -238,10 +254,10 @@ impl Client {
         Ok(())
     }
 
-    /// Creates the znodes that the client needs.
+    /// Creates the znodes that the client needs. Returns `false` if the connection ends first.
     async fn create_znodes(&mut self, connection: &mut ClientConnection) -> bool {
         for path in ["/s".to_owned(), "/e".to_owned(), format!("/c{}", self.session_client.number)] {
-            connection.write(Vec::new(), OpCode::Create, create(&path, b"0", 0));
+            connection.write(Vec::new(), OpCode::Create, create(&path, b"0", PERSISTENT));
         }
 
         let last = connection.seq;
@@ -261,10 +277,10 @@ impl Client {
 
     /// Proposes the next write.
     fn propose(&mut self, connection: &mut ClientConnection) {
-        self.last += 1;
-        let number = self.last;
+        self.last_write += 1;
+        let number = self.last_write;
         let own_path = format!("/c{}", self.session_client.number);
-        let mut body = multi_operation(5, &set(&own_path, number.to_string().as_bytes()));
+        let mut body = multi_operation(OpCode::SetData, &set(&own_path, number.to_string().as_bytes()));
         let mut history = self.history.0.lock();
 
         // Choose the second operation. No child is deleted twice.
@@ -285,18 +301,22 @@ impl Client {
         match extra {
             ExtraOperation::Nothing => {}
             ExtraOperation::Create => {
-                body.extend(multi_operation(1, &create(&format!("{own_path}/p{number}"), b"", 0)));
+                let path = format!("{own_path}/p{number}");
+                body.extend(multi_operation(OpCode::Create, &create(&path, b"", PERSISTENT)));
             }
             ExtraOperation::Delete(child) => {
-                body.extend(multi_operation(2, &delete(&format!("{own_path}/p{child}"))));
+                body.extend(multi_operation(OpCode::Delete, &delete(&format!("{own_path}/p{child}"))));
             }
-            ExtraOperation::Ephemeral => body.extend(multi_operation(1, &create("/e/e-", b"", 3))),
+            ExtraOperation::Ephemeral => {
+                body.extend(multi_operation(OpCode::Create, &create("/e/e-", b"", EPHEMERAL_SEQUENTIAL)));
+            }
             ExtraOperation::Sequential => {
-                body.extend(multi_operation(1, &create("/s/s-", own_path.as_bytes(), 2)));
+                let request = create("/s/s-", own_path.as_bytes(), SEQUENTIAL);
+                body.extend(multi_operation(OpCode::Create, &request));
             }
         }
 
-        // This header marks the end of the multi.
+        // This header marks the end of the multi: type -1, done, error -1.
         body.extend([0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff]);
 
         history.in_flight.insert(number, extra);
@@ -313,7 +333,9 @@ impl Client {
             };
             let (attachment, seq, result) = match outcome {
                 Outcome::Answered { attachment, seq, result, .. } => (attachment, seq, result),
+                // An ignored write of an earlier connection.
                 Outcome::Fenced { attachment, .. } if attachment < connection.attachment => continue,
+                // Without a close request, the session has expired.
                 Outcome::Closed { seq: None, .. } => {
                     self.session_client.session_expired(self.cluster.checker.now())?;
                     return Ok(false);
@@ -389,7 +411,8 @@ impl Client {
         let applied = connection.running.consensus.read(|machine| machine.last_zxid().get());
         if answer.is_ok() && applied < acknowledged {
             return Err(format!(
-                "{acknowledged:x} was acknowledged before a read index, but only {applied:x} is applied after it"
+                "{acknowledged:x} was acknowledged before a read index, but only {applied:x} is applied \
+                 after it"
             ));
         }
         Ok(())

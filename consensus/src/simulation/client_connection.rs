@@ -18,6 +18,7 @@ const PASSWORD: [u8; 16] = [7; 16];
 
 /// The state of a client that outlives its connections.
 pub(super) struct SessionClient {
+    /// Identifies the client in the recorded events.
     pub(super) number: u64,
     /// The session timeout in milliseconds.
     pub(super) timeout_ms: u64,
@@ -35,8 +36,11 @@ pub(super) struct ClientConnection {
     pub(super) running: RunningMember,
     pub(super) session: SessionId,
     pub(super) attachment: Attachment,
+    /// The outcomes of the session's commands, as the member applies them.
     pub(super) outcomes: OutcomeReceiver,
+    /// The sequence number of the last write on this connection.
     pub(super) seq: Seq,
+    /// The number of watch updates sent on this connection.
     pub(super) watch_updates: u64,
 }
 

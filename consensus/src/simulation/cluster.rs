@@ -1,4 +1,11 @@
 //! Runs the members of a simulated ensemble, and keeps their disks while they are down.
+//!
+//! [`SimCluster`] is the handle through which tests start, crash and inspect members. Neighboring
+//! files add more methods to it, such as `disks.rs` and `copies.rs`.
+//!
+//! Members are addressed by the number of their *machine*, from 1 to `size`. That is also the
+//! member's id, unless a scenario gives a machine the id or the disks of another. A *spare* is a
+//! machine that is not in the initial configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -46,6 +53,7 @@ pub(crate) struct SimCluster {
     pub(crate) rng: SimRng,
     pub(crate) checker: Arc<InvariantChecker>,
     pub(crate) network: SimNetwork,
+    /// The bug that is injected into all members, if any.
     pub(crate) bug: Option<Bug>,
     /// Number of voters at the start. They have the lowest ids.
     pub(crate) voters: u64,
@@ -59,20 +67,25 @@ pub(crate) struct SimCluster {
     pub(super) sync_limit: Duration,
     pub(super) distances: Distances,
     pub(super) overlaps_syncs: bool,
+    /// Whether the members have small limits. See [`crate::runtime::tiny_stores`].
     pub(super) has_tiny_stores: bool,
+    /// What another crate runs on top of the members.
     pub(super) workload: Arc<dyn Workload>,
+    /// The disks and the process of each machine, by its number.
     pub(super) sim_members: Mutex<BTreeMap<u64, SimMember>>,
+    /// Decides which members start with an older build.
     pub(super) builds: BuildSchedule,
     /// The newest zxid that any client has received in an answer.
     acknowledged: Mutex<u64>,
     /// The next connection number for this crate's clients. A workload uses lower numbers.
     pub(super) connections: AtomicU64,
+    /// Tells the clients to stop.
     pub(crate) is_over: AtomicBool,
 }
 
 impl SimCluster {
-    /// Creates an ensemble whose size, network and log retention are drawn from `rng`. No member is
-    /// running yet.
+    /// Creates an ensemble whose size, network and log retention are drawn from `rng`. With
+    /// `with_reconfig`, it gets one or two spares. No member is running yet.
     pub(crate) fn new(
         rng: SimRng,
         checker: Arc<InvariantChecker>,
@@ -170,6 +183,8 @@ impl SimCluster {
             let recorder = recorder.clone();
             let checker = self.checker.clone();
             async move {
+                // The member does not exist yet when its state is opened, so the check gets it
+                // later.
                 let own = Arc::new(OnceLock::new());
                 let checksum_listener = state_check(member, own.clone(), checker);
                 let (log, close_log) = log.open(&process, config.overlaps_syncs)?;
@@ -200,6 +215,7 @@ impl SimCluster {
         }
     }
 
+    /// Records that a member is running, unless its process was killed in the meantime.
     fn on_started(&self, member: u64, running: RunningMember) {
         let mut sim_members = self.sim_members.lock();
         let sim_member = sim_members.get_mut(&member).expect("the member exists");
@@ -257,18 +273,18 @@ impl SimCluster {
 
         let address = |member: u64| (MemberId::new(member), format!("member{}:1", member + offset));
         let file = edited_file.unwrap_or_else(|| self.first_members());
-        let with_vote =
+        let ids_with_vote =
             |votes| file.iter().filter(move |(_, is_voter)| **is_voter == votes).map(|(id, _)| *id);
         // A spare member lists the initial members in its configuration, and itself as an observer.
-        let added = Some(member).filter(|member| !file.contains_key(member));
+        let spare = (!file.contains_key(&member)).then_some(member);
         let lines = file.iter().map(|(id, votes)| server_line_at(*id, id + offset, !votes)).collect();
 
         Config {
             member: MemberId::new(member),
             boot,
-            members: with_vote(true).map(address).collect(),
+            members: ids_with_vote(true).map(address).collect(),
             published_members: Some(PublishedMembers { lines }),
-            observers: with_vote(false).chain(added).map(address).collect(),
+            observers: ids_with_vote(false).chain(spare).map(address).collect(),
             listen: Some(address(member).1),
             data_dir: PathBuf::new(),
             log_dir: PathBuf::new(),
@@ -414,6 +430,7 @@ impl SimCluster {
                 continue;
             }
 
+            // Raft is running. The member still needs a restart if its build has become too old.
             let Err(fatal) = stopped else {
                 if self.needs_upgrade(member) {
                     self.checker.record("members upgraded", &[member]);
@@ -423,6 +440,7 @@ impl SimCluster {
                 continue;
             };
 
+            // Raft has stopped, which is a violation unless an injected fault explains it.
             if !self.has_failed(member) && !self.has_too_old_build(member, &fatal.to_string()) {
                 self.checker.report_violation(&format!("member {member} has stopped: {fatal}"));
             }

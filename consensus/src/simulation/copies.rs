@@ -20,7 +20,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A point-in-time copy of the disks of a machine, like a volume snapshot.
 pub(super) struct DiskCopy {
+    /// The id of the member.
     id: u64,
+    /// Whether its log and its state were ever restored from different copies.
     has_unrelated_volumes: bool,
     log: SimLogDisk,
     state: SimStateDisk,
@@ -108,6 +110,7 @@ pub(super) async fn check_no_divergence(cluster: Arc<SimCluster>) {
     loop {
         sleep(CHECK_INTERVAL).await;
 
+        // The leader that a member knows, with that leader's address and role, and the term.
         let leadership = |running: &RunningMember| {
             let status = running.consensus.status().borrow().clone();
             status
@@ -121,13 +124,16 @@ pub(super) async fn check_no_divergence(cluster: Arc<SimCluster>) {
             .filter(|(_, node)| node.serves())
             .map(|(machine, node)| (*machine, leadership(node)))
             .collect();
+
+        // Compare each pair of members that serve under the same leader.
         for (at, (one, leader)) in serving.iter().enumerate() {
             for (other, _) in serving[..at].iter().filter(|(_, other)| other == leader) {
                 cluster.checker.check_same_history(*one, *other);
             }
         }
 
-        // A member with an empty log counts too, because the leader reports it until it follows.
+        // Check whether all members agree again. A member with an empty log must serve too, because
+        // the leader reports it until it follows.
         let is_member = |id: u64| {
             running
                 .values()

@@ -15,13 +15,14 @@ use crate::ElectionTimeouts;
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::rng::SimRng;
 
-/// Bugs that the simulation of recurring faults finds: a session ends too early, or too late.
+/// Bugs that `make simulate-sessions SIMULATION=recurring` finds: a session ends too early, or too
+/// late.
 pub const SESSION_CLOCK_BUGS: [Bug; 2] = [Bug::SessionsAgeInOutage, Bug::ElectionRenewsSessions];
 
-/// Bugs that the simulation of the lease finds.
+/// Bugs that `make simulate-sessions SIMULATION=session_lease` finds.
 pub const LEASE_BUGS: [Bug; 1] = [Bug::LeaseTooLong];
 
-/// The `tickTime`, the `syncLimit` and the distances of an ensemble.
+/// The `tickTime`, the `syncLimit` and the network round trips of an ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Configuration {
     /// A `tickTime` of 500 ms, a `syncLimit` of 5 s, and members close to each other.

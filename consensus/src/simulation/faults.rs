@@ -2,6 +2,9 @@
 //!
 //! Most faults are single events, such as a crash. Some are short scripts that reach a state which
 //! independent faults would rarely produce.
+//!
+//! [`FaultSchedule`] draws the faults of a seed, and [`inject_fault`] carries one out. Throughout
+//! this file, `rng.chance(n)` is true in `n` of 1,000 cases, and bare times are milliseconds.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,9 +24,13 @@ use crate::runtime::spawn_unowned;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FaultKind {
     Crash,
+    /// All members crash at once.
     CrashAll,
+    /// A member restarts with empty disks.
     LoseDisk,
+    /// A bit of a member's log is flipped.
     DamageDisk,
+    /// Writes to a member's log or state fail.
     FailDisk,
     SlowDisk,
     Partition,
@@ -31,9 +38,11 @@ enum FaultKind {
     SlowNetwork,
     TransferLeadership,
     ShutDown,
+    /// A member freezes for up to four seconds.
     Pause,
     /// Blocks either the Raft tasks or the tasks that serve clients, while the others keep running.
     BlockThread,
+    /// A member's wall clock is set up to an hour ahead or behind.
     SetClock,
     /// The leader's disk hangs, and the leader crashes and restarts at once. The entries that it
     /// sent but did not write are then only on other members.
@@ -87,6 +96,7 @@ const FAULT_WEIGHTS: [(FaultKind, u64); 23] = [
 /// The faults of one seed. Each seed enables only some kinds. This finds both the bugs that need
 /// one kind of fault many times and those that need several kinds together.
 pub(crate) struct FaultSchedule {
+    /// The enabled kinds, each with its weight.
     kinds: Vec<(FaultKind, u64)>,
     /// The longest pause between two faults, in milliseconds.
     pause_max: u64,
@@ -99,6 +109,7 @@ impl FaultSchedule {
         let disk_losses = [FaultKind::LoseDisk, FaultKind::DamageDisk, FaultKind::LoseQuorumMember];
         let possible =
             FAULT_WEIGHTS.into_iter().filter(|(kind, _)| !with_reconfig || !disk_losses.contains(kind));
+        // Enable 60% of the kinds, with varied weights. Crashes are always possible.
         let drawn = possible.filter(|_| rng.chance(600));
         let mut kinds: Vec<_> =
             drawn.map(|(kind, weight)| (kind, weight * rng.choose(&[1, 1, 2, 5]))).collect();
@@ -128,6 +139,7 @@ impl FaultSchedule {
         self
     }
 
+    /// Draws a kind, with a probability in proportion to its weight.
     fn draw(&self, rng: &SimRng) -> FaultKind {
         let mut left = rng.in_range(0..self.kinds.iter().map(|(_, weight)| weight).sum());
         for (kind, weight) in &self.kinds {
@@ -150,6 +162,7 @@ impl FaultSchedule {
     }
 }
 
+/// Injects one fault. `member` is a random victim, which some faults replace by the leader.
 async fn inject_fault(cluster: &Arc<SimCluster>, kind: FaultKind, member: u64) {
     match kind {
         FaultKind::Crash => {
@@ -252,6 +265,7 @@ async fn stall_leader(cluster: &Arc<SimCluster>) {
 
 async fn lose_quorum_member(cluster: &Arc<SimCluster>) {
     let Some(leader) = cluster.leader() else { return };
+    // The leader and the voters with the next ids.
     let quorum: Vec<u64> =
         (0..=cluster.voters / 2).map(|other| (leader - 1 + other) % cluster.voters + 1).collect();
     cluster.checker.record_fault("quorums reduced", &quorum);
@@ -307,13 +321,15 @@ async fn repeat_election(cluster: &Arc<SimCluster>) {
     cluster.network.partition([]);
 }
 
+/// Cuts links in one of six patterns, which the names of the events describe.
 fn partition(cluster: &SimCluster) {
     let members: Vec<u64> = (1..=cluster.size).collect();
     let isolated = cluster.leader().filter(|_| cluster.rng.chance(500));
     let isolated = isolated.unwrap_or_else(|| cluster.rng.choose(&members));
     let other = cluster.rng.choose(&members);
-    let half = cluster.rng.next_u64();
-    let side = |member: u64| half >> member & 1;
+    // One random bit for each member selects its side.
+    let sides = cluster.rng.next_u64();
+    let side = |member: u64| sides >> member & 1;
 
     let all = || cluster.links();
     let (kind, cut): (_, Vec<(u64, u64)>) = match cluster.rng.in_range(0..6) {
@@ -325,6 +341,7 @@ fn partition(cluster: &SimCluster) {
         2 => ("incoming links cut", all().filter(|(_, to)| *to == isolated).collect()),
         3 => ("network partitions", all().filter(|(from, to)| side(*from) != side(*to)).collect()),
         4 => {
+            // The member `other` still reaches both sides.
             let apart = |from: u64, to: u64| side(from) != side(to) && ![from, to].contains(&other);
             ("partitions with a bridge", all().filter(|(from, to)| apart(*from, *to)).collect())
         }
@@ -346,6 +363,7 @@ fn transfer_leadership(cluster: &SimCluster) {
     drop(running.process.spawn(async move { consensus.transfer_leadership().await }));
 }
 
+/// Pauses a member for a random time. The `exempt` group of its tasks keeps running.
 fn pause(cluster: &SimCluster, member: u64, exempt: Option<TaskGroup>) {
     let Some(running) = cluster.running(member) else { return };
     cluster.checker.record_fault(if exempt.is_some() { "threads blocked" } else { "pauses" }, &[member]);

@@ -2,6 +2,11 @@
 //!
 //! All other faults are brief, so an ensemble that merely waited for them to end would pass. Half
 //! of the seeds therefore add this *liveness phase*, modeled on TigerBeetle's simulator.
+//!
+//! 1. Idle sessions are opened, which must survive the fault ([`LockHolders`]).
+//! 2. One [`LastingFault`] hits a single voter, the *victim*, or all members.
+//! 3. After the fault has outlasted all timeouts, a majority of the voters must answer a write.
+//! 4. The fault ends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,6 +104,7 @@ impl LastingFault {
         cluster.checker.record_fault(name, &[number]);
     }
 
+    /// Whether the fault affects all members alike, and not a victim.
     fn hits_all(self) -> bool {
         matches!(self, Self::SlowDisks(_) | Self::SlowLinks(_))
     }
@@ -154,6 +160,7 @@ pub(super) async fn run(cluster: &Arc<SimCluster>) {
     }
     sleep_until(end).await;
 
+    // A slow ensemble must also be able to lose a member.
     if fault.hits_all() && rng.chance(500) {
         cluster.crash(victim);
     }
@@ -185,6 +192,7 @@ async fn majority_writes(cluster: &SimCluster, voters: usize, others: &[u64], fa
     let needed = voters / 2 + usize::from(fault != LastingFault::CutLink);
     let limit = ADAPTATION_MAX + cluster.sync_limit + snapshot_time(cluster, fault);
     let write_at = async |member: &u64| {
+        // No other client has this number.
         let mut client = SessionClient::new((1 << 25) + member, 1_000).with_reply_timeout(limit);
         loop {
             if let Some(running) = cluster.running(*member).filter(RunningMember::serves)

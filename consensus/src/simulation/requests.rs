@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use machine::{Identities, Machine};
 use proto::request::Read;
-use proto::{Reply, SessionId, Text};
+use proto::{OpCode, Reply, SessionId, Text};
+
+/// The expected version that matches any version of a znode.
+const ANY_VERSION: i32 = -1;
 
 fn read_znode(machine: &Machine, read: &Read) -> Result<Reply, String> {
     let address = Text::from("10.0.0.1");
@@ -32,9 +35,10 @@ pub(super) fn read_children(machine: &Machine, path: &str) -> Result<BTreeSet<St
     Ok(children.iter().map(|name| format!("{}/{name}", path.trim_end_matches('/'))).collect())
 }
 
-/// Encodes one operation of a multi.
-pub(super) fn multi_operation(kind: i32, body: &[u8]) -> Vec<u8> {
-    let mut out = kind.to_be_bytes().to_vec();
+/// Encodes one operation of a multi, with its header.
+pub(super) fn multi_operation(op: OpCode, body: &[u8]) -> Vec<u8> {
+    let mut out = op.to_wire().to_be_bytes().to_vec();
+    // The rest of the header: not done, and the error -1.
     out.push(0);
     out.extend((-1_i32).to_be_bytes());
     out.extend(body);
@@ -51,6 +55,7 @@ pub(super) fn create(path: &str, data: &[u8], flags: i32) -> Vec<u8> {
     let mut body = Vec::new();
     write_buffer(&mut body, path.as_bytes());
     write_buffer(&mut body, data);
+    // One ACL entry, with all five permission bits.
     body.extend(1_i32.to_be_bytes());
     body.extend(31_i32.to_be_bytes());
     write_buffer(&mut body, b"world");
@@ -59,28 +64,32 @@ pub(super) fn create(path: &str, data: &[u8], flags: i32) -> Vec<u8> {
     body
 }
 
+/// Encodes a `setData` request.
 pub(super) fn set(path: &str, data: &[u8]) -> Vec<u8> {
     let mut body = Vec::new();
     write_buffer(&mut body, path.as_bytes());
     write_buffer(&mut body, data);
-    body.extend((-1_i32).to_be_bytes());
+    body.extend(ANY_VERSION.to_be_bytes());
     body
 }
 
+/// Encodes a `delete` request.
 pub(super) fn delete(path: &str) -> Vec<u8> {
     let mut body = Vec::new();
     write_buffer(&mut body, path.as_bytes());
-    body.extend((-1_i32).to_be_bytes());
+    body.extend(ANY_VERSION.to_be_bytes());
     body
 }
 
 /// Encodes a `reconfig` request with a new member list.
 pub(super) fn reconfig(members: &str) -> Vec<u8> {
     let mut body = Vec::new();
-    let nothing = (-1_i32).to_be_bytes();
-    body.extend(nothing);
-    body.extend(nothing);
+    // No joining and no leaving members: a string of length -1 is null.
+    let null = (-1_i32).to_be_bytes();
+    body.extend(null);
+    body.extend(null);
     write_buffer(&mut body, members.as_bytes());
+    // Any version of the configuration.
     body.extend((-1_i64).to_be_bytes());
     body
 }

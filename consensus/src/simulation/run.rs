@@ -214,8 +214,9 @@ async fn wait_until_recovered(cluster: &SimCluster, clients: &[Arc<ClientHistory
         if Instant::now() > until {
             let views: Vec<_> = running.values().filter_map(raft_view).collect();
             cluster.checker.report_violation(&format!(
-                "all faults ended {RECOVERY_MAX:?} ago, and of the members {members:?} these do not serve: {unserved:?}; \
-                 {unanswered} clients have no answer; reconfiguration pending: {is_changing}; Raft's view: {views:?}"
+                "all faults ended {RECOVERY_MAX:?} ago, and of the members {members:?} these do not serve: \
+                 {unserved:?}; {unanswered} clients have no answer; reconfiguration pending: \
+                 {is_changing}; Raft's view: {views:?}"
             ));
         }
     }

@@ -1,4 +1,14 @@
 //! Runs many seeds in parallel and summarizes their results.
+//!
+//! | variable | meaning | default |
+//! |---|---|---|
+//! | `CORRAL_SEED` | the first seed | 0 |
+//! | `CORRAL_SEEDS` | the number of seeds | set by each test |
+//! | `CORRAL_SECONDS` | start no seed after this time | no limit |
+//! | `CORRAL_FAILURES` | stop after this many failed seeds | 1 |
+//! | `CORRAL_THREADS` | the number of threads | 2 |
+//! | `CORRAL_BUG` | the bug to inject | none |
+//! | `CORRAL_VERBOSE` | if set, print each event | |
 #![allow(clippy::print_stdout, reason = "long runs report their progress")]
 
 use std::collections::BTreeMap;
@@ -165,7 +175,8 @@ impl Totals {
 
     fn report(&self, elapsed: Duration) {
         println!(
-            "{} seeds, {} failed, {:.2} simulated hours, {} steps in {elapsed:.0?}: {:.0} seeds a minute; faults: {}; other events: {}",
+            "{} seeds, {} failed, {:.2} simulated hours, {} steps in {elapsed:.0?}: {:.0} seeds a minute; \
+             faults: {}; other events: {}",
             self.seeds,
             self.failed.len(),
             Duration::from_millis(self.millis).as_secs_f64() / 3_600.0,

@@ -1,7 +1,13 @@
 //! Streams the whole state as a backup file, from a consistent read view, while writes continue.
 //!
+//! The file consists of [`MAGIC`] and then protobuf messages, each after its length:
+//!
+//! 1. a *head* with the position in the log and the number of records;
+//! 2. the records in *pieces*, which are the chunks of a snapshot;
+//! 3. a *tail* with the checksum of the pieces and the digest of the state.
+//!
 //! The view is read twice: first for the size, the digest and the checksum, then for the data. Only
-//! the pieces in flight are in memory.
+//! the pieces in flight are in memory. `offline/restore.rs` reads the file.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -144,6 +150,7 @@ impl Backup {
         receiver
     }
 
+    /// Sends the whole file. Returns `None` if the receiver is dropped before the end.
     fn write_to(self, sender: &mpsc::Sender<Result<Bytes, Fault>>) -> Option<()> {
         let put = |part: Part| {
             let bytes = BackupPart { part: Some(part) }.encode_length_delimited_to_vec();
@@ -177,12 +184,14 @@ pub(crate) fn records_of(piece: Bytes) -> Result<Vec<Record>, Fault> {
     records.filter_map(Result::transpose).collect()
 }
 
+/// Reads the whole view as encoded pieces. The iterator blocks on the disk.
 fn pieces(view: &dyn ReadView) -> impl Iterator<Item = Result<Bytes, Fault>> {
     let (reader, mut pieces) = mpsc::channel(SNAPSHOT_CHUNKS_AHEAD_MAX);
     view.send_to(reader);
     std::iter::from_fn(move || pieces.blocking_recv())
 }
 
+/// The bytes that a part takes in the file, including its length.
 fn length(part: &BackupPart) -> u64 {
     let bytes = part.encoded_len();
     (bytes + prost::length_delimiter_len(bytes)) as u64

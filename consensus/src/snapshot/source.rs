@@ -1,4 +1,7 @@
-//! Reads a snapshot in chunks while writes continue.
+//! Defines [`SnapshotHandle`], which stands for a snapshot in openraft's calls.
+//!
+//! On the sender it refers to a read view of the state on disk, which is read in chunks while
+//! writes continue. On the receiver it holds the complete received state until that is installed.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,7 +26,9 @@ pub(crate) struct SnapshotHandle {
 
 #[derive(Clone)]
 enum Source {
+    /// A view of this member's state, which may still be opening. Clones share the result.
     Own(Shared<BoxFuture<'static, Result<Arc<dyn ReadView>, String>>>),
+    /// A state from another member; `None` once it has been taken for installation.
     Received(Arc<Mutex<Option<Box<dyn ReceivedSnapshot>>>>),
 }
 

@@ -1,4 +1,9 @@
 //! Defines the state store, which is on disk or simulated.
+//!
+//! [`StateStore`] is a shared handle to a [`StateBackend`]. A change passes three stages there: it
+//! is *added* to a queue, then *written* to the database's memory, and *durable* after a flush. The
+//! other traits are the two ends of a snapshot: a [`ReadView`] on the sender, and on the receiver a
+//! [`SnapshotWriter`] that ends in a [`ReceivedSnapshot`]. See [`state`](crate::state).
 
 use std::ops::Deref;
 use std::path::Path;

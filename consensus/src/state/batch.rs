@@ -1,4 +1,10 @@
 //! Encodes changes of the state for one atomic write.
+//!
+//! A change is a key with its new record, or with `None` for a removal. Most changes become one put
+//! or delete in RocksDB. The *history*, which is the recent transactions that watches replay, is
+//! the exception. New transactions are packed several to a record ([`history_pack`]). For those
+//! that were *pruned* from it, the batch only notes the newest zxid, and `Database::write` deletes
+//! them as a range.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -14,11 +20,13 @@ use super::{history_pack, keys, record};
 /// Changes that are written atomically.
 #[derive(Default)]
 pub(super) struct StateBatch {
-    /// `None` after an attempt to write has taken it.
+    /// The changes in RocksDB's format, encoded on demand. `None` at first, and after an attempt to
+    /// write has taken it.
     encoded: Option<WriteBatch>,
     /// The source of `encoded`, kept for a retry. The changes share their data with the tree.
     added: Vec<Changes>,
-    /// The key of one of the last znodes that the batch deletes.
+    /// The key of one of the last znodes that the batch deletes. `reclaim.rs` begins to compact
+    /// there.
     pub(super) last_deleted: Option<Vec<u8>>,
     /// The newest transaction that has left the history. All older ones have left it too.
     pub(super) pruned_to: Option<Zxid>,
@@ -66,7 +74,8 @@ impl StateBatch {
 fn encode(changes: &[(RecordKey, Option<Record>)], batch: &mut WriteBatch) {
     for (key, record) in last_changes(changes) {
         if let Some(Record::Globals(globals)) = record {
-            // An older build cannot read what follows from a newer level, or packed history.
+            // Keep the format number current, because an older build cannot read a state with a
+            // newer feature level or with packed history.
             batch.put(keys::FORMAT_KEY, keys::disk_format(globals.feature_level).to_be_bytes());
         }
 
@@ -100,7 +109,8 @@ fn encode_history(changes: &[(RecordKey, Option<Record>)], batch: &mut WriteBatc
     }
 }
 
-/// The history is pruned in order, so the last removal stands for all earlier ones.
+/// The newest transaction that these changes remove from the history. The history is pruned in
+/// order, so this removal stands for all earlier ones.
 fn pruned_to(changes: &[(RecordKey, Option<Record>)]) -> Option<Zxid> {
     changes.iter().rev().find_map(|change| match change {
         (RecordKey::History(zxid), None) => Some(*zxid),

@@ -9,7 +9,8 @@
 //! writes more than it saves, and needs more space than the reserve has. So [`collect_garbage`]
 //! enables this only while it pays off, and for a few files at a time.
 //!
-//! Sizes here are measured in the disk's *unit*: see `SpaceGuard::unit`.
+//! Sizes here are measured in the disk's *unit*, which is between 512 KiB and 8 MiB
+//! (`SpaceGuard::unit`). The *reserve* is the free space that the disk should keep.
 
 use std::fs::{self, File};
 use std::io;
@@ -53,15 +54,16 @@ impl BlobFiles {
     /// The share of the files, starting with the oldest, that each compaction should empty.
     /// `headroom` is the number of bytes that can be written before the disk is low.
     pub(super) fn share_to_collect(self, unit: u64, headroom: u64) -> f64 {
-        // With as much garbage as live data, a collection moves at most one byte per freed byte. On
-        // a disk that is filling up it may cost more: garbage must not cause writes to be rejected.
+        // Tolerate as much garbage as there is live data, so that a collection moves at most one
+        // byte per freed byte. On a disk that is filling up, tolerate less, because garbage must
+        // not cause writes to be rejected.
         let live = self.live_bytes();
         let tolerated = if headroom == 0 { 0 } else { (headroom / 4).clamp(live / 16, live) };
         if self.garbage_bytes <= tolerated + GARBAGE_UNITS_MIN * unit {
             return 0.0;
         }
 
-        // Rounded, because each change of the share writes a file.
+        // The count is rounded, because RocksDB writes a file at each change of the share.
         (FILES_PER_COMPACTION_MAX as f64 / self.count.next_power_of_two() as f64).min(1.0)
     }
 }

@@ -1,4 +1,10 @@
 //! Reads and writes the replicated state in RocksDB.
+//!
+//! [`Database`] wraps one RocksDB directory. It has one record for each znode, each session and so
+//! on ([`keys`]), and one for the position in the log. The *history*, which is the recent
+//! transactions that watches replay, is stored in *packs* of several ([`history_pack`]). A write
+//! reaches only RocksDB's memory, and is durable after [`Database::flush`].
+//! [`state`](crate::state) has the overview.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -32,15 +38,18 @@ pub(crate) struct Database {
     db: Option<DB>,
     dir: PathBuf,
     delete_on_drop: AtomicBool,
+    /// Retries writes while the disk is full.
     guard: Arc<SpaceGuard>,
-    /// The key of a znode that was deleted recently.
+    /// The key of a znode that was deleted recently. `reclaim.rs` begins to compact there.
     last_deleted: Mutex<Vec<u8>>,
-    /// Where the next deletion of history begins. Deletions must not overlap: RocksDB cuts `n`
-    /// nested ranges into `n² / 2` pieces, which are gigabytes after two quiet hours.
+    /// The zxid at which the next range deletion of history begins. These ranges must not overlap:
+    /// RocksDB cuts `n` nested ranges into `n² / 2` pieces, which take gigabytes after two quiet
+    /// hours.
     history_start: Mutex<Zxid>,
-    /// The share of the blob files that compactions empty.
+    /// The share of the blob files, which hold large records, that each compaction empties. NaN if
+    /// it is unknown.
     collected_share: Mutex<f64>,
-    /// Dropped last.
+    /// See [`Self::in_use`]. It must be the last field, so that it is dropped last.
     in_use: Arc<()>,
 }
 
@@ -191,7 +200,8 @@ impl Database {
     pub(super) fn collect_blob_files(&self, share: f64) -> Result<(), Fault> {
         let mut current = self.collected_share.lock();
         if current.total_cmp(&share).is_ne() {
-            // RocksDB may apply the option and then fail to persist it.
+            // RocksDB may apply the option and then fail to persist it. NaN differs from every
+            // share, so after an error the next call sets the option again.
             *current = f64::NAN;
             let set = self.db().set_options(&[("blob_garbage_collection_age_cutoff", &share.to_string())]);
             set.map_err(|error| self.failed("free the space of large records", error))?;
@@ -386,7 +396,8 @@ impl DatabaseView<'_> {
         read_position(&self.snapshot)
     }
 
-    /// All records as they are sent to other members.
+    /// All records as they are sent to other members: with the history unpacked, and with the
+    /// format number of a snapshot.
     pub(crate) fn records(&self) -> Result<impl Iterator<Item = Result<state::Record, Fault>>, Fault> {
         let GlobalsRecord { pruned_to, feature_level, .. } = globals(&self.snapshot)?;
         let stored = scan(&self.snapshot, ..).flat_map(|batch| {
@@ -431,7 +442,7 @@ fn snapshot_record(key: impl Into<Bytes>, value: impl Into<Bytes>) -> state::Rec
     state::Record { key: key.into(), value: value.into() }
 }
 
-/// The values that have no record of their own.
+/// Reads the global record, which has values such as the last zxid and the feature level.
 fn globals(snapshot: &SnapshotWithThreadMode<'_, DB>) -> Result<GlobalsRecord, Fault> {
     let key = keys::encode(&RecordKey::Globals);
     if let Some(value) = snapshot.get(&key).map_err(|error| read_error(&error))?

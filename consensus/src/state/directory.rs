@@ -1,10 +1,12 @@
 //! Manages the database directories: `CURRENT` names the one in use.
 //!
-//! A snapshot from another member is written to a new directory. It replaces the state by one
+//! The directory `state` holds RocksDB databases named `state-1`, `state-2` and so on, usually only
+//! one. A snapshot from another member is written to a new one. It replaces the state by one
 //! rename of `CURRENT`, so a crash leaves either the old state or the new one.
 //!
-//! That file is rarely written, like RocksDB's file of the same name, so a cleanup job deletes them
-//! first. Either one is recreated if there is only one possible content.
+//! Each database also has RocksDB's own file named `CURRENT`. Both are rarely written, so they are
+//! the first that a job for cleaning up old files would delete. Either one is recreated if there is
+//! only one possible content.
 
 use std::fs;
 use std::io;
@@ -28,6 +30,7 @@ const PREFIX: &str = "state-";
 /// The directory that contains all databases.
 pub(super) struct DatabaseDirs {
     root: PathBuf,
+    /// The number of the next database.
     next: AtomicU64,
     pub(super) guard: Arc<SpaceGuard>,
 }

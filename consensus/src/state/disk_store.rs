@@ -1,4 +1,12 @@
 //! Writes the state to disk on its own thread, lagging behind the state machine.
+//!
+//! ```text
+//! apply ─▶ WriteBuffer ─▶ queue of StateJob ─▶ StateWriter (the state thread) ─▶ Database
+//! ```
+//!
+//! [`DiskStore`] is the side that apply calls. A snapshot from another member takes another way:
+//! [`DiskSnapshotWriter`] writes it to a second database, and [`ReceivedDiskState`] makes that one
+//! current. [`state`](crate::state) has the overview.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -41,18 +49,26 @@ struct DiskStoreState {
     jobs: mpsc::Sender<StateJob>,
     /// The position after the last changes that were added.
     added: Mutex<Option<LogId>>,
+    /// The position up to which the thread has written. That is not durable before a flush.
     written: watch::Receiver<Option<LogId>>,
+    /// The thread returns the durable position. `None` after `close`.
     thread: Mutex<Option<JoinHandle<Option<LogId>>>>,
 }
 
 /// The current database; `None` after `close`, even if the store still exists.
 type CurrentDatabase = Arc<RwLock<Option<Arc<Database>>>>;
 
+/// A job for the state thread.
 enum StateJob {
+    /// Writes changes, and the position in the log after them.
     Write { changes: Changes, progress: AppliedPosition },
+    /// Switches to the database of an installed snapshot, and deletes the old one.
     Replace { database: Arc<Database>, progress: AppliedPosition },
+    /// Writes the whole state from memory to a new database, because files were deleted.
     Rewrite { replica: Arc<Replica>, done: oneshot::Sender<()> },
+    /// Opens a view of the state after all earlier jobs.
     OpenView(oneshot::Sender<Result<Arc<dyn ReadView>, Fault>>),
+    /// Flushes the database and ends the thread.
     Stop,
 }
 
@@ -128,7 +144,8 @@ impl StateBackend for DiskStore {
             buffer.add(changes, progress);
 
             let bytes_max = limits::PERSIST_BATCH_BYTES_MAX.min(self.shared.directory.guard.unit() as usize);
-            // Changes that are merely old must not make apply wait for a slow disk.
+            // A full buffer is always submitted. One that is merely old is submitted only if that
+            // does not make apply wait for a slow disk.
             let has_queue_room = || self.shared.jobs.capacity() > 0;
             if buffer.is_full(bytes_max) || (buffer.is_due(bytes_max) && has_queue_room()) {
                 self.shared.submit_buffer(&mut buffer).await?;
@@ -229,7 +246,9 @@ impl StateBackend for DiskStore {
 /// A state that arrives from another member, in a second database.
 struct DiskSnapshotWriter {
     database: Database,
+    /// The received records, which `database` ingests at the end.
     files: SstFiles,
+    /// Builds the state machine from the same records meanwhile.
     builder: StateBuilder,
     shared: Arc<DiskStoreState>,
 }
@@ -313,6 +332,7 @@ impl ReceivedSnapshot for ReceivedDiskState {
     }
 }
 
+/// The state thread.
 struct StateWriter {
     directory: Arc<DatabaseDirs>,
     current: CurrentDatabase,
@@ -370,6 +390,8 @@ impl StateWriter {
         let mut other_job = None;
         let mut records_max = limits::PERSIST_RECORDS_PER_WRITE_MAX;
         let mut bytes_max = self.guard.unit() as usize;
+
+        // This closure runs again for as long as the disk is full.
         self.guard.retry(|| {
             while other_job.is_none() && records < records_max && batch.bytes() < bytes_max {
                 match self.jobs.try_recv() {

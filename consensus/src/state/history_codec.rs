@@ -1,4 +1,7 @@
-//! Encodes and decodes the changes of one transaction.
+//! Encodes and decodes the changes of one transaction in the history.
+//!
+//! The *history* is the recent changes, from which clients receive the watch events that they have
+//! missed.
 //!
 //! A change contains the ACLs that were valid at the time. They are usually short, and are encoded
 //! inline with the change. But in memory they are shared, and a multi of 1 MB can write tens of
@@ -64,6 +67,7 @@ fn decode_change(change: state::PastChange, lists: &[ArcSlice<Acl>]) -> Result<H
         list.cloned().ok_or_else(|| format!("no ACL list with number {number}"))
     };
 
+    // The ACLs are absent, given by their numbers in `lists` (from 1 on), or inline.
     let acls = match (change.acls, change.own, change.parent) {
         (None, 0, 0) => None,
         (None, own, parent) => Some(ChangeAcls { own: list_at(own)?, parent: list_at(parent)? }),

@@ -1,8 +1,9 @@
 //! Packs the history of many transactions into one record on disk.
 //!
-//! Each write adds one transaction to the history. None is changed later, and the oldest are
-//! deleted in order. As individual records, they would be most of what RocksDB sorts, writes and
-//! compacts under load. Snapshots do contain them as individual records.
+//! The *history* is the recent changes, from which clients receive the watch events that they have
+//! missed. Each write adds one transaction to it. None is changed later, and the oldest are deleted
+//! in order. As individual records, they would be most of what RocksDB sorts, writes and compacts
+//! under load. Snapshots do contain them as individual records.
 
 use bytes::Bytes;
 use machine::{Record, RecordKey};

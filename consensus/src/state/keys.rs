@@ -1,6 +1,8 @@
 //! Defines the keys of the state on disk and in snapshots.
 //!
-//! Tags are permanent: never reuse or renumber one.
+//! The first byte of a key is its *tag*. Each comment below gives the layout of a key, and then its
+//! value, which is mostly a message of `proto/state.proto`. Tags are permanent: never reuse or
+//! renumber one.
 
 use std::ops::{Range, RangeInclusive};
 

@@ -36,7 +36,8 @@ pub(super) fn common() -> Options {
     options
 }
 
-/// The options of a database that is written in units of this many bytes.
+/// The options of a database that is written. Its sizes are multiples of `unit` bytes, which grows
+/// with the disk's *reserve*, the free space that it should keep (`SpaceGuard::unit`).
 pub(super) fn for_writing(unit: u64) -> Options {
     let mut options = common();
     // A compaction needs space for its whole output before it frees its input. With these sizes,

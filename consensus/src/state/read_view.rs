@@ -1,4 +1,8 @@
 //! Reads a consistent view of the state on disk while writes continue.
+//!
+//! Each view has a thread that holds a RocksDB snapshot. A *reader* is the sending end of a
+//! channel. For each reader that it is given, the thread sends the whole state in chunks. It ends
+//! when the [`DiskView`] is dropped and the last reader is served.
 
 use std::sync::{Arc, mpsc as thread_mpsc};
 
@@ -38,8 +42,10 @@ impl DiskView {
     }
 }
 
+/// The channel for readers, and the position that the thread reports once the view is open.
 type OpeningView = (thread_mpsc::Sender<ChunkSender>, oneshot::Receiver<Result<AppliedPosition, Fault>>);
 
+/// Starts the thread of a view.
 fn start(database: &Arc<Database>) -> Result<OpeningView, Fault> {
     let (requests, receiver) = thread_mpsc::channel();
     let (sender, answer) = oneshot::channel();

@@ -1,10 +1,14 @@
 //! Frees the disk space of deleted records while a disk is low, or if blob files are bloated.
 //!
 //! A delete only adds a tombstone to RocksDB. The record stays until a compaction merges the two,
-//! and compactions are triggered by new data, which a low or idle disk does not get. So this task
-//! compacts the state manually. A *pass* does that in slices of one file each, so that each step
-//! needs little space and frees some at once. It begins where znodes were last deleted, because a
-//! whole pass over a large state takes minutes.
+//! and compactions are triggered by new data, which an idle or nearly full disk does not get. So
+//! this task compacts the state manually. A disk is *low* when it has less than its reserve of free
+//! space. Blob files hold the large records, and are *bloated* when they are much larger than the
+//! whole state in memory.
+//!
+//! A *pass* compacts the whole state in *slices*, key ranges of one file each, so that each step
+//! needs little space and frees some at once. It begins where znodes were last deleted,
+//! because a whole pass over a large state takes minutes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +22,8 @@ use super::database::Database;
 use crate::disk_space::DiskSpace;
 use crate::{Fault, runtime};
 
-/// Units of garbage that are worth a pass: half of what a low disk must free to recover.
+/// The least garbage that is worth a pass, in the units of `SpaceGuard::unit`. It is half of what a
+/// low disk must free to recover.
 const GARBAGE_UNITS_MIN: u64 = 4;
 
 /// Time between two passes without further deletes. The first one may have freed nothing, because
@@ -56,15 +61,15 @@ pub(crate) async fn reclaim_space(
         // `is_bloated` misses garbage in files that compress well.
         let has_shrunk = peak - live >= garbage_min;
         let is_bloated = database.file_bytes() >= live + garbage_min;
-        let may_repeat = pass.is_done() && last_step.is_none_or(|at| at.elapsed() >= REPEAT_AFTER);
-        let begins = (has_shrunk && is_urgent) || (is_bloated && may_repeat);
-        if begins {
+        let is_repeat_due = pass.is_done() && last_step.is_none_or(|at| at.elapsed() >= REPEAT_AFTER);
+        let starts_pass = (has_shrunk && is_urgent) || (is_bloated && is_repeat_due);
+        if starts_pass {
             peak = live;
         } else if pass.is_done() {
             continue;
         }
 
-        let step = runtime::blocking(move || pass.step(&database, begins).map(|()| pass));
+        let step = runtime::blocking(move || pass.step(&database, starts_pass).map(|()| pass));
         // The next flush for Raft reports a failed disk.
         let Ok(rest) = step.await else { return };
         pass = rest;
@@ -89,6 +94,7 @@ struct Pass {
 }
 
 impl Pass {
+    /// Creates a pass from the first keys of the files. The first slice starts at the empty key.
     fn over(boundaries: Vec<Vec<u8>>) -> Self {
         let starts: Vec<_> = [Vec::new()].into_iter().chain(boundaries.into_iter().skip(1)).collect();
         Self { pending: (0..starts.len()).collect(), starts }
@@ -98,9 +104,9 @@ impl Pass {
         self.pending.is_empty()
     }
 
-    /// Compacts the next slice. With `begins`, all slices are due again.
-    fn step(&mut self, database: &Database, begins: bool) -> Result<(), Fault> {
-        if begins {
+    /// Compacts the next slice. With `starts_pass`, all slices are due again.
+    fn step(&mut self, database: &Database, starts_pass: bool) -> Result<(), Fault> {
+        if starts_pass {
             database.flush()?;
             *self = Self::over(database.file_boundaries());
         }

@@ -1,4 +1,17 @@
 //! Encodes and decodes the records of the state.
+//!
+//! Each [`Record`] is stored as a message of `proto/state.proto`. Some names there differ from
+//! those in the code:
+//!
+//! | protobuf | meaning |
+//! |---|---|
+//! | `World` | the global record |
+//! | `forgotten` | the newest transaction that has left the history of changes |
+//! | `home_*` | the connection of a session |
+//! | `arrivals` | the last zxid that the client had seen at each reconnect |
+//! | `reported` | the number of the session's last watch update |
+//! | `open` | the ACL is `world:anyone` with all permissions |
+//! | `armed`, `spent` | the zxids at which a watch was set and at which it fired |
 
 use std::sync::LazyLock;
 
@@ -216,9 +229,11 @@ fn watch_kind(number: u32) -> Result<WatchKind, String> {
     WatchKind::from_number(number).ok_or_else(|| format!("unknown kind of watch: {number}"))
 }
 
-/// Compares in place, because this runs for every znode that is written.
+/// Whether this is the open ACL. It compares in place, because this runs for every znode that is
+/// written.
 fn is_open(acl: &[Acl]) -> bool {
-    matches!(acl, [only] if only.permissions == Permissions::ALL && &*only.id.scheme == "world" && &*only.id.id == "anyone")
+    let [only] = acl else { return false };
+    only.permissions == Permissions::ALL && &*only.id.scheme == "world" && &*only.id.id == "anyone"
 }
 
 #[cfg(test)]

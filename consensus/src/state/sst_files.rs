@@ -1,4 +1,4 @@
-//! Writes SST files that RocksDB ingests unchanged.
+//! Writes SST files (sorted tables) that RocksDB ingests unchanged.
 //!
 //! A state from another member arrives in the order of its keys, so it need not be sorted,
 //! compacted and written again.
@@ -25,6 +25,7 @@ pub(super) struct SstFiles {
 
 struct OpenFile {
     writer: SstFileWriter<'static>,
+    /// The last key that was written.
     last: Vec<u8>,
     bytes: usize,
 }

@@ -1,16 +1,23 @@
 //! Encodes and decodes frames, the atomic writes of the journal.
 //!
-//! `number:u64le length:u64le front:u32le check:u32le changes`, padded with zeros to a multiple of
-//! 8 bytes. Numbers increase by one from frame to frame. `front` is the checksum of the fields
-//! before it. `check` continues that checksum over the changes.
+//! ```text
+//! number:u64le  length:u64le  front:u32le  check:u32le  changes  zeros up to a multiple of 8 bytes
+//! ```
 //!
-//! Both checksums start with the file's salt, which is secret. So neither client data nor the old
-//! content of a recycled file can be mistaken for a frame. The header checksum also avoids reading
-//! a long invalid frame to its end.
+//! * `number` increases by one from frame to frame.
+//! * `length` is the size of `changes`, which are the encoded changes of a [`LogBatch`].
+//! * `front` is the checksum of the header fields before it. It saves reading a long invalid frame
+//!   to its end.
+//! * `check` continues that checksum over the changes.
 //!
-//! A frame proves that all frames before it are durable, unless it ends with an [`Overlap`]. That
-//! is encoded as the deletion of the key `OVERLAP_TAG unsynced:u8 padding`. No record has such a
-//! key, so builds that predate overlaps read the frame correctly.
+//! Both checksums start with the *salt*, a random number in the header of the file. So neither
+//! client data nor the old content of a recycled file can be mistaken for a frame.
+//!
+//! A frame is normally written after the fsync of the previous one, so it proves that all frames
+//! before it are durable. With `corral.overlapSyncs`, it may be written earlier, and then ends with
+//! an [`Overlap`], which says how many frames were not durable yet. That is encoded as the deletion
+//! of the key `OVERLAP_TAG unsynced:u8 padding`. No record has such a key, so builds that predate
+//! overlaps read the frame correctly.
 
 use std::ops::Range;
 
@@ -23,11 +30,12 @@ use crate::log::write_batch::LogBatch;
 /// Bytes that `front` covers.
 const CHECKED_HEADER: usize = 8 + 8;
 const HEADER: usize = CHECKED_HEADER + 4 + 4;
-/// Alignment of frames, for the search after damage.
+/// Alignment of frames. After an invalid frame, the search for later ones tries only these offsets.
 const ALIGNMENT: usize = 8;
 /// A frame with an [`Overlap`] ends at a multiple of this offset.
 pub(in crate::log) const PAGE_BYTES: usize = 4_096;
 
+// The first byte of each kind of change.
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
 const ENTRY: u8 = 3;
@@ -70,7 +78,7 @@ pub(super) struct Overlap {
     pub(super) at: usize,
 }
 
-/// A decoded change.
+/// A decoded change. The variants are those of [`write_batch::LogChange`].
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum DecodedChange<'a> {
     Put {
@@ -218,6 +226,8 @@ pub(super) fn changes(bytes: &[u8]) -> impl Iterator<Item = Option<DecodedChange
     })
 }
 
+/// Decodes the change at the start of `rest`, and advances past it. `total_length` is the size of
+/// all changes of the frame.
 fn change<'a>(rest: &mut &'a [u8], total_length: usize) -> Option<DecodedChange<'a>> {
     Some(match rest.try_get_u8().ok()? {
         PUT => DecodedChange::Put { key: read_bytes(rest)?, value: read_bytes(rest)? },

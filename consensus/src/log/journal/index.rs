@@ -1,4 +1,8 @@
 //! Indexes a journal in memory: the metadata records, and the position of each entry.
+//!
+//! The journal is a sequence of files, its *segments*. Each write is one *frame* with changes, such
+//! as new entries or a new vote. The index is the result of applying all frames in order. See
+//! [`journal`](super).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,10 +19,13 @@ use crate::log::recovery::gap;
 /// * their positions in the segments increase, so that the first segment can be deleted first.
 #[derive(Debug, Default)]
 pub(super) struct JournalIndex {
+    /// The current value of each metadata record, such as the vote.
     metadata: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Index of the first entry.
     first: u64,
+    /// Where each entry is stored, starting with `first`.
     positions: VecDeque<RecordPosition>,
+    /// The segments in use, oldest first.
     segments: VecDeque<Arc<Segment>>,
     /// Number of deleted segments before these.
     deleted_segments: u32,
@@ -29,6 +36,7 @@ pub(super) struct JournalIndex {
 struct RecordPosition {
     /// Number of the segment, counted since this process opened the journal.
     segment: u32,
+    /// Offset in that segment.
     at: u32,
 }
 
@@ -43,7 +51,7 @@ impl JournalIndex {
         self.first
     }
 
-    /// The position of an entry, if it is there.
+    /// The segment and the offset of an entry, if the journal has it.
     pub(super) fn position(&self, index: u64) -> Option<(Arc<Segment>, usize)> {
         let entries_before = usize::try_from(index.checked_sub(self.first)?).ok()?;
         let position = self.positions.get(entries_before)?;

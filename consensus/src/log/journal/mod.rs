@@ -1,16 +1,17 @@
-//! Stores the log in files: a sequence of segments with frames.
+//! Stores the log in a sequence of files.
 //!
-//! Each batch is one frame, written with one call and fsynced before the next frame. A segment
-//! starts with all metadata records, so the segments before it can be deleted. An index in memory
-//! maps each entry to its position in a file.
+//! Each file is a [`segment`]. Each batch of changes is one [`frame`] in it, written with one call
+//! and fsynced before the next frame. A segment starts with all metadata records, such as the vote,
+//! so the segments before it can be deleted. An [`index`] in memory maps each entry to its position
+//! in a file.
 //!
 //! With [`overlap`], frames of entries do not wait for the fsyncs before them. A power loss can
 //! then leave a torn frame before complete ones. None of them was acknowledged, because
 //! [`sync_queue`] reports in order. Each [`frame`] says which frames were durable when it was
 //! written, so the [`reader`] can tell such a hole from damage.
 //!
-//! Cleanup jobs delete files that look old. A running member has its segments open, and rewrites
-//! the deleted ones. At startup, [`super::salvage`] deals with them.
+//! External cleanup jobs may delete files that look old. A running member has its segments open,
+//! and rewrites the deleted ones. At startup, [`super::salvage`] deals with them.
 
 mod frame;
 mod index;
@@ -58,7 +59,8 @@ struct JournalState {
     index: Mutex<JournalIndex>,
     /// Held by the process that writes the journal.
     lock: Option<JournalLock>,
-    /// Dropped last: another process can get the lock only after that.
+    /// Lets [`Journal::in_use`] tell when the journal is closed. It must be the last field, so that
+    /// it is dropped after the lock is released.
     in_use: Arc<()>,
 }
 
@@ -92,7 +94,8 @@ impl Journal {
 
         let open_dir = JournalDir::open(dir).map_err(failed)?;
         open_dir.delete_spares().map_err(failed)?;
-        let (journal_index, end) = reader::read_all(dir, true, AtGap::Fail)?;
+        let writable = true;
+        let (journal_index, end) = reader::read_all(dir, writable, AtGap::Fail)?;
         let state =
             JournalState { index: Mutex::new(journal_index), lock: Some(lock), in_use: Arc::default() };
         JournalWriter::new(Self(Arc::new(state)), open_dir, end, sync_delay, limits.segment).map_err(failed)

@@ -1,4 +1,8 @@
 //! Tests what a power loss or damage leaves of frames whose fsyncs overlap.
+//!
+//! A *frame* is one write to the log. If several fsyncs are in flight, a power loss can leave a
+//! *hole*: a torn frame that complete ones follow. Each frame records how many before it were not
+//! durable yet, which tells such a hole from damage.
 
 use std::fs;
 use std::path::Path;
@@ -58,6 +62,7 @@ fn tear(dir: &Path, index: usize) {
 #[test]
 fn power_loss_keeps_the_frames_before_the_first_hole_and_no_others_ever() {
     for durable in [0, 2] {
+        // Four frames are in flight after the durable ones. Each bit of `torn` tears one of them.
         for torn in 0..16_usize {
             let dir = tempfile::tempdir().unwrap();
             create(dir.path(), &[vec![0; durable], vec![0, 1, 2, 3]].concat());
@@ -82,6 +87,8 @@ fn power_loss_keeps_the_frames_before_the_first_hole_and_no_others_ever() {
 fn hole_is_damage_if_any_later_frame_knew_it_as_durable() {
     for (index, is_damage) in [(0, true), (1, true), (2, true), (3, false), (4, false), (5, false)] {
         let dir = tempfile::tempdir().unwrap();
+        // The last frame, of entry 5, has two unsynced frames before it. So it proves that entries
+        // 0 to 2 were durable.
         create(dir.path(), &[0, 1, 2, 3, 3, 2]);
         tear(dir.path(), index);
         let before = fs::read(&files(dir.path())[0]).unwrap();

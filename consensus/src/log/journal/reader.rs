@@ -1,4 +1,15 @@
 //! Reads the journal: all frames when it is opened, and single entries later.
+//!
+//! Each file of the journal (a *segment*) is a sequence of numbered writes (*frames*). Reading a
+//! segment stops at the first invalid frame. What follows that *hole* tells its cause:
+//!
+//! | after the hole | cause | action |
+//! |---|---|---|
+//! | no valid frame | the end of the log, or a torn write | the log ends there |
+//! | frames written before the hole's fsync ended | a torn write | these *orphans* are erased |
+//! | a frame written after that fsync | damage | the log does not open |
+//!
+//! Orphans occur only with `corral.overlapSyncs`. See `docs/internals/storage.md`.
 
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -54,6 +65,8 @@ pub(super) fn read_all(
         };
         let (segment, bytes) = Segment::open(&path, writable).map_err(read_error)?;
         let segment = segment.ok_or_else(|| damaged("invalid header"))?;
+
+        // A segment is named after its first frame, so a missing segment shows as a gap.
         if number != end.next {
             let missing = Segment::path_in(dir, end.next);
             let AtGap::Restart(found) = &mut at_gap else {
@@ -79,15 +92,17 @@ pub(super) fn read_all(
             orphans.push(end.at + at);
         }
 
-        // The segments before it were deleted only after its first frame was durable.
+        // The first frame of a segment repeats the metadata records, and earlier segments are
+        // deleted only after it is durable. So if both are missing, that frame is damaged.
         let has_frames = end.next > number;
         if !has_frames && number > 1 && journal_index.metadata().is_empty() {
             return Err(damaged("invalid first frame"));
         }
 
-        if writable && position + 1 == segment_count {
+        let is_last_segment = position + 1 == segment_count;
+        if writable && is_last_segment {
             let valid = &bytes[..end.at.min(bytes.len())];
-            settle_end(&segment, valid, unsynced, &orphans).map_err(read_error)?;
+            make_end_durable(&segment, valid, unsynced, &orphans).map_err(read_error)?;
         }
     }
     Ok((journal_index, end))
@@ -122,13 +137,19 @@ fn index_frames(
 
 /// Makes the `valid` bytes of the last segment durable from the offset `unsynced` on, and erases
 /// the frames at the offsets `orphans`, which follow a hole.
-fn settle_end(segment: &Segment, valid: &[u8], unsynced: Option<usize>, orphans: &[usize]) -> io::Result<()> {
-    // After a failed fsync, these frames may be in the page cache only, and count as clean there.
+fn make_end_durable(
+    segment: &Segment,
+    valid: &[u8],
+    unsynced: Option<usize>,
+    orphans: &[usize],
+) -> io::Result<()> {
+    // After a failed fsync, these frames may be only in the page cache, which considers them clean.
+    // So they must be written again.
     if let Some(at) = unsynced {
         segment.file.write_all_at(&valid[at..], at as u64)?;
     }
 
-    // A new frame that fills the hole would make them a part of the log.
+    // Erase the orphans, or a new frame that fills the hole would make them a part of the log.
     for at in orphans {
         segment.file.write_all_at(&[0; Frame::HEADER_SIZE], *at as u64)?;
     }
@@ -140,6 +161,7 @@ fn settle_end(segment: &Segment, valid: &[u8], unsynced: Option<usize>, orphans:
 #[derive(Default)]
 pub(super) struct ReadBuffer {
     segment: Option<Arc<Segment>>,
+    /// The offset of `bytes` in that segment.
     start: usize,
     bytes: Vec<u8>,
 }
@@ -152,6 +174,7 @@ impl ReadBuffer {
         self.bytes(segment, at + 8, usize::try_from(length).unwrap_or(usize::MAX))
     }
 
+    /// Returns `length` bytes from offset `at`, and refills the buffer if it lacks any of them.
     fn bytes(&mut self, segment: &Arc<Segment>, at: usize, length: usize) -> io::Result<&[u8]> {
         let is_buffered = self.segment.as_ref().is_some_and(|buffered| Arc::ptr_eq(buffered, segment))
             && at >= self.start

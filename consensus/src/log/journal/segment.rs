@@ -1,7 +1,12 @@
 //! Creates, opens and recycles the files of the journal.
 //!
-//! A segment is `corrallg salt:u32le check:u32le`, then frames, then zeros that were written
-//! in advance.
+//! A *segment* is the header `corrallg salt:u32le check:u32le`, then the frames (the writes of the
+//! log), then zeros that were written in advance. The salt is a random number with which the
+//! checksums of the frames start, and `check` is the checksum of the header.
+//!
+//! A file begins as a [`SpareFile`] named `spare-…`, and becomes a segment when it is renamed to
+//! `journal-…`. Once its entries are purged, it is *retired*: it becomes a spare again, with a new
+//! salt that invalidates its old frames.
 //!
 //! Space is written before it is needed, because an fsync of a file that grows or gets new blocks
 //! waits for the journal of the file system, and so for the writes of all other processes. An fsync
@@ -72,7 +77,8 @@ impl Segment {
     /// Records that this is the newest segment. Its name must be durable.
     pub(super) fn record_as_newest(&self) {
         let name = self.path.file_name().unwrap_or_default().as_encoded_bytes();
-        // All names have the same length. A truncation would make the file system flush the file.
+        // Overwrite the old name in place, which works because all names have the same length. A
+        // truncation would make the file system flush the file.
         let file =
             File::options().write(true).create(true).truncate(false).open(self.path.with_file_name(NEWEST));
         if let Err(error) = file.and_then(|file| file.write_all_at(name, 0)) {

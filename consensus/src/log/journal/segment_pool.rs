@@ -1,4 +1,7 @@
 //! Prepares segment files in the background, before the journal needs them.
+//!
+//! Such a *spare* is either a new file with preallocated space, or a recycled segment whose entries
+//! were purged. See [`segment`](super::segment).
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -39,6 +42,7 @@ impl SegmentPool {
     }
 
     /// Creates a file of `capacity` bytes in the background, unless one is ready or in progress.
+    /// With `has_large_frames`, its space is only reserved instead of filled with zeros.
     pub(super) fn request(&self, capacity: usize, has_large_frames: bool) {
         let dir = self.dir.clone();
         let create = if has_large_frames { SpareFile::reserve } else { SpareFile::create };

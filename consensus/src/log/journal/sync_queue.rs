@@ -16,9 +16,11 @@ type Job = Box<dyn FnOnce() + Send>;
 ///
 /// Invariants:
 /// * a result is reported after the results of all earlier fsyncs;
-/// * after a failure, all later fsyncs count as failed, because their frames follow a hole.
+/// * after a failure, all later fsyncs count as failed, because the log has a hole before their
+///   writes.
 pub(super) struct SyncQueue {
     threads: Vec<(mpsc::Sender<Job>, JoinHandle<()>)>,
+    /// The number of fsyncs that were started. Those not yet reported are in flight.
     started: usize,
     reports: Arc<Reports>,
 }
@@ -31,6 +33,7 @@ struct Reports {
 
 #[derive(Default)]
 struct Reported {
+    /// The number of fsyncs whose result was reported.
     count: usize,
     first_failure: Option<String>,
 }
@@ -91,7 +94,8 @@ impl Reports {
             reported.first_failure.get_or_insert_with(|| fault.to_string());
         }
 
-        // Under the lock, so that a frame which follows the acknowledgement knows of it.
+        // `done` may acknowledge entries. It runs under the lock, so that any frame that is written
+        // after the acknowledgement counts this fsync as finished.
         done(&reported.result());
         reported.count += 1;
         self.changed.notify_all();

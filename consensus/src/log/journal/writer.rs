@@ -1,4 +1,11 @@
 //! Appends frames to the journal, and starts a new segment when the current one is full.
+//!
+//! A *frame* is one atomic write, and a *segment* is one file: see [`journal`](super). There are
+//! two ways to write a frame:
+//!
+//! * [`Disk::write`] waits for all earlier fsyncs, writes the frame and fsyncs it.
+//! * [`Disk::append`] does the same by default. With `corral.overlapSyncs`, it only writes the
+//!   frame, and leaves the fsync to another thread.
 
 use std::io;
 use std::ops::Range;
@@ -22,20 +29,24 @@ use crate::log::write_batch::LogBatch;
 
 /// The only writer of a journal.
 pub(in crate::log) struct JournalWriter {
-    /// Dropped first, so that no fsync outlives the lock of the journal.
+    /// `None` unless fsyncs overlap. Dropped first, so that no fsync outlives the lock of the
+    /// journal.
     syncs: Option<OverlappingSyncs>,
     journal: Journal,
+    /// The segment that is being written.
     segment: Arc<Segment>,
     /// Position of the next frame.
     end: JournalEnd,
     segment_pool: SegmentPool,
     /// Largest size of a segment in bytes.
     segment_bytes_max: usize,
+    /// A pause after each fsync, with which benchmarks simulate a slower disk.
     sync_delay: Duration,
     /// Buffer for frames, kept to reuse its memory.
     frame: Vec<u8>,
     /// A moving average of the size of frames.
     usual_frame_bytes: usize,
+    /// Retries writes while the disk is full.
     guard: Arc<SpaceGuard>,
 }
 
@@ -79,7 +90,7 @@ impl JournalWriter {
         self.guard = guard;
     }
 
-    /// Lets the fsyncs of [`Disk::append`] overlap, with the guard that is set by now.
+    /// Lets the fsyncs of [`Disk::append`] overlap. Call [`Self::set_guard`] first.
     pub(in crate::log) fn overlap_syncs(&mut self) -> io::Result<()> {
         self.syncs = Some(OverlappingSyncs::new(self.guard.clone(), self.sync_delay)?);
         Ok(())
@@ -131,7 +142,7 @@ impl JournalWriter {
         Ok(())
     }
 
-    /// Size of the next segment in bytes.
+    /// Size of the next segment in bytes: twice that of the current one, up to the limit.
     fn next_capacity(&self) -> usize {
         self.end.capacity.saturating_mul(2).clamp(LOG_SEGMENT_BYTES_MIN, self.segment_bytes_max)
     }
@@ -157,7 +168,8 @@ impl JournalWriter {
     }
 
     /// Writes the changes as the next frame, without an fsync. Returns their range in the buffer.
-    /// Returns `None` at the end of a segment and after any error: [`Disk::write`] handles these.
+    /// Returns `None` if fsyncs do not overlap, at the end of a segment, and after any error:
+    /// [`Disk::write`] handles these cases.
     fn write_overlapping_frame(&mut self, batch: &LogBatch) -> Option<Range<usize>> {
         let syncs = self.syncs.as_mut()?;
         let unsynced = syncs.wait_for_thread()?;

@@ -1,7 +1,10 @@
 //! Simulates the disk of a log, with separate durable and cached content.
 //!
-//! After a crash, a batch is there completely or not at all. On a real disk the checksum of the
-//! frame detects a torn write, and nothing after it was durable.
+//! A write first enters the *cache*, which stands for the page cache, and becomes durable with its
+//! fsync. A crash keeps the durable content and a random prefix of the cached writes.
+//!
+//! After a crash, a write is there completely or not at all. That matches a real disk, where a
+//! checksum detects a torn write, and nothing after it was durable.
 #![cfg_attr(not(test), allow(dead_code, reason = "only the tests of this crate use all of it"))]
 
 mod faults;
@@ -44,6 +47,9 @@ const MEMORY: usize = 2_000;
 /// How often a hung write checks whether the disk works again.
 const HANG_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// How many of the newest writes stay in the cache of a disk that ignores fsyncs.
+const LOSABLE_WRITES: usize = 8;
+
 /// The content of a log, which survives restarts of its member. Clones share it.
 #[derive(Clone)]
 pub(crate) struct SimLogDisk(Arc<Mutex<LogDiskContent>>);
@@ -51,6 +57,7 @@ pub(crate) struct SimLogDisk(Arc<Mutex<LogDiskContent>>);
 struct LogDiskContent {
     /// Milliseconds that a write takes.
     write_millis: Range<u64>,
+    /// Whether all writes are blocked.
     hangs: bool,
     /// The disk reports writes as durable that are only cached.
     ignores_sync: bool,
@@ -59,7 +66,7 @@ struct LogDiskContent {
     current: LogImage,
     /// The content that survives any crash.
     durable: LogImage,
-    /// The changes between the two.
+    /// The writes that are not durable yet, oldest first.
     cached: Vec<LogBatch>,
 }
 
@@ -73,6 +80,8 @@ enum LogDiskHealth {
     Failed,
 }
 
+/// The content of a log at one moment: its metadata records by key, and its encoded entries by
+/// index.
 #[derive(Clone, Default)]
 struct LogImage {
     metadata: BTreeMap<&'static [u8], Vec<u8>>,
@@ -226,6 +235,8 @@ async fn run(
 
     loop {
         let takes_jobs = syncs.is_empty() || (may_overlap && syncs.len() < syncs_max);
+
+        // Either the oldest write in flight ends, or a new one begins.
         let pending: PendingWrite = tokio::select! {
             biased;
             Some(pending) = syncs.next() => pending,
@@ -242,7 +253,7 @@ async fn run(
 
         let stop = pending.stop;
         if let Err(fault) = writer.write(pending) {
-            // The disk fails these too.
+            // The writes in flight fail too, and so do all queued jobs.
             while let Some(pending) = syncs.next().await {
                 let _ = writer.write(pending);
             }
@@ -288,13 +299,14 @@ impl Disk for SimLogWriter {
         disk.current.report_entries(self.process.member, &changes, &self.process.checker);
         disk.current.apply(&changes);
 
+        // The fsync makes the cache durable, except for the writes that are still in flight.
         let is_vote = |change: &LogChange| match change {
             LogChange::Put { key, .. } => *key == keys::VOTE_KEY.as_slice(),
             _ => false,
         };
         let skips_sync =
             self.process.bug == Some(Bug::VoteNotFlushed) && changes.changes().iter().all(is_vote);
-        let unsynced = self.writes_in_flight + if disk.ignores_sync { 8 } else { 0 };
+        let unsynced = self.writes_in_flight + if disk.ignores_sync { LOSABLE_WRITES } else { 0 };
         if sync && !skips_sync && disk.cached.len() > unsynced {
             let durable = disk.cached.len() - unsynced;
             for changes in disk.cached.drain(..durable) {
@@ -375,15 +387,20 @@ impl LogImage {
             let record = &record.parts().concat();
             let entry = record::decode(*index, record).expect("the record is valid");
             let term = **entry.log_id.committed_leader_id();
-            let before = index.checked_sub(1).and_then(|before| {
-                let on_disk =
-                    || self.entries.get(&before).and_then(|record| record::decode(before, record).ok());
-                let purged = || self.purged().filter(|purged| purged.index() == before);
-                let in_batch = written.get(&before).copied();
+
+            // Find the term of the previous entry: in this batch, on disk, or at the purge point.
+            let previous = index.checked_sub(1).and_then(|previous_index| {
+                let on_disk = || {
+                    self.entries
+                        .get(&previous_index)
+                        .and_then(|record| record::decode(previous_index, record).ok())
+                };
+                let purged = || self.purged().filter(|purged| purged.index() == previous_index);
+                let in_batch = written.get(&previous_index).copied();
                 in_batch.or_else(|| on_disk().map(|entry| entry.log_id())).or_else(purged)
             });
-            let before = before.map(|before: LogId| **before.committed_leader_id());
-            checker.check_entry(member, term, *index, before, record);
+            let previous_term = previous.map(|log_id: LogId| **log_id.committed_leader_id());
+            checker.check_entry(member, term, *index, previous_term, record);
             written.insert(*index, entry.log_id());
         }
     }

@@ -1,4 +1,15 @@
 //! Keeps the newest entries and the metadata of the log in memory, and queues jobs for the disk.
+//!
+//! [`LogStore`] is the half of the [`log`](crate::log) that Raft calls. A change takes effect in
+//! memory, and goes as a [`LogJob`] to the log thread, which writes it. openraft's traits are
+//! implemented in [`raft_storage`]. This file has what the rest of the crate needs, which is mostly
+//! the metadata that is stored with the log:
+//!
+//! * the cluster id;
+//! * the flags of *voter recovery*, in which a member with a new log regains its vote
+//!   (`docs/internals/voter-recovery.md`);
+//! * the *incarnations*, numbers that order the logs of one member id;
+//! * the *file edits*, server lines in `zoo.cfg` that override the addresses in the log.
 
 mod checked;
 mod raft_storage;
@@ -36,18 +47,22 @@ use crate::{ApplyListener, Measurement, runtime};
 /// The log as openraft sees it. Clones share it.
 #[derive(Clone)]
 pub(crate) struct LogStore {
+    /// Reads the entries that are no longer in the cache.
     disk: Arc<dyn EntryReader>,
     cache: Arc<SharedEntryCache>,
     metadata: Arc<Mutex<LogMetadata>>,
     known_cluster_id: KnownClusterId,
     incarnations: Incarnations,
+    /// The fingerprints of the entries, by which members detect diverged logs.
     lineage: Lineage,
+    /// The queue of the log thread.
     jobs: mpsc::Sender<LogJob>,
 }
 
 /// The newest entries, and notifications about them.
 pub(in crate::log) struct SharedEntryCache {
     entries: Mutex<EntryCache>,
+    /// Notified when appends have reached the disk.
     flushed: Notify,
     /// The last entry of the last append that is on disk.
     durable: watch_channel::Sender<Option<LogId>>,
@@ -55,6 +70,7 @@ pub(in crate::log) struct SharedEntryCache {
     growth: Notify,
     /// Receives the fsync times.
     listener: OnceLock<Arc<dyn ApplyListener>>,
+    /// Times the running writes.
     syncs: WorkClock,
 }
 
@@ -77,29 +93,32 @@ struct LogMetadata {
     vote: Option<Vote>,
     /// The vote that replaces `vote` as soon as it is durable.
     saving_vote: Option<Vote>,
+    /// When the last vote became durable; `None` if there was none since the log was opened.
     voted_at: Option<Instant>,
-    /// `vote`, if the disk does not know yet that its candidate has won.
+    /// A copy of `vote`, if its candidate has won and that is not on disk yet. It is written with
+    /// the next entries.
     won_vote: Option<Vote>,
     committed: Option<LogId>,
     /// Voter recovery has not finished.
     is_recovering: bool,
     /// This log replaces one with which this member may have voted.
     may_have_lost_votes: bool,
-    /// When the log was opened, this member already knew the terms of enough peers to follow a
-    /// leader.
+    /// When the log was opened, this member already knew the terms of enough peers, so its
+    /// acknowledgements could count toward a quorum.
     may_promise: bool,
-    /// This log is new, but lacks no acknowledged write.
+    /// This log is known to lack no acknowledged write, although it is new.
     is_cleared: bool,
     /// This log has begun without a state.
     began_empty: bool,
-    /// The record that was found when the log was opened.
+    /// The file edits that were on disk when the log was opened.
     file_edits: Option<log::FileEdits>,
+    /// The number of the last append.
     last_ticket: Ticket,
     /// The highest index at which a membership was appended since the log was opened.
     last_membership_index: u64,
 }
 
-/// What an append takes to the log thread besides its entries.
+/// The metadata that goes to the log thread together with the entries of an append.
 struct AppendMetadata {
     ticket: Ticket,
     /// The commit index. All entries up to it are already in the queue.
@@ -108,7 +127,7 @@ struct AppendMetadata {
     won_vote: Option<Vote>,
 }
 
-/// The start of a log. Keeps no file open.
+/// Tells where the log currently begins. It keeps no file open.
 #[derive(Clone)]
 pub(crate) struct LogStart(Arc<SharedEntryCache>);
 
@@ -251,12 +270,13 @@ impl LogStore {
         self.metadata.lock().may_promise
     }
 
-    /// Whether this log is new, but lacks no acknowledged write.
+    /// Whether this log is known to lack no acknowledged write, although it is new.
     pub(crate) fn is_cleared(&self) -> bool {
         self.metadata.lock().is_cleared
     }
 
     /// Records that this member knows the terms of enough peers to follow a leader.
+    /// `is_cleared` is the new value of [`Self::is_cleared`].
     pub(crate) async fn save_may_promise(&self, is_cleared: bool) -> Result<(), io::Error> {
         self.metadata.lock().is_cleared = is_cleared;
         self.save_recovery(keys::MAY_PROMISE | if is_cleared { keys::CLEARED } else { 0 }).await
@@ -278,7 +298,7 @@ impl LogStore {
         self.send_job(LogJob::SaveRecovery { flags: flags | lost }).await
     }
 
-    /// The evidence of this member's lineage.
+    /// The evidence by which members detect diverged logs. See [`crate::lineage`].
     pub(crate) fn lineage(&self) -> &Lineage {
         &self.lineage
     }
@@ -293,10 +313,12 @@ impl LogStore {
         self.send_job(LogJob::SaveFileEdits(edits)).await
     }
 
-    /// Restarts the log after `applied`, the last entry in the state, if the log has another entry
-    /// there. The state contains only committed entries, so the entries of the log are obsolete.
-    /// The state can be on disk before the log, because an entry is applied as soon as a quorum has
-    /// it.
+    /// Discards the log and restarts it after `applied`, the last entry in the state, if the log
+    /// conflicts with that entry.
+    ///
+    /// The state can reach the disk before the log, because an entry is applied as soon as a quorum
+    /// has it. A crash then leaves a log that may end with entries which were replaced. The state
+    /// contains only committed entries, so it wins.
     pub(crate) async fn restart_after_state(&self, applied: LogId) -> Result<(), io::Error> {
         let (from, last) = {
             let cache = self.cache.entries.lock();
@@ -425,6 +447,8 @@ impl LogStore {
         self.jobs.send(job).await.map_err(|_| io::Error::other("the log thread has stopped"))
     }
 
+    /// Reads the entries in `range` from the disk and the cache. With a limit of `bytes_max`, it
+    /// may return only the first of them.
     async fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, io::Error> {
         let (on_disk, in_memory) = self.cache.entries.lock().read(range, bytes_max);
         if on_disk.is_empty() {

@@ -49,13 +49,14 @@ impl LogView {
         self.cache.durable.subscribe()
     }
 
-    /// An index after which no membership was appended since the log was opened.
+    /// The highest index at which a membership was appended since the log was opened, or 0.
     pub(crate) fn last_membership_index(&self) -> u64 {
         self.metadata.lock().last_membership_index
     }
 
-    /// The commit index, and whether it is the end of the log. `None` while it lies beyond that
-    /// end, because the entries here may then differ from the committed ones.
+    /// Returns the commit index, and whether it has reached the end of the log. The index is `None`
+    /// while it lies beyond that end, because the entries here may then differ from the committed
+    /// ones.
     pub(in crate::log) fn commit_index(&self) -> (Option<LogId>, bool) {
         let committed = self.metadata.lock().committed;
         let last = self.last();

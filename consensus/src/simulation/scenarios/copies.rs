@@ -2,7 +2,11 @@
 //!
 //! A restored member has forgotten entries that it acknowledged, which Raft does not allow for, so
 //! the logs can diverge. The members must then follow the majority's log, or refuse to serve and
-//! tell the operator why. The file has both scripted scenarios and a random simulation.
+//! tell the operator why.
+//!
+//! The file has both scripted scenarios and a random simulation ([`simulate_copies`]). A *clone* is
+//! a second machine that runs with a copy of a member's disks, and so with the same id. A member
+//! that gives up its diverged log *sets it aside*, and starts again with an empty one.
 
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,6 +2,10 @@
 //!
 //! Such a member is neither healthy nor dead. It may still send heartbeats, for example, while its
 //! entries are lost.
+//!
+//! Some scenarios check *confirmations*. Each member regularly reports its active sessions to the
+//! leader, whose answer confirms that they will not expire yet. A member may answer its clients
+//! only while its last confirmation is recent.
 
 use std::sync::Arc;
 use std::time::Duration;

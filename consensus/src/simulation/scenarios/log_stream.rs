@@ -1,7 +1,7 @@
 //! Checks that a follower receives every entry after its log stream was ended under load.
 //!
-//! The leader ends a stream when the follower has a new incarnation or address, or needs entries
-//! that were purged.
+//! A *log stream* is the long-lived request in which the leader sends entries to one follower. The
+//! leader ends it when the follower has a new log or address, or needs entries that were purged.
 
 use std::time::Duration;
 

@@ -1,5 +1,9 @@
 //! Shows why each override of openraft's election behavior is needed.
 //!
+//! Corral replaces parts of openraft's elections by its own rules (see [`crate::election`]). For
+//! example, openraft would let no follower vote while its own lease on the old leader lasts. Most
+//! scenarios here inject a bug that disables one override, and must then fail.
+//!
 //! After an upgrade of openraft, an override can be deleted if its scenario passes without it.
 
 use std::time::Duration;

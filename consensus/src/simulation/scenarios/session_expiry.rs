@@ -45,6 +45,7 @@ async fn session_resumes(
     // The session may have ended by then.
     let Some(mut connection) = client.connect(cluster, running()).await? else { return Ok(false) };
 
+    // `Closed` without the sequence number of a close request is an expiry.
     let end = async {
         loop {
             match connection.outcomes.recv().await {

@@ -1,6 +1,7 @@
 //! Provides the building blocks of scenarios: create an ensemble, write, and wait for a condition.
 //!
-//! These ensembles get no random faults. Only the scenario injects any.
+//! These ensembles get no random faults. Only the scenario injects any. Each function that creates
+//! one takes the `bug` to inject into its members, or `None` for the correct code.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -194,10 +195,9 @@ pub(super) async fn commits_within(cluster: &SimCluster, members: &[u64], limit:
     timeout(limit, select_all(attempts)).await.is_ok()
 }
 
-/// Commits a few transactions through this member.
+/// Commits four transactions through this member, by opening four sessions.
 pub(super) async fn write(cluster: &SimCluster, member: u64) {
-    // Each client gets a new number, because a second request from the same connection would count
-    // as a duplicate.
+    // The numbers only identify the clients in the recorded events.
     let first = cluster.checker.event_count() * 4;
     for number in first..first + 4 {
         let mut client = SessionClient::new(number, 20_000);

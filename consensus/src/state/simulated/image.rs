@@ -1,4 +1,7 @@
 //! Holds the records of a simulated state, and their checksums.
+//!
+//! A [`StateImage`] stands for the content of RocksDB. The sum of the [`Checksums`] is a cheap hash
+//! of the whole state, by which the simulation compares members at each position of the log.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,6 +18,7 @@ use crate::state::{keys, record};
 
 /// An encoded key, shared because images are copied often.
 pub(super) type EncodedKey = Arc<[u8]>;
+/// Keys with their new values; `None` for a removal.
 pub(super) type Changes = Vec<(EncodedKey, Option<Bytes>)>;
 
 /// All records, encoded as on a real disk.
@@ -85,21 +89,23 @@ impl Checksums {
         sums
     }
 
+    /// The keys of the existing records in this range.
     pub(super) fn keys_in(&self, range: Range<Vec<u8>>) -> Vec<EncodedKey> {
         let range = EncodedKey::from(range.start)..EncodedKey::from(range.end);
         self.by_key.range(range).map(|(key, _)| key.clone()).collect()
     }
 
+    /// Sets or removes a record, and replaces its old checksum in the sum.
     pub(super) fn put(&mut self, key: &EncodedKey, value: Option<&Bytes>) {
         // The position in the log is not part of the replicated state.
         if **key == keys::PROGRESS_KEY {
             return;
         }
 
-        let before = match value.map(|value| mix_hash(hash_bytes(key), hash_bytes(value))) {
-            Some(sum) => {
-                self.sum = self.sum.wrapping_add(sum);
-                self.by_key.insert(key.clone(), sum)
+        let old_checksum = match value.map(|value| mix_hash(hash_bytes(key), hash_bytes(value))) {
+            Some(checksum) => {
+                self.sum = self.sum.wrapping_add(checksum);
+                self.by_key.insert(key.clone(), checksum)
             }
             None => self.by_key.remove(key),
         };

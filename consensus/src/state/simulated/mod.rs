@@ -106,6 +106,8 @@ impl SimStateDisk {
         let mut disk = self.0.lock();
         let written = std::mem::take(&mut disk.written);
         let kept = usize::try_from(rng.in_range(0..written.len() as u64 + 1)).unwrap_or(0);
+
+        // With this bug, one of the writes that should survive is missing.
         let lost =
             if bug == Some(Bug::StateOutOfOrder) { rng.in_range(0..kept.max(1) as u64) } else { u64::MAX };
 

@@ -1,4 +1,7 @@
 //! Sends a simulated state as a snapshot, and installs a received one.
+//!
+//! These are the simulated implementations of the traits in `state/backend.rs`. The state is a
+//! [`StateImage`], a map of encoded records in memory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +22,7 @@ use crate::state::position::AppliedPosition;
 use crate::state::read_view;
 use crate::{Fault, runtime};
 
+/// A copy of the state at one position.
 pub(super) struct SimView {
     image: StateImage,
     progress: AppliedPosition,
@@ -71,6 +75,7 @@ impl ReadView for SimView {
     }
 }
 
+/// Collects the records of a snapshot that is being received.
 pub(super) struct SimSnapshotWriter {
     image: StateImage,
     target: InstallTarget,
@@ -105,6 +110,7 @@ impl SnapshotWriter for SimSnapshotWriter {
     }
 }
 
+/// A complete snapshot that is not installed yet.
 struct SimReceivedSnapshot {
     image: StateImage,
     machine: Machine,
@@ -122,7 +128,11 @@ impl ReceivedSnapshot for SimReceivedSnapshot {
         target.disk.check_health()?;
 
         let checksums = Checksums::of(&image);
-        progress.applied.into_iter().for_each(|applied| (target.listener)(applied, checksums.sum, false));
+        // Report the checksum of the new state. The state machine in memory is not replaced yet.
+        let is_in_memory = false;
+        if let Some(applied) = progress.applied {
+            (target.listener)(applied, checksums.sum, is_in_memory);
+        }
         *target.checksums.lock() = checksums;
 
         let mut disk = target.disk.0.lock();

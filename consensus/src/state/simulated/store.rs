@@ -1,4 +1,8 @@
 //! Writes a state to its simulated disk, in simulated time.
+//!
+//! [`SimStateStore`] takes the place of `DiskStore`, and the task [`run`] that of its thread. The
+//! store also reports a checksum of the whole state at each position of the log to a listener, so
+//! that the simulation can compare the members.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,12 +28,15 @@ use crate::{Fault, runtime};
 /// Milliseconds until a view is open.
 const VIEW_DELAY_MILLIS: Range<u64> = 0..4;
 
-/// The written position; `None` after a failure.
+/// The position up to which the state is written: `None` after a failed write, and `Some(None)`
+/// before the first entry.
 pub(super) type WrittenPosition = Option<Option<LogId>>;
 
+/// The state store of one simulated process.
 pub(super) struct SimStateStore {
     disk: SimStateDisk,
     jobs: mpsc::Sender<SimStateJob>,
+    /// The sender for `written`, which the installation of a snapshot needs too.
     sender: watch_channel::Sender<WrittenPosition>,
     written: watch_channel::Receiver<WrittenPosition>,
     listener: ChecksumListener,
@@ -43,6 +50,8 @@ enum SimStateJob {
 }
 
 struct SimStateWrite {
+    /// How many snapshots were installed when the write was queued. If another one follows before
+    /// the write runs, the write belongs to the old state and is dropped.
     installations: u64,
     changes: Changes,
     applied: Option<LogId>,
@@ -62,8 +71,12 @@ impl SimStateStore {
         runtime::spawn(run(disk.clone(), rng.clone(), receiver, sender.clone()));
 
         let checksums = Checksums::of(image);
-        // The other members had the same state at this position.
-        progress.applied.into_iter().for_each(|applied| listener(applied, checksums.sum, false));
+        // Report the loaded state, which must equal that of the other members at this position.
+        let is_in_memory = false;
+        if let Some(applied) = progress.applied {
+            listener(applied, checksums.sum, is_in_memory);
+        }
+
         let checksums = Arc::new(Mutex::new(checksums));
         Self { disk, jobs, sender, written, listener, checksums, rng }
     }
@@ -101,6 +114,7 @@ async fn run(
     }
 }
 
+/// Copies the current state, and distorts the copy if a snapshot bug is injected.
 fn open_view(disk: &SimStateDisk, rng: &SimRng) -> Result<Arc<dyn ReadView>, Fault> {
     let mut image = disk.current();
     if is_injected(Bug::SnapshotPositionAhead) {
@@ -141,7 +155,10 @@ impl StateBackend for SimStateStore {
         drop(checksums);
 
         // The state machine is exactly at this position, because no other task has run in between.
-        progress.applied.into_iter().for_each(|applied| (self.listener)(applied, sum, true));
+        let is_in_memory = true;
+        if let Some(applied) = progress.applied {
+            (self.listener)(applied, sum, is_in_memory);
+        }
         changes.push((keys::PROGRESS_KEY.into(), Some(progress.encode().into())));
 
         let installations = self.disk.0.lock().installations;
@@ -157,9 +174,14 @@ impl StateBackend for SimStateStore {
     fn wait_until_written(&self, applied: Option<LogId>) -> BoxFuture<'_, Result<(), Fault>> {
         let mut written = self.written.clone();
         Box::pin(async move {
-            let is_over = |written: &WrittenPosition| written.is_none_or(|written| written >= applied);
-            let over = written.wait_for(is_over).await.map(|written| written.is_some());
-            if over.unwrap_or(false) { Ok(()) } else { Err(Fault::Other("the state was closed".to_owned())) }
+            let is_written_or_failed =
+                |written: &WrittenPosition| written.is_none_or(|written| written >= applied);
+            let is_written = written.wait_for(is_written_or_failed).await.map(|written| written.is_some());
+            if is_written.unwrap_or(false) {
+                Ok(())
+            } else {
+                Err(Fault::Other("the state was closed".to_owned()))
+            }
         })
     }
 
