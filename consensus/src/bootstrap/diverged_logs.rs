@@ -1,4 +1,9 @@
 //! Asks members with diverged logs to move their data aside, while this member leads.
+//!
+//! A log *diverges* when a disk is restored from a copy, so that two members have committed
+//! different entries ([`lineage`](crate::lineage)). The majority's log wins. The leader first
+//! proves that a majority follows it, and then *outvotes* the other member: that member moves its
+//! data aside, restarts empty, and receives the leader's data.
 
 use std::time::Duration;
 
@@ -32,6 +37,8 @@ pub(crate) async fn outvote(
         // A read index proves that a majority has this leader's entries and still follows it.
         // Otherwise, one member restored from an old copy could make all others discard their data.
         if read_index.wait().await.is_ok() && *leadership.borrow() == leading {
+            // `lacking` is an entry that the member has committed and this leader lacks. It is
+            // `None` if the divergence was detected in another way.
             let still_differs = |lacking: &Option<HashedLogId>| {
                 lacking.is_none_or(|hashed_log_id| check.lineage.lacks(hashed_log_id))
             };

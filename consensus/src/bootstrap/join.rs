@@ -1,9 +1,17 @@
 //! Polls the peers for their disk state until this member can bootstrap or join an ensemble.
 //!
-//! Each round asks all peers, passes their answers to [`decide`], and carries out the resulting
-//! step. Rounds run while this member has a new log or no leader, or while its configuration lists
-//! voters that its log lacks. Answers are discarded after each round, so a decision never outlives
-//! its cause.
+//! The task works in *rounds*:
+//!
+//! 1. Read this member's own disk state, and ask all peers for theirs.
+//! 2. Pass both to [`decide`], which returns a step, and the reason why the member is not ready.
+//! 3. Publish that reason, and whether the member is *excluded*: it then neither stands for
+//!    election nor serves clients.
+//! 4. Carry out the step, such as writing the first entry of a new ensemble, and pause.
+//!
+//! Rounds run while this member has no leader, while its log is *new* (it started empty and has not
+//! finished voter recovery), or while its configuration lists voters that its log lacks. Answers
+//! are discarded after each round, so a decision never outlives its cause.
+//! [`recovery`](crate::recovery) explains the rules.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +47,8 @@ const URGENT_PAUSE: Duration = Duration::from_millis(50);
 /// Pause between all other rounds. Most elections finish sooner, and so trigger no round.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// How long a member waits before it logs why it is not ready. A joint start takes less time.
+/// How long a member waits before it logs why it is not ready. Members that start together need
+/// less.
 const REPORT_AFTER: Duration = Duration::from_secs(5);
 
 /// The task that runs the rounds.
@@ -59,27 +68,29 @@ impl JoinTask {
         let log_limiter = LogLimiter::default();
         let mut last_decision = None::<Decision>;
         let mut decided_at = Instant::now();
+        // The cluster id that the last round found.
         let mut ensemble = None;
         let mut had_leader = true;
-        let mut file = self.node.announcements.watch_own();
+        let mut server_lines = self.node.announcements.watch_own();
 
         loop {
             let own = self.own_situation().await?;
             let has_leader = own.has_leader;
-            let is_settled = own.disk.log.new_log.is_none() && !own.must_ask_first();
+            let is_ordinary_member = own.disk.log.new_log.is_none() && !own.must_ask_first();
 
-            // Having a leader disproves every reason to refuse, except a rival ensemble.
-            let is_refuted = has_leader && (is_settled || !had_leader);
-            if !own.must_ask_first() && (last_decision.is_none() || is_refuted) {
+            // Lift the exclusion without a round at the start, or when the member has found a
+            // leader. A leader disproves every reason to refuse, except a rival ensemble.
+            let is_refusal_disproved = has_leader && (is_ordinary_member || !had_leader);
+            if !own.must_ask_first() && (last_decision.is_none() || is_refusal_disproved) {
                 self.publish(last_decision.insert((Step::Wait, None)));
             }
 
             // An ordinary member needs no round until it has been without a leader for a while.
-            if had_leader && is_settled {
+            if had_leader && is_ordinary_member {
                 tokio::select! {
                     biased;
                     lost = status.wait_for(|now| now.leader.is_none()) => drop(lost.ok()?),
-                    reloaded = file.changed() => reloaded.ok()?,
+                    reloaded = server_lines.changed() => reloaded.ok()?,
                 }
                 sleep(PAUSE).await;
                 had_leader = status.borrow().leader.is_some();
@@ -87,7 +98,7 @@ impl JoinTask {
             }
             had_leader = has_leader;
 
-            let situation = self.ask(own, ensemble).await?;
+            let situation = self.ask_peers(own, ensemble).await?;
             let decision = decide(&situation);
             let is_repeated = last_decision.as_ref() == Some(&decision);
             if !is_repeated {
@@ -111,10 +122,11 @@ impl JoinTask {
                 report(not_ready_reason, &log_limiter);
             }
 
-            self.take(*step, &situation).await?;
+            self.take_step(*step, &situation).await?;
 
             // The next round begins early if the member finds or loses its leader.
-            let is_urgent = (!situation.may_promise && !has_leader) || situation.disk.is_alone(situation.id);
+            let is_urgent =
+                (!situation.may_acknowledge && !has_leader) || situation.disk.is_alone(situation.id);
             let pause = if is_urgent { URGENT_PAUSE } else { PAUSE };
             let change = async { status.wait_for(|now| now.leader.is_some() != has_leader).await.is_ok() };
             let _ = timeout(pause, change).await;
@@ -137,19 +149,20 @@ impl JoinTask {
         let Self { node, peers, log, .. } = self;
         let RaftNode { raft, replica, election, announcements, .. } = &**node;
         let id = self.config.member;
-        let mut file = announcements.own().voters();
-        if file.is_empty() {
-            file = self.config.members.keys().copied().collect();
+        let mut configured_voters = announcements.own().voters();
+        if configured_voters.is_empty() {
+            configured_voters = self.config.members.keys().copied().collect();
         }
 
-        let (mut disk, membership) = log_state_query::decode(describe(raft, log, peers, &file).await?);
+        let (mut disk, membership) =
+            log_state_query::decode(describe(raft, log, peers, &configured_voters).await?);
         disk.incarnations.insert(self.config.member, log.incarnations().of(self.config.member));
         // After the first reconfig, the log overrules the configuration file.
         if has_server_lines(membership.membership()) {
-            file = disk.voter_ids().collect();
+            configured_voters = disk.voter_ids().collect();
         }
 
-        // A server without server lines publishes none.
+        // A server without server lines publishes no member list.
         let is_single =
             disk.is_alone(id) && !disk.log.is_origin && replica.read(Machine::member_list).is_empty();
         let is_applied = || !disk.has_data() || raft.metrics().borrow_watched().last_applied >= log.last();
@@ -162,21 +175,23 @@ impl JoinTask {
             callers: peers.identity().processes.recent_callers(),
             has_leader: self.node.status.borrow().leader.is_some(),
             is_excluded: self.readiness.borrow().excluded,
-            may_promise: election.voter_recovery.may_promise(),
+            may_acknowledge: election.voter_recovery.may_acknowledge(),
             old_votes_expired: election.voter_recovery.old_votes_expired(),
-            file,
+            configured_voters,
             disk,
         })
     }
 
     /// Adds the answers of the peers, and learns their addresses and incarnations.
-    async fn ask(&self, own: Situation, ensemble: Option<ClusterId>) -> Option<Situation> {
+    async fn ask_peers(&self, own: Situation, ensemble: Option<ClusterId>) -> Option<Situation> {
         let RaftNode { id: member, addresses, .. } = &*self.node;
         let peers = &self.peers;
-        // An incarnation claim is valid only in an ensemble whose address for this member leads to
-        // this process.
+
+        // The query carries this member's incarnation, the number that orders its logs. That claim
+        // is valid only in an ensemble that has connected to this process, because only then is
+        // this the machine at the member's address.
         let mut calling_ensembles = own.callers.values().flatten();
-        let calling = calling_ensembles.find(|calling| ensemble.is_none_or(|own| own == **calling));
+        let calling = calling_ensembles.find(|calling| ensemble.is_none_or(|known| known == **calling));
         let request = RecallRequest {
             incarnation: own.disk.incarnation(own.id).0,
             cluster: calling.map_or(0, |cluster| cluster.get()),
@@ -217,8 +232,8 @@ impl JoinTask {
         let Self { node, peers, log, .. } = self;
         let RaftNode { id: member, addresses, .. } = &**node;
 
-        // That peer cannot connect to this member, but may need it as the leader in order to catch
-        // up.
+        // A peer that has missed this member's join or move cannot connect to it. But it may need
+        // this member as the leader in order to catch up, so count this process as reachable.
         if disk.has_data() && addresses.is_missed_by(*member, membership) {
             peers.identity().processes.set_reachable();
         }
@@ -239,7 +254,7 @@ impl JoinTask {
     }
 
     /// Carries out a step. Returns `None` if this member cannot continue.
-    async fn take(&self, step: Step, situation: &Situation) -> Option<()> {
+    async fn take_step(&self, step: Step, situation: &Situation) -> Option<()> {
         let RaftNode { id: member, raft, election, .. } = &*self.node;
         let log = &self.log;
 
@@ -263,11 +278,13 @@ impl JoinTask {
             Step::Learn => election.voter_recovery.allow_learning(log).await.ok()?,
             Step::Join(assessment) => election.voter_recovery.join(raft, log, assessment).await?,
             Step::Wait | Step::Refuse => {}
+            // Both need a restart, which `publish` has requested.
             Step::BeginEmpty | Step::Refill => return None,
         }
         Some(())
     }
 
+    /// Passes a decision on to the status and to the election timer.
     fn publish(&self, (step, not_ready_reason): &Decision) {
         let restart = match step {
             Step::BeginEmpty => Some(Restart::Empty),

@@ -1,4 +1,7 @@
 //! Asks the peers for their last commits, for the [commit probe](crate::recovery::commit_probe).
+//!
+//! A member that has just started may run on an old copy of its disk. So until it has caught up
+//! with a leader, it supports no candidate that lacks an entry which a voter has committed.
 
 use std::time::Duration;
 

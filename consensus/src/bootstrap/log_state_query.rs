@@ -24,7 +24,7 @@ pub(crate) async fn ask(
 ) -> Option<RecallReply> {
     match timeout(limit, peer.recall(request)).await.ok()? {
         Ok(reply) => Some(reply.into_inner()),
-        // An older build reveals only its cluster id.
+        // An older build reveals only its cluster id. The made-up entry marks it as having data.
         Err(rejection) if rejection.details().is_empty() => Some(RecallReply {
             cluster: cluster_id_of(rejection.metadata()).ok()??.get(),
             last: Some(convert::encode_log_id(&LogId::new_term_index(1, 1))),

@@ -2,14 +2,17 @@
 //!
 //! A voter must fsync its vote, which can take arbitrarily long. But a member that has lost its
 //! disk must know when its forgotten vote has stopped counting
-//! (`docs/internals/voter-recovery.md`). So a vote is valid for `VOTE_TIMEOUT_MAX` after its
-//! request, and then the candidate asks again in the same term. A voter that has saved its vote
-//! meanwhile answers at once.
+//! (`docs/internals/voter-recovery.md`). So a vote is valid only for `VOTE_TIMEOUT_MAX` after its
+//! request, and openraft sees it only if a whole quorum of votes is valid at once. Otherwise the
+//! candidate asks again in the same term. A voter that has saved its vote meanwhile answers at
+//! once.
 //!
-//! An election thus takes three fsyncs in a row, and two shortcuts do not work. Votes that are
-//! stored for several terms in advance put a restarted member ahead of what candidates ask for.
-//! Votes that are given during a pre-vote can elect a leader of an earlier term, which its own
-//! higher vote then blocks.
+//! An election thus takes three fsyncs in a row. Two ways to avoid them do not work:
+//!
+//! * Storing votes for several terms in advance would put a restarted member into a later term than
+//!   the candidates ask for.
+//! * Giving the vote during the pre-vote could elect a leader of an earlier term, which its own
+//!   higher vote would then block.
 
 use proto::MemberId;
 use std::collections::BTreeMap;

@@ -30,6 +30,7 @@ pub(crate) struct EarlyCommit {
     log: LogView,
     /// Empty until Raft has started.
     metrics: Arc<OnceLock<watch_channel::Receiver<RaftMetrics<TypeConfig>>>>,
+    /// The last entry that this member, as the leader, has announced to any follower.
     announced: Arc<Mutex<Option<LogId>>>,
 }
 
@@ -42,8 +43,8 @@ impl EarlyCommit {
         self.metrics.get_or_init(|| raft.metrics());
     }
 
-    /// Whether this member and `peer` are a majority of the newest membership, and that is
-    /// committed in `term`.
+    /// Whether this member and `peer` are a majority of the newest membership. False until an entry
+    /// of `term` is committed, and that membership too.
     pub(crate) fn has_majority_with(&self, peer: MemberId, term: u64) -> bool {
         let Some(metrics) = self.metrics.get() else { return false };
         let metrics = metrics.borrow();

@@ -1,8 +1,11 @@
 //! Records which heartbeats the followers have answered, and when.
 //!
-//! A reply on the log stream names only a log position, and several requests can end there. If an
-//! old reply counted as the answer to a newer request, a deposed leader would believe in a fresh
-//! quorum. A heartbeat has a number, and its reply belongs to no other request.
+//! The leader's lease and its read indexes rest on these answers. Replies to log entries cannot
+//! serve that purpose, because they name only a log position, and several requests can end there.
+//! If an old reply counted as the answer to a newer request, a deposed leader would believe in a
+//! fresh quorum. So each heartbeat has a number, and its reply belongs to no other request.
+//!
+//! The answers of a member that *abstains* do not count: it is still recovering from a lost log.
 
 use proto::MemberId;
 use std::collections::BTreeMap;

@@ -1,10 +1,15 @@
 //! Detects a leader without a quorum, and a leader that this member cannot reach.
 //!
 //! Raft lets such a leader continue, and its followers keep following it. Their clients would keep
-//! their connections and believe in their sessions, while the majority has long expired them. So a
-//! leader without a quorum says so in each heartbeat. A member whose calls to the leader fail
-//! reports no leader, even if it receives heartbeats: name resolution and firewalls may work in one
-//! direction only. It says so in its answers, and the leader hands over if no quorum can reach it.
+//! their connections and believe in their sessions, while the majority has long expired them. So:
+//!
+//! * A leader without a quorum says so in each heartbeat.
+//! * A member whose calls to the leader go unanswered reports no leader, even if it receives
+//!   heartbeats. Name resolution and firewalls can cause such a *one-way link*. The member says so
+//!   in its answers, and the leader hands over if no quorum can reach it.
+//!
+//! [`LeaderContact`] holds the facts for both rules. It also keeps the last heartbeat that this
+//! member has received, and whether the leader has begun to transfer its leadership.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,7 +59,7 @@ pub(crate) struct ReceivedHeartbeat {
     pub(crate) at: Instant,
     /// Whether the leader reports that it has no quorum.
     pub(crate) has_no_quorum: bool,
-    /// Whether the leader reports that a quorum does better without this member.
+    /// Whether the leader reports that a quorum without this member has much faster disks.
     pub(crate) is_spare: bool,
     /// When the stream that would have carried the next heartbeat broke.
     pub(crate) stream_broke_at: Option<Instant>,
@@ -82,9 +87,9 @@ impl LeaderContact {
 
     /// Records a heartbeat. Returns the one before it in the same term.
     ///
-    /// Calls that failed during a silence of more than `silence_max` do not indicate a one-way
-    /// link. A partition ends in one direction a moment before the other, and the leader would hand
-    /// over just then.
+    /// After a silence of more than `silence_max`, the unanswered calls so far no longer count as a
+    /// one-way link. A partition heals in one direction a moment before the other, and the leader
+    /// would otherwise hand over just then.
     pub(super) fn record_heartbeat(
         &self,
         heartbeat: ReceivedHeartbeat,

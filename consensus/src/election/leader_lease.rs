@@ -1,8 +1,12 @@
 //! Decides how long a leader without a quorum holds other candidates back.
 //!
-//! A leader has a lease while a quorum answers: no other candidate is supported. openraft has one
-//! lease for all leaders, which fits the most distant members. This one ends earlier for nearby
-//! ones, so that they can replace a leader that has lost its quorum.
+//! A leader has a *lease* while a quorum answers its heartbeats, and supports no other candidate
+//! during that time. openraft's own lease has a fixed length, which must fit the most distant
+//! members. This one follows the measured round trips, so that nearby members can soon replace a
+//! leader that has lost its quorum.
+//!
+//! Such a leader also pauses its heartbeats from time to time, because the followers that still
+//! hear it would otherwise never vote for another candidate.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,10 +47,10 @@ impl LeaderLease {
         may_send
     }
 
-    /// Makes openraft send heartbeats and wait for its quorum. The result shows that the quorum is
-    /// likely there; only [`Election::confirm_leadership`](super::Election::confirm_leadership)
-    /// proves it.
-    pub(crate) fn read_index(&self) -> LinearizerOption {
+    /// The options with which a request for openraft's read index sends heartbeats and waits for a
+    /// quorum. Its result shows only that the quorum is likely there;
+    /// [`Election::confirm_leadership`](super::Election::confirm_leadership) proves it.
+    pub(crate) fn read_index_options(&self) -> LinearizerOption {
         // During a pause, reads by a follower's clients must not send it heartbeats that retain it.
         let sends_heartbeat = !self.heartbeats_paused.load(Ordering::Relaxed);
         LinearizerOption::new(Some(Duration::ZERO), sends_heartbeat)

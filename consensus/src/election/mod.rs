@@ -202,8 +202,8 @@ impl Election {
         self.voters().is_quorum(|voter| voter == self.own)
     }
 
-    /// Whether a quorum with `peer` for a log with this end would keep what other voters have
-    /// committed.
+    /// Whether this member may form a quorum with `peer` for a log with this end. Just after its
+    /// start, it may not if that would lose what another voter has committed (see `commit_probe`).
     pub(crate) fn keeps_commits(&self, peer: MemberId, log_end: Option<LogId>) -> bool {
         self.commit_probe.allows(&self.voters(), peer, log_end)
     }
@@ -418,7 +418,7 @@ impl Election {
         let asked_after = self.heartbeat_acks.last_sent();
         // This sends the heartbeats. openraft dates their replies by a clock, so the real proof is
         // below.
-        let linearizer = raft.get_read_linearizer(self.leader_lease.read_index()).await;
+        let linearizer = raft.get_read_linearizer(self.leader_lease.read_index_options()).await;
         let read_log_id = *linearizer.map_err(|error| Unconfirmed(error.to_string()))?.read_log_id().log_id();
 
         // The read index is never before the leader's blank entry, so its term is the leader's.

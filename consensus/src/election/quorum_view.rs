@@ -1,4 +1,8 @@
 //! Judges a leader's contact with its voters, from their newest answers to its heartbeats.
+//!
+//! A [`QuorumView`] is a copy of these answers at one moment. It tells whether the leader still has
+//! a quorum, whether a quorum can connect to it and receives its entries, and whether a member is
+//! *spare*: so slow that a quorum with much faster disks exists without it.
 
 use proto::MemberId;
 use std::collections::BTreeMap;
@@ -16,7 +20,7 @@ pub(crate) struct MemberHealth {
     pub(crate) disk_wait: Duration,
     /// Whether its calls to the leader go unanswered.
     pub(crate) cannot_call: bool,
-    /// Whether it has a new log, and does not count toward a quorum yet.
+    /// Whether it is recovering from a lost log, and does not count toward a quorum yet.
     pub(crate) abstains: bool,
 }
 

@@ -1,6 +1,9 @@
 //! Queues session renewals for reconnecting clients, to be sent with the next report.
 //!
-//! A report is the periodic message that tells the leader which sessions were active.
+//! A reconnect is written to the log, which takes long if the disks are slow. A *renewal* lets this
+//! member answer the client earlier: the leader promises that the session will last for another
+//! timeout (`leader/session_tracker/renewal.rs`). The request travels with the next *report*, the
+//! periodic message that tells the leader which sessions were active.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

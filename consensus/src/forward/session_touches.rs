@@ -1,8 +1,15 @@
 //! Reports to the leader when each client was last heard from.
 //!
-//! Each packet from a client *touches* its session. The touches are sent to the leader in periodic
-//! reports, and the leader's answer renews this member's right to serve its clients. A report also
-//! says whether this member is low on disk space.
+//! Only the leader expires sessions, but a client talks to any member. So:
+//!
+//! 1. Each packet from a client *touches* its session in [`SessionTouches`].
+//! 2. Several times a second, [`TouchSender`] sends the new touches to the leader in a *report*. If
+//!    that fails, they are kept for the next one.
+//! 3. The leader's answer *confirms* the report. This member answers its clients only while the
+//!    last confirmation is recent, because their sessions may otherwise have expired.
+//!
+//! A session is *attached* to the process that has its connection. A report also says whether this
+//! member is low on disk space. The leader's side is `leader/session_tracker`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -47,6 +54,7 @@ pub(crate) struct SessionTouches {
     pub(crate) renewals: RenewalQueue,
 }
 
+/// The last sign of life of one session.
 #[derive(Clone, Copy, Debug)]
 struct Touch {
     at: Instant,
@@ -60,9 +68,11 @@ struct Touch {
 /// Whether a connection of this process serves the session. It only advances, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ConnectionState {
+    /// No connection reads the client's socket yet.
     Attaching,
     /// It reads the client's socket, and ends if it finds the client silent for its timeout.
     Serving,
+    /// The client can no longer be heard over this connection.
     Ended,
 }
 
@@ -345,7 +355,8 @@ impl TouchSender {
         }
     }
 
-    /// Updates the ages of the answer's gaps, and keeps the answer in case this member is elected.
+    /// Keeps the answer in case this member is elected. It lists the recent *gaps*, the outages
+    /// during which sessions do not age, and their ages are first increased by the answer's delay.
     fn keep_answer(&self, mut answer: TouchesNoted, round_trip: Duration) -> TouchesNoted {
         let mut last = self.tracker.last_answer.lock();
 

@@ -1,6 +1,7 @@
 //! Raises the feature level when all members support the next one.
 //!
-//! The level cannot be lowered, and older builds cannot read the data once it is raised. So a
+//! The *feature level* is a replicated number that selects the rules of apply, like etcd's cluster
+//! version. It cannot be lowered, and older builds cannot read the data once it is raised. So a
 //! running ensemble keeps its level for a day, during which operators can roll back to the previous
 //! build.
 
@@ -71,6 +72,7 @@ impl FeatureLevelRaise {
         let mut transactions = vec![entry::encode_cluster_id(cluster)];
         transactions.extend(raises.map(entry::encode_feature_level));
         let batch = entry::encode_batch(clock::wall(), EntryFlags::default(), transactions);
+        // The first `await` queues the entry, and the second waits until it is applied.
         append(&self.node.raft, term, batch).await.await
     }
 
@@ -89,7 +91,8 @@ impl FeatureLevelRaise {
             if supported_since.is_none() && !is_requested {
                 info!(
                     level = %next, after = ?self.raise_after,
-                    "all members support the next feature level: it will be raised automatically, or run `corral level raise`"
+                    "all members support the next feature level: it will be raised automatically, or run \
+                     `corral level raise`"
                 );
             }
             let since = *supported_since.get_or_insert_with(Instant::now);
@@ -110,7 +113,8 @@ impl FeatureLevelRaise {
     /// newer level.
     pub(crate) async fn request(&self) -> FeatureLevelsReply {
         let Some(next) = self.next() else { return self.report() };
-        let obstacles = self.obstacles(next, false);
+        let is_automatic = false;
+        let obstacles = self.obstacles(next, is_automatic);
         if !obstacles.is_empty() {
             return FeatureLevelsReply { obstacles, ..self.report() };
         }

@@ -1,6 +1,13 @@
 //! Transfers leadership when this leader cannot do its work.
 //!
-//! Its heartbeats would otherwise keep the other voters from electing a leader that can.
+//! Its heartbeats would otherwise keep the other voters from electing a leader that can. There are
+//! four causes for such a *handover*:
+//!
+//! * The leader is *stalled*: an fsync, a write of the state or the Raft thread has been blocked
+//!   for too long (`election/stall.rs`).
+//! * It has not applied committed entries within `syncLimit`.
+//! * Its heartbeats reach a majority, but its entries do not.
+//! * A majority answers its heartbeats, but cannot connect to it.
 
 use std::time::Duration;
 
@@ -35,7 +42,7 @@ struct Backoff {
 
 impl Backoff {
     /// Whether a handover may begin. If so, records that it has begun.
-    fn allows(&mut self, now: Instant) -> bool {
+    fn try_begin(&mut self, now: Instant) -> bool {
         let age = self.begun_at.map(|begun_at| now - begun_at);
         if age.is_some_and(|age| age < self.pause) {
             return false;
@@ -70,7 +77,7 @@ impl<L: Fn() -> bool> Handover<L> {
         while_leading(leadership, async move |term| {
             let term = term.number;
             let stuck_since = backlog.stuck_since(&self.raft.metrics().borrow_watched());
-            if let Some(cause) = self.obstacle(term, stuck_since, &mut backoff) {
+            if let Some(cause) = self.handover_cause(term, stuck_since, &mut backoff) {
                 warn!(term, cause, "this leader cannot make progress; transferring leadership");
                 self.hand_over(term).await;
             }
@@ -81,15 +88,20 @@ impl<L: Fn() -> bool> Handover<L> {
 
     /// Returns why another voter should take over, if there is a reason. This leader has committed
     /// nothing since `stuck_since`.
-    fn obstacle(&self, term: u64, stuck_since: Option<Instant>, backoff: &mut Backoff) -> Option<String> {
+    fn handover_cause(
+        &self,
+        term: u64,
+        stuck_since: Option<Instant>,
+        backoff: &mut Backoff,
+    ) -> Option<String> {
         let quorum = self.election.quorum(term);
         // Without a quorum nobody can take over, and a single voter has nobody to hand over to.
         if !quorum.has_quorum() || self.election.is_only_voter() {
             return None;
         }
 
-        if let Some(work) = self.election.stall() {
-            return Some(format!("{work} does not end"));
+        if let Some(stalled_work) = self.election.stall() {
+            return Some(format!("{stalled_work} does not end"));
         }
         if (self.is_lagging)() {
             return Some("it has not applied committed entries within syncLimit".to_owned());
@@ -109,7 +121,7 @@ impl<L: Fn() -> bool> Handover<L> {
         } else {
             return None;
         };
-        backoff.allows(Instant::now()).then(|| cause.to_owned())
+        backoff.try_begin(Instant::now()).then(|| cause.to_owned())
     }
 
     async fn hand_over(&self, term: u64) {
@@ -142,7 +154,7 @@ mod tests {
 
         let attempts = (0..200).chain(400..403);
         let begun =
-            Vec::from_iter(attempts.filter(|second| backoff.allows(start + Duration::from_secs(*second))));
+            Vec::from_iter(attempts.filter(|second| backoff.try_begin(start + Duration::from_secs(*second))));
 
         assert_eq!(begun, [0, 2, 6, 14, 30, 62, 126, 190, 400, 402]);
     }

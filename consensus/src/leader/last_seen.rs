@@ -1,12 +1,18 @@
 //! Tracks when each member process that serves clients was last seen by a leader.
 //!
-//! A member that has stopped reporting cannot tell a new leader how long its clients have been
-//! silent. So each leader lists the overdue processes in its answers, with the time at which each
-//! was last seen (the protobuf message `Absence`). The members repeat these *claims* to the next
-//! leader, which believes what a quorum claims.
+//! A *process* is one run of a member. If it dies, it cannot tell a new leader how long its clients
+//! have been silent, and each election would restart their session timeouts. So the other members
+//! carry that knowledge from one leader to the next:
 //!
-//! Any two quorums overlap, so no later leader assumes an earlier time than all members of one
-//! quorum claim. The sessions of a process are confirmed up to that time.
+//! 1. In its answers to their reports, a leader lists the *overdue* processes, with the time at
+//!    which each last reported (the protobuf message `Absence`).
+//! 2. Each member repeats that list in its own reports. These times are its *claims*.
+//! 3. A new leader believes what a quorum claims. If three of five voters claim that a process was
+//!    last seen 900, 800 and 700 ms ago, it assumes 700 ms.
+//!
+//! The claims also limit what a leader may promise. Any two quorums overlap, so no later leader
+//! assumes a time before the earliest claim within one quorum. The leader therefore *confirms* the
+//! sessions of a process, which lets it serve their clients, only up to that time.
 
 use proto::MemberId;
 use std::collections::BTreeMap;
@@ -19,7 +25,7 @@ use tokio::time::Instant;
 use crate::raft::convert::{decode_age, encode_millis};
 use crate::raft::quorum::VoterSets;
 
-/// One run of a member: its id and its `boot`.
+/// One run of a member: its id, and the random number (`boot`) that it chose at its start.
 pub(super) type Process = (MemberId, u64);
 
 /// When a process was last seen.
@@ -39,6 +45,7 @@ pub(super) struct LastSeenTracker {
     /// The current voters.
     pub(super) voters: VoterSets,
     pub(super) elected_at: Instant,
+    /// When each process was last seen, as far as this leader knows or believes.
     pub(super) processes: BTreeMap<Process, Seen>,
     /// The last-seen times that each member has learned from earlier leaders.
     inherited: BTreeMap<MemberId, BTreeMap<Process, Seen>>,
@@ -98,7 +105,8 @@ impl LastSeenTracker {
         }
     }
 
-    /// Records a report from one of these processes, which counts as seen `until` this time.
+    /// Records that a process has reported, and counts as seen `until` this time. `sender` is a
+    /// range of processes, because an older build names only its member.
     pub(super) fn record_report(&mut self, sender: RangeInclusive<Process>, until: Instant) {
         for (_, seen) in self.processes.range_mut(sender) {
             seen.at = until;

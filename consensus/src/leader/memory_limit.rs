@@ -3,7 +3,7 @@
 //! Every member tracks the size of its own state, but only the leader decides whether it is too
 //! large. It says so in each entry that it proposes (`EntryFlags::MEMORY_FULL`), and all members
 //! obey the entry. It sets the same flag while disks are low, see `disk_limit`. Clients that have
-//! added little may use the `reserve`.
+//! added little may still write, from some memory above the limit (`reserve.rs`).
 //!
 //! Entries in flight count too, but their effect on the size is unknown until they are applied. So
 //! near the limit, the leader proposes one entry at a time, and flags each according to a state
@@ -37,6 +37,7 @@ const MARGIN_BYTES: u64 = GROWTH_FACTOR_MAX * (BATCHES_IN_FLIGHT_MAX as u64 + 1)
 /// The estimated memory size of the replicated state, and its limit.
 #[derive(Debug)]
 pub(crate) struct MemoryLimit {
+    /// The limit in bytes; `None` if there is none.
     max: Option<u64>,
     used: AtomicU64,
     reserve: Mutex<Reserve>,
@@ -145,7 +146,8 @@ impl MemoryLimit {
                 warn!(
                     bytes,
                     max,
-                    "memory limit exceeded: the leader rejects writes that add data. Delete znodes, or raise `corral.memoryMaxMiB`"
+                    "memory limit exceeded: the leader rejects writes that add data. Delete znodes, or \
+                     raise `corral.memoryMaxMiB`"
                 );
             }
             (LoggedLevel::Near | LoggedLevel::Full, LoggedLevel::Normal) => {

@@ -27,9 +27,9 @@ use crate::runtime::clock;
 /// Timeout for the test entry. A successor that needs longer would not win its election in time.
 const TEST_ENTRY_TIMEOUT: Duration = LEADER_TRANSFER_TIMEOUT.checked_div(2).unwrap();
 
-/// The successor saves the entries in flight, the final entries and its vote, and then requests
-/// votes. No step takes longer than the test entry. A nearby voter would be faster, so all other
-/// voters wait that long.
+/// How many steps the successor takes to win its election: it saves the entries in flight, the
+/// final entries and its vote, and then requests votes. No step takes longer than the test entry. A
+/// nearby voter would be faster, so all other voters give the successor a head start of that long.
 const STEPS_OF_SUCCESSOR: u32 = 4;
 
 /// Why the leader has not begun a transfer. The text is for the operator, and "it" is the
@@ -56,7 +56,8 @@ pub enum TransferRefusal {
     NoCommit,
     /// The successor has not made the test entry durable in time.
     #[error(
-        "it has not saved an entry within {TEST_ENTRY_TIMEOUT:?}: it is lagging, or its disk is slow or stalled"
+        "it has not saved an entry within {TEST_ENTRY_TIMEOUT:?}: it is lagging, or its disk is slow or \
+         stalled"
     )]
     Lagging,
 }

@@ -1,13 +1,23 @@
 //! Lets clients that have added little data keep writing when others have filled the memory.
 //!
-//! Shortly below the memory limit, every member starts to count the bytes that each *writer* adds.
-//! A writer is a client address within one top-level subtree, so a new session is the same writer,
-//! and two applications on one host are different writers. While the state is full, the leader puts
-//! the writes of writers within their share into entries without the flag `MEMORY_FULL`. Apply
-//! never depends on the counts, so they may differ between members, and a restart resets them.
+//! The *reserve* is some memory above the limit. It keeps one leaking application from blocking the
+//! writes of all others:
 //!
-//! A leak from many addresses, or into many subtrees, has many shares. So each address and each
-//! subtree can take only a part of the reserve.
+//! 1. Shortly below the limit, every member starts to count the bytes that each *writer* adds. A
+//!    writer is a client address within one top-level subtree. So a new session is the same writer,
+//!    and two applications on one host are different writers.
+//! 2. While the state is full, the leader flags its entries with `MEMORY_FULL`, which rejects
+//!    writes that add data. But it omits the flag for a write that stays within its writer's
+//!    *share*.
+//! 3. When a znode is deleted, its bytes are refunded to the writer that created it.
+//!
+//! A leak from many addresses, or into many subtrees, would have many shares. So each write from
+//! the reserve is *charged* to three *accounts*: its writer, its address and its subtree. With a
+//! limit of 1 GiB, the reserve has 16 MiB, a writer may add 256 KiB, and an address or a subtree 4
+//! MiB.
+//!
+//! Apply never depends on the counts, so they may differ between members, and a restart resets
+//! them.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -40,7 +50,9 @@ impl Charge {
 /// What each account has added.
 #[derive(Debug)]
 pub(super) struct Reserve {
+    /// The memory limit.
     max: u64,
+    /// The bytes of each account, by its hash.
     added: HashMap<u64, u64>,
     /// Who was charged for each znode. A lock is deleted when its session ends, and a queue item by
     /// its consumer, but both are refunded to their creator. The same goes for a value that grows
@@ -142,12 +154,14 @@ impl Reserve {
     fn value_changed(&mut self, path: &ZnodePath, mut charge: Charge) {
         let has_room = self.creators.len() < RESERVE_ZNODES_MAX;
         match self.creators.get_mut(path) {
+            // The value has shrunk: refund the earlier charge, but no more than it was.
             Some(earlier) if charge.bytes <= 0 => {
                 let repaid = Charge { bytes: charge.bytes.max(-earlier.bytes), ..*earlier };
                 earlier.bytes += repaid.bytes;
                 charge.bytes -= repaid.bytes;
                 self.count(repaid);
             }
+            // It has grown: remember who has paid, if that is the same writer or the only one.
             Some(earlier) if earlier.is_like(charge) => earlier.bytes += charge.bytes,
             Some(earlier) if earlier.bytes == 0 => *earlier = charge,
             None if charge.bytes > 0 && has_room => drop(self.creators.insert(path.clone(), charge)),
@@ -161,8 +175,9 @@ impl Reserve {
         MEMORY_RESERVE_BYTES.min(self.max / 10)
     }
 
+    /// Adds a charge to its accounts. Negative bytes are a refund.
     fn count(&mut self, Charge { accounts, is_from_reserve, bytes }: Charge) {
-        // Below the limit, only the account of the address within the subtree is charged.
+        // Below the limit, only the first account is charged: that of the writer.
         let charged = if is_from_reserve { &accounts[..] } else { &accounts[..1] };
         for account in charged {
             let sum = self.added.remove(account).unwrap_or(0).saturating_add_signed(bytes);

@@ -1,9 +1,14 @@
 //! Packs waiting proposals into Raft entries, stamps them with the time and proposes them.
 //!
-//! Each member with clients sends its proposals to the leader on one ordered stream. A stream is
-//! valid for one *generation*. The generation ends as soon as any proposal may be lost, and all
-//! streams end with it. The members then open new streams and resend every proposal that they have
-//! not seen applied.
+//! 1. Each member sends its clients' proposals to the leader on one ordered stream, which pushes
+//!    them into the queue of the [`Sequencer`].
+//! 2. When the `Window` of entries in flight has room, the task packs the waiting proposals into
+//!    one entry. It adds the time, and a flag if the memory or the disks are full.
+//! 3. It appends the entry to Raft's log, in its own term or not at all.
+//!
+//! A stream is valid for one *generation*. The generation ends as soon as any proposal may be lost,
+//! because Raft has rejected an entry or the term is over, and all streams end with it. The members
+//! then open new streams and resend every proposal that they have not seen applied.
 
 use std::future::Future;
 use std::pin::pin;
@@ -78,6 +83,7 @@ pub(crate) struct AppendError(pub(crate) String);
 pub(crate) struct Sequencer {
     queue: mpsc::Sender<QueuedTransaction>,
     byte_permits: Arc<Semaphore>,
+    /// The current generation; `None` while this member accepts no proposals.
     generation: watch_channel::Receiver<Option<u64>>,
 }
 
@@ -286,6 +292,7 @@ impl<L: RaftLog> SequencerTask<L> {
         let mut window = Window::default();
         let mut waiting = PendingTransactions::default();
         let mut term_ended = pin!(term.ended());
+        // Fires when the newest entry has held the next one back for too long.
         let mut hold = pin!(tokio::time::sleep(BATCH_HOLD_MAX));
 
         loop {
@@ -377,7 +384,7 @@ impl RaftLog for MeteredRaft {
     }
 
     async fn confirm_leadership(&self) -> Result<(), AppendError> {
-        match self.node.raft.get_read_linearizer(self.node.election.leader_lease.read_index()).await {
+        match self.node.raft.get_read_linearizer(self.node.election.leader_lease.read_index_options()).await {
             Ok(_) => Ok(()),
             Err(error) => Err(AppendError(error.to_string())),
         }

@@ -1,4 +1,14 @@
 //! Expires the sessions of silent clients, while this member leads and clients can be served.
+//!
+//! This file is the periodic task. The decision whether a session has expired is
+//! `SessionClocks::has_expired` in `session_tracker/mod.rs`, and `session_clock.rs` computes the
+//! deadline. Several times a second, the task:
+//!
+//! 1. Finds the latest time at which the ensemble is known to have served clients.
+//! 2. Adds that time to the *service record*. If too much time has passed since the last check, it
+//!    records a *gap*: an outage, during which sessions do not age.
+//! 3. Asks the [`SessionTracker`] which sessions have expired by that time.
+//! 4. Proposes their expiry. A session ends only when that entry is applied.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -27,7 +37,7 @@ const EXPIRING: &str = "expiring session: no member has heard from its client wi
 /// only their number, so that the cause stays visible.
 const LOGGED_SESSIONS_MAX: usize = 10;
 
-/// The task of a [`SessionTracker`].
+/// The task that proposes the expiry of the sessions that a [`SessionTracker`] finds expired.
 pub(crate) struct SessionExpiry {
     pub(crate) node: Arc<RaftNode>,
     pub(crate) tracker: Arc<SessionTracker>,
@@ -73,6 +83,7 @@ impl SessionExpiry {
     }
 
     /// Extends the service record up to `served_at`, and returns the expired sessions.
+    /// `stuck_since` is the time since which this leader has committed none of its waiting entries.
     fn advance_clocks(
         &self,
         served_at: Instant,
@@ -82,6 +93,8 @@ impl SessionExpiry {
         let mut clocks = self.tracker.clocks.lock();
         let Some(clocks) = clocks.as_mut() else { return Vec::new() };
 
+        // The record stands still while a promise to a reconnecting client depends on where it
+        // ends. See `session_tracker/renewal.rs`.
         if has_gap {
             clocks.service.end_gap(served_at);
         } else if !clocks.has_open_renewals(served_at) {
@@ -99,8 +112,10 @@ impl SessionExpiry {
         let quorum = self.tracker.service(term)?;
         let served_at = Instant::now().min(quorum.heard_at()? + election.timeouts.near().heartbeat);
 
-        // If no member can connect to this leader, it hands over. But its followers take a while to
-        // detect that, and their clients' sessions must not age in the meantime.
+        // A leader to which no quorum can connect hands over. But its followers take a while to
+        // detect that, and their clients' sessions must not age in the meantime. So while a
+        // handover is possible, the service counts only as long as the reports of a quorum are not
+        // overdue.
         let may_await_handover = quorum.has_quorum_without_leader() && !quorum.is_out_of_reach();
         if !may_await_handover {
             return Some(served_at);
@@ -113,7 +128,8 @@ impl SessionExpiry {
         Some(served_at.min(reachable_until))
     }
 
-    /// Proposes the expiry of these sessions in chunks, so that client writes enter the log in
+    /// Proposes the expiry of these sessions. Whenever they add up to `ENDING_ITEMS_MAX` ephemeral
+    /// znodes and watches, it waits until they are applied, so that client writes enter the log in
     /// between.
     async fn propose_expiries(&self, sender: &ProposalSender, expired: Vec<(SessionId, Attachment)>) {
         let logs_each = expired.len() <= LOGGED_SESSIONS_MAX;

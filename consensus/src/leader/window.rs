@@ -1,4 +1,9 @@
 //! Counts the entries in flight, and decides whether the sequencer may propose another.
+//!
+//! While entries are in flight, the sequencer holds new transactions back, so that they share one
+//! larger entry. That pays only if commits are fast. So once the newest entry has been in flight
+//! for `BATCH_HOLD_MAX`, the window is *slow*: nothing is held back, and it limits the bytes in
+//! flight rather than the number of entries.
 
 use proto::limits::BATCH_BYTES_MAX;
 

@@ -43,6 +43,8 @@ impl Announcer {
         let mut address_changes = self.node.addresses.changes();
 
         loop {
+            // The leader and its term, this member's lines, and those among them that override the
+            // log.
             let known = leadership(&status.borrow());
             let list = configured.borrow_and_update().clone();
             let edited = self.node.addresses.edited();
@@ -70,7 +72,9 @@ impl Announcer {
                     biased;
                     changed = status.wait_for(|status| leadership(status) != known) => changed.is_err(),
                     reloaded = configured.changed() => reloaded.is_err(),
-                    changed = address_changes.wait_for(|_| self.node.addresses.edited() != edited) => changed.is_err(),
+                    changed = address_changes.wait_for(|_| self.node.addresses.edited() != edited) => {
+                        changed.is_err()
+                    }
                 }
             };
             if timeout(pause, has_stopped).await == Ok(true) {

@@ -1,4 +1,8 @@
 //! Logs and stores which addresses in this member's configuration override those in the log.
+//!
+//! Normally the addresses in the log win. An *edit* is a server line that an operator has changed
+//! since the last start, and it wins until the log has caught up (`membership/file_edits.rs`). The
+//! edits are stored, so that they survive a restart.
 
 use proto::MemberId;
 use tracing::{info, warn};

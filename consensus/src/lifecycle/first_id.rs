@@ -1,4 +1,12 @@
 //! Opens a member's data, and renumbers it if a standalone server has been given its first `myid`.
+//!
+//! A standalone server runs without `myid`. When it is to grow into an ensemble, the operator gives
+//! it server lines and an id, and its data no longer opens under that id. The member then:
+//!
+//! 1. Checks that the data is that of such an *unnumbered* server.
+//! 2. Asks the configured voters for their disks, and waits while the rules in `recovery::decision`
+//!    refuse the start, for example because a voter is silent.
+//! 3. Renumbers the data, or discards it if no client has ever written to it, and opens it again.
 
 use std::time::Duration;
 
@@ -53,7 +61,10 @@ pub(super) async fn open_or_renumber(
         sleep(PAUSE).await;
     };
 
-    info!(member = %config.member, ?old_dirs, "the single server has taken its id; the old directories can be deleted");
+    info!(
+        member = %config.member, ?old_dirs,
+        "the single server has taken its id; the old directories can be deleted"
+    );
     open(None).await
 }
 
@@ -61,7 +72,7 @@ pub(super) async fn open_or_renumber(
 fn situation_of(config: &Config, server: &UnnumberedServer) -> Situation {
     Situation {
         id: config.member,
-        file: config.members.keys().copied().collect(),
+        configured_voters: config.members.keys().copied().collect(),
         disk: Disk {
             // No peer shares this id. A peer with the real id would be a copy that leads on its
             // own.
@@ -76,6 +87,7 @@ fn situation_of(config: &Config, server: &UnnumberedServer) -> Situation {
     }
 }
 
+/// Runs `work` on a thread that may block.
 async fn on_disk<T: Send + 'static>(
     config: &Config,
     work: impl FnOnce(&Config) -> Result<T, Fault> + Send + 'static,

@@ -5,7 +5,7 @@
 //! from a copy of any age. The state contains only committed entries, so it is authoritative.
 //! Afterwards:
 //!
-//! * The log leads to the state, or ends before it.
+//! * The log agrees with the state's last entry, or ends before that entry.
 //! * The term of the vote is at least that of the last entry and that of the state.
 
 use std::io;

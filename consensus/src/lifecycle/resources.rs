@@ -1,4 +1,8 @@
 //! Opens the log, the state and the network before a member starts, and closes them.
+//!
+//! The log and the state are separate directories, and either can be missing, damaged or from
+//! another member. So [`open`] first checks which of them exist, then opens both, repairs the log
+//! if possible, and checks that they belong together. After any failure, both are closed again.
 
 use std::fs;
 use std::future::Future;
@@ -24,6 +28,7 @@ pub(crate) struct Resources {
     pub(crate) log: LogStore,
     pub(crate) store: StateStore,
     pub(crate) machine: Machine,
+    /// How far the state has applied the log.
     pub(crate) progress: AppliedPosition,
     pub(crate) network: Arc<dyn Transport>,
     pub(crate) disk_space: Arc<DiskSpace>,
@@ -72,6 +77,7 @@ pub(crate) fn open(
     network: TcpTransport,
     in_memory: Option<Machine>,
 ) -> Result<Resources, Fault> {
+    // An offline command may have been interrupted while it installed new data.
     let dirs = DataDirs::of(config);
     if let Some(report) = dirs.resume_installation()? {
         warn!("{report}");
@@ -79,6 +85,7 @@ pub(crate) fn open(
 
     let has_log = Log::exists_in(&dirs.log);
     let has_state = state::exists_in(&dirs.state);
+    // Empty disks are claimed for this start, at least until the log is locked.
     let _claim = if has_log || has_state {
         None
     } else {
@@ -116,6 +123,7 @@ pub(crate) fn open(
         (Ok(open_log().map_err(|fault| explain_without_state(fault, &dirs))?), open_state())
     };
 
+    // A damaged log may be repaired with the help of the state, and is then opened again.
     let log = match (log, &state) {
         (Err(damage @ Fault::Damaged(_)), Ok((_, _, position))) => {
             log_link::handle_damaged_log(config, &dirs, position.applied, damage).and_then(|()| open_log())
@@ -138,7 +146,8 @@ pub(crate) fn open(
         }
     };
 
-    // Not inside the `if let`: the log would still be borrowed there.
+    // Check that both belong to one ensemble and to each other. The first result has a `let` of its
+    // own, because the log would still be borrowed inside the `if let`.
     let agreed = check_same_cluster(log.store().known_cluster_id(), &machine);
     if let Err(fault) = agreed.and_then(|()| disk_space.state.retry(|| log_link::link(&dirs, config.boot))) {
         store.close();

@@ -1,8 +1,13 @@
 //! Remembers a commit index that a leader has announced, even if this log does not reach it yet.
 //!
-//! Raft applies up to that index as soon as the log has any later entry. If members with restored
-//! disks have elected a leader that lacks the announced entry, this member would skip that leader's
-//! entries and serve stale data.
+//! A leader sends, or *announces*, its commit index to followers that are still far behind. Raft
+//! applies up to that index as soon as the log has any later entry. That is safe only if every
+//! later leader has the announced entry, and a leader elected by members with restored disks may
+//! not. This member would then skip that leader's entries and serve stale data.
+//!
+//! For example, entry 73 of term 4 was announced, and a later leader sends entry 53 of term 7.
+//! Terms never decrease along a log, so that leader cannot have the announced entry, and is
+//! rejected.
 
 use std::sync::Arc;
 
@@ -27,8 +32,8 @@ impl AnnouncedCommit {
         self.0.lock().take_if(|(_, announced)| *announced < own_commit);
     }
 
-    /// Whether the leader of `term` must have the announced entry, and these entries of its log
-    /// rule it out. Terms never decrease along a log.
+    /// Whether any of these entries shows that the leader of `term` cannot have the announced
+    /// entry. A leader of an earlier term than the announcement need not have it.
     pub(crate) fn excludes_any(&self, term: u64, mut entries: impl Iterator<Item = LogId>) -> bool {
         let Some((announced_in, committed)) = *self.0.lock() else { return false };
         if term < announced_in {

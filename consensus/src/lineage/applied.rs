@@ -1,4 +1,9 @@
 //! Remembers the lineage of applied entries, so that it outlives log compaction.
+//!
+//! The *lineage* of a log is the evidence that tells it apart from a diverged log with the same
+//! terms and indexes ([`lineage`](crate::lineage)). The log has a hash, or *fingerprint*, for each
+//! entry, but loses them when it is compacted. So the state keeps a summary: the fingerprint of the
+//! last applied entry, and for each recent term its first index and one fingerprint.
 
 use std::sync::Arc;
 
@@ -18,10 +23,13 @@ pub(crate) struct AppliedLineage {
     terms: Arc<Vec<TermStart>>,
 }
 
+/// Where a term begins in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct TermStart {
+    /// The first entry of the term.
     at: LogId,
-    /// The fingerprint of the second entry, because the first one is blank in every log.
+    /// Identifies this use of the term, in case a restore has caused another. It is the fingerprint
+    /// of the term's second entry, because the first one is blank in every log.
     leadership: Fingerprint,
 }
 
@@ -30,6 +38,7 @@ impl AppliedLineage {
     pub(crate) fn advance(&mut self, previous: Option<LogId>, entry: &Entry) {
         self.fingerprint = self.fingerprint.next(entry);
         if term_of(previous) != term_of(Some(entry.log_id)) {
+            // The entry begins a term.
             let terms = Arc::make_mut(&mut self.terms);
             terms.push(TermStart { at: entry.log_id, leadership: Fingerprint::UNKNOWN });
             let remembered = TERMS_REMEMBERED_MAX;
@@ -39,6 +48,7 @@ impl AppliedLineage {
         } else if self.terms.last().is_some_and(|start| Some(start.at) == previous)
             && let Some(start) = Arc::make_mut(&mut self.terms).last_mut()
         {
+            // The entry is the second one of its term.
             start.leadership = self.fingerprint;
         }
     }

@@ -1,4 +1,9 @@
 //! Records which members have diverged from this one, until they are repaired.
+//!
+//! There are two kinds of difference. The *logs* of two members have diverged if they contradict
+//! each other in committed entries, as after a restore from a copy ([`lineage`](crate::lineage)).
+//! The *digest* of a member, a checksum of its whole state, can differ even with the same log. The
+//! status shows both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,7 +43,8 @@ impl Default for Differences {
 }
 
 impl Differences {
-    /// Records that a peer's log has diverged.
+    /// Records that a peer's log has diverged. `lacking` is an entry that the peer has committed
+    /// and this member lacks, if that is how the divergence was detected.
     pub(crate) fn record(&self, peer: MemberId, lacking: Option<HashedLogId>) {
         let is_new = self.found.send_if_modified(|found| found.peers.insert(peer, lacking).is_none());
         if is_new && self.log_limiter.allows(&peer) {

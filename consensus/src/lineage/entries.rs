@@ -1,4 +1,7 @@
 //! Caches the term and fingerprint of each log entry, so that no check waits for the disk.
+//!
+//! A *fingerprint* is a hash that tells apart entries with the same term and index, so that
+//! diverged logs can be detected ([`lineage`](crate::lineage)).
 
 use std::collections::VecDeque;
 
@@ -10,6 +13,7 @@ use crate::raft::types::{Entry, LogId, term_of};
 pub(crate) struct EntryFingerprints {
     /// The index of the first one.
     start: u64,
+    /// The term and the fingerprint of each entry.
     entries: VecDeque<(u64, Fingerprint)>,
 }
 
@@ -19,6 +23,7 @@ impl EntryFingerprints {
         purged.map_or_else(Self::default, |purged| Self::only(purged, Fingerprint::UNKNOWN))
     }
 
+    /// A log with a single entry.
     pub(super) fn only(at: LogId, fingerprint: Fingerprint) -> Self {
         Self { start: at.index(), entries: VecDeque::from([(term_of(Some(at)), fingerprint)]) }
     }

@@ -1,4 +1,8 @@
 //! Distinguishes log entries that have the same term and index.
+//!
+//! Raft assumes that such entries are equal. But members that were restored from copies can use a
+//! term twice, and write different entries in it ([`lineage`](crate::lineage)). So members compare
+//! a hash of each entry too.
 
 use prost::Message;
 use proto::peer;
@@ -7,8 +11,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::raft::convert;
 use crate::raft::types::{Batch, Entry, LogId, Payload, term_of};
 
-/// The bytes of a batch that are hashed. They begin with the leader's clock in milliseconds, and
-/// with the session and the sequence number of the first transaction. More would only cost time.
+/// How many bytes at the start of a batch are hashed. They contain the leader's clock in
+/// milliseconds, and the session and the sequence number of the first transaction. Hashing more
+/// would only cost time.
 const BATCH_BYTES_HASHED: usize = 256;
 
 /// A hash that identifies an entry, and with it the whole log before that entry.

@@ -1,4 +1,14 @@
 //! Computes the hashed log ids of this member's entries, and checks those that its peers send.
+//!
+//! After a restore from a copy, two members can have different entries with the same term and
+//! index. A *hashed log id* adds hashes that tell such entries apart ([`lineage`](crate::lineage)).
+//! [`Lineage`] answers two questions about a peer's id. For a member that has committed `a b`:
+//!
+//! | the peer's entry | `lacks` | `excludes` |
+//! |---|---|---|
+//! | `b` | no | no |
+//! | `c`, which follows `b` and has not arrived yet | yes | no |
+//! | `x`, at the index of `b` | yes | yes |
 
 use std::sync::Arc;
 
@@ -17,10 +27,13 @@ pub(crate) struct Lineage(Arc<Mutex<LineageEvidence>>);
 
 #[derive(Debug, Default)]
 struct LineageEvidence {
+    /// The hashes of the entries in the log.
     log: EntryFingerprints,
+    /// The last applied entry.
     applied: Option<LogId>,
+    /// What the state remembers about applied entries, even after they are purged.
     state: AppliedLineage,
-    /// At least `applied`.
+    /// The last committed entry. It is at least `applied`.
     committed: Option<LogId>,
 }
 
@@ -89,7 +102,8 @@ impl Lineage {
         evidence.committed.map(|committed| evidence.hashed_log_id(committed))
     }
 
-    /// Whether this entry is not part of this member's log, or not yet.
+    /// Whether this member's log does not contain this entry. It may still arrive, unless it is
+    /// excluded.
     pub(crate) fn lacks(&self, hashed_log_id: HashedLogId) -> bool {
         let evidence = self.0.lock();
         if evidence.excludes(hashed_log_id) {
@@ -102,7 +116,7 @@ impl Lineage {
         }
     }
 
-    /// Whether this entry is incompatible with the entries that this member has committed.
+    /// Whether this entry contradicts this member's log, so that it can never become part of it.
     pub(crate) fn excludes(&self, hashed_log_id: HashedLogId) -> bool {
         self.0.lock().excludes(hashed_log_id)
     }

@@ -1,7 +1,9 @@
 //! Tests the detection of diverged logs.
 //!
 //! Logs are written as text: `1 1a 1b 2 2c` has the blank entries of two terms, and three batches
-//! with the contents `a`, `b` and `c`.
+//! with the contents `a`, `b` and `c`. Entries after a `|` are not committed yet.
+//!
+//! A log *lacks* an entry that it does not contain, and *excludes* one that contradicts it.
 
 use bytes::Bytes;
 use prost::Message;
@@ -129,6 +131,8 @@ fn members_with_one_lineage_never_differ_whatever_they_have_kept() {
         let all = entries(&format!("1{}", (0..20).map(step).collect::<String>()));
 
         let position = |from: usize| usize::try_from(rng.in_range(from as u64..all.len() as u64)).unwrap();
+        // A member with a random part of that log. It has purged and applied up to random entries,
+        // and its state has kept a lineage only since an upgrade at a third one.
         let draw = || {
             let purged = position(0);
             let applied = position(purged);

@@ -1,10 +1,16 @@
 //! Keeps the peer address of every member, from the log and from the configuration file.
 //!
-//! Until the first `reconfig`, the log has only the address of each member, which is used for
-//! members that the file does not list. The files may differ, because a member may list itself with
-//! a wildcard address. A `reconfig` writes the complete server line of every member to the log.
-//! From then on the log takes precedence, except for lines that were edited afterwards
-//! ([`file_edits`](super::file_edits)).
+//! Which source wins depends on whether there has been a `reconfig` request:
+//!
+//! * Until the first one, the log has only `host:port` for each member, and the file wins. The log
+//!   is used for members that the file does not list. The files may differ, because a member may
+//!   list itself with a wildcard address.
+//! * A `reconfig` writes the complete server line of every member to the log. From then on the log
+//!   wins, except for *edits*: lines that an operator has changed afterwards
+//!   ([`file_edits`](super::file_edits)).
+//!
+//! This member's own log may be behind. So the table also keeps the newer memberships that peers
+//! report while it catches up, or while it has no leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,14 +52,17 @@ struct KnownAddresses {
     reported: StoredMembership,
     /// The members in the newer one of `own` and `ahead`.
     logged: LoggedNodes,
+    /// The members for which the file overrides the log.
     edits: FileEdits,
 }
 
 impl KnownAddresses {
+    /// The newer one of `own` and `ahead`.
     fn newest(&self) -> &StoredMembership {
         if self.ahead.log_id() > self.own.log_id() { &self.ahead } else { &self.own }
     }
 
+    /// A member's address in `reported`, if that membership is newer than all others.
     fn reported_address(&self, member: MemberId) -> Option<String> {
         if self.reported.log_id() <= self.newest().log_id() {
             return None;
@@ -110,7 +119,8 @@ impl PeerAddresses {
         });
     }
 
-    /// Records that this member is in sync with its leader.
+    /// Records that this member is in sync with its leader. Its own log is then the newest, and any
+    /// further address in it supersedes an edit.
     pub(crate) fn settle(&self) {
         let known = self.shared.known.lock();
         if known.ahead.log_id().is_none() && known.edits.is_settled() {
@@ -201,7 +211,8 @@ impl PeerAddresses {
         moved_to.or_else(|| self.address(member))
     }
 
-    /// Whether a peer with this membership has missed that `member` has joined or moved.
+    /// Whether a peer with this older membership does not know yet that `member` has joined or
+    /// moved.
     pub(crate) fn is_missed_by(&self, member: MemberId, membership: &StoredMembership) -> bool {
         let known = self.shared.known.lock();
         membership.log_id() < known.own.log_id()

@@ -1,4 +1,9 @@
 //! Collects the server lines in the members' configuration files.
+//!
+//! Operators change the membership by editing `zoo.cfg`. So each member *announces* its lines to
+//! the leader, which acts once a majority has the same ones (`leader/reconfigure`). An observer may
+//! be listed only in its own file, and then has no leader yet. Its announcement is a *request* to
+//! be added.
 
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +33,7 @@ pub(crate) struct Announcements {
     own: watch_channel::Sender<ServerList>,
     /// The lines of each follower, with the term in which it announced them.
     followers: Mutex<BTreeMap<MemberId, (u64, AnnouncedFile)>>,
-    /// The address of each observer that has no leader and asks to be added.
+    /// The address of each observer that has no leader and asks to be added, and when it asked.
     requests: Mutex<BTreeMap<MemberId, (Instant, String)>>,
     received: Notify,
 }

@@ -1,6 +1,7 @@
 //! Tracks which feature levels this member and its peers support.
 //!
-//! Each peer request carries the sender's levels. So the leader knows when all members
+//! The *feature level* is a replicated number that selects the rules of apply, like etcd's cluster
+//! version. Each peer request carries the sender's levels. So the leader knows when all members
 //! support the next level, and a member refuses callers whose build is too old for the ensemble.
 
 use std::collections::BTreeMap;
@@ -86,7 +87,7 @@ impl FeatureLevels {
     pub(crate) fn record(&self, peer: MemberId, levels: ReportedLevels) -> Result<(), String> {
         let applied = self.applied();
         let newest = self.newest().number();
-        let refusal = if levels.supported < applied {
+        let result = if levels.supported < applied {
             Err(format!(
                 "this ensemble requires feature level {applied}, but member {peer} supports level {}: \
                  start a newer version there",
@@ -103,7 +104,7 @@ impl FeatureLevels {
         };
 
         self.0.peers.lock().insert(peer, PeerReport { levels, at: Instant::now() });
-        refusal
+        result
     }
 
     /// The newest level that this member and all peers that have contacted it support and allow.

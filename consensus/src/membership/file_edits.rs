@@ -10,6 +10,10 @@
 //! * If all peers have new addresses, the member has *moved*. It then contacts no member that its
 //!   file does not list, because such a member belongs to the original ensemble: it is *left
 //!   behind*.
+//!
+//! For example, the log has the hosts `a b c`, and so had the last file. With the file `a b z`, the
+//! third line wins. With `x y`, the member has moved and leaves the third member behind. But if the
+//! file is unchanged and the log has `a b z`, the log wins.
 
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,9 +28,10 @@ use super::server_list::ServerList;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FileEdits {
     lines: ServerList,
-    /// The edited members, and those that were left behind. Each maps to the address that it
-    /// overrides, which is recorded when this member is first in sync. Until then its log may be
-    /// old, so an address that arrives is not necessarily later than the edit.
+    /// The edited members, and those that were left behind. The value is the address in the log
+    /// that the edit overrides, so that any other address there ends the edit. It is `None` until
+    /// this member is first in sync, because until then an arriving address may be older than the
+    /// edit.
     edits: BTreeMap<MemberId, Option<String>>,
     /// Whether this member has moved, and has not been in sync since.
     has_moved: bool,
@@ -41,6 +46,8 @@ impl FileEdits {
         log: &LoggedNodes,
     ) -> Self {
         let last = last.map(Self::decode);
+
+        // Whether the file still lists any peer at an address from the log or from the last file.
         let is_known_at = |id: MemberId, address: &String| {
             logged_address(log, id).as_ref() == Some(address)
                 || last.as_ref().is_some_and(|last| last.lines.address(id).as_ref() == Some(address))
@@ -48,6 +55,7 @@ impl FileEdits {
         let addresses = || file.0.keys().filter_map(|id| Some((*id, file.address(*id)?)));
         let has_old_peer = addresses().any(|(id, address)| id != own && is_known_at(id, &address));
 
+        // The lines that have changed since the last start.
         let is_edited = |id: &MemberId| match &last {
             Some(last) => !last.lines.0.get(id).is_some_and(|line| has_same_addresses(line, &file.0[id])),
             // An older build has left no record. A merely outdated file still lists an old peer.
@@ -60,7 +68,8 @@ impl FileEdits {
         let has_moved = has_new_address && !has_old_peer;
 
         let Self { lines, mut edits, has_moved: had_moved } = last.unwrap_or_default();
-        // Without its line, an edit would leave the member behind.
+        // Keep the earlier edits, except those whose line has been removed since: an edit without a
+        // line means that the member is left behind.
         edits.retain(|id, _| file.address(*id).is_some() || !lines.contains(*id));
         edits.extend(edited.into_iter().map(|id| (id, None)));
         let mut result = Self { lines: file, edits, has_moved: has_moved || had_moved };
@@ -68,7 +77,8 @@ impl FileEdits {
         result
     }
 
-    /// Drops the edits that the log agrees with or has superseded.
+    /// Follows a change of the log: drops the edits that it agrees with or has superseded. After a
+    /// move, each member that the file lacks is left behind.
     pub(crate) fn follow(&mut self, log: &LoggedNodes) {
         if self.has_moved {
             let left_behind = log.keys().filter(|id| !self.lines.contains(**id));

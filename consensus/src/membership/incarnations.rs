@@ -1,7 +1,8 @@
 //! Tracks the newest incarnation of each member, so that two machines never vote under one id.
 //!
-//! A member that starts with an empty log claims a higher incarnation from all other voters. They
-//! store it, and from then on reject the machine with the earlier log, which may still exist.
+//! An *incarnation* is a number that orders the logs which have existed under one member id. A
+//! member that starts with an empty log *claims* a higher one from all other voters. They store it,
+//! and from then on reject the machine with the earlier log, which may still exist.
 //! `docs/internals/voter-recovery.md` has the rules.
 
 use std::collections::BTreeMap;

@@ -1,12 +1,14 @@
 //! Distinguishes a member's process from a copy, so that two processes never act as one voter.
 //!
-//! A copied disk has the id and the incarnation of the original. Only the address tells them apart:
+//! A copied disk has the member id and the log of the original. Only the address tells them apart:
 //! the member is the process that answers there. So each process has a random id, which it sends
 //! with its requests and its replies. Two rules follow:
 //!
-//! * A member rejects a caller while another process answers at the caller's address.
-//! * A process cannot win an election until a peer has connected to it. This also stops a copy
-//!   while the original is down or partitioned.
+//! * A member rejects a caller while another process answers at the caller's address. An unknown
+//!   process is admitted at first, as *unconfirmed*. Its member is then *in doubt*, so
+//!   `peer/round_trip.rs` asks which process answers at that address.
+//! * A process cannot win an election until a peer has connected to it, which makes it *reachable*.
+//!   This also stops a copy while the original is down or partitioned.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -116,8 +118,9 @@ impl Processes {
         self.0.is_reachable.load(Ordering::Relaxed)
     }
 
-    /// Records a request. Returns `false` if another process has answered at the member's address
-    /// since this one's first request. An earlier answer may have come from its predecessor.
+    /// Records a request, and returns whether to admit it. It is rejected if another process has
+    /// answered at the member's address since the caller's first request. An earlier answer may
+    /// have come from the caller's predecessor.
     pub(crate) fn admits(&self, member: MemberId, caller: ProcessId) -> bool {
         #[cfg(any(test, feature = "simulation"))]
         if is_injected(Bug::CloneAdmitted) {

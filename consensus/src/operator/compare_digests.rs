@@ -1,4 +1,9 @@
 //! Compares the state of all members, by their digests at one log position.
+//!
+//! A *digest* is a checksum of the whole state. The leader appends a *marker* entry, each member
+//! computes its digest when it applies that entry, and the comparing member collects the digests. A
+//! member *differs* if no majority of the answers shares its digest. The result is written to the
+//! log, so that all members know it.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;

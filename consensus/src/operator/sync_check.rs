@@ -1,4 +1,11 @@
 //! Checks that a rolling restart may continue with the next member.
+//!
+//! Stopping a member is safe only if the others can form a quorum without it. The check has three
+//! stages, and the [`SyncScope`] says after which one it ends:
+//!
+//! 1. No member is known to have a diverged log or different data.
+//! 2. This member has a leader, may vote, and has applied all committed entries.
+//! 3. Each peer reports the same, and is neither out of disk space nor blocked.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -135,6 +142,7 @@ impl SyncCheck {
             return Err(NotInSync::Diverged(self.node.id, *peer));
         }
 
+        // This member fails its own check only if the members that differ are a minority.
         let is_outnumbered = 2 * status.other_data.len() < status.members.len();
         let counts = |member: &&MemberId| counts_peers || (**member == self.node.id && is_outnumbered);
         if let Some(member) = status.other_data.iter().find(counts) {

@@ -1,7 +1,18 @@
 //! Keeps members with diverged logs from replicating to, or voting for, each other.
 //!
-//! Each request and reply carries [`HashedLogId`]s (the protobuf message `Landmark`), which the
-//! receiver checks against its own log. [`lineage`](crate::lineage) explains the idea.
+//! Two logs have *diverged* if they contradict each other in committed entries, which can happen
+//! after a disk was restored from a copy ([`lineage`](crate::lineage)). To detect that, requests
+//! and replies carry [`HashedLogId`]s (the protobuf message `Landmark`): log ids with a hash that
+//! identifies the entry. The receiver compares such an id with its own log, in one of two ways:
+//!
+//! * Its log *excludes* the entry if the two contradict each other, for example because it has
+//!   committed another entry at that index. That always proves a divergence.
+//! * Its log *lacks* the entry if it does not contain it. It may merely be behind, so this proves a
+//!   divergence only where Raft guarantees the entry: a leader must have all that its followers
+//!   have committed, and so must a candidate whose log a voter has accepted.
+//!
+//! A leader or a candidate ignores the reply of a diverged peer. A follower rejects a diverged
+//! leader for its whole term, until that leader asks it to move its data aside.
 
 use openraft::raft::AppendEntriesRequest;
 use proto::{MemberId, peer};
@@ -21,7 +32,9 @@ use crate::state::AppliedPosition;
 #[derive(Clone, Debug)]
 pub(crate) struct DivergenceCheck {
     pub(crate) lineage: Lineage,
+    /// The divergences that were found.
     pub(crate) differences: Differences,
+    /// The newest commit index that a leader has sent, even if this log does not reach it yet.
     announced: AnnouncedCommit,
     log: LogView,
 }
@@ -37,8 +50,8 @@ impl DivergenceCheck {
         }
     }
 
-    /// Adds this member's hashed log ids to its request.
-    pub(super) fn sign(&self, request: peer::AppendRequest) -> peer::AppendRequest {
+    /// Adds the hashed log ids of the previous entry and of a committed one to a request.
+    pub(super) fn with_hashed_log_ids(&self, request: peer::AppendRequest) -> peer::AppendRequest {
         let hashed_log_id = |position| self.lineage.hashed_log_id(convert::decode_log_id(position));
         let committed = request.committed.map(hashed_log_id).or_else(|| self.lineage.committed());
         peer::AppendRequest {
@@ -79,7 +92,8 @@ impl DivergenceCheck {
         }
     }
 
-    /// `must_have` tells whether Raft guarantees that this member's log has a committed entry.
+    /// Compares the last entry that a peer has `committed` with this member's log. If `must_have`
+    /// says that Raft guarantees this member that entry, lacking it is enough for a divergence.
     fn check_committed(
         &self,
         peer: MemberId,
@@ -147,9 +161,10 @@ impl DivergenceCheck {
     /// Checks a received snapshot, before it replaces the state.
     pub(super) fn admit_snapshot(&self, vote: Vote, snapshot: &AppliedPosition) -> Result<(), Status> {
         let received = Lineage::of_state(snapshot.applied, &snapshot.lineage);
-        let differs =
+        let contradicts =
             |one: &Lineage, other: &Lineage| one.committed().is_some_and(|commit| other.excludes(commit));
-        let has_conflicting_commit = differs(&received, &self.lineage) || differs(&self.lineage, &received);
+        let has_conflicting_commit =
+            contradicts(&received, &self.lineage) || contradicts(&self.lineage, &received);
         self.admit(vote, has_conflicting_commit, None, &[])
     }
 
@@ -179,8 +194,8 @@ impl DivergenceCheck {
         Ok(())
     }
 
-    /// Obeys a leader that has a majority. The request may be late, so the divergence must still
-    /// exist.
+    /// Obeys a leader with a majority that asks this member to move its data aside. The request may
+    /// be late, so the divergence must still exist.
     pub(super) fn set_aside(&self, leader: MemberId, request: &peer::SetAsideRequest) {
         let lacking = request.lacking.and_then(HashedLogId::decode);
         let still_differs = self.differences.rejects_leader(leader, request.term)
@@ -197,6 +212,7 @@ impl DivergenceCheck {
     }
 }
 
+/// Whether divergences are detected. Always true outside the simulation.
 fn is_checked() -> bool {
     // Other bugs make logs diverge too. The oracles must find them without this check.
     #[cfg(any(test, feature = "simulation"))]

@@ -1,4 +1,8 @@
 //! Aborts calls in flight when another machine takes over the peer's id.
+//!
+//! A member that starts with an empty disk claims a higher *incarnation*, the number that orders
+//! its logs. Its old machine may still be running, and from then on no vote or acknowledgement may
+//! be exchanged with it, not even in a call that began earlier.
 
 use proto::MemberId;
 use tonic::Status;

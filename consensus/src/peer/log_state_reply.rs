@@ -1,4 +1,9 @@
 //! Describes this member's log to a peer that is starting or has no leader.
+//!
+//! It answers two questions of [`bootstrap`](crate::bootstrap). The *log state query* (`Recall`)
+//! asks what is on this disk, so that the peer can decide whether to bootstrap, join or wait. The
+//! *commit probe* asks for the last committed entry, so that a peer with a restored disk does not
+//! outvote it.
 
 use proto::MemberId;
 use std::collections::BTreeSet;
@@ -14,25 +19,26 @@ use crate::log::LogStore;
 use crate::raft::convert;
 use crate::recovery::had_leader;
 
-/// Answers a log state query. `file` has the configured voters. `None` if Raft has stopped.
+/// Answers a log state query. Returns `None` if Raft has stopped.
 pub(crate) async fn describe(
     raft: &Raft,
     log: &LogStore,
     peers: &Peers,
-    file: &BTreeSet<MemberId>,
+    configured_voters: &BTreeSet<MemberId>,
 ) -> Option<RecallReply> {
     let MemberIdentity { member, cluster_id, feature_levels, incarnations, .. } = &**peers.identity();
     let recovery = &peers.election().voter_recovery;
 
-    // The incarnations are read first, so that term and log include everything that an old machine
-    // has taken part in. The caller asks again until its claim is durable here.
+    // The caller may have claimed a new incarnation, which locks its old machine out. These claims
+    // are read first, so that term and log include everything that the old machine has taken part
+    // in. The caller asks again until its claim is durable here.
     let durable = incarnations.durable();
     let state = raft.with_raft_state(|state| {
         (*state.vote_ref(), state.cluster_committed().copied(), state.membership_state.effective().clone())
     });
     let (vote, committed, membership) = state.await.ok()?;
 
-    // Offline commands leave a log without entries, at a membership, with a vote for itself.
+    // A restore or an import leaves a log without entries, at a membership, with a vote for itself.
     let is_origin = log.last().is_some_and(|last| *membership.log_id() == Some(last))
         && log.has_no_entries()
         && !vote.committed
@@ -52,12 +58,13 @@ pub(crate) async fn describe(
         // The first preview build neither sends nor checks incarnations.
         requires_incarnation: feature_levels.excludes_first_preview() || !durable.is_empty(),
         cluster: cluster_id.get().map_or(0, ClusterId::get),
-        file_voters: file.iter().map(|id| id.get()).collect(),
+        file_voters: configured_voters.iter().map(|id| id.get()).collect(),
     })
 }
 
-/// Answers a commit probe from a member of this ensemble. If each has commits that the other lacks,
-/// one side must lose them, and the majority decides which.
+/// Answers a commit probe from a member of this ensemble. It names no commit if this member lacks
+/// the caller's: if each has commits that the other lacks, the majority decides which side loses
+/// them.
 pub(super) fn last_commit(peers: &Peers, request: LastCommitRequest) -> LastCommitReply {
     let lineage = &peers.divergence_check().lineage;
     let callers_commit = request.committed.and_then(HashedLogId::decode);

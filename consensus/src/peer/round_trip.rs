@@ -1,4 +1,8 @@
 //! Pings each idle peer once a second, so that its round trip is known when the leader fails.
+//!
+//! The reply names the process that answers at the peer's address. So the same ping settles a
+//! *doubt*: whether an unknown process that claims to be that peer is only a copy of it
+//! (`membership/processes.rs`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

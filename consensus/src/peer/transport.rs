@@ -125,9 +125,12 @@ impl Transport for TcpTransport {
         routes: Routes,
     ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
-            let listener = socket::listen(listen, LISTEN_BACKLOG)
-                .await
-                .map_err(|error| Fault::Other(format!("cannot listen for peers on {listen}: {error}. Check `myid`, and this member's server line")))?;
+            let listener = socket::listen(listen, LISTEN_BACKLOG).await.map_err(|error| {
+                Fault::Other(format!(
+                    "cannot listen for peers on {listen}: {error}. Check `myid`, and this member's server \
+                     line"
+                ))
+            })?;
 
             let server = Server::builder()
                 .http2_keepalive_interval(Some(PEER_KEEP_ALIVE_TIMEOUT))

@@ -1,4 +1,8 @@
 //! Makes a member leave the terms in which it may have voted before it lost its log.
+//!
+//! Such a member must not vote twice in a term. So it votes for a candidate that does not exist, in
+//! the highest term that its peers know, and Raft's own rules then keep it out of all terms up to
+//! that one. A leader uses the same trick to end its term after a failed leadership transfer.
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
@@ -21,7 +25,8 @@ pub(crate) async fn close_terms(raft: &Raft, term: u64) -> Result<u64, RaftError
     Ok(vote_as_transferred(raft, request).await?.vote.leader_id.term)
 }
 
-/// Requests this member's vote, even if it holds a lease for a leader.
+/// Requests this member's own vote as if for a leadership transfer, so that openraft decides even
+/// while its lease for a leader lasts.
 ///
 /// openraft ignores its lease only for a transfer that names the voter's own current vote.
 pub(crate) async fn vote_as_transferred(

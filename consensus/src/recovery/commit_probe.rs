@@ -37,7 +37,8 @@ pub(crate) struct CommitProbe {
 
 #[derive(Debug, Default)]
 struct RecentPeers {
-    /// The first and the last time of the current contact with each peer.
+    /// The first and the last time of the current contact with each peer. A contact begins with an
+    /// answer, or with the first attempt to form a quorum with that peer, and ends with a silence.
     contacts: BTreeMap<MemberId, Range<Instant>>,
     /// When each peer last answered, and its last commit, unless its log has diverged.
     answers: BTreeMap<MemberId, (Instant, Option<LogId>)>,
@@ -76,7 +77,8 @@ impl CommitProbe {
         self.with_recent(|recent, _| voter_ahead_of(log_end, recent.commits())).flatten()
     }
 
-    /// Whether this member may form a quorum with `peer`, for a log with this end.
+    /// Whether this member may form a quorum with `peer`, for a log with this end. It may if all
+    /// voters have answered or it has waited long enough for them, and none has committed more.
     pub(crate) fn allows(&self, voters: &VoterSets, peer: MemberId, log_end: Option<LogId>) -> bool {
         let allows = |recent: &mut RecentPeers, now| {
             // The others may be starting too, or a partition may have ended for all of them.

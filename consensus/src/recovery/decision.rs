@@ -1,10 +1,22 @@
 //! Decides whether a member bootstraps an ensemble, joins one, waits or refuses to serve.
 //!
-//! The decision is one pure function. [`decide`] derives the [`Findings`] from a [`Situation`], and
-//! then tries the [`RULES`] in order. `docs/internals/membership.md` explains them.
+//! A member with a new log or without a leader repeatedly asks its peers what is on their disks.
+//! One such *round* gives a [`Situation`]. The pure function [`decide`] derives the [`Findings`]
+//! from it, tries the [`RULES`] in order, and returns one [`Step`].
 //!
-//! In this module, a member's *file* is its configuration file, a *single* server is one that has
-//! run without server lines, and a *foreign* member belongs to another ensemble.
+//! For example, if no disk has data, each voter gets `Wait` until all voters answer, and then
+//! `Bootstrap`. A voter whose disk was replaced gets `Claim`, and in a later round `Join`.
+//!
+//! * The *configured voters* are those in this member's `zoo.cfg`. Its log may have other voters.
+//! * A *single* server is one that has run without server lines.
+//! * A *foreign* member has another cluster id, and so another znode *tree*.
+//! * A *peer* is a member whose answer counts: it is not foreign, and its log is not outdated.
+//! * A *new log* is that of a member which started empty and has not finished voter recovery. It
+//!   *claims* a higher *incarnation*, a number that makes the peers reject the member's older logs.
+//! * A *caller* is a member that has connected to this process. That proves that this member's
+//!   address leads here, and not to another machine with the same id.
+//!
+//! `docs/internals/membership.md` explains the rules.
 
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,9 +30,11 @@ use crate::recovery::{Disk, RecoveryAssessment, assess};
 /// Everything that the decision depends on.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Situation {
+    /// This member.
     pub(crate) id: MemberId,
-    /// The voters in this member's file, or in its log once the files no longer count.
-    pub(crate) file: BTreeSet<MemberId>,
+    /// The voters in this member's configuration. After the first `reconfig`, those in its log.
+    pub(crate) configured_voters: BTreeSet<MemberId>,
+    /// This member's own disk.
     pub(crate) disk: Disk,
     /// Whether this member has the data of a server that has run without server lines.
     pub(crate) is_single: bool,
@@ -28,16 +42,16 @@ pub(crate) struct Situation {
     pub(crate) voter_ahead: Option<MemberId>,
     /// Whether a client may have changed the tree.
     pub(crate) is_written: bool,
-    /// The answers of this round.
+    /// The disks of the members that have answered in this round.
     pub(crate) answers: BTreeMap<MemberId, Disk>,
     /// The members that have recently connected to this process, with their ensembles.
     pub(crate) callers: BTreeMap<MemberId, Option<ClusterId>>,
     pub(crate) has_leader: bool,
     /// Whether this member refused in the last round, or has just started.
     pub(crate) is_excluded: bool,
-    /// Whether its acknowledgements count.
-    pub(crate) may_promise: bool,
-    /// Whether the votes of a lost log had expired when the round began.
+    /// Whether this member's acknowledgements count toward a quorum.
+    pub(crate) may_acknowledge: bool,
+    /// Whether any vote that it cast before losing its log had expired when the round began.
     pub(crate) old_votes_expired: bool,
 }
 
@@ -92,13 +106,13 @@ pub(crate) fn decide(situation: &Situation) -> Decision {
 
 /// The facts that several rules need.
 struct Findings<'a> {
-    /// The member has no leader, and could elect itself without the other voters of its file.
+    /// The member has no leader, and could elect itself without the other configured voters.
     could_lead_alone: bool,
     /// It could do so because it has run without server lines.
     is_former_single: bool,
     /// The members that belong to another ensemble.
     foreign_members: Vec<MemberId>,
-    /// A voter of its file belongs to an ensemble to which this member must yield.
+    /// A configured voter belongs to an ensemble to which this member must yield.
     has_rival: bool,
     /// The disk of its ensemble with the newest membership.
     newest: &'a Disk,
@@ -110,13 +124,13 @@ struct Findings<'a> {
 
 impl<'a> Findings<'a> {
     fn of(situation: &'a Situation) -> Self {
-        let Situation { id, disk, file, answers, has_leader, .. } = situation;
+        let Situation { id, disk, configured_voters, answers, has_leader, .. } = situation;
         let could_lead_alone = disk.is_alone(*id) && situation.must_ask_first() && !has_leader;
         let is_former_single = situation.is_single && could_lead_alone;
 
         // The data of a single server may have been created by mistake, so it yields to any other.
         let foreign_members = situation.foreign_members();
-        let mut foreign_voters = foreign_members.iter().filter(|member| file.contains(member));
+        let mut foreign_voters = foreign_members.iter().filter(|member| configured_voters.contains(member));
         let has_rival = foreign_voters.any(|voter| is_former_single || situation.yields_to(&answers[voter]));
 
         let newest = situation.newest();
@@ -144,7 +158,7 @@ fn discard_unwritten_tree(situation: &Situation, findings: &Findings<'_>) -> Opt
     None
 }
 
-/// The voters of one file must not serve two trees.
+/// Refuses to serve if the configured voters would otherwise serve two different trees.
 fn refuse_beside_other_ensemble(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
     let cannot_choose = situation.ensemble().is_none() && !findings.foreign_members.is_empty();
     if findings.has_rival || cannot_choose {
@@ -155,7 +169,7 @@ fn refuse_beside_other_ensemble(situation: &Situation, findings: &Findings<'_>) 
 
 /// A former single server waits for all voters, because a silent voter may have the real data.
 fn await_new_voters(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
-    let silent = situation.silent(situation.file.iter().copied());
+    let silent = situation.silent(situation.configured_voters.iter().copied());
     if findings.is_former_single && !silent.is_empty() {
         return Some((Step::Refuse, Some(NotReadyReason::NewVoters(silent))));
     }
@@ -165,34 +179,34 @@ fn await_new_voters(situation: &Situation, findings: &Findings<'_>) -> Option<De
 /// If no disk has data, the voters bootstrap an ensemble. A majority of them is not enough, because
 /// the missing voter may be the only one with data.
 fn bootstrap_ensemble(situation: &Situation, _: &Findings<'_>) -> Option<Decision> {
-    let Situation { id, disk: own, file, .. } = situation;
+    let Situation { id, disk: own, configured_voters, .. } = situation;
     let has_had_data =
         |disk: &Disk| !situation.is_foreign(disk) && (disk.has_data() || disk.log.lost_entries);
     if situation.disks().any(|(_, disk)| has_had_data(disk)) {
         return None;
     }
 
-    let is_initial_voter = own.log.last_log_id.is_none() && file.contains(id);
+    let is_initial_voter = own.log.last_log_id.is_none() && configured_voters.contains(id);
     if !is_initial_voter && own.cluster.is_none() {
         return None;
     }
 
-    let silent = situation.silent(file.iter().copied());
-    if situation.is_misled() {
+    let silent = situation.silent(configured_voters.iter().copied());
+    if situation.has_wrong_addresses() {
         return Some((Step::Learn, Some(NotReadyReason::InitialVoters(silent))));
     }
     if !silent.is_empty() {
         return Some((Step::Wait, Some(NotReadyReason::InitialVoters(silent))));
     }
 
-    // The member has promised something to an ensemble that no longer exists.
+    // The member has the cluster id or a term of an ensemble that no longer exists.
     if own.cluster.is_some() || own.log.term > 0 {
         return Some((Step::BeginEmpty, None));
     }
 
     // All initial voters must write the same first entry.
     for (peer, disk) in &situation.answers {
-        if file.contains(peer) && disk.voters.iter().any(|voters| voters != file) {
+        if configured_voters.contains(peer) && disk.voters.iter().any(|voters| voters != configured_voters) {
             return Some((Step::Wait, Some(NotReadyReason::OtherVoters(*peer, disk.voter_ids().collect()))));
         }
     }
@@ -205,15 +219,16 @@ fn bootstrap_ensemble(situation: &Situation, _: &Findings<'_>) -> Option<Decisio
 
 /// A member that has data, and is missing from the newest membership, was removed.
 fn refuse_after_removal(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
-    if findings.is_unlisted && situation.disk.has_data() && situation.may_promise {
+    if findings.is_unlisted && situation.disk.has_data() && situation.may_acknowledge {
         return Some((Step::Refuse, Some(NotReadyReason::Removed)));
     }
     None
 }
 
-/// A member whose log was replaced by a newer one is refilled from the others.
+/// A member whose log has an outdated incarnation gives it up, if a quorum connects to this
+/// machine.
 fn refill_replaced_log(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
-    if !situation.may_promise || !situation.is_replaced(situation.id, &situation.disk) {
+    if !situation.may_acknowledge || !situation.is_replaced(situation.id, &situation.disk) {
         return None;
     }
 
@@ -224,7 +239,8 @@ fn refill_replaced_log(situation: &Situation, findings: &Findings<'_>) -> Option
     Some((step, Some(NotReadyReason::Replaced(situation.id))))
 }
 
-/// An incarnation that no disk with data knows comes from an earlier ensemble.
+/// A member without data starts over if it would reject an intact peer as outdated. The higher
+/// incarnation that it knows for that peer comes from an earlier ensemble.
 fn discard_foreign_incarnation(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
     let own = &situation.disk;
     if own.has_data() || !situation.silent(findings.newest.voter_ids()).is_empty() {
@@ -256,6 +272,7 @@ fn join(situation: &Situation, findings: &Findings<'_>) -> Decision {
     (step, not_ready_reason)
 }
 
+/// Explains to the operator why a member with an intact log has no leader.
 fn why_no_leader(situation: &Situation, findings: &Findings<'_>) -> Option<NotReadyReason> {
     let missing = situation.missing(findings.newest, NotReadyReason::NoMajority);
     let has_quorum = findings.newest.is_quorum(|id| id == situation.id || situation.is_peer(id));
@@ -279,26 +296,29 @@ fn recover(situation: &Situation, newest: &Disk) -> Decision {
     let own = situation.disk.incarnation(id);
     let missing = situation.missing(newest, NotReadyReason::NoVote);
 
-    // Assess all answers, and separately those of the peers that accept this incarnation.
+    // `heard` rests on all peers, and `confirmed` on those that have stored this incarnation.
     let heard = situation.assess_peers(newest, |_| true);
     let confirmed = situation.assess_peers(newest, |disk| disk.incarnation(id) == own);
 
+    // No further answer can help: too many logs are lost, or all voters have answered in vain.
     let is_hopeless = heard.is_majority_lost || (missing.is_none() && heard.required_log.is_none());
     if is_hopeless && !situation.has_leader {
         return (Step::Refuse, Some(NotReadyReason::MajorityLost));
     }
 
-    if situation.may_promise {
+    // A member that acknowledges already only waits for the right to vote.
+    if situation.may_acknowledge {
         let step = if confirmed.required_log.is_some() { Step::Join(confirmed) } else { Step::Wait };
         return (step, missing);
     }
 
     // With so few answers, a claim would only lock the old log out.
     if !heard.covers_terms {
-        let step = if situation.is_misled() { Step::Learn } else { Step::Wait };
+        let step = if situation.has_wrong_addresses() { Step::Learn } else { Step::Wait };
         return (step, missing);
     }
 
+    // Claim an incarnation that is higher than any that the peers know for this member.
     let highest = situation.peers().map(|(_, disk)| disk.incarnation(id)).max().unwrap_or_default();
     let is_required = situation.peers().any(|(_, disk)| disk.requires_incarnation && disk.has_data());
 
@@ -313,8 +333,8 @@ fn recover(situation: &Situation, newest: &Disk) -> Decision {
 
     // A single voter that still accepts the old machine could lead a quorum with it.
     let needs_all = own > Incarnation::FIRST && newest.has_voter(id);
-    let may_acknowledge = confirmed.covers_terms && situation.old_votes_expired && !needs_all;
-    if confirmed.required_log.is_some() || may_acknowledge {
+    let is_safe_without_all = confirmed.covers_terms && situation.old_votes_expired && !needs_all;
+    if confirmed.required_log.is_some() || is_safe_without_all {
         return (Step::Join(confirmed), missing);
     }
 
@@ -342,14 +362,16 @@ impl Situation {
         clusters.all(|other| other == first).then_some(first)
     }
 
-    /// Whether the file lists voters that the log lacks. A quorum of the log may then not be a
-    /// majority of the file, so Raft protects nothing, and the member must ask its peers first.
+    /// Whether the configuration lists voters that the log lacks. A quorum of the log may then be a
+    /// minority of the configured voters, so Raft protects nothing. The member must ask its peers
+    /// before it stands for election or serves.
     pub(crate) fn must_ask_first(&self) -> bool {
-        self.disk.log.last_log_id.is_some() && !self.file.iter().all(|id| self.disk.has_voter(*id))
+        self.disk.log.last_log_id.is_some()
+            && !self.configured_voters.iter().all(|id| self.disk.has_voter(*id))
     }
 
-    /// Whether a foreign member's ensemble may serve, while this member's is a minority of the
-    /// file.
+    /// Whether this member must refuse to serve because of a foreign member: the foreign ensemble
+    /// may serve, and its own has no majority of the configured voters.
     fn yields_to(&self, foreign: &Disk) -> bool {
         // A minority must not begin to serve because the other ensemble lacks its quorum just now.
         let is_about_to_serve = self.is_excluded && self.must_ask_first();
@@ -358,13 +380,14 @@ impl Situation {
         may_serve && !self.is_majority(is_own)
     }
 
+    /// Assesses the logs of the selected peers for voter recovery, with the voters of `newest`.
     fn assess_peers(&self, newest: &Disk, selects: impl Fn(&Disk) -> bool) -> RecoveryAssessment {
         let logs = self.peers().filter(|(_, disk)| selects(disk)).map(|(id, disk)| (id, disk.log));
         assess((self.id, self.disk.log), &newest.voters, &logs.collect())
     }
 
-    /// Why some voters do not count, if any. `silence` builds the reason for voters that are
-    /// silent.
+    /// Why some voters of `newest` do not count: they are foreign, outdated or silent. `None` if
+    /// all count. `silence` builds the reason for the silent ones.
     fn missing(&self, newest: &Disk, silence: fn(Vec<MemberId>) -> NotReadyReason) -> Option<NotReadyReason> {
         let ignored_voter = self.answers.keys().find(|id| !self.is_peer(**id) && newest.has_voter(**id));
         if let Some(ignored_voter) = ignored_voter {
@@ -397,8 +420,8 @@ impl Situation {
         self.peers().any(|(peer, _)| peer == id)
     }
 
-    /// Whether the ensemble knows a newer incarnation of member `id` than its `disk` has. A witness
-    /// without data does not overrule a disk with data.
+    /// Whether any disk of the ensemble, the `witness`, knows a newer incarnation of member `id`
+    /// than its own `disk` has. A witness without data does not overrule a disk with data.
     fn is_replaced(&self, id: MemberId, disk: &Disk) -> bool {
         self.disks().any(|(_, witness)| {
             witness.incarnation(id) > disk.incarnation(id)
@@ -407,11 +430,16 @@ impl Situation {
         })
     }
 
-    /// Whether all addresses in the file seem wrong. A leader that connects has the right ones.
-    fn is_misled(&self) -> bool {
-        self.answers.is_empty() && self.file.len() > 1 && self.is_called() && self.old_votes_expired
+    /// Whether all configured addresses seem wrong: no member answers, but one has connected. A
+    /// leader that connects has the right addresses.
+    fn has_wrong_addresses(&self) -> bool {
+        self.answers.is_empty()
+            && self.configured_voters.len() > 1
+            && self.is_called()
+            && self.old_votes_expired
     }
 
+    /// Whether a member of its ensemble has recently connected to this process.
     fn is_called(&self) -> bool {
         self.callers.values().any(|cluster| self.ensemble().is_none_or(|own| *cluster == Some(own)))
     }
@@ -424,20 +452,25 @@ impl Situation {
         self.disks().filter(|(_, disk)| self.is_foreign(disk)).map(|(id, _)| id).collect()
     }
 
-    /// Whether the ensemble of a peer has its quorum. Voters outside the file are assumed to be up.
+    /// Whether the ensemble of a peer has its quorum. Voters that are not configured here are
+    /// assumed to be up.
     fn can_serve(&self, peer: &Disk) -> bool {
         let is_with = |id| self.answers.get(&id).is_some_and(|disk| disk.cluster == peer.cluster);
-        peer.has_data() && peer.is_quorum(|id| is_with(id) || !self.file.contains(&id))
+        peer.has_data() && peer.is_quorum(|id| is_with(id) || !self.configured_voters.contains(&id))
     }
 
+    /// Whether the disks that satisfy `counts` belong to a majority of the configured voters.
     fn is_majority(&self, counts: impl Fn(&Disk) -> bool) -> bool {
-        2 * self.disks().filter(|(id, disk)| self.file.contains(id) && counts(disk)).count() > self.file.len()
+        2 * self.disks().filter(|(id, disk)| self.configured_voters.contains(id) && counts(disk)).count()
+            > self.configured_voters.len()
     }
 
+    /// Those of `members` that have not answered in this round.
     fn silent(&self, members: impl Iterator<Item = MemberId>) -> Vec<MemberId> {
         members.filter(|id| *id != self.id && !self.answers.contains_key(id)).collect()
     }
 
+    /// The disks of all members that have answered, and this member's own.
     fn disks(&self) -> impl Iterator<Item = (MemberId, &Disk)> {
         self.answers.iter().map(|(id, disk)| (*id, disk)).chain([(self.id, &self.disk)])
     }

@@ -14,13 +14,16 @@ use crate::recovery::PeerLogState;
 pub(crate) struct Disk {
     /// Its ensemble. Older builds reveal it only to a member of another ensemble.
     pub(crate) cluster: Option<ClusterId>,
+    /// Its term, the end of its log, and whether that log is new.
     pub(crate) log: PeerLogState,
     /// The log id of its newest membership entry; `None` if it has none.
     pub(crate) members_at: Option<LogId>,
+    /// The voters and observers in that entry.
     pub(crate) members: BTreeSet<MemberId>,
     /// The sets of voters in its log, or in its file while the log is empty. There is none if an
     /// older build does not report them.
     pub(crate) voters: Vec<BTreeSet<MemberId>>,
+    /// The newest incarnation that it knows of each member: the number that orders a member's logs.
     pub(crate) incarnations: IncarnationTable,
     /// Whether a new log of its ensemble must claim an incarnation.
     pub(crate) requires_incarnation: bool,
@@ -32,7 +35,7 @@ impl Disk {
         !is_bootstrap_log(self.log.last_log_id)
     }
 
-    /// Whether it has data, and its member has its vote.
+    /// Whether it has data, and its member is not in voter recovery.
     pub(crate) fn is_intact(&self) -> bool {
         self.has_data() && self.log.new_log.is_none()
     }

@@ -6,8 +6,10 @@ use proto::MemberId;
 /// The part of the status that follows from the disks of the peers.
 #[derive(Clone, Debug)]
 pub(crate) struct Readiness {
+    /// Whether this member neither serves nor stands for election.
     pub(crate) excluded: bool,
     pub(crate) not_ready_reason: Option<NotReadyReason>,
+    /// Why this member must restart without its data, if it must.
     pub(crate) restart: Option<Restart>,
 }
 
@@ -32,7 +34,10 @@ pub enum NotReadyReason {
     )]
     OtherVoters(MemberId, Vec<MemberId>),
     /// It has the data of a single server, and these voters in its configuration are silent.
-    #[error("it has the data of a standalone server, and is waiting for its new voters: {} not responded", have(.0))]
+    #[error(
+        "it has the data of a standalone server, and is waiting for its new voters: {} not responded",
+        have(.0)
+    )]
     NewVoters(Vec<MemberId>),
     /// These members belong to other ensembles.
     #[error("{} the data of another ensemble", have(.0))]

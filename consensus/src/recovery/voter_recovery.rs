@@ -4,18 +4,21 @@
 //! before and lost its disk. In the second case three things could lose acknowledged writes: its
 //! vote could elect a candidate that lacks such an entry, it could win an election itself, and its
 //! acknowledgements could complete a quorum for a deposed leader. So it first asks its peers for
-//! their terms and logs (`bootstrap::join`), as in Viewstamped Replication. Until it has
-//! caught up with a leader, it may do only what follows from their answers.
-//! `docs/internals/voter-recovery.md` has the proof.
+//! their terms and logs (`bootstrap::join`), as in Viewstamped Replication. Until the recovery has
+//! finished, its log is called *new*, and it gains its permissions in this order:
 //!
-//! To *follow* a leader, to *promise* and to *acknowledge* entries are one permission: the member's
-//! answers count toward the leader's quorum. A recovering member gains it when enough peers have
-//! answered. The flag `may_follow` records that, and the log stores the flag as `may_promise`. The
-//! method `may_promise` is also true for a member that is not recovering. Without the permission,
-//! the member *abstains*, although it may be allowed to *learn*: to accept entries uncounted.
+//! 1. At first it *abstains*: no leader counts its answers toward a quorum.
+//! 2. While some voters are silent, it may be allowed to *learn*: it accepts entries and serves
+//!    clients, but still abstains.
+//! 3. When enough peers have answered, it leaves every term in which it may have voted. From then
+//!    on it may *acknowledge* entries. The log stores this permission as `may_promise`.
+//! 4. When all voters have answered, it may *vote*, but only for a candidate whose log is as
+//!    complete as the most complete one among theirs.
+//! 5. When its own log is that complete, or it has caught up with a leader, the recovery is
+//!    finished. Only then may it stand for election.
 //!
-//! `Election::voter_recovery` holds the [`VoterRecovery`] of this file. The rules are all here, and
-//! [`election`](crate::election) enforces them.
+//! [`election`](crate::election) enforces these permissions. `docs/internals/voter-recovery.md` has
+//! the proof.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,10 +59,10 @@ pub(crate) struct VoterRecovery {
 struct Restrictions {
     /// Whether the log is new and this member has not caught up yet.
     is_recovering: bool,
-    /// Whether enough peers have answered for this member to follow a leader.
-    may_follow: bool,
+    /// Whether enough peers have answered for this member's acknowledgements to count.
+    may_acknowledge: bool,
     vote_policy: VotePolicy,
-    /// Whether this member may follow a leader before that, without counting toward its quorum.
+    /// Whether this member may accept entries before that, without counting toward a quorum.
     may_learn: bool,
 }
 
@@ -76,7 +79,7 @@ impl VoterRecovery {
     pub(crate) fn new(log: &LogStore, timeouts: AdaptiveTimeouts) -> Self {
         let restrictions = Restrictions {
             is_recovering: log.is_recovering(),
-            may_follow: log.may_promise(),
+            may_acknowledge: log.may_promise(),
             vote_policy: VotePolicy::Nobody,
             may_learn: false,
         };
@@ -98,16 +101,18 @@ impl VoterRecovery {
         self.may_have_lost_votes
     }
 
-    /// What this member's log may lack, if it is new.
+    /// What this member's log may lack, if it is new: nothing (`Cleared`), only writes that other
+    /// members have answered, because its state has survived (`BesideState`), or any entry
+    /// (`Lost`).
     pub(crate) fn new_log(&self, log: &LogStore) -> NewLog {
         if log.is_cleared() {
             return NewLog::Cleared;
         }
 
-        // Before it may follow or learn, a log has a position only from the state.
+        // A log that has a position before it may accept any entry has taken it from the state.
         let is_beside_state = !self.may_have_lost_votes
             && !log.began_empty()
-            && !self.restrictions.lock().may_follow
+            && !self.restrictions.lock().may_acknowledge
             && !is_bootstrap_log(log.last());
         if is_beside_state { NewLog::BesideState } else { NewLog::Lost }
     }
@@ -127,9 +132,9 @@ impl VoterRecovery {
     }
 
     /// Whether enough peers have answered for this member to acknowledge entries.
-    pub(crate) fn may_promise(&self) -> bool {
+    pub(crate) fn may_acknowledge(&self) -> bool {
         let restrictions = *self.restrictions.lock();
-        !restrictions.is_recovering || restrictions.may_follow
+        !restrictions.is_recovering || restrictions.may_acknowledge
     }
 
     /// Whether a leader must not count this member's answers.
@@ -138,7 +143,7 @@ impl VoterRecovery {
         if is_injected(Bug::EmptyDiskAcknowledges) {
             return false;
         }
-        !self.may_promise()
+        !self.may_acknowledge()
     }
 
     /// Whether this member accepts entries, even if it abstains.
@@ -161,32 +166,38 @@ impl VoterRecovery {
         self.started_at.elapsed() >= VOTE_TIMEOUT_MAX.max(2 * self.timeouts.for_quorum().election_max)
     }
 
-    /// Lets this member acknowledge, and vote as far as the assessment allows. Returns `None` if
-    /// Raft or the log has stopped.
-    pub(crate) async fn join(&self, raft: &Raft, log: &LogStore, found: RecoveryAssessment) -> Option<()> {
-        let Restrictions { may_follow, vote_policy, .. } = *self.restrictions.lock();
+    /// Lets this member acknowledge, and vote as far as the assessment allows (steps 3 and 4).
+    /// Returns `None` if Raft or the log has stopped.
+    pub(crate) async fn join(
+        &self,
+        raft: &Raft,
+        log: &LogStore,
+        assessment: RecoveryAssessment,
+    ) -> Option<()> {
+        let Restrictions { may_acknowledge, vote_policy, .. } = *self.restrictions.lock();
 
-        // Any required log is sufficient, so the lowest one counts.
+        // The required log of any round is safe, so only a lower one than before changes anything.
         let brings_nothing_new =
-            matches!(vote_policy, VotePolicy::AtLeast(known) if Some(known) <= found.required_log);
+            matches!(vote_policy, VotePolicy::AtLeast(known) if Some(known) <= assessment.required_log);
         if brings_nothing_new || !log.incarnations().is_durable() {
             return Some(());
         }
 
         // Leave each term in which this member may have voted.
-        if log.view().vote().leader_id.term < found.term {
-            let reached_term = close_terms(raft, found.term).await.ok()?;
-            if reached_term < found.term {
+        if log.view().vote().leader_id.term < assessment.term {
+            let reached_term = close_terms(raft, assessment.term).await.ok()?;
+            if reached_term < assessment.term {
                 return Some(());
             }
         }
 
-        if !may_follow {
-            let is_cleared = found.lacks_nothing || self.new_log(log) == NewLog::BesideState;
-            log.save_may_promise(is_cleared).await.ok()?;
+        if !may_acknowledge {
+            let lacks_no_write = assessment.lacks_nothing || self.new_log(log) == NewLog::BesideState;
+            log.save_may_promise(lacks_no_write).await.ok()?;
         }
-        self.restrictions.lock().may_follow = true;
-        self.restrictions.lock().vote_policy = found.required_log.map_or(vote_policy, VotePolicy::AtLeast);
+        self.restrictions.lock().may_acknowledge = true;
+        self.restrictions.lock().vote_policy =
+            assessment.required_log.map_or(vote_policy, VotePolicy::AtLeast);
 
         // A member that may vote for its own log has nothing to catch up on.
         if self.may_vote_for(log.last()) {
@@ -207,7 +218,7 @@ impl VoterRecovery {
     /// before the data loss may still elect another leader.
     fn may_finish_by_catching_up(&self) -> bool {
         let restrictions = *self.restrictions.lock();
-        restrictions.may_follow
+        restrictions.may_acknowledge
             && (matches!(restrictions.vote_policy, VotePolicy::AtLeast(_)) || self.old_votes_expired())
     }
 

@@ -1,4 +1,7 @@
 //! Determines whether a log position keeps up with the commit index.
+//!
+//! Under load, a position is always a little behind. So it is given a *target*, the commit index at
+//! one moment, and is in sync if it reaches that target within `syncLimit`.
 
 use std::time::Duration;
 

@@ -1,4 +1,13 @@
 //! Derives the status from Raft's metrics and from the contact with the leader.
+//!
+//! The [`Status`] decides whether this member serves clients. It is rebuilt several times a second,
+//! and at each change of leader:
+//!
+//! 1. Find the leader. It counts only if it is in contact with this member, and has a quorum.
+//! 2. Check that this member applies committed entries in time, and that its clients' writes are
+//!    committed in time.
+//! 3. On the leader, count the followers that respond, and those that are in sync.
+//! 4. Publish the status, if it has changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +58,9 @@ pub(crate) struct StatusReporter {
     pub(crate) log: LogStore,
     /// Receives the members' addresses.
     pub(crate) addresses: PeerAddresses,
+    /// Whether this member is excluded from the ensemble, and why it is not ready.
     pub(crate) readiness: watch_channel::Receiver<Readiness>,
+    /// The members with a diverged log or different data.
     pub(crate) differences: Differences,
     pub(crate) apply_failure: ApplyFailure,
 }

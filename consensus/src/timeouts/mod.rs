@@ -1,5 +1,15 @@
 //! Adapts the timeouts between members to the measured round trips and delays.
 //!
+//! The configured timeouts are those for *near* members, in one data centre. A long round trip or a
+//! recurring delay extends them:
+//!
+//! | timeout | how long | default |
+//! |---|---|---|
+//! | election timeout | a follower waits, after the lease, before it stands | 120 to 200 ms |
+//! | `lease` | a member counts as alive after its last message | 200 ms |
+//! | `silence_max` | a leader may be silent before the status shows none | 400 ms |
+//! | `reconnect` | a leader counts as alive after its connection has broken | 15 ms |
+//!
 //! No timeout here depends on a disk. Heartbeats never wait for a disk, and an election waits for
 //! its fsyncs to complete, however long they take.
 //!

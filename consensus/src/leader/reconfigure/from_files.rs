@@ -1,7 +1,13 @@
 //! Changes the membership to match the members' configuration files.
 //!
-//! After the first `reconfig`, the files can only change addresses and add observers that are not
-//! published.
+//! Each member announces the server lines of its *file* (`zoo.cfg`) to the leader. The leader
+//! collects them in a [`MemberView`], lets `plan.rs` choose one [`Step`], commits that step, and
+//! plans again. For example, when a majority has added a fourth voter to its files, the steps are:
+//! add it as a *learner* (a member without a vote), make it a voter once it is in sync, and
+//! *publish* the new list in `/zookeeper/config`.
+//!
+//! After the first `reconfig` request, the log overrules the files. They can then only change
+//! addresses, and add observers that are not published.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -88,6 +94,7 @@ impl Reconfigurer {
         }
     }
 
+    /// Waits until the files request another observer or a new address, which is all that they can.
     async fn wait_for_step_after_reconfig(&self, term: u64, leads_since: Instant) -> Step {
         loop {
             let view = self.view(term, leads_since);
@@ -121,8 +128,8 @@ impl Reconfigurer {
         }
     }
 
-    /// Logs only plain addresses, because complete server lines in the log would override the
-    /// files.
+    /// Adds members without a vote. It writes only `host:port` to the log, because complete server
+    /// lines there would override the files.
     async fn add_learners(
         &self,
         term: u64,
@@ -154,6 +161,7 @@ impl Reconfigurer {
         ServerList::parse(&self.node.replica.read(Machine::member_list))
     }
 
+    /// Collects the facts from which the next step is planned.
     fn view(&self, term: u64, leads_since: Instant) -> MemberView {
         let metrics = self.metrics();
         let membership = metrics.membership_config.membership();

@@ -1,10 +1,21 @@
 //! Bootstraps the ensemble, changes its membership and raises its feature level.
 //!
-//! One task on the leader does all three, because no two of them may overlap.
+//! One task on the leader does all three, because no two of them may overlap. A membership change
+//! is requested by the members' configuration files (`from_files.rs`), or by a `reconfig` request,
+//! which takes these steps:
 //!
-//! An accepted `reconfig` request is part of the replicated state until it is done
-//! (`machine::Reconfiguration`). A new leader finds it there and continues, because each step below
-//! does nothing if it is already done.
+//! 1. Add new members as *learners*, which receive the log but do not vote, and set new addresses.
+//! 2. Wait until the new voters are in sync, and replace the voters. Removed ones become learners.
+//! 3. Commit the result, which updates the *published* member list in `/zookeeper/config`. If step
+//!    1 or 2 has failed, restore the old members first, and commit the rejection.
+//! 4. Let the removed members receive the result, and then drop them from Raft's membership.
+//!
+//! An accepted request is part of the replicated state until it is done
+//! (`machine::Reconfiguration`). A new leader finds it there and continues, because each step does
+//! nothing if it is already done.
+//!
+//! Raft's membership has one string for each member. Until the first `reconfig` that is a *plain*
+//! address, `host:port`. From then on it is the complete server line, which overrules the files.
 
 mod from_files;
 mod new_addresses;
@@ -142,7 +153,7 @@ impl Reconfigurer {
         let committed = self
             .node
             .raft
-            .get_read_linearizer(self.node.election.leader_lease.read_index())
+            .get_read_linearizer(self.node.election.leader_lease.read_index_options())
             .await
             .map_err(|_| ReconfigError::NotLeader)?;
         committed.await_ready(&self.node.raft).await.map(drop).map_err(|_| ReconfigError::NotLeader)
@@ -213,8 +224,9 @@ impl Reconfigurer {
         wanted: &BTreeMap<MemberId, ServerLine>,
     ) -> Result<(), ReconfigError> {
         let membership = self.membership();
-        let is_listed = |id: &MemberId| self.node.replica.read(|machine| machine.supports_member(id.get()));
-        if !membership.nodes().all(|(id, _)| is_listed(id)) {
+        let can_be_listed =
+            |id: &MemberId| self.node.replica.read(|machine| machine.supports_member(id.get()));
+        if !membership.nodes().all(|(id, _)| can_be_listed(id)) {
             return Err(ReconfigError::Rejected(
                 "a member cannot be listed before the feature level is raised",
             ));
@@ -254,8 +266,9 @@ impl Reconfigurer {
         self.replace_voters(term, voters).await
     }
 
-    /// Logs the server lines of the members that the first `reconfig` removes, too. From then on, a
-    /// learner with a plain address is always an observer that is listed only in its own file.
+    /// Writes the complete server lines of the members that the first `reconfig` removes to the log
+    /// too. From then on, a learner with a plain address is always an observer that is listed only
+    /// in its own file.
     async fn mark_removed(
         &self,
         term: u64,
@@ -394,7 +407,8 @@ impl Reconfigurer {
             let leader = Precondition::CommittedLeaderId {
                 committed_leader_id: *LogId::new_term_index(term, 0).committed_leader_id(),
             };
-            match self.node.raft.change_membership_if(change.clone(), true, [leader]).await {
+            let retain_as_learners = true;
+            match self.node.raft.change_membership_if(change.clone(), retain_as_learners, [leader]).await {
                 Ok(_) => return Ok(()),
                 Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
                     ChangeMembershipError::InProgress(_),

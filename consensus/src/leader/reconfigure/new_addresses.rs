@@ -1,8 +1,13 @@
 //! Decides which address edits in the configuration files are written to the log.
 //!
-//! The log remains the only source of addresses. An edit takes effect once a majority of the voters
-//! has it. A member that a majority has dropped from their files is *left behind* and loses its
-//! address, so that neither the members nor the clients of a copied ensemble reach the original.
+//! An *edit* is a server line that an operator has changed in a member's `zoo.cfg`, so that it
+//! differs from the log (`membership/file_edits.rs`). The log remains the only source of addresses,
+//! and an edit enters it once a majority of the voters has made it. That takes two steps: the
+//! leader *publishes* the new line in `/zookeeper/config`, and then sets it in Raft's membership.
+//!
+//! If an ensemble is copied to new hosts, the new files may omit a member. Once a majority omits
+//! it, that member is *left behind* and loses its address, so that neither the members nor the
+//! clients of the copy reach the original.
 
 use proto::MemberId;
 use proto::server_line::ServerLine;

@@ -1,4 +1,7 @@
 //! Checks that the ensemble keeps a quorum after a requested reconfiguration.
+//!
+//! A change that loses the quorum cannot be undone. So the leader checks first that a majority of
+//! the current voters answers at the new addresses, and later that the new voters are in sync.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +24,7 @@ impl Reconfigurer {
         membership: &Membership,
         wanted: &BTreeMap<MemberId, ServerLine>,
     ) -> bool {
+        // The id and the new address of a voter, if it is moving.
         let new_address = |id: MemberId| {
             let address =
                 wanted.get(&id).map(ServerLine::address).filter(|address| !address.is_wildcard())?;
@@ -46,7 +50,8 @@ impl Reconfigurer {
             let mut answering = voters.iter().filter(stays).filter(responds).count();
 
             // A new address may lead to a host with an empty disk, which counts toward no quorum
-            // until it has reached all other voters.
+            // until it has reached all other voters. So moving voters count only if all others
+            // answer.
             if answering + moving.len() == voters.len() {
                 let probes = moving.iter().map(|(member, address)| (self.probe)(*member, address.clone()));
                 answering += join_all(probes).await.into_iter().filter(|answers| *answers).count();
@@ -62,8 +67,8 @@ impl Reconfigurer {
         }
     }
 
-    /// Waits until all new voters are in sync. After `RECONFIG_SYNC_TIMEOUT` a majority of all
-    /// voters suffices.
+    /// Waits until a majority of the future `voters` is in sync, including all that do not vote yet
+    /// (`is_voter`). After `RECONFIG_SYNC_TIMEOUT`, the majority alone suffices.
     pub(super) async fn wait_until_in_sync(
         &self,
         voters: &BTreeSet<MemberId>,

@@ -3,6 +3,13 @@
 //! The log alone decides which members vote. Server lines are only a request, which takes effect
 //! once a majority of the current voters and a majority of the new voters have them. So one wrong
 //! file changes nothing, and files that nobody updated cannot revert a change.
+//!
+//! The steps come in this order, and each is committed before the next one is planned:
+//!
+//! 1. Add new members as *learners*, which receive the log but do not vote.
+//! 2. Replace the voters, once the new ones are in sync.
+//! 3. Remove the learners that the files do not list.
+//! 4. *Publish* the new list in `/zookeeper/config`, where clients read it.
 
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +23,7 @@ use crate::membership::server_list::ServerList;
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemberView {
     pub(super) voters: BTreeSet<MemberId>,
+    /// The members without a vote: observers, and future or former voters.
     pub(super) learners: BTreeSet<MemberId>,
     pub(super) in_sync: BTreeSet<MemberId>,
     /// Learners that have not answered for so long that they are presumed gone.
@@ -24,6 +32,7 @@ pub(super) struct MemberView {
     pub(super) files: BTreeMap<MemberId, ServerList>,
     /// The members for which each of these files overrules the log.
     pub(super) edited: BTreeMap<MemberId, BTreeSet<MemberId>>,
+    /// The address or the server line that the log has for each member.
     pub(super) logged: LoggedNodes,
     /// Observers that ask to be added, with their addresses.
     pub(super) requests: BTreeMap<MemberId, String>,
@@ -34,10 +43,15 @@ pub(super) struct MemberView {
 /// One change, after which the leader plans again. A new leader needs no other state to continue.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
+    /// Add these members without a vote, each with its `host:port`.
     AddLearners(BTreeMap<MemberId, String>),
+    /// Make exactly these members the voters.
     ReplaceVoters(BTreeSet<MemberId>),
+    /// Remove these members, which have no vote.
     RemoveLearners(BTreeSet<MemberId>),
+    /// Write new addresses or server lines of these members to the log.
     SetAddresses(LoggedNodes),
+    /// Write this list to `/zookeeper/config`.
     Publish(ServerList),
 }
 
@@ -55,6 +69,7 @@ pub(super) enum Obstacle {
 impl MemberView {
     /// The next step; `None` if nothing is requested.
     pub(super) fn next_step(&self) -> Result<Option<Step>, Obstacle> {
+        // The list of members on which a majority of the current voters agrees.
         let wanted = self.files.values().find(|list| self.has_majority(&self.voters, list));
 
         // New members join as learners, so that they catch up before a quorum depends on them.
@@ -112,6 +127,7 @@ impl MemberView {
         if self.has_majority(&voters, wanted) { Ok(()) } else { Err(Obstacle::NewVotersDisagree) }
     }
 
+    /// Whether a majority of these voters has files with the same members as `list`.
     fn has_majority(&self, voters: &BTreeSet<MemberId>, list: &ServerList) -> bool {
         let files = voters.iter().filter_map(|id| self.files.get(id));
         2 * files.filter(|file| file.has_same_members(list)).count() > voters.len()

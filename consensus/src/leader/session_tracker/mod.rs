@@ -1,9 +1,16 @@
 //! Decides on the leader when a session has expired, by tracking when its client was last heard.
 //!
-//! Each member periodically sends the leader a *report* of the sessions that were active. The
-//! leader moves their deadlines, and its answer confirms to the member that it may keep serving
-//! those clients. The answer also carries what the next leader needs to continue: the gaps in the
-//! service, and when the overdue members were last seen.
+//! 1. Each member periodically sends the leader a *report* (`Touches`) of the sessions that were
+//!    active. A session is reported by its *process*: the run of a member to which it is attached.
+//! 2. The leader moves their deadlines. Its answer (`TouchesNoted`) *confirms* to the member that
+//!    it may keep serving those clients.
+//! 3. `SessionClocks::has_expired` decides that a client has been silent for its whole timeout.
+//!    Time in a *gap*, an outage in which no client could be served, does not count.
+//!    `session_expiry.rs` then proposes the expiry.
+//!
+//! None of this is in the log. So each answer also carries what the next leader needs to continue:
+//! the recent gaps, and when the processes that have stopped reporting were last seen.
+//! `docs/internals/sessions.md` explains the design.
 
 mod renewal;
 
@@ -35,6 +42,7 @@ const TOUCH_INTERVAL_MAX: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(crate) struct SessionTracker {
     own: MemberId,
+    /// `tickTime`.
     pub(super) tick: Duration,
     /// The shortest timeout of a session on this member.
     timeout_min: Duration,
@@ -57,7 +65,9 @@ pub(crate) struct LastAnswer {
 pub(super) struct SessionClocks {
     term: u64,
     sessions: HashMap<SessionId, SessionClock>,
+    /// The recent gaps, and until when the ensemble is known to have served.
     pub(super) service: ServiceRecord,
+    /// When each process last reported to a leader.
     last_seen: LastSeenTracker,
     /// The time up to which each process has reported all client activity.
     reported_until: BTreeMap<Process, Instant>,
@@ -69,17 +79,20 @@ pub(super) struct SessionClocks {
     report_delay: Duration,
 }
 
+/// What the leader knows about one session.
 #[derive(Debug)]
 struct SessionClock {
+    /// Identifies the session's current connection. It increases with each reconnect.
     attachment: Attachment,
     timeout: Duration,
     /// The last sign of life that this leader was told of.
     heard_at: Option<Instant>,
+    /// The process to which the session is attached.
     process: Process,
     /// The earliest time that this process can report to a later leader as the last sign of life.
     heard_after: Option<Instant>,
     connection: ReportedConnection,
-    /// When the session's expiry may be proposed again.
+    /// When the session's expiry may be proposed again. `None` if it has never been found expired.
     retry_at: Option<Instant>,
 }
 
@@ -133,7 +146,9 @@ impl SessionTracker {
         let interval = if report.interval_ms == 0 { self.tick } else { millis(report.interval_ms) };
         clocks.reports_due.insert(member, now + interval);
 
-        // A later leader counts from its election, or from a last-seen time that a quorum claims.
+        // A later leader counts a session's silence from its own election, which is after `led_at`,
+        // or from a last-seen time that a quorum claims, which is at least `present_until`. So the
+        // sessions are confirmed up to the earlier of the two.
         let led_at = self.service(clocks.term)?.confirmed_at()?;
         let present_until = clocks.last_seen.present_until(&senders(member, report), now)?;
 
@@ -173,7 +188,7 @@ impl SessionTracker {
         let now = Instant::now();
         let clocks = clocks.as_ref()?;
 
-        let time_left = |session| clocks.end(session, clocks.heard_at(session)) - now;
+        let time_left = |session| clocks.expiry_time(session, clocks.heard_at(session)) - now;
         Some(clocks.sessions.iter().map(|(id, session)| (time_left(session), *id)).collect())
     }
 
@@ -228,6 +243,8 @@ impl SessionClocks {
     /// Records a report. It may have been delayed for any length of time, so each conclusion
     /// assumes whichever delay cannot expire a session early.
     fn record(&mut self, member: MemberId, report: &Touches, round_trip: Duration, now: Instant) {
+        // The report was taken between `taken_after` and `now`. Its `clock_ms` is a lower bound,
+        // counted from this leader's election.
         let elected_at = self.last_seen.elected_at;
         let dated_at = report
             .clock_ms
@@ -295,9 +312,12 @@ impl SessionClocks {
         gaps.drain(..outdated);
     }
 
+    /// Decides whether a session has expired. Its timeout must have passed since the client's last
+    /// known sign of life, and no later one may be missing: either its process has confirmed the
+    /// silence, or that process has itself been silent for the timeout.
     fn has_expired(&self, session: &SessionClock, now: Instant) -> bool {
         let heard_at = self.heard_at(session);
-        if self.end(session, heard_at) > now {
+        if self.expiry_time(session, heard_at) > now {
             return false;
         }
 
@@ -308,7 +328,7 @@ impl SessionClocks {
         }
 
         // A process that has stopped reporting may have heard from its client until then.
-        self.end(session, self.last_seen.seen_at(session.process)) <= now
+        self.expiry_time(session, self.last_seen.seen_at(session.process)) <= now
     }
 
     /// The client's last sign of life, as reported or assumed.
@@ -327,7 +347,7 @@ impl SessionClocks {
     }
 
     /// When the session ends if its client stays silent after `heard_at`.
-    fn end(&self, session: &SessionClock, heard_at: Instant) -> Instant {
+    fn expiry_time(&self, session: &SessionClock, heard_at: Instant) -> Instant {
         expires_at(heard_at + self.report_delay, session.timeout, &self.service.gaps)
     }
 

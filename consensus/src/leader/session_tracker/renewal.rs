@@ -1,18 +1,23 @@
 //! Renews the session of a reconnecting client without waiting for a disk.
 //!
-//! A serving leader has applied an entry of its own term, so it knows every expiry in progress, and
-//! can promise not to propose one. But the next leader may never learn of that promise. It computes
+//! A reconnect is written to the log, which takes long if the disks are slow. So the leader lets
+//! the client's member answer earlier, with a *renewal*: the promise that no leader ends the
+//! session within one timeout from a given time.
+//!
+//! The leader can promise that for itself, because it has applied an entry of its own term, and so
+//! knows every expiry in progress. But the next leader may never learn of the promise. It computes
 //! the session's expiry from two inputs, and this leader knows a bound on each:
 //!
-//! * The client's last sign of life. The session's old process reports it. Otherwise, the time at
-//!   which that process was last seen stands in for it.
-//! * The gaps in the service. The last gap begins no later than where this leader's service record
-//!   ends, and lasts until after the last heartbeat that a quorum acknowledged.
+//! * The client's last sign of life. The member process that had the session reports it. Otherwise,
+//!   the time at which that process was last seen stands in for it.
+//! * The *gaps*: the outages during which sessions do not age. Each leader passes on a *service
+//!   record* of them. The last gap begins no later than where this leader's record ends, and lasts
+//!   until after the last heartbeat that a quorum acknowledged.
 //!
 //! So this leader computes the earliest expiry that any later leader could arrive at, and promises
 //! no more than that. It then stops extending its service record until the promise is obsolete. The
 //! record also stops while nothing is committed, so a stall of any length costs the session no
-//! time.
+//! time. `docs/internals/sessions.md` explains the design.
 
 use proto::peer::Renewal;
 use proto::{SessionId, lease};
@@ -25,8 +30,8 @@ use crate::raft::convert::encode_millis;
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
 impl SessionClocks {
-    /// Renews a session, if the renewal is recent enough to answer the client. No later leader was
-    /// elected before `led_at`.
+    /// Renews a session. Returns `None` if it is expiring, or if the time that can be promised is
+    /// too old for the member to answer the client. No later leader was elected before `led_at`.
     pub(super) fn renew(
         &mut self,
         id: SessionId,
@@ -66,13 +71,15 @@ impl SessionClocks {
         })
     }
 
-    /// Whether any renewal still depends on the gap that a later leader would find. Drops the rest.
+    /// Drops the obsolete renewals, and returns whether any are left. A renewal is obsolete when
+    /// its timeout has passed, or when every later leader would know a sign of life that is as
+    /// recent.
     pub(in crate::leader) fn has_open_renewals(&mut self, now: Instant) -> bool {
         let mut renewals = std::mem::take(&mut self.renewals);
         renewals.retain(|id, renewed_at| {
             let Some(session) = self.sessions.get(id) else { return false };
             let has_run_out = now >= *renewed_at + session.timeout;
-            !has_run_out && self.earliest_sign(session, now).is_none_or(|sign| sign < *renewed_at)
+            !has_run_out && self.earliest_sign_of_life(session, now).is_none_or(|sign| sign < *renewed_at)
         });
 
         self.renewals = renewals;
@@ -91,11 +98,11 @@ impl SessionClocks {
             gaps.push(self.service.served_until..led_at);
         }
 
-        Some(expires_at(self.earliest_sign(session, now)?, session.timeout, &gaps))
+        Some(expires_at(self.earliest_sign_of_life(session, now)?, session.timeout, &gaps))
     }
 
     /// The earliest time that a later leader can assume as the client's last sign of life.
-    fn earliest_sign(&self, session: &SessionClock, now: Instant) -> Option<Instant> {
+    fn earliest_sign_of_life(&self, session: &SessionClock, now: Instant) -> Option<Instant> {
         let present_until = self.last_seen.present_until(&(session.process..=session.process), now)?;
         Some(session.heard_after?.min(present_until))
     }

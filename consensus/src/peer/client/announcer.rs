@@ -1,8 +1,18 @@
 //! Tells a follower how far the leader's log is durable, in place of the commit index.
 //!
-//! Whenever the commit index rises, openraft sends a *commit notice*: a request without entries.
-//! But a follower that has acknowledged an announced entry [commits it by
-//! itself](crate::election::early_commit), so its notice is omitted.
+//! This is the leader's side of an [early commit](crate::election::early_commit). With three
+//! voters, an entry is committed once the leader and one follower have it on disk. So the leader
+//! *announces* its own fsync, and the follower commits the entry as soon as it has finished its
+//! own.
+//!
+//! The [`Announcer`] sits in the stream of openraft's requests to one follower, and changes it in
+//! two ways:
+//!
+//! * It adds the last durable entry to each request. If the log becomes durable while no request is
+//!   due, it sends one without entries.
+//! * Whenever the commit index rises, openraft sends a *commit notice*: a request without entries.
+//!   A follower that has acknowledged the announced entry does not need it. So the notice is held
+//!   back for a moment, and dropped if that acknowledgement arrives.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -27,17 +37,23 @@ const NOTICE_DELAY: Duration = Duration::from_millis(1);
 /// The leader's side of one stream of entries.
 pub(super) struct Announcer {
     early_commit: EarlyCommit,
+    /// Fails once another machine has taken over the follower's id.
     fence: IncarnationFence,
+    /// What the follower has acknowledged.
     progress: ReplicationProgress,
+    /// The last entry on this member's disk.
     durable: watch_channel::Receiver<Option<LogId>>,
     /// The leader's vote. `None` before the first request.
     vote: Option<Vote>,
     /// The last entry that was sent.
     sent: Option<LogId>,
+    /// The commit index in openraft's last request.
     committed: Option<LogId>,
     /// The last commit index that was sent.
     notified: Option<LogId>,
+    /// The last entry that was announced.
     announced: Option<LogId>,
+    /// Whether a commit notice is being held back.
     holds_notice: bool,
     /// Fires when the held notice must be sent. Reused, because a new timer costs a system call.
     notice_timer: Pin<Box<Sleep>>,
@@ -76,6 +92,7 @@ impl Announcer {
         })
     }
 
+    /// Waits for the next request to send. Returns `None` when openraft's requests have ended.
     async fn next(&mut self, mut requests: Pin<&mut impl Stream<Item = Append>>) -> Option<Append> {
         loop {
             let has_unannounced = self.has_unannounced_entries();
@@ -88,6 +105,7 @@ impl Announcer {
                 () = &mut self.notice_timer, if self.holds_notice => self.release_notice(),
             };
 
+            // A new announcement needs a request of its own if there is none to carry it.
             let has_announced = self.announce();
             let Some(request) = request.or_else(|| self.empty_request().filter(|_| has_announced)) else {
                 continue;
@@ -134,8 +152,9 @@ impl Announcer {
         let Some(vote) = self.vote.filter(|_| self.has_unannounced_entries()) else { return false };
         drop(self.durable.borrow_and_update());
 
-        // The disk of a replaced machine does not count toward a majority. If it is replaced later,
-        // this member's answer to the new log includes these entries.
+        // The disk of a replaced machine does not count toward a majority. If the machine is
+        // replaced only after this check, that is safe: its successor asks for the end of this
+        // member's log, which includes these entries.
         if self.fence.check().is_err() {
             return false;
         }

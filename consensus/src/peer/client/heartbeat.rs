@@ -1,4 +1,8 @@
 //! Sends one heartbeat to a follower, and records its answer.
+//!
+//! The heartbeat travels in the open stream to that follower if there is one, and otherwise in a
+//! call of its own. It also says whether the leader has lost its quorum (`alone`), and whether a
+//! quorum has much faster disks than this follower (`spare`).
 
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use proto::peer::{AppendReply, AppendRequest};
@@ -27,7 +31,8 @@ impl PeerClient {
             number: sent.number,
             alone: election.leader_contact.reports_no_quorum(),
             spare: election.quorum(term).is_spare(self.target),
-            ..divergence_check.sign(message::encode_append(rpc, self.peers.cluster_id().claimed()))
+            ..divergence_check
+                .with_hashed_log_ids(message::encode_append(rpc, self.peers.cluster_id().claimed()))
         };
 
         let limit = election.timeouts.sync_limit();
@@ -49,6 +54,7 @@ impl PeerClient {
         Ok(self.result_for_raft(response))
     }
 
+    /// Uses the stream, or else a unary call. A successful call opens the stream for the next one.
     async fn exchange_heartbeat(
         &self,
         stream: &HeartbeatStream,

@@ -1,6 +1,16 @@
 //! Identifies the caller and the callee in the metadata of each call, and checks both.
 //!
-//! The checks cover member ids, cluster id, incarnations, processes and feature levels.
+//! An address proves nothing, and an answer from the wrong party must not count toward a quorum.
+//! The caller adds the metadata ([`CallIdentity`]), and the callee checks it in this order
+//! ([`IdentityCheck`]):
+//!
+//! | check | rejects |
+//! |---|---|
+//! | protocol version, member ids | a call for another member, or from this member's own id |
+//! | cluster id | a member of another ensemble |
+//! | feature levels | a build that is too old for the ensemble's rules |
+//! | incarnations, which order a member's logs | a machine whose log a newer one has replaced |
+//! | process id | a second process that runs on a copy of the caller's disk |
 
 use std::sync::Arc;
 
@@ -156,16 +166,18 @@ impl IdentityCheck {
             }
         }
 
-        let mut refusal = Status::permission_denied(format!(
+        let mut rejection = Status::permission_denied(format!(
             "member {} belongs to ensemble {own}, and the caller, member {from}, to {caller_ensemble}",
             self.own.member
         ));
         // A member that has followed ZooKeeper uses this id to decide whether to join.
-        refusal.metadata_mut().insert(CLUSTER_KEY, own.get().into());
-        Err(refusal)
+        rejection.metadata_mut().insert(CLUSTER_KEY, own.get().into());
+        Err(rejection)
     }
 
-    /// Also admits callers that know no cluster id, or have claimed no incarnation yet.
+    /// Runs only the checks of the cluster id and the feature levels, and records the caller.
+    /// Unlike [`Self::admit`], it accepts callers that know no cluster id, or have claimed no
+    /// incarnation yet.
     pub(super) fn admit_ensemble<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let from = caller_id(request)?;
         let cluster = cluster_id_of(request.metadata())?;
@@ -207,12 +219,14 @@ impl IdentityCheck {
         // has just started or stopped leading, and counts the leader as reachable.
         if to != member {
             return Err(Status::not_found(format!(
-                "this is member {member}, not member {to}: check the `myid` of that host, and the peer addresses"
+                "this is member {member}, not member {to}: check the `myid` of that host, and the peer \
+                 addresses"
             )));
         }
         if from == member {
             return Err(Status::not_found(format!(
-                "member {from} has connected to a peer with its own id: check for a copied `myid`, and the peer addresses"
+                "member {from} has connected to a peer with its own id: check for a copied `myid`, and the \
+                 peer addresses"
             )));
         }
         Ok((MemberId::new(from), cluster_id_of(metadata)?))

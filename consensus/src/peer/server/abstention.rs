@@ -1,5 +1,9 @@
 //! Lets a voter with a new log follow a leader without counting toward its quorum.
 //!
+//! A *new log* is that of a member which started with an empty disk, and may have forgotten its
+//! votes ([`recovery`](crate::recovery)). Until enough peers have answered it, it must not help to
+//! commit anything.
+//!
 //! openraft sends further entries only to a follower that acknowledges, and counts every
 //! acknowledgement from a voter. But acknowledging an entry that is already committed decides
 //! nothing. So this member *abstains*: it holds back each acknowledgement until the others have
@@ -21,8 +25,8 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 impl PeerService {
-    /// Rejects entries and heartbeats that this member may not accept. A leader of an older build
-    /// would count its answers to heartbeats.
+    /// Rejects entries and heartbeats that this member may not accept. While it abstains, it
+    /// follows no leader of an older build, which would count its answers to heartbeats.
     pub(super) fn check_may_follow(&self, leader_knows_abstention: bool) -> Result<(), Status> {
         let recovery = &self.parts.node.election.voter_recovery;
         if !recovery.abstains() || (recovery.may_learn() && leader_knows_abstention) {

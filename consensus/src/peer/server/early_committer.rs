@@ -1,7 +1,13 @@
 //! Raises a follower's commit index to the entries that both it and its leader have made durable.
 //!
-//! Raft learns of such an [early commit](crate::election::early_commit) from an ordinary request
-//! without entries, as if the leader had sent it.
+//! This is the follower's side of an [early commit](crate::election::early_commit). With three
+//! voters, the leader and this member are a majority. So the leader *announces* in its requests how
+//! far its log is durable, and this member commits up to there as soon as its own log is durable
+//! too.
+//!
+//! The [`EarlyCommitter`] sits in the stream of requests to Raft, and raises their commit index. If
+//! an fsync ends while no request is due, it inserts one without entries, as if the leader had sent
+//! it.
 
 use std::pin::Pin;
 
@@ -22,12 +28,15 @@ type Announcing = (Append, Option<LogId>);
 /// The follower's side of one stream of entries.
 pub(super) struct EarlyCommitter {
     early_commit: EarlyCommit,
+    /// Fails once another machine has taken over the leader's id.
     fence: IncarnationFence,
+    /// The last entry on this member's disk.
     durable: watch_channel::Receiver<Option<LogId>>,
     /// The leader's vote. `None` before the first request.
     vote: Option<Vote>,
     /// The last entry that was received.
     received: Option<LogId>,
+    /// The last entry that the leader has announced as durable.
     announced: Option<LogId>,
     /// The last commit index that Raft was given.
     committed: Option<LogId>,
@@ -88,8 +97,9 @@ impl EarlyCommitter {
         drop(self.durable.borrow_and_update());
         let upto = self.early_commit.committable(vote.leader_id.term, self.announced);
 
-        // An announcement is the leader's acknowledgement. If that member has lost its disk since,
-        // it counts only if this member's answer to the new log included the entry.
+        // An announcement is the leader's acknowledgement. It no longer counts once the leader has
+        // lost its disk and started with a new log. Before this check fails, the entry is safe: the
+        // new log asks for the end of this member's log, which includes it.
         let has_risen = upto > self.committed && self.fence.check().is_ok();
         if has_risen {
             self.committed = upto;

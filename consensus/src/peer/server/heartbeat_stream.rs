@@ -1,4 +1,9 @@
 //! Answers a stream of heartbeats, and reports when it breaks.
+//!
+//! When a leader's process dies, its kernel closes the stream, and this member can start an
+//! election without waiting for a timeout. So the election timer is told of every end of the
+//! stream, unless it has ended *on purpose*: the requests have ended regularly, or this member has
+//! rejected one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,6 +35,7 @@ pub(super) fn answer_all(
         has_ended_on_purpose: AtomicBool::new(false),
     });
 
+    // An empty stream after the replies, which is polled only if they end regularly.
     let ended = call.clone();
     let end = stream::poll_fn(move |_| {
         ended.end_on_purpose();

@@ -1,4 +1,14 @@
 //! Receives a leader's stream of log entries, and acknowledges them.
+//!
+//! Each request passes through these stages:
+//!
+//! 1. It is decoded and checked, for example for a diverged log. The first error ends the stream.
+//! 2. The [`EarlyCommitter`] raises its commit index to what both members have on disk.
+//! 3. It is merged with other queued requests, and passed to Raft, which replies after the fsync.
+//! 4. If this member *abstains*, because it is recovering from a lost log, the reply is held back
+//!    until the others have committed the entries.
+//! 5. The reply is sent, unless it repeats the last one or another machine has taken over the
+//!    leader's id (the `fence`).
 
 use proto::MemberId;
 use std::future::ready;
@@ -41,7 +51,8 @@ impl PeerService {
         &self,
         request: Request<Streaming<AppendRequest>>,
     ) -> Result<BoxStream<'static, Result<AppendReply, Status>>, Status> {
-        // Only the requests show whether the leader supports abstention, so they are checked again.
+        // Only the requests show whether the leader supports abstention. Assume that it does
+        // (`true`), and check each request again.
         self.check_may_follow(true)?;
         let abstains = self.parts.node.election.voter_recovery.abstains();
         let leader = caller_id(&request)?;
@@ -141,7 +152,8 @@ fn encode_reply(divergence_check: &DivergenceCheck, result: &AppendResult<TypeCo
         Err(AppendError::Conflict { log_id: gap, .. }) if is_injected(Bug::GapAcknowledged) => {
             message::encode_append_reply(&Ok(Some(*gap)))
         }
-        // The leader must not step down for a member with a diverged log. The commit reveals that.
+        // The leader must not step down for a member with a diverged log. The last commit reveals
+        // such a log.
         Err(AppendError::HigherVote(_)) => {
             AppendReply { committed: divergence_check.committed(), ..message::encode_append_reply(result) }
         }

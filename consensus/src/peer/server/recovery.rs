@@ -1,7 +1,8 @@
 //! Serves the calls that are also open to members with an empty log.
 //!
-//! This is the gRPC service `Recollection`: log state queries (`Recall`), commit probes and
-//! announcements of server lines.
+//! This is the gRPC service `Recollection`, for the questions of [`bootstrap`](crate::bootstrap):
+//! what is on this disk (`Recall`), and what this member has committed (`LastCommit`). It also
+//! receives the server lines of a peer's configuration (`Announce`).
 
 use prost::Message;
 use proto::peer::recollection_server::Recollection;
@@ -71,7 +72,8 @@ impl Recollection for PeerService {
 }
 
 impl PeerService {
-    /// Records what an admitted caller says about its own log.
+    /// Records what an admitted caller says about its own log. If that log is new, the caller
+    /// *claims* a higher incarnation, so that its earlier logs are rejected.
     fn record_claim(&self, caller: MemberId, claim: &peer::RecallRequest) {
         let peers = &self.parts.peers;
         let election = &self.parts.node.election;

@@ -72,8 +72,8 @@ struct NetworkState {
     wrong_mtu: BTreeSet<(u64, u64)>,
     /// Calls that a firewall drops together with their replies, as (caller, callee).
     closed_ports: BTreeSet<(u64, u64)>,
-    /// The members that can send only so many bytes per second in streams, and when each will have
-    /// sent what is queued.
+    /// The members that can send only so many bytes per second in streams, with that rate and when
+    /// each will have sent what is queued.
     bandwidths: BTreeMap<u64, (u64, Instant)>,
     /// The machines that have lost power, and neither close nor refuse a connection.
     powerless: BTreeSet<u64>,
@@ -253,6 +253,8 @@ struct OneWayConnection {
     network: SimNetwork,
     from: u64,
     to: u64,
+    /// How often the connections between the two had been closed when this one was opened. It is
+    /// open until that count changes.
     number: u64,
     carries_replies: bool,
 }
@@ -368,6 +370,8 @@ impl OneWayConnection {
         reset: CancellationToken,
         spawn: impl FnOnce(BoxFuture<'static, ()>),
     ) -> Body {
+        // The channel carries `Some(frame)`, and `None` for the regular end. If it closes without
+        // that, the connection has broken.
         let (sender, receiver) = mpsc::channel(4);
         let connection = self.clone();
         spawn(Box::pin(async move {

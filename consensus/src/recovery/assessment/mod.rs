@@ -1,8 +1,15 @@
 //! Concludes from the peers' answers what a member with a new log may do.
 //!
-//! The member may have voted and acknowledged entries before it lost its disk. It may acknowledge
-//! again once the answers cover every term in which it can have done so, and vote once it knows the
-//! most complete log. `docs/internals/voter-recovery.md` has the proof.
+//! A log is *new* from a start with an empty disk until the end of voter recovery. Any other log is
+//! *intact*. The member may have voted and acknowledged entries before it lost its disk, so:
+//!
+//! * It may acknowledge again once the answers *cover* every term in which it can have done so.
+//!   That takes all other voters, or enough intact logs that every quorum contains one.
+//! * It may vote once all voters have answered, because only then does it know the most complete
+//!   log.
+//!
+//! Of five voters, for example, three intact peers cover the terms, and a vote needs all four.
+//! `docs/internals/voter-recovery.md` has the proof.
 
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,8 +49,9 @@ pub(crate) struct RecoveryAssessment {
     /// Whether this member cannot have acknowledged a write: it is not a voter, or the ensemble is
     /// new.
     pub(crate) lacks_nothing: bool,
-    /// The last position of the most complete log, if all peers have answered. That log has every
-    /// committed entry that this member has ever acknowledged.
+    /// The end of the most complete log, which has every committed entry that this member has ever
+    /// acknowledged. `None` if this member may not vote yet, and `Some(None)` if all logs are
+    /// empty.
     pub(crate) required_log: Option<Option<LogId>>,
 }
 
@@ -107,21 +115,23 @@ impl KnownLogs<'_> {
         has_entries || (has_lost_entries && !has_origin)
     }
 
-    /// Only intact logs count, because a peer whose own log is new may have lost the same terms.
+    /// Whether every possible quorum contains an intact log that has answered. Only intact logs
+    /// count, because a peer whose own log is new may have lost the same terms.
     fn has_intact_log_in_each_quorum(&self, config: &BTreeSet<MemberId>) -> bool {
         let intact = self.count(config, None);
         intact > config.len() - quorum_size(config)
     }
 
-    /// A new log next to a complete state counts among the lost logs. That state has the writes
-    /// that its member answered to clients, but not all the entries that it had stored.
+    /// Whether a quorum of the voters has lost its logs. A member that has lost its log but kept
+    /// its state counts too, if any other has lost both. Its state has the writes that it answered
+    /// to clients, but not all the entries that it had stored.
     fn has_lost_quorum(&self, config: &BTreeSet<MemberId>) -> bool {
         let lost = self.count(config, Some(NewLog::Lost));
         let beside_state = self.count(config, Some(NewLog::BesideState));
         lost > 0 && lost + beside_state >= quorum_size(config)
     }
 
-    /// The number of voters with this kind of log, including this member.
+    /// The number of voters with this kind of new log (`None`: intact), including this member.
     fn count(&self, config: &BTreeSet<MemberId>, kind: Option<NewLog>) -> usize {
         let log_of = |id: &MemberId| if *id == self.own { Some(&self.own_log) } else { self.answers.get(id) };
         config.iter().filter_map(log_of).filter(|log| log.new_log == kind).count()

@@ -1,8 +1,14 @@
 //! Model-checks the real [`decide`] function for small ensembles.
 //!
-//! `state` models the members, `steps` what they do by themselves, and `search` visits every state
-//! that injected faults can lead to. `paths` draws scenarios for a replay on real members. `make
-//! check-starts` runs the large scopes.
+//! `decide` tells a starting member whether to bootstrap an ensemble, join one, wait or refuse.
+//! Each test gives the members some *volumes* (disks: empty, current, outdated, foreign and so on),
+//! and visits every state that starts, stops and further replaced disks can lead to. In each state,
+//! no data may be dropped, and at most one znode *tree* may be served. In the end the ensemble must
+//! serve, or name a command with which the operator can repair it.
+//!
+//! `state` models the members, `steps` what they do by themselves, and `search` visits the states.
+//! `paths` draws scenarios for a replay on real members. `make check-starts` runs the large
+//! *scopes*: those with more members or more faults.
 
 mod paths;
 mod search;
@@ -39,6 +45,8 @@ fn restored(voters: usize) -> Vec<ModelState> {
     states
 }
 
+/// Searches from these states with up to `faults_max` faults (`None`: any number), and panics at
+/// the first violation.
 #[track_caller]
 fn check(first: &[ModelState], faults_max: Option<u8>) {
     println!(
@@ -104,7 +112,7 @@ fn search_finds_a_standstill_if_an_incarnation_outlives_its_ensemble() {
     fn old_rules(situation: &Situation) -> Decision {
         let is_required = situation.answers.values().any(|peer| peer.requires_incarnation);
         if !is_required
-            || situation.may_promise
+            || situation.may_acknowledge
             || situation.disk.incarnation(situation.id) > Incarnation::FIRST
         {
             return decide(situation);

@@ -1,4 +1,8 @@
 //! Draws paths through the model, with all their possible outcomes, for a replay on real members.
+//!
+//! A *path* is a random scenario for three members: their initial disks, and a series of starts,
+//! stops and lost disks. The members run concurrently with these events, so a path can have several
+//! outcomes. The paths are stored in `tests/suite/members/starts/paths.txt`.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +22,7 @@ pub(super) fn draw(seed: u64) -> String {
     let mut running = [false; 3];
     let length = rng.choose(&[3, 5, 7]);
 
+    // After `length` events, only start the members that are still stopped.
     while events.len() < length || running.contains(&false) {
         let id = rng.choose(&[0, 1, 2]);
         if running[id] && events.len() >= length {
@@ -58,6 +63,7 @@ fn reachable(first: impl Iterator<Item = ModelState>) -> BTreeSet<ModelState> {
 /// The outcome of a state: the tree that all members serve, or the reasons that they report.
 fn ends(state: ModelState, volumes: &[Volume]) -> Vec<String> {
     if state.is_in_full_service() {
+        // The cluster ids are those of `ModelState::new`. A higher one belongs to a new ensemble.
         return vec![match usize::from(state.members[0].cluster) {
             1 => "/main".to_owned(),
             2 => "/foreign".to_owned(),

@@ -1,11 +1,16 @@
 //! Visits every reachable state of the model, and checks safety and liveness in each.
 //!
-//! The search is breadth-first, and runs in rounds. Each round explores everything that the members
-//! do by themselves. Then one more fault is injected into every visited state, such as a stop or a
-//! replaced disk, which gives the initial states of the next round.
+//! The model is a few members that start from different disks (see `state.rs`). The search is
+//! breadth-first, and runs in passes. Each pass explores everything that the members do by
+//! themselves. Then one more fault is injected into every visited state, such as a stop or a
+//! replaced disk, which gives the initial states of the next pass.
 //!
-//! * Safety: no member drops data, the newest data is never outvoted, and only one tree is served.
-//! * Liveness: the ensemble reaches full service if the operator follows the reported remedies.
+//! * Safety: no member drops data, no member is elected while another has newer writes, and all
+//!   serving members have the same znode tree.
+//! * Liveness: in the end every member serves and votes, if the operator follows the *remedies*:
+//!   the advice that the members print while they are not ready.
+//!
+//! A *round* of a member is one call of the real decision, with the answers of its running peers.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt::Write;
@@ -44,7 +49,7 @@ pub(super) fn search(initial: &[ModelState], faults_max: Option<u8>, rules: Rule
         }
         println!("{} states with up to {faults} faults", origins.len());
 
-        // Inject one more fault into each of them, unless this was the last round.
+        // Inject one more fault into each of them, unless this was the last pass.
         if Some(faults) != faults_max {
             for state in visited {
                 discover(state, inject_faults(state), &mut origins, &mut queue);

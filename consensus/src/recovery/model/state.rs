@@ -1,4 +1,9 @@
 //! Models the members of one ensemble: their disks, their files, and what operators do to them.
+//!
+//! This is the state of the model checker for `recovery::decision`. It keeps only what the decision
+//! can see. A member's id is its index, its whole log is one of a few stages ([`Log`]), and its
+//! *file* (`zoo.cfg`) lists either itself or all members. An operator stops a member, gives it a
+//! disk ([`Volume`]), and starts it again.
 
 use std::collections::BTreeSet;
 
@@ -28,14 +33,14 @@ pub(super) enum Log {
     Full,
 }
 
-/// How far a new log has recovered.
+/// How far a member that started with an empty log has come in voter recovery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Trust {
-    #[default]
     /// It counts toward no quorum.
+    #[default]
     New,
     /// It acknowledges entries.
-    Promises,
+    Acknowledges,
     /// It acknowledges entries, and lacks no acknowledged write.
     Cleared,
     /// It has recovered its vote, or has never lost it.
@@ -45,28 +50,36 @@ pub(super) enum Trust {
 /// The server lines with which a member runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum File {
+    /// Only its own, so that it can form an ensemble by itself.
     OwnLine,
+    /// Those of all members.
     AllLines,
 }
 
+/// One member: its disk, and what its process remembers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Member {
     /// `None` while it is stopped.
     pub(super) file: Option<File>,
     pub(super) log: Log,
     pub(super) trust: Trust,
+    /// It knows that it had a log before, as after `corral recover`.
     pub(super) has_lost_entries: bool,
+    /// A client has written to its tree.
     pub(super) is_written: bool,
     /// It lacks writes that its ensemble has committed.
     pub(super) is_behind: bool,
+    /// It neither stands for election nor serves.
     pub(super) refuses: bool,
+    /// It accepts entries, but does not count toward a quorum.
     pub(super) learns: bool,
     /// It votes for a candidate with at least this log, although its own log is new.
     pub(super) votes_for: Option<Log>,
-    /// `None` if all members vote, or the log is empty.
+    /// The index of the only voter in its log. `None` if all members vote, or the log is empty.
     pub(super) only_voter: Option<u8>,
     /// The cluster id, or 0 for none.
     pub(super) cluster: u8,
+    /// The newest incarnation that it knows of each member: the number that orders a member's logs.
     pub(super) incarnations: [u8; MEMBERS_MAX],
 }
 
@@ -74,9 +87,9 @@ pub(super) struct Member {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Volume {
     Empty,
-    /// From the main ensemble, whose members have all been refilled once.
+    /// From the main ensemble, whose members have all replaced their logs once: incarnation 1.
     Current,
-    /// From the main ensemble, from before that.
+    /// From the main ensemble, from before that: incarnation 0.
     Outdated,
     /// From a second ensemble with the same lines.
     Foreign,
@@ -138,7 +151,8 @@ impl Member {
 }
 
 impl ModelState {
-    /// Stopped members with these disks. The main ensemble has the cluster id 1, and the second 2.
+    /// Stopped members with these disks. The main ensemble has the cluster id 1, the foreign one 2,
+    /// and a member that has run alone has 3 plus its index.
     pub(super) fn new(volumes: &[Volume]) -> Self {
         let mut state = Self { size: volumes.len() as u8, trusts_disks: false, members: Default::default() };
         for (id, volume) in volumes.iter().enumerate() {
@@ -189,7 +203,7 @@ impl ModelState {
         self.ids().filter(|other| has_all || *other == id).map(member_id).collect()
     }
 
-    /// What a member answers.
+    /// What a member reports about its disk when a peer asks.
     pub(super) fn disk(&self, id: usize) -> Disk {
         let member = self.members[id];
         let ids = |counts: fn(Member, usize) -> bool| {
@@ -230,6 +244,8 @@ impl ModelState {
     /// possible. Of an incarnation, only its order relative to the member's own is kept. This makes
     /// the number of states finite.
     pub(super) fn normalized(mut self) -> Self {
+        // Replace each incarnation by its rank: lower than the member's own, equal to it, or
+        // higher.
         for id in self.ids() {
             let own = self.members[id].incarnations[id];
             for known in self.members.iter_mut().map(|member| &mut member.incarnations[id]) {
@@ -237,6 +253,7 @@ impl ModelState {
             }
         }
 
+        // Sort the members by a key that depends neither on their ids nor on their cluster ids.
         let mut order = Vec::from_iter(self.ids());
         order.sort_by_cached_key(|id| {
             let member = self.members[*id];
@@ -251,6 +268,7 @@ impl ModelState {
             }
         });
 
+        // Move the members into that order, and renumber all ids that refer to them.
         let old = self.members;
         let place = |matches: &dyn Fn(usize) -> bool| order.iter().position(|id| matches(*id)).unwrap() as u8;
         for (new, member) in self.members.iter_mut().zip(order.iter().map(|id| old[*id])) {
@@ -272,6 +290,7 @@ impl ModelState {
 }
 
 impl Log {
+    /// The last log id: term 0 for the first entry and 1 afterwards, and one index for each stage.
     pub(super) fn end(self) -> Option<LogId> {
         (self > Self::Empty)
             .then(|| LogId::new_term_index((self > Self::Bootstrapped).into(), self as u64 - 1))

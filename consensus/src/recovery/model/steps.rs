@@ -1,6 +1,14 @@
 //! Models what running members do by themselves: a round of the real decision, or a step of Raft.
 //!
-//! All running members reach each other. Network faults are left to the simulation.
+//! The model checker explores these two kinds of transitions between the states of `state.rs`:
+//!
+//! * `round`: a member asks its running peers for their disks, calls the real decision
+//!   (`recovery::decision`), and carries out its step.
+//! * `lead`: a member that a quorum would elect commits the next stage of its log, or replicates
+//!   its log to one follower. Elections and replication are atomic.
+//!
+//! All running members reach each other. Network faults are left to the simulation. The cluster id
+//! 0 means that a member has none.
 
 use proto::ClusterId;
 use proto::MemberId;
@@ -18,12 +26,13 @@ impl ModelState {
         self.ids().filter(|id| self.members[*id].file.is_some())
     }
 
+    /// Whether `from` sends requests to `to`, because its file or its log lists that member.
     fn calls(&self, from: usize, to: usize) -> bool {
         let caller = self.members[from];
         from != to && (caller.file == Some(File::AllLines) || caller.lists(to))
     }
 
-    /// The result of a member's commit probe.
+    /// The result of a member's commit probe: a running peer with writes that this member lacks.
     fn voter_ahead(&self, id: usize) -> Option<MemberId> {
         let member = self.members[id];
         let answers = |peer: &usize| self.calls(id, *peer) && self.members[*peer].cluster == member.cluster;
@@ -32,18 +41,19 @@ impl ModelState {
         voter_ahead_of(member.last_write(), commits).filter(|_| !self.trusts_disks)
     }
 
+    /// The input of the real decision for this member.
     pub(super) fn situation(&self, id: usize) -> Situation {
         let member = self.members[id];
         let cluster = |id: usize| self.members[id].cluster;
         let is_admitted = |from| member.cluster == 0 || [0, member.cluster].contains(&cluster(from));
         let callers = self.running().filter(|from| self.calls(*from, id) && is_admitted(*from));
-        let file = self.file_voters(id);
+        let configured_voters = self.file_voters(id);
 
         Situation {
             id: member_id(id),
             is_single: member.log <= Log::Single,
             voter_ahead: self.voter_ahead(id),
-            file,
+            configured_voters,
             disk: self.disk(id),
             is_written: member.is_written,
             answers: self
@@ -54,7 +64,7 @@ impl ModelState {
             callers: callers.map(|from| (member_id(from), ClusterId::new(cluster(from).into()))).collect(),
             has_leader: self.has_leader(id),
             is_excluded: member.refuses,
-            may_promise: member.trust > Trust::New,
+            may_acknowledge: member.trust > Trust::New,
             old_votes_expired: true,
         }
     }
@@ -63,6 +73,8 @@ impl ModelState {
     pub(super) fn round(mut self, id: usize, rules: Rules) -> (Self, Decision) {
         let situation = self.situation(id);
         let mut member = self.members[id];
+
+        // As in `JoinTask`, an ordinary member with a leader needs no decision.
         if member.trust == Trust::Intact && situation.has_leader && !situation.must_ask_first() {
             return (self.set(id, Member { refuses: false, ..member }), (Step::Wait, None));
         }
@@ -105,7 +117,7 @@ impl ModelState {
                 member.learns = false;
 
                 if member.trust == Trust::New {
-                    member.trust = if found.lacks_nothing { Trust::Cleared } else { Trust::Promises };
+                    member.trust = if found.lacks_nothing { Trust::Cleared } else { Trust::Acknowledges };
                 }
                 if member.votes_for.is_some_and(|required| member.log >= required) {
                     member = member.with_vote();
@@ -185,6 +197,7 @@ impl ModelState {
         2 * holders.count() > self.ids().filter(|voter| leader.has_voter(*voter)).count()
     }
 
+    /// Whether a member accepts the entries of this leader.
     fn follows(&self, leader: usize, id: usize) -> bool {
         self.accepts(leader, id) && (self.members[id].trust > Trust::New || self.members[id].learns)
     }
@@ -202,6 +215,7 @@ impl ModelState {
     /// The states after each step that a member can take as the leader.
     pub(super) fn lead(self, id: usize) -> Vec<Self> {
         let (Some(electors), leader) = (self.electors(id), self.members[id]) else { return Vec::new() };
+        // Gives the leader its `next` state, and replicates that to the members in `to`.
         let commit =
             |next, to: &[usize]| to.iter().fold(self.set(id, next), |state, to| state.replicate(id, *to));
 
@@ -209,6 +223,8 @@ impl ModelState {
         let agreeing = self.members.iter().filter(|member| member.file == Some(File::AllLines)).count();
         let grows = leader.file == Some(File::AllLines);
 
+        // A new ensemble gets its cluster id. A sole voter with all server lines adds the others as
+        // learners, and then makes them voters.
         let next = match leader.log {
             Log::Bootstrapped => {
                 let log = leader.only_voter.map_or(Log::Full, |_| Log::Alone);
@@ -226,6 +242,7 @@ impl ModelState {
         followers.map(|to| self.replicate(id, to)).chain([next]).collect()
     }
 
+    /// The state after a member has received the leader's whole log.
     fn replicate(self, leader: usize, id: usize) -> Self {
         let Member { log, only_voter, cluster, is_written, is_behind, .. } = self.members[leader];
         // The decision must treat the data of several voters as written.
@@ -242,6 +259,7 @@ impl ModelState {
 }
 
 impl Member {
+    /// The member after the end of its voter recovery.
     fn with_vote(self) -> Self {
         Self { trust: Trust::Intact, has_lost_entries: false, votes_for: None, ..self }
     }
