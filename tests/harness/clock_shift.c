@@ -39,9 +39,9 @@ __attribute__((constructor)) static void open_shift(void) {
   if (mapping != MAP_FAILED) shift = mapping;
 }
 
-static int64_t shifted(void) { return shift == NULL ? 0 : shift[0]; }
+static int64_t wall_shift(void) { return shift == NULL ? 0 : shift[0]; }
 
-static int64_t skipped(void) { return shift == NULL ? 0 : shift[1]; }
+static int64_t monotonic_shift(void) { return shift == NULL ? 0 : shift[1]; }
 
 static void add(struct timespec *time, int64_t nanos) {
   int64_t sum = (int64_t)time->tv_nsec + nanos % BILLION;
@@ -54,8 +54,8 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
   if (real == NULL) real = (int (*)(clockid_t, struct timespec *))dlsym(RTLD_NEXT, "clock_gettime");
 
   int result = real(clock, time);
-  if (result == 0 && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) add(time, shifted());
-  if (result == 0 && clock == CLOCK_MONOTONIC) add(time, skipped());
+  if (result == 0 && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) add(time, wall_shift());
+  if (result == 0 && clock == CLOCK_MONOTONIC) add(time, monotonic_shift());
   return result;
 }
 
@@ -87,7 +87,7 @@ int pthread_cond_timedwait(pthread_cond_t *restrict condition, pthread_mutex_t *
         RTLD_NEXT, "pthread_cond_timedwait", COND_TIMEDWAIT_VERSION);
 
   struct timespec real_until = *until;
-  add(&real_until, -shifted());
+  add(&real_until, -wall_shift());
   return real(condition, lock, &real_until);
 }
 
@@ -106,7 +106,7 @@ long syscall(long number, ...) {
   struct timespec until;
   if (number == SYS_futex && (int)argument[1] == FUTEX_WAIT_BITSET_PRIVATE && argument[3] != 0) {
     until = *(const struct timespec *)argument[3];
-    add(&until, -skipped());
+    add(&until, -monotonic_shift());
     if (until.tv_sec < 0) until.tv_sec = 0;
     argument[3] = (long)&until;
   }

@@ -230,7 +230,8 @@ impl IdleSession {
         }
     }
 
-    /// Sends a connect request and creates the ephemeral znode if it is missing.
+    /// Sends a connect request and creates the ephemeral znode if it is missing. The outer error
+    /// means that this attempt has failed, and the inner one that the session has ended.
     async fn connect(
         &mut self,
         address: SocketAddr,
@@ -249,7 +250,9 @@ impl IdleSession {
             return Ok(Err(lost));
         }
 
-        if let (false, Some(parent)) = (self.has_ephemeral, &shared.options.ephemerals_parent) {
+        if !self.has_ephemeral
+            && let Some(parent) = &shared.options.ephemerals_parent
+        {
             let create = Op::create(&format!("{parent}/e{}", self.number), b"", flags::EPHEMERAL);
             connection.write(&encode_request(1, &create)).await?;
             let Packet::Reply(reply) = decode_packet(timeout_at(deadline, connection.read_frame()).await??)?

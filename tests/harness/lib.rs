@@ -12,8 +12,9 @@
 //!
 //! These situations look like faults of the server, but are not:
 //!
-//! * **Unanswered requests.** Their outcome must come from the reference observer's log. Inferring
-//!   it from later replies can go wrong when no leader lasts long.
+//! * **Unanswered requests.** Their outcome must come from the log of the [reference
+//!   observer](EnsembleOptions::has_reference_observer). Inferring it from later replies can go
+//!   wrong when no leader lasts long.
 //! * **Stalls of the machine.** A pause of a second causes an election, so a test that needs a
 //!   stable leader uses `with_slow_elections`. A session that must survive needs a timeout well
 //!   above 3 s. The timeouts of `wait` exclude stalls, and `make test-stalled` causes some.

@@ -2,6 +2,19 @@
 //!
 //! A test runs a [`Load`] while it injects faults. Afterwards it pauses the load, and
 //! [`check_load`](crate::load_check::check_load) compares the records with each member's tree.
+//!
+//! In each *step*, session `S` writes these znodes:
+//!
+//! ```text
+//! /load/sS/nSTEP     created
+//! /load/sS/q-…       created, with a sequence number
+//! /load/sS/eSTEP     created in every 16th step, ephemeral
+//! /load/sS/counter   written, and read back at the end of the step
+//! /load/shared       written, by all sessions
+//! ```
+//!
+//! The sessions run at full speed while a test [waits for progress](Load::wait_for_progress), and
+//! slow down soon afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -92,6 +105,7 @@ pub struct Load {
     control: Arc<LoadControl>,
 }
 
+/// The test's handle on the thread of one session.
 #[derive(Debug)]
 struct Worker {
     thread: Option<JoinHandle<()>>,
@@ -104,6 +118,7 @@ struct WorkerState {
     acknowledged: AtomicU64,
     /// The number of acknowledged writes that the test has last waited for.
     awaited: AtomicU64,
+    /// Whether the session has had a reply to a ping since the load was paused.
     is_idle: AtomicBool,
     has_ended: AtomicBool,
 }
@@ -238,6 +253,7 @@ impl Drop for Load {
     }
 }
 
+/// The state of one session's thread.
 struct LoadWriter {
     session: Session,
     shared: Arc<WorkerState>,

@@ -1,4 +1,7 @@
 //! Compares the final state of the members with the replies that a load received.
+//!
+//! Each session of a [load](crate::load) records which of its writes were acknowledged. Those must
+//! be in the tree exactly once. A write without a reply may be there or not.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -75,6 +78,7 @@ fn check_named(record: &WriteRecord, tree: &TreeSnapshot, violations: &mut Vec<S
                 .push(format!("{path} has owner {:#x}, expected {owner:#x}", znode.stat.ephemeral_owner));
         }
 
+        // The name is `n` or `e`, followed by the step that created the znode.
         let step = path.rsplit(['n', 'e']).next().and_then(|digits| digits.parse().ok()).unwrap_or_default();
         if tree.text(path) != Some(znode_data(record.number, step)) {
             violations.push(format!("{path} contains {:?}", tree.text(path)));

@@ -32,8 +32,8 @@ pub struct EnsembleOptions {
     /// `tickTime` in milliseconds.
     pub tick_ms: u64,
     /// Whether the members send heartbeats half as often as usual. Otherwise most of a test's CPU
-    /// time goes to idle members, so `make test` enables this, along with a long tick. The later
-    /// gates do not.
+    /// time goes to idle members, so `make test` enables this, along with a long tick. The runs
+    /// with `CORRAL_FULL_SIZE` do not.
     pub has_slow_timers: bool,
     /// Additional lines for the `zoo.cfg` of every member.
     pub config_lines: Vec<String>,
@@ -87,8 +87,8 @@ impl EnsembleOptions {
         }
     }
 
-    /// Keeps the default heartbeats and a short tick in every gate. For tests that need sessions of
-    /// less than 4 s, or that wait for `syncLimit`.
+    /// Keeps the default heartbeats and a short tick even in `make test`. For tests that need
+    /// sessions of less than 4 s, or that wait for `syncLimit`.
     #[must_use]
     pub fn with_quick_timers(self) -> Self {
         Self { tick_ms: QUICK_TICK_MS, has_slow_timers: false, ..self }

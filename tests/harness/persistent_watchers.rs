@@ -181,6 +181,7 @@ fn read(
     while let Some((frame, after)) =
         frame::next_length(rest).and_then(|length| rest.split_at_checked(4 + length))
     {
+        // The xid follows the length. An event ends with its path, and only the end is hashed.
         if frame[4..8] == EVENT_XID.to_be_bytes() {
             progress.events += 1;
             progress.digest = progress.digest.wrapping_add(path_digest(frame));

@@ -11,8 +11,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The most chunks of data that a relay holds for each direction of a connection. The sender waits
-/// when there are more.
+/// The most pieces of data (one for each read) that a relay holds for each direction of a
+/// connection. The sender waits when there are more.
 const PIECES_MAX: usize = 4_096;
 
 /// Accepts connections and forwards data in both directions until it is dropped.
@@ -22,6 +22,7 @@ pub struct Relay {
     link: Arc<Link>,
 }
 
+/// The state that the relay shares with the threads of its connections.
 #[derive(Debug, Default)]
 struct Link {
     state: Mutex<LinkState>,
@@ -41,9 +42,11 @@ pub enum Direction {
 struct LinkState {
     is_forward_blocked: bool,
     is_backward_blocked: bool,
+    /// Whether connections are refused until the relay is restored.
     is_disconnected: bool,
+    /// Whether the relay has been dropped.
     is_closed: bool,
-    /// A connection stalls at the first larger chunk from the dialling member.
+    /// A connection stalls at the first larger piece from the dialling member.
     forward_bytes_max: Option<usize>,
     /// Time that data takes in each direction.
     delay: Duration,
@@ -227,17 +230,17 @@ impl Link {
         });
     }
 
-    /// Queues data until the sender ends, which an empty chunk reports, or the connection fails.
+    /// Queues data until the sender ends, which an empty piece reports, or the connection fails.
     fn receive(&self, mut from: &TcpStream, pieces: &SyncSender<(Instant, Vec<u8>)>) {
-        let mut chunk = [0; 64 << 10];
+        let mut buffer = [0; 64 << 10];
         loop {
-            match from.read(&mut chunk) {
+            match from.read(&mut buffer) {
                 Ok(count) => {
                     if let Some(capture) = &mut self.lock().capture {
-                        capture.extend(&chunk[..count]);
+                        capture.extend(&buffer[..count]);
                     }
                     let due = Instant::now() + self.lock().delay;
-                    if pieces.send((due, chunk[..count].to_vec())).is_err() || count == 0 {
+                    if pieces.send((due, buffer[..count].to_vec())).is_err() || count == 0 {
                         return;
                     }
                 }
@@ -247,7 +250,7 @@ impl Link {
         }
     }
 
-    /// Delivers each chunk when it is due and the direction is open. Returns whether the sender has
+    /// Delivers each piece when it is due and the direction is open. Returns whether the sender has
     /// ended; otherwise the connection has failed.
     fn deliver(
         &self,

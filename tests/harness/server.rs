@@ -30,7 +30,8 @@ const ZOOKEEPER_JAR: &str = "/usr/share/java/zookeeper.jar";
 const ADMIN_JARS: &str = "/usr/share/java/jetty9-server.jar:/usr/share/java/jetty9-servlet.jar:\
     /usr/share/java/jetty9-util.jar:/usr/share/java/jetty9-http.jar:/usr/share/java/jetty9-io.jar:\
     /usr/share/java/jetty9-security.jar:/usr/share/java/jetty9-util-ajax.jar:/usr/share/java/servlet-api.jar:\
-    /usr/share/java/jackson-core.jar:/usr/share/java/jackson-databind.jar:/usr/share/java/jackson-annotations.jar";
+    /usr/share/java/jackson-core.jar:/usr/share/java/jackson-databind.jar:\
+    /usr/share/java/jackson-annotations.jar";
 
 /// Main class of a ZooKeeper ensemble member.
 const QUORUM_PEER_MAIN: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";

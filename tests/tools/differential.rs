@@ -68,11 +68,14 @@ enum Reference {
     Apache,
 }
 
-/// State that all pairs share.
+/// State that all pairs share. A pair is one ZooKeeper server and one Corral ensemble, on a thread
+/// of its own.
 struct Run {
     arguments: Arguments,
     areas: Vec<Area>,
+    /// The seed of the first sequence.
     first: u64,
+    /// The number of the next sequence, from 0.
     next: AtomicU64,
     stop: AtomicBool,
     started: Instant,

@@ -141,7 +141,8 @@ fn main() -> ExitCode {
         println!("{kind:<11} {times:>6} {:>11} ms", longest.as_millis());
     }
     println!(
-        "seed {seed}: {} s, {} rounds, {} of them only partly checked for lack of a log; {} snapshots received; {}",
+        "seed {seed}: {} s, {} rounds, {} of them only partly checked for lack of a log; \
+         {} snapshots received; {}",
         started.elapsed().as_secs(),
         summary.rounds,
         summary.rounds_without_log,
@@ -282,8 +283,8 @@ fn repeat_command(arguments: &Arguments, seed: u64, ensemble_number: u64) -> Str
     let kinds = if kinds.is_empty() { String::new() } else { format!(" --kinds {}", kinds.join(",")) };
     let members = arguments.members.map_or_else(String::new, |members| format!(" --members {members}"));
     format!(
-        "make faults ARGS=\"--seed {seed} --first-ensemble {ensemble_number} --minutes {minutes} --workloads 0 \
-         --clients {clients} --rest {rest} --round {round} --rounds {rounds} \
+        "make faults ARGS=\"--seed {seed} --first-ensemble {ensemble_number} --minutes {minutes} \
+         --workloads 0 --clients {clients} --rest {rest} --round {round} --rounds {rounds} \
          --round-trip {round_trip}{kinds}{members} --tell\""
     )
 }

@@ -47,6 +47,8 @@ pub(crate) fn run(seed: u64) -> bool {
     let clients = settings.clients;
     let sockets = Sockets { addresses: ensemble.addresses(), tls: certificates.as_ref().map(connector) };
 
+    // The faults are injected on this thread, which may block. The future `faults` tells it when
+    // the load begins, and then waits until the faults are over.
     let (begin, has_begun) = std::sync::mpsc::channel();
     let (end, has_ended) = tokio::sync::oneshot::channel::<()>();
     let faults = async move {
@@ -68,7 +70,8 @@ pub(crate) fn run(seed: u64) -> bool {
     });
 
     println!(
-        "workload {seed}{}{}: {clients} clients, {} events, {} disconnects, {} sessions ended, {} MiB, {} s, {} violations",
+        "workload {seed}{}{}: {clients} clients, {} events, {} disconnects, {} sessions ended, \
+         {} MiB, {} s, {} violations",
         if has_faults { ", faults" } else { "" },
         if certificates.is_some() { ", TLS" } else { "" },
         report.events,

@@ -2,6 +2,10 @@
 //!
 //! Each program prints its cache updates and events as lines. [`Application`] rebuilds the cache
 //! from those lines, so that stale znodes and lost events can be found.
+//!
+//! The writers change only *leaves*, the znodes at `ROOT/DIRECTORY/LEAF`. The *listener* is the
+//! Java program with a persistent recursive watch: it never reads, so each of its events is
+//! checked. The [overview](super) lists the lines that the programs print.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -21,6 +25,7 @@ pub(super) struct Application {
     /// The number of events that the Java listener received more than once.
     pub(super) repeated: u64,
     leaves: Leaves,
+    /// The cached paths of the children of each directory.
     directories: BTreeMap<String, BTreeSet<String>>,
     /// Path and type of the listener's events, by zxid.
     events: BTreeMap<i64, (String, i32)>,
@@ -74,6 +79,8 @@ impl Application {
     pub(super) fn lost_events(&mut self, changes: &BTreeMap<String, Vec<i32>>) -> u64 {
         let mut remaining: HashMap<&str, _> =
             changes.iter().map(|(path, kinds)| (path.as_str(), kinds.iter())).collect();
+        // `any` consumes the changes up to its match, so the events of a path must be a subsequence
+        // of its changes.
         let unexplained = self.events.iter().find(|(_, (path, kind))| {
             !remaining.get_mut(path.as_str()).is_some_and(|kinds| kinds.any(|due| due == kind))
         });
@@ -87,7 +94,9 @@ impl Application {
 
     fn record_event(&mut self, path: &str, kind: i32, zxid: i64) {
         let event = (path.to_owned(), kind);
-        if zxid <= std::mem::replace(&mut self.last_on_connection, zxid) {
+        let previous = std::mem::replace(&mut self.last_on_connection, zxid);
+
+        if zxid <= previous {
             self.fail(format!("event {zxid:#x} is out of order on its connection"));
         } else if zxid > self.newest_event() {
             self.notifications += 1;
@@ -101,6 +110,7 @@ impl Application {
         self.set_leaf(path, if kind == DELETED { 0 } else { zxid });
     }
 
+    /// Caches this version of a leaf. An `mzxid` of 0 means that the leaf does not exist.
     fn set_leaf(&mut self, path: &str, mzxid: i64) {
         if mzxid == 0 {
             self.leaves.remove(path);

@@ -1,4 +1,7 @@
 //! Injects the fault of one round of the client audit.
+//!
+//! In a round, writers change the znodes that the client programs watch, and one fault is injected
+//! meanwhile. The programs reach each member through a proxy, which can hold back their traffic.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -64,6 +67,7 @@ impl Fault {
             }
             Self::StallUntilTimeout => {
                 stall_all(Direction::Backward);
+                // A client gives up on a silent connection after two thirds of its session timeout.
                 sleep(Duration::from_millis(SESSION_TIMEOUT_MS * 2 / 3));
             }
             Self::FreezeClients => {

@@ -29,7 +29,8 @@ struct ProxyState {
     is_closed: AtomicBool,
 }
 
-/// One connection. The arrays are indexed by the [`Direction`] in which a socket's data flows.
+/// One connection. The arrays are indexed by the [`Direction`] in which a socket's data flows: 0 is
+/// from the client, and 1 from the member.
 #[derive(Debug)]
 struct Link {
     sources: [TcpStream; 2],
@@ -56,10 +57,11 @@ impl Proxy {
                 let link = Arc::new(link);
                 shared.links.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&link));
 
-                let pause = (rng.usize(..2), rng.usize(..HANDSHAKE_FRAMES));
+                let paused_direction = rng.usize(..2);
+                let paused_frame = rng.usize(..HANDSHAKE_FRAMES);
                 for direction in 0..2 {
                     let link = link.clone();
-                    let frame = (pause.0 == direction).then_some(pause.1);
+                    let frame = (paused_direction == direction).then_some(paused_frame);
                     spawn(move || link.pass(direction, frame).inspect_err(|_| link.cut()));
                 }
             }

@@ -1,4 +1,8 @@
 //! Summarizes a client audit, by library and by fault.
+//!
+//! The audit runs two applications for each library, and injects one fault in each round. A
+//! *listener* is a Java application with a persistent recursive watch, whose events are checked one
+//! by one. The others are checked by their caches.
 
 use std::collections::BTreeMap;
 use std::fmt;

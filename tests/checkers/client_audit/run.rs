@@ -1,4 +1,12 @@
 //! Runs the rounds of a client audit: writes, one fault, and a check of all caches.
+//!
+//! Each client library runs as a program that caches a tree of znodes. A round has these steps:
+//!
+//! 1. The writers change the trees, and a fault is injected after two seconds.
+//! 2. The writers stop, during the fault or soon after it.
+//! 3. A last change goes to the *marker*, a znode that is never deleted. The round waits until the
+//!    *listeners*, the Java programs with a persistent recursive watch, have received it.
+//! 4. Every cache must converge to its tree within [`STALE_AFTER`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -145,6 +153,8 @@ impl<'a> Audit<'a> {
         })
     }
 
+    /// Waits until the caches have converged. Counts those that have not, and returns a line for
+    /// each.
     fn check_caches(&mut self) -> Result<Vec<String>> {
         // Once a listener has received the newest change, no older one can follow. ZooKeeper loses
         // the changes made during a reconnect, so keep changing the marker until one arrives.

@@ -5,8 +5,8 @@ use std::fmt;
 
 use super::intended::INTENDED;
 use super::normalized::{Message, MessageKind};
-use super::schema;
 use super::step::Request;
+use super::{opcode, schema};
 
 /// Counts of one or more sequences.
 #[derive(Clone, Debug, Default)]
@@ -17,7 +17,7 @@ pub struct Coverage {
     pub multi_codes: BTreeMap<i32, u64>,
     /// Requests without a reply, because the connection ended.
     pub unanswered: u64,
-    /// Replies to barrier requests.
+    /// Replies to barrier requests, which follow a step to make sure that its events have arrived.
     pub barriers: u64,
     /// Watch events, by type.
     pub events: BTreeMap<String, u64>,
@@ -25,7 +25,7 @@ pub struct Coverage {
     pub connects: u64,
     /// Connections closed by the server.
     pub disconnects: u64,
-    /// Intended differences, by their index in the list.
+    /// Intended differences, by their index in [`INTENDED`].
     pub intended: BTreeMap<usize, u64>,
     /// Number of sequences.
     pub seeds: u64,
@@ -41,7 +41,11 @@ impl Coverage {
                     answered += 1;
                     let op = requests.get(index).map_or(0, |request| request.op);
                     // ZooKeeper's reply to createSession has no valid header.
-                    let err = if op == -10 { 0 } else { message.field("err").parse().unwrap_or(i32::MIN) };
+                    let err = if op == opcode::CREATE_SESSION {
+                        0
+                    } else {
+                        message.field("err").parse().unwrap_or(i32::MIN)
+                    };
                     *self.replies.entry(op).or_default().entry(err).or_default() += 1;
                     let inner = message.fields.iter().filter(|(name, _)| name.ends_with(".err"));
                     for code in inner.filter_map(|(_, code)| code.parse().ok()) {

@@ -3,10 +3,11 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::jute::write::Writer;
 
+use super::opcode;
 use super::step::{Request, ZxidRef};
 use super::values::AclEntry;
 
-/// A request body under construction.
+/// A request body under construction. `None` encodes null, which is the length -1.
 #[derive(Debug, Default)]
 pub(super) struct RequestBuilder(BytesMut);
 
@@ -62,7 +63,7 @@ impl RequestBuilder {
         self
     }
 
-    /// Appends one operation of a multi.
+    /// Appends one operation of a multi. Its header is the opcode, `done` = false, and `err` = -1.
     pub(super) fn operation(mut self, op: i32, body: &[u8]) -> Self {
         self.0.put_i32(op);
         self.0.put_u8(0);
@@ -88,7 +89,8 @@ impl RequestBuilder {
 /// Encodes `setWatches` or `setWatches2` with these lists: data, exist, child, persistent and
 /// recursive. `setWatches` has only the first three.
 pub(super) fn set_watches(op: i32, since: ZxidRef, lists: &[Vec<String>]) -> Request {
-    let count = if op == 101 { 3 } else { 5 };
+    let count = if op == opcode::SET_WATCHES { 3 } else { 5 };
+    // The zxid is a placeholder. It is filled in from `since` when the request is sent.
     let mut builder = RequestBuilder::default().long(0);
     for list in lists.iter().take(count) {
         builder = builder.strings(Some(list));

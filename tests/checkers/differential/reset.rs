@@ -13,7 +13,7 @@ use super::values::{PATHS, SUPER_USER};
 /// and rejects changes to it, so it is compared only between standalone servers.
 pub(super) const CONFIG_ZNODE: &str = "/zookeeper/config";
 
-/// The reserved znodes, and the permissions of all clients on them.
+/// The reserved znodes, and the permissions of all clients on them: 31 is all, and 1 is read.
 const RESERVED: [(&str, i32); 4] =
     [("/", 31), ("/zookeeper", 31), ("/zookeeper/quota", 31), (CONFIG_ZNODE, 1)];
 
@@ -46,6 +46,7 @@ impl SuperUser {
         // znode has been deleted. Without this, a sequence would depend on the ones before it.
         self.call_all(&PATHS.map(|path| Op::create(path, b"", PERSISTENT)));
 
+        // List the tree level by level, and then delete it from the leaves up.
         let mut level = vec!["/".to_owned()];
         let mut all = Vec::new();
         while !level.is_empty() {
@@ -108,6 +109,8 @@ impl SuperUser {
         replies
     }
 
+    /// Raises `version`, `aversion` and `cversion` of the reserved znode at this index by these
+    /// amounts.
     fn raise_versions(&mut self, at: usize, [data, acl, children]: [i32; 3]) {
         let (path, perms) = RESERVED[at];
         let child = format!("{}/level", path.trim_end_matches('/'));

@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use proto::jute::read::{Malformed, Reader};
 
+use super::opcode;
+
 /// Type of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names are the protocol's own")]
@@ -59,43 +61,49 @@ const STAT: FieldTable = &[("", FieldType::Stat)];
 const DATA_STAT: FieldTable = &[("data", FieldType::Buffer), ("", FieldType::Stat)];
 const TOKEN: FieldTable = &[("token", FieldType::Buffer)];
 
-/// Opcodes of multi and multiRead, whose records are lists of records.
-const MULTI: i32 = 14;
-const MULTI_READ: i32 = 22;
-
 /// Returns the fields of a request. `None` if the operation is unknown or a list of operations.
 pub fn request_fields(op: i32) -> Option<FieldTable> {
     Some(match op {
-        1 | 15 | 19 => CREATE,
-        2 | 13 => PATH_VERSION,
-        3 | 4 | 8 | 12 => PATH_WATCH,
-        5 => &[("path", FieldType::String), ("data", FieldType::Buffer), ("version", FieldType::Int)],
-        6 | 9 | 20 | 103 | 104 => PATH,
-        7 => &[("path", FieldType::String), ("acl", FieldType::Acl), ("version", FieldType::Int)],
-        11 | 107 | -11 => &[],
-        16 => &[
+        opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER => CREATE,
+        opcode::DELETE | opcode::CHECK => PATH_VERSION,
+        opcode::EXISTS | opcode::GET_DATA | opcode::GET_CHILDREN | opcode::GET_CHILDREN2 => PATH_WATCH,
+        opcode::SET_DATA => {
+            &[("path", FieldType::String), ("data", FieldType::Buffer), ("version", FieldType::Int)]
+        }
+        opcode::GET_ACL
+        | opcode::SYNC
+        | opcode::DELETE_CONTAINER
+        | opcode::GET_EPHEMERALS
+        | opcode::GET_ALL_CHILDREN_NUMBER => PATH,
+        opcode::SET_ACL => {
+            &[("path", FieldType::String), ("acl", FieldType::Acl), ("version", FieldType::Int)]
+        }
+        opcode::PING | opcode::WHO_AM_I | opcode::CLOSE_SESSION => &[],
+        opcode::RECONFIG => &[
             ("joining", FieldType::String),
             ("leaving", FieldType::String),
             ("members", FieldType::String),
             ("config", FieldType::Long),
         ],
-        17 | 18 => PATH_TYPE,
-        21 => &[
+        opcode::CHECK_WATCHES | opcode::REMOVE_WATCHES => PATH_TYPE,
+        opcode::CREATE_TTL => &[
             ("path", FieldType::String),
             ("data", FieldType::Buffer),
             ("acl", FieldType::Acl),
             ("flags", FieldType::Int),
             ("ttl", FieldType::Long),
         ],
-        100 => &[("type", FieldType::Int), ("scheme", FieldType::String), ("auth", FieldType::Buffer)],
-        101 => &[
+        opcode::AUTH => {
+            &[("type", FieldType::Int), ("scheme", FieldType::String), ("auth", FieldType::Buffer)]
+        }
+        opcode::SET_WATCHES => &[
             ("since", FieldType::Zxid),
             ("data", FieldType::Strings),
             ("exist", FieldType::Strings),
             ("child", FieldType::Strings),
         ],
-        102 => TOKEN,
-        105 => &[
+        opcode::SASL => TOKEN,
+        opcode::SET_WATCHES2 => &[
             ("since", FieldType::Zxid),
             ("data", FieldType::Strings),
             ("exist", FieldType::Strings),
@@ -103,7 +111,7 @@ pub fn request_fields(op: i32) -> Option<FieldTable> {
             ("persistent", FieldType::Strings),
             ("recursive", FieldType::Strings),
         ],
-        106 => &[("path", FieldType::String), ("mode", FieldType::Int)],
+        opcode::ADD_WATCH => &[("path", FieldType::String), ("mode", FieldType::Int)],
         _ => return None,
     })
 }
@@ -111,18 +119,26 @@ pub fn request_fields(op: i32) -> Option<FieldTable> {
 /// Returns the fields of a successful reply.
 pub fn reply_fields(op: i32) -> Option<FieldTable> {
     Some(match op {
-        1 | 9 => PATH,
-        15 | 19 | 21 => PATH_STAT,
-        3 | 5 | 7 => STAT,
-        4 | 16 => DATA_STAT,
-        6 => &[("acl", FieldType::Acl), ("", FieldType::Stat)],
-        8 | 103 => &[("names", FieldType::UnorderedStrings)],
-        12 => &[("names", FieldType::UnorderedStrings), ("", FieldType::Stat)],
-        102 => TOKEN,
-        104 => &[("count", FieldType::Int)],
-        106 => &[("err", FieldType::Int)],
-        107 => &[("identities", FieldType::Identities)],
-        2 | 11 | 13 | 17 | 18 | 100 | 101 | 105 | -11 => &[],
+        opcode::CREATE | opcode::SYNC => PATH,
+        opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => PATH_STAT,
+        opcode::EXISTS | opcode::SET_DATA | opcode::SET_ACL => STAT,
+        opcode::GET_DATA | opcode::RECONFIG => DATA_STAT,
+        opcode::GET_ACL => &[("acl", FieldType::Acl), ("", FieldType::Stat)],
+        opcode::GET_CHILDREN | opcode::GET_EPHEMERALS => &[("names", FieldType::UnorderedStrings)],
+        opcode::GET_CHILDREN2 => &[("names", FieldType::UnorderedStrings), ("", FieldType::Stat)],
+        opcode::SASL => TOKEN,
+        opcode::GET_ALL_CHILDREN_NUMBER => &[("count", FieldType::Int)],
+        opcode::ADD_WATCH => &[("err", FieldType::Int)],
+        opcode::WHO_AM_I => &[("identities", FieldType::Identities)],
+        opcode::DELETE
+        | opcode::PING
+        | opcode::CHECK
+        | opcode::CHECK_WATCHES
+        | opcode::REMOVE_WATCHES
+        | opcode::AUTH
+        | opcode::SET_WATCHES
+        | opcode::SET_WATCHES2
+        | opcode::CLOSE_SESSION => &[],
         _ => return None,
     })
 }
@@ -172,7 +188,7 @@ pub fn operation_name(op: i32) -> String {
 /// [`Malformed`] if the bytes are not such a record.
 pub fn read_request(op: i32, body: Bytes) -> Result<Fields, Malformed> {
     let mut reader = Reader::new(body);
-    let mut fields = if matches!(op, MULTI | MULTI_READ) {
+    let mut fields = if matches!(op, opcode::MULTI | opcode::MULTI_READ) {
         read_operations(&mut reader, |op, _, reader| {
             read_fields(request_fields(op).ok_or(Malformed)?, reader)
         })?
@@ -190,8 +206,9 @@ pub fn read_request(op: i32, body: Bytes) -> Result<Fields, Malformed> {
 /// [`Malformed`] if the bytes are not such a record.
 pub fn read_reply(op: i32, body: Bytes) -> Result<Fields, Malformed> {
     let mut reader = Reader::new(body);
-    let mut fields = if matches!(op, MULTI | MULTI_READ) {
+    let mut fields = if matches!(op, opcode::MULTI | opcode::MULTI_READ) {
         read_operations(&mut reader, |op, _, reader| match op {
+            // The result of a failed operation has the opcode -1.
             -1 => read_fields(&[("code", FieldType::Int)], reader),
             op => read_fields(reply_fields(op).ok_or(Malformed)?, reader),
         })?

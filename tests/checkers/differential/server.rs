@@ -1,4 +1,14 @@
 //! Drives the clients of one server, and normalizes its zxids, session ids and times.
+//!
+//! These values differ between two servers that behave alike, so they are replaced:
+//!
+//! | value | normalized |
+//! |---|---|
+//! | zxid | *relative*: `+5` is the fifth transaction of the sequence, and `old` one before it |
+//! | session id | `#2`, a number that the runner gives to the session on both servers |
+//! | time | `plausible`, if it is within the sequence and the same for one transaction |
+//!
+//! A *barrier* is a request that follows the others. Its reply shows that all events have arrived.
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
@@ -11,9 +21,12 @@ use harness::connection::{self, ConnectRequest};
 use proto::jute::read::Reader;
 
 use super::normalized::{Message, MessageKind};
-use super::schema;
 use super::schema::FieldValue;
 use super::step::{ReconnectMode, Request, ZxidRef};
+use super::{opcode, schema};
+
+/// The xid of a watch event.
+const EVENT_XID: i32 = -1;
 
 /// Upper bound for the duration of a sequence, in milliseconds.
 const SEQUENCE_MS_MAX: i64 = 3_600_000;
@@ -48,7 +61,7 @@ pub(super) struct ServerClients {
     excluded: Vec<i64>,
     /// Session ids, with their numbers in the sequence.
     sessions: HashMap<i64, usize>,
-    /// Times of the transactions seen so far.
+    /// Times of the transactions seen so far, by zxid.
     times: HashMap<i64, i64>,
 }
 
@@ -217,6 +230,7 @@ impl ServerClients {
                 state.next_xid += 1;
                 state.next_xid
             });
+            // A setWatches request begins with a zxid, which is different for each server.
             let body = match request.since {
                 Some(since) if request.body.len() >= 8 => {
                     let zxid = match since {
@@ -281,6 +295,7 @@ impl ServerClients {
         messages
     }
 
+    /// Decodes a frame, which is either an event or the reply to a request with the opcode `op`.
     fn normalize(&mut self, client: usize, message_kind: MessageKind, op: i32, frame: &Bytes) -> Message {
         let mut r = Reader::new(frame.clone());
         let (Ok(xid), Ok(zxid), Ok(err)) = (r.int(), r.long(), r.int()) else {
@@ -295,7 +310,7 @@ impl ServerClients {
             fields.map(|(name, value)| (name.to_owned(), value)).into()
         };
 
-        if xid == -1 {
+        if xid == EVENT_XID {
             let mut message = Message { kind: MessageKind::Event, fields: header(self.format_zxid(zxid)) };
             let kind = r.int();
             let state = r.int();
@@ -309,7 +324,7 @@ impl ServerClients {
 
         let state = &mut self.clients[client];
         // ZooKeeper's reply to createSession has no valid header.
-        if op != -10 {
+        if op != opcode::CREATE_SESSION {
             state.last_zxid = state.last_zxid.max(zxid);
         }
 

@@ -30,6 +30,7 @@ pub fn shorten(
     let saved_coverage = std::mem::take(&mut pair.coverage);
     let mut best: Vec<Step> = steps[..=found.step].to_vec();
 
+    // Runs the steps. If the same difference occurs in time, returns the index of its step.
     let mut failing_step = |steps: &[Step]| -> Option<usize> {
         if Instant::now() >= end {
             return None;
@@ -40,11 +41,13 @@ pub fn shorten(
         }
     };
 
+    // First split the bursts, so that single requests can be removed.
     let single = one_request_per_step(&best);
     if let Some(step) = failing_step(&single) {
         best = single[..=step].to_vec();
     }
 
+    // Then try to remove each run of `size` steps, and halve the size after each pass.
     let mut size = best.len() / 2;
     while size > 0 {
         let mut at = 0;

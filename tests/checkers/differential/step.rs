@@ -7,8 +7,8 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use super::schema;
 use super::schema::FieldValue;
+use super::{opcode, schema};
 
 /// The zxid in a request. Absolute zxids differ between the servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,11 @@ impl Request {
         match self.op {
             // The server may reject credentials. The others end the session or are for servers
             // only.
-            100 | 102 | -11 | -10 | 20 => true,
+            opcode::AUTH
+            | opcode::SASL
+            | opcode::CLOSE_SESSION
+            | opcode::CREATE_SESSION
+            | opcode::DELETE_CONTAINER => true,
             op => !is_client_operation(op),
         }
     }

@@ -126,6 +126,7 @@ pub(super) fn data(rng: &mut Rng) -> Option<Vec<u8>> {
     })
 }
 
+/// Chooses a set of the five permission bits, or an invalid one. 31 is all, and 1 is read.
 fn permissions(rng: &mut Rng) -> i32 {
     match rng.u32(..12) {
         0..5 => 31,

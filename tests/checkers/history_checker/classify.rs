@@ -1,7 +1,12 @@
 //! Determines the kind of violation that a wrong reply shows.
 //!
-//! The replay only finds that a reply differs from the model. The earlier and later states of the
-//! znode then tell a stale read from a future read, a lost write or a duplicate write.
+//! The [replay](super::replay) only finds that a reply differs from the model tree. It also records
+//! every state that each znode has had. If the reply shows an earlier state than the one at its
+//! zxid, a write is missing: a stale read, a lost write or a partial multi. If it shows a later
+//! one, it is a future read. The kind only labels the report: each mismatch is a violation.
+//!
+//! Below, `states` are all states of one path, and `now` is the index of the one at the zxid of the
+//! reply. An `owner` of 0 means that the znode is not ephemeral.
 
 use std::collections::HashMap;
 
@@ -44,7 +49,8 @@ fn describe_expected(history: &History, mismatch: &Mismatch) -> String {
     }
 }
 
-/// The state of a znode that a reply shows.
+/// The state of a znode that a reply shows. Without a `stat`, the reply says that it does not
+/// exist.
 struct ObservedZnode<'a> {
     data: Option<&'a str>,
     stat: Option<&'a Stat>,
@@ -53,6 +59,7 @@ struct ObservedZnode<'a> {
 struct Classifier<'a> {
     history: &'a History,
     replay: &'a ReplayResult,
+    /// The answered writes.
     by_zxid: HashMap<i64, OperationId>,
 }
 
@@ -82,6 +89,7 @@ impl Classifier<'_> {
         let (states, now) = self.replay.timeline.states_at(path, mismatch.zxid);
         let current = now.and_then(|now| states[now].node.as_deref());
 
+        // An ephemeral znode that exists for too long, or not long enough.
         if let Some(stat) = observed.stat
             && stat.ephemeral_owner != 0
             && self.replay.ended.get(&stat.ephemeral_owner).is_some_and(|ended| *ended <= mismatch.zxid)
@@ -98,6 +106,8 @@ impl Classifier<'_> {
             });
         };
 
+        // Look for the time at which the znode had the observed state. If its own fields are
+        // current, only the fields about its children can be from another time.
         let matches_own_fields = |node: &ModelZnode| {
             observed.data.is_none_or(|data| data == node.data) && own_fields_match(node, stat)
         };
@@ -111,6 +121,7 @@ impl Classifier<'_> {
             return kind;
         }
 
+        // The znode never had this state.
         let Some(node) = current else { return ViolationKind::Unexplained };
         let same_write = stat.mzxid == node.mzxid;
         match observed.data {
@@ -204,6 +215,8 @@ impl Classifier<'_> {
                 }
             }
             _ => {
+                // One of the two has failed, or they are of different kinds. Blame the end of a
+                // session if the znode was ephemeral when it last existed.
                 let owner = request.path().and_then(|path| {
                     let (states, now) = self.replay.timeline.states_at(path, mismatch.zxid - 1);
                     let nodes = states[..=now?].iter().rev();

@@ -12,7 +12,7 @@ use harness::session::{MemberChoice, SessionLost, SessionOptions};
 use super::encoding;
 use super::history::{Micros, Operation, Reply, Request, Session, SessionEnd};
 
-/// State shared by all sessions of a round.
+/// State shared by all sessions of a round, the run of clients that records one history.
 #[derive(Clone, Debug)]
 pub struct RoundContext {
     /// Client addresses of the members.
@@ -40,6 +40,7 @@ pub struct RecordingClient {
     log: Session,
     /// Number of replies on this connection.
     replies: u32,
+    /// Whether the writes have ended, so that each read must show all of them.
     is_final_read: bool,
 }
 
@@ -169,6 +170,8 @@ impl RecordingClient {
         self.session.disconnect();
     }
 
+    /// Receives one packet and records it if it is a reply. `sent` maps the xids of the unanswered
+    /// requests to their indexes in the record.
     fn receive(&mut self, end: Instant, sent: &mut HashMap<i32, usize>) -> io::Result<()> {
         let packet = self.session.receive_until(end)?.ok_or(ErrorKind::TimedOut)?;
         let Packet::Reply(reply) = packet else { return Ok(()) };

@@ -1,4 +1,7 @@
 //! Defines the history: the recorded requests and replies that the checks work on.
+//!
+//! A history covers one [round](super::round), in which several sessions send random requests while
+//! faults are injected.
 
 use proto::Stat;
 use serde::{Deserialize, Serialize};

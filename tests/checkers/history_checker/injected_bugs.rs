@@ -1,8 +1,13 @@
 //! Injects bugs into a recorded history, to show that the checks find each of them.
+//!
+//! No server is changed. Each [`InjectedBug`] edits the replies of a correct history, so that they
+//! look as if a server had that bug. The function of a bug tries this at one operation, `id`, and
+//! returns `false` without a change if that operation is not suitable.
 
 use std::collections::HashMap;
 
 use fastrand::Rng;
+use harness::codes::NO_NODE;
 use proto::Stat;
 
 use super::history::{Answer, History, Lifetime, OperationId, OperationResult, Request, SessionEnd};
@@ -101,7 +106,7 @@ struct RecordedStates {
     bounds: ZxidBounds,
     /// By path and czxid: the data and Stat of each version.
     states: HashMap<(String, i64), HashMap<i32, (String, Stat)>>,
-    /// The final reads.
+    /// The reads that were sent after all writes.
     final_reads: Vec<OperationId>,
 }
 
@@ -194,6 +199,7 @@ fn replace_stat(history: &mut History, id: OperationId, data: Option<&str>, stat
     }
 }
 
+/// If `id` is the last write of a znode, makes all its reads show the version before.
 fn lose_write(history: &mut History, states: &RecordedStates, id: OperationId) -> bool {
     let (Request::SetData { path, .. }, Some(Ok(Answer::Stat(stat)))) =
         (history.op(id).request.clone(), result_of(history, id).cloned())
@@ -205,9 +211,10 @@ fn lose_write(history: &mut History, states: &RecordedStates, id: OperationId) -
         successful_read(history, *read)
             .is_some_and(|(other_path, _, seen)| other_path == path && seen.mzxid == stat.mzxid)
     });
-    let Some((data, before)) = states.version_at_offset(&path, &stat, -1).filter(|_| is_last) else {
+    if !is_last {
         return false;
-    };
+    }
+    let Some((data, before)) = states.version_at_offset(&path, &stat, -1) else { return false };
 
     for (read, seen) in stats_of(history, &path) {
         if seen.mzxid == stat.mzxid && read != id {
@@ -217,6 +224,8 @@ fn lose_write(history: &mut History, states: &RecordedStates, id: OperationId) -
     true
 }
 
+/// If `id` is a sync, gives it the zxid that its session already knew, although another session had
+/// seen a higher one.
 fn sync_behind(history: &mut History, states: &RecordedStates, id: OperationId) -> bool {
     let op = history.op(id);
     let session = &history.sessions[id.session];
@@ -227,6 +236,7 @@ fn sync_behind(history: &mut History, states: &RecordedStates, id: OperationId) 
     is_sync && states.bounds.shown_before(op.invoked) > floor && replace_zxid(history, id, floor)
 }
 
+/// Swaps the reply to `id` with the next one on its connection.
 fn reorder(history: &mut History, id: OperationId) -> bool {
     let Some(next) = history.sessions[id.session].ops.get(id.op + 1) else { return false };
     let op = history.op(id);
@@ -247,6 +257,7 @@ fn reorder(history: &mut History, id: OperationId) -> bool {
     is_same_connection
 }
 
+/// If `id` is the first read on another member, gives it a lower zxid than the previous reply had.
 fn decrease_zxid(history: &mut History, id: OperationId) -> bool {
     let Some(before) = id.op.checked_sub(1).map(|op| OperationId { op, ..id }) else { return false };
     let op = history.op(id);
@@ -258,6 +269,7 @@ fn decrease_zxid(history: &mut History, id: OperationId) -> bool {
     }
 }
 
+/// If `id` is a sequential create, gives it the name that an earlier one received.
 fn repeat_sequence_number(history: &mut History, id: OperationId) -> bool {
     let Request::Create { path, sequential: true, .. } = history.op(id).request.clone() else { return false };
     let Some(Ok(Answer::Created(_, stat))) = result_of(history, id).cloned() else { return false };
@@ -274,6 +286,7 @@ fn repeat_sequence_number(history: &mut History, id: OperationId) -> bool {
     other.is_some_and(|name| replace_result(history, id, Ok(Answer::Created(name, stat))))
 }
 
+/// If `id` reads what a multi with several writes has written, makes it show the version before.
 fn split_multi(history: &mut History, states: &RecordedStates, id: OperationId) -> bool {
     let Some((path, _, stat)) = successful_read(history, id) else { return false };
 
@@ -282,15 +295,19 @@ fn split_multi(history: &mut History, states: &RecordedStates, id: OperationId) 
             op.request.parts().iter().filter(|part| matches!(part, Request::SetData { .. })).count() > 1;
         op.zxid() == Some(stat.mzxid) && op.request.is_write() && is_pair
     });
-    let before = states.version_at_offset(&path, &stat, -1).filter(|_| is_written_by_multi);
-    let Some((data, before)) = before else { return false };
+    if !is_written_by_multi {
+        return false;
+    }
+    let Some((data, before)) = states.version_at_offset(&path, &stat, -1) else { return false };
 
     replace_stat(history, id, Some(&data), with_data_of(&stat, &before));
     true
 }
 
+/// If `id` finds an ephemeral znode gone after its session was closed, makes it find the znode.
 fn keep_ephemeral(history: &mut History, id: OperationId) -> bool {
-    let (Request::Exists(path), Some(Err(-101))) = (history.op(id).request.clone(), result_of(history, id))
+    let (Request::Exists(path), Some(Err(NO_NODE))) =
+        (history.op(id).request.clone(), result_of(history, id))
     else {
         return false;
     };
@@ -308,15 +325,17 @@ fn keep_ephemeral(history: &mut History, id: OperationId) -> bool {
     seen.is_some_and(|(_, stat)| replace_result(history, id, Ok(Answer::Stat(stat))))
 }
 
+/// If `id` reads an ephemeral znode, makes it find none.
 fn drop_ephemeral(history: &mut History, id: OperationId) -> bool {
     let (Request::Exists(_) | Request::GetData(_), Some(Ok(Answer::Stat(stat) | Answer::Data(_, stat)))) =
         (&history.op(id).request, result_of(history, id))
     else {
         return false;
     };
-    stat.ephemeral_owner != 0 && replace_result(history, id, Err(-101))
+    stat.ephemeral_owner != 0 && replace_result(history, id, Err(NO_NODE))
 }
 
+/// Replaces the close of a random session with an expiry after half of its timeout.
 fn expire_early(history: &mut History, rng: &mut Rng) -> bool {
     let mut numbers: Vec<usize> = (0..history.sessions.len()).collect();
     rng.shuffle(&mut numbers);
@@ -332,6 +351,8 @@ fn expire_early(history: &mut History, rng: &mut Rng) -> bool {
     true
 }
 
+/// Applies the write that `id` reads a second time, at the zxid of `id`: from there on, the
+/// versions of the znode are one higher.
 fn duplicate_write(history: &mut History, id: OperationId) -> bool {
     let Some((path, _, stat)) = successful_read(history, id) else { return false };
     let now = zxid(history, id);
@@ -366,6 +387,8 @@ fn future_read(history: &mut History, states: &RecordedStates, id: OperationId) 
     true
 }
 
+/// If `id` is a write that a read has seen, makes it look as if it had been sent before the
+/// previous write of its session.
 fn execute_late(history: &mut History, id: OperationId) -> bool {
     let Some(before) = id.op.checked_sub(1).map(|op| OperationId { op, ..id }) else { return false };
     let (Request::SetData { data, .. }, Some(Ok(_))) =
@@ -394,22 +417,23 @@ fn execute_late(history: &mut History, id: OperationId) -> bool {
     true
 }
 
+/// If `id` is a plain write, swaps its zxid with that of a recent write that had completed before.
 fn reorder_writes(history: &mut History, states: &RecordedStates, id: OperationId) -> bool {
-    let (own_zxid, is_plain) = match &history.op(id).request {
-        Request::Create { lifetime: Lifetime::Persistent, .. } | Request::SetData { .. } => {
-            (zxid(history, id), true)
-        }
-        _ => (0, false),
-    };
+    let is_plain = matches!(
+        history.op(id).request,
+        Request::Create { lifetime: Lifetime::Persistent, .. } | Request::SetData { .. }
+    );
+    if !is_plain {
+        return false;
+    }
 
+    let own_zxid = zxid(history, id);
     let shown = states.bounds.shown_before(history.op(id).invoked);
     let earlier = history.ops().find(|(_, op)| {
         op.request.is_write()
             && op.zxid().is_some_and(|zxid| zxid <= shown && zxid < own_zxid && zxid + 20 > own_zxid)
     });
-    let Some((other, other_zxid)) =
-        earlier.map(|(id, op)| (id, op.zxid().unwrap_or_default())).filter(|_| is_plain)
-    else {
+    let Some((other, other_zxid)) = earlier.map(|(id, op)| (id, op.zxid().unwrap_or_default())) else {
         return false;
     };
 

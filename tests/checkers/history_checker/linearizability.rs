@@ -3,8 +3,15 @@
 //! This is the algorithm of Wing and Gong with Lowe's cache of visited states. Calls are executed
 //! in every order that real time allows. A state that the same calls reached before is not explored
 //! again. An unanswered write may be executed or skipped, until its session connects again.
+//!
+//! A *call* is a request with the interval in which it can have taken effect. ZooKeeper's reads may
+//! be stale, so a read counts only if a sync precedes it, and its interval begins with that sync.
+//! The search is depth-first, and has three results: an order exists, none does, or it is undecided
+//! because it reached one of its limits.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+
+use harness::codes::{BAD_VERSION, NO_CHILDREN_FOR_EPHEMERALS, NO_NODE, NODE_EXISTS};
 
 use super::history::{
     Answer, History, Lifetime, Micros, Operation, OperationResult, Request, Session, SessionEnd,
@@ -84,7 +91,7 @@ fn calls_by_path(history: &History) -> BTreeMap<String, Vec<Call>> {
                 });
                 // Lists of children are not checked here.
                 let is_children_read = matches!(request, Request::Children(_));
-                if let Some(path) = request.path().filter(|_| !is_children_read) {
+                if !is_children_read && let Some(path) = request.path() {
                     effects.entry(path).or_default().push(Effect { request: request.clone(), result });
                 }
             }
@@ -101,11 +108,16 @@ fn calls_by_path(history: &History) -> BTreeMap<String, Vec<Call>> {
     calls
 }
 
+/// Adds the paths that an operation creates to `created`, and those that cannot be searched to
+/// `excluded`.
 fn record_names(op: &Operation, created: &mut HashSet<String>, excluded: &mut HashSet<String>) {
     for part in op.request.parts() {
         let Request::Create { path, lifetime, sequential, .. } = part else { continue };
         excluded.insert(super::history::parent(path).to_owned());
-        let is_orphan = matches!(op.reply.as_ref().map(|reply| &reply.result), Some(Err(-101 | -108)));
+        let is_orphan = matches!(
+            op.reply.as_ref().map(|reply| &reply.result),
+            Some(Err(NO_NODE | NO_CHILDREN_FOR_EPHEMERALS))
+        );
         if *sequential || *lifetime != Lifetime::Persistent || is_orphan {
             excluded.insert(path.clone());
         }
@@ -121,6 +133,7 @@ fn earliest_effect(session: &Session, position: usize) -> Option<Micros> {
         return Some(op.invoked);
     }
 
+    // A read counts from the earliest answered sync among the four requests before it.
     op.reply.as_ref()?;
     let before = session.ops[..position].iter().rev().take(4);
     let syncs = before.take_while(|earlier| earlier.connection == op.connection);
@@ -133,6 +146,7 @@ fn earliest_effect(session: &Session, position: usize) -> Option<Micros> {
 /// Latest time at which an unanswered write can take effect: when its session connected again or
 /// had expired.
 fn latest_effect(session: &Session, op: &Operation) -> Micros {
+    // Connections are numbered from 1, so this is the index of the next one.
     let next = usize::try_from(op.connection).unwrap_or(usize::MAX);
     match (session.connections.get(next), session.end) {
         (Some((_, connected_at)), _) => *connected_at,
@@ -148,8 +162,8 @@ pub fn is_linearizable(mut calls: Vec<Call>) -> Option<bool> {
     search.run()
 }
 
-/// A search state. All calls before `base` are executed or skipped. `executed` marks the executed
-/// calls of the window after it.
+/// A search state. All calls before `base` are executed or skipped. Bit `n` of `executed` says
+/// whether the call `base + n` is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct SearchState {
     base: usize,
@@ -179,6 +193,7 @@ impl<'a> Search<'a> {
                 return None;
             }
 
+            // A call can be next if it was sent before any other pending call returned.
             let mut first_return = Micros::MAX;
             let mut next = Vec::new();
             for (offset, call) in self.calls[current.base..].iter().enumerate() {
@@ -217,6 +232,7 @@ impl<'a> Search<'a> {
     /// Moves `base` past the calls that are executed, or that are optional and too old to execute.
     fn advance(&self, mut current: SearchState) -> SearchState {
         while let Some(call) = self.calls.get(current.base) {
+            // The latest call that is executed.
             let last = current.base + WINDOW - 1 - current.executed.leading_zeros().min(127) as usize;
             let is_too_late =
                 call.is_optional && current.executed != 0 && call.returned < self.calls[last].invoked;
@@ -231,6 +247,7 @@ impl<'a> Search<'a> {
         current
     }
 
+    /// State after all effects of a call. `None` if one of their results is impossible.
     fn state_after(&mut self, mut state: ZnodeState, effects: &'a [Effect]) -> Option<ZnodeState> {
         for effect in effects {
             state = match &effect.result {
@@ -251,7 +268,7 @@ impl<'a> Search<'a> {
         let fits = |expected: i32| state.is_some_and(|(_, version)| expected == -1 || expected == version);
         match (request, result) {
             (Request::Create { data, .. }, Ok(_)) => state.is_none().then(|| Some((self.data_id(data), 0))),
-            (Request::Create { .. }, Err(-110)) => state.is_some().then_some(state),
+            (Request::Create { .. }, Err(NODE_EXISTS)) => state.is_some().then_some(state),
             (Request::SetData { data, version, .. }, Ok(Answer::Stat(stat))) => {
                 let after = state?.1.wrapping_add(1);
                 (fits(*version) && stat.version == after).then(|| Some((self.data_id(data), after)))
@@ -262,7 +279,7 @@ impl<'a> Search<'a> {
                 Request::SetData { version, .. }
                 | Request::Delete { version, .. }
                 | Request::Check { version, .. },
-                Err(-103),
+                Err(BAD_VERSION),
             ) => (state.is_some() && !fits(*version)).then_some(state),
             (Request::GetData(_), Ok(Answer::Data(data, stat))) => {
                 let data_id = self.data_ids.get(data.as_str()).copied();
@@ -271,11 +288,13 @@ impl<'a> Search<'a> {
             (Request::Exists(_), Ok(Answer::Stat(stat))) => {
                 state.is_some_and(|(_, version)| version == stat.version).then_some(state)
             }
-            (_, Err(-101)) => state.is_none().then_some(state),
+            (_, Err(NO_NODE)) => state.is_none().then_some(state),
             _ => None,
         }
     }
 
+    /// State after an unanswered request, if it is executed. A request that would fail changes
+    /// nothing.
     fn state_after_unanswered(&mut self, state: ZnodeState, request: &'a Request) -> ZnodeState {
         match (request, state) {
             (Request::Create { data, .. }, None) => Some((self.data_id(data), 0)),

@@ -1,4 +1,8 @@
 //! Parses the transactions of an ensemble, as `corral inspect` prints them from a member's log.
+//!
+//! The log is read after a [round](super::round): one run of clients that send random requests
+//! while faults are injected. The checker compares it with the replies that they have recorded, so
+//! only the kinds of requests that those clients send are parsed in detail.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -24,12 +28,13 @@ pub enum Action {
     Write(WriteRequest),
     /// A session ended: its client closed it, or it expired.
     End {
-        /// Whether the client closed it.
+        /// `true` if the client closed the session, and `false` if it expired. Saved histories
+        /// contain this name.
         is_asked: bool,
     },
-    /// An empty container was deleted.
+    /// The server deleted the empty container with this path.
     Reap(String),
-    /// Another action, which the clients of a round do not cause.
+    /// An action that the checker's clients do not cause.
     Other,
 }
 
@@ -46,11 +51,11 @@ pub enum WriteRequest {
     Check(String, i32),
     /// Multi: executes all parts or none.
     Multi(Vec<WriteRequest>),
-    /// Another request, which the clients of a round do not send.
+    /// A request that the checker's clients do not send.
     Other,
 }
 
-/// Flags of a container.
+/// The create flags of a container znode.
 pub(super) const CONTAINER: i32 = 4;
 
 impl Transaction {
@@ -73,7 +78,7 @@ impl Transaction {
     }
 }
 
-/// Parses a number that begins with `0x`.
+/// Parses a hexadecimal number that begins with `0x`.
 fn parse_number(value: &Value) -> Option<u64> {
     u64::from_str_radix(value.as_str()?.strip_prefix("0x")?, 16).ok()
 }

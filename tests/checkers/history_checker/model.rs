@@ -21,6 +21,7 @@ pub(super) struct ModelZnode {
     pub(super) version: i32,
     /// Number of children created so far.
     pub(super) children_created: i32,
+    /// The session of an ephemeral znode, otherwise 0.
     pub(super) owner: i64,
     pub(super) is_container: bool,
     pub(super) children: BTreeSet<String>,
@@ -34,6 +35,7 @@ impl ModelZnode {
             mzxid: self.mzxid,
             pzxid: self.pzxid,
             version: self.version,
+            // Each create and each deletion of a child counts: created + (created - remaining).
             cversion: self.children_created.wrapping_mul(2).wrapping_sub(children),
             aversion: 0,
             ephemeral_owner: self.owner,
@@ -150,7 +152,8 @@ impl ModelTree {
         }
     }
 
-    /// Adopts the version in the reply to a write, if the znode is otherwise as expected.
+    /// Adopts the version in the reply to a write, if the znode is otherwise as expected. One wrong
+    /// version then does not make all later replies wrong.
     pub(super) fn adopt_version(&mut self, request: &Request, actual: &Answer, expected: &Answer) {
         let (actual, expected) = match (actual, expected) {
             (Answer::Stat(actual), Answer::Stat(expected)) => (actual, expected),
@@ -171,6 +174,7 @@ impl ModelTree {
         }
     }
 
+    /// Returns the znode if it has this version. -1 matches any.
     fn expect_version(&self, path: &str, version: i32) -> Result<&Arc<ModelZnode>, i32> {
         let node = self.nodes.get(path).ok_or(NO_NODE)?;
         if version != -1 && version != node.version { Err(BAD_VERSION) } else { Ok(node) }
@@ -183,7 +187,7 @@ impl ModelTree {
 
         let parent_path = parent(path);
         let node = self.nodes.get(parent_path);
-        // Znodes above the round's root are not part of the model.
+        // The znode `/` is not part of the model.
         if node.is_none() && parent_path != "/" {
             return Err(NO_NODE);
         }

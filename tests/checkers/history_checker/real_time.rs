@@ -1,6 +1,9 @@
 //! Derives bounds for zxids from real time.
 //!
-//! A write that is sent after another operation has completed must have a higher zxid.
+//! A write that is sent after another operation has completed must have a higher zxid. So the
+//! replies in a history bound the ensemble's zxid at any instant. For example, if a reply with zxid
+//! 30 arrived before that instant, and a write that was sent after it got zxid 35, then
+//! [`ZxidBounds::shown_before`] is at least 30, and [`ZxidBounds::happened_by`] at most 34.
 
 use super::history::{History, Micros, Request};
 

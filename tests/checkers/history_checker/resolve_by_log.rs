@@ -3,8 +3,14 @@
 //! The log is the only source for these facts, but it is checked as well. Every acknowledged write
 //! must be in the log, and every transaction must match a request that can have been sent at that
 //! time. The [replay](super::replay) then compares the replies with the log.
+//!
+//! An *unanswered* write is one whose connection broke before the reply, so it may or may not have
+//! been executed. The *round* is the run of clients that recorded the history. The log can also
+//! contain the transactions of other sessions, which must not touch the round's znodes.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+
+use harness::op::flags::{EPHEMERAL, PERSISTENT, SEQUENTIAL};
 
 use super::history::{History, Lifetime, Operation, OperationId, Request, Session, SessionEnd};
 use super::log_transaction::{Action, CONTAINER, Transaction, WriteRequest};
@@ -132,11 +138,12 @@ fn write_matches(written: &WriteRequest, request: &Request) -> bool {
             Request::Create { path: requested, data: requested_data, lifetime, sequential, .. },
         ) => {
             let kind = match lifetime {
-                Lifetime::Persistent => 0,
-                Lifetime::Ephemeral => 1,
+                Lifetime::Persistent => PERSISTENT,
+                Lifetime::Ephemeral => EPHEMERAL,
                 Lifetime::Container => CONTAINER,
             };
-            path == requested && data == requested_data && *flags == kind + if *sequential { 2 } else { 0 }
+            let requested_flags = kind + if *sequential { SEQUENTIAL } else { 0 };
+            path == requested && data == requested_data && *flags == requested_flags
         }
         (
             WriteRequest::SetData(path, data, version),
@@ -164,7 +171,8 @@ struct SessionMatcher<'a> {
 }
 
 impl SessionMatcher<'_> {
-    /// Finds the request of each transaction.
+    /// Finds the request of each transaction. An answered write is identified by its zxid, and an
+    /// unanswered one by its contents.
     fn match_transactions(&mut self, transactions: &[&Transaction], outcomes: &mut LogOutcomes) {
         let ops = &self.session.ops;
         let answered: HashMap<i64, usize> = ops
@@ -174,8 +182,11 @@ impl SessionMatcher<'_> {
             .filter_map(|(index, op)| Some((op.zxid()?, index)))
             .collect();
 
+        // The index after the latest request that was found in the log.
         let mut next = 0;
+        // The zxid at which the session ended.
         let mut ended = None;
+        // For each request, whether it is an unanswered write that was found in the log.
         let mut matched = vec![false; ops.len()];
 
         for transaction in transactions {
@@ -201,6 +212,8 @@ impl SessionMatcher<'_> {
                         let op = &ops[*index];
                         op.reply.is_none() && !matched[*index] && write_matches(written, &op.request)
                     };
+                    // The request must precede the first write that was answered with a higher
+                    // zxid.
                     let end = ops[next..].iter().position(|op| {
                         op.request.is_write() && op.zxid().is_some_and(|answered| answered > *zxid)
                     });
@@ -272,13 +285,15 @@ impl SessionMatcher<'_> {
         );
     }
 
-    /// Handles an unacknowledged end of the session.
-    fn session_end_found(&mut self, zxid: i64, is_asked: bool, outcomes: &mut LogOutcomes) {
+    /// Handles an unacknowledged end of the session. It must not precede the client's close request
+    /// or, for an expiry, the end of the timeout.
+    fn session_end_found(&mut self, zxid: i64, is_closed_by_client: bool, outcomes: &mut LogOutcomes) {
         outcomes.session_ends.push((self.session.id, zxid));
 
         let closed_at = self.session.ops.iter().find(|op| op.request == Request::Close).map(|op| op.invoked);
         let last_active = self.session.last_active();
-        let possible_from = if is_asked { closed_at } else { Some(last_active + self.session.timeout) };
+        let possible_from =
+            if is_closed_by_client { closed_at } else { Some(last_active + self.session.timeout) };
         let after = possible_from.map_or(i64::MAX, |instant| self.bounds.shown_before(instant));
 
         if zxid <= after {
@@ -286,7 +301,7 @@ impl SessionMatcher<'_> {
                 "session {:#x} ended at {zxid:#x}{}, earliest possible after {after:#x}; its client \
                  was last active at {last_active} µs and the timeout is {} µs",
                 self.session.id,
-                if is_asked { " because its client closed it" } else { "" },
+                if is_closed_by_client { " because its client closed it" } else { "" },
                 self.session.timeout,
             );
             self.verdict.report(ViolationKind::EndedEarly, None, text);

@@ -1,7 +1,12 @@
 //! Runs one round of the history checker.
 //!
-//! Clients send requests while faults are injected. Then the whole tree is read from every member,
-//! and the recorded history is checked.
+//! A round records and checks one history, on znodes of its own:
+//!
+//! 1. Clients send random requests while faults are injected. Some abandon their sessions.
+//! 2. The round waits until those sessions must have expired.
+//! 3. The *final reads* fetch the whole tree from every member.
+//! 4. The log is read from the *reference observer*, a member that suffers no faults.
+//! 5. The history is checked, and the members' trees and digests are compared.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,13 +14,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
+use harness::codes::NODE_EXISTS;
 use harness::session::SessionLost;
 use harness::tree::TreeSnapshot;
 use harness::{Ensemble, wait};
 
 use super::client::{RecordingClient, RoundContext};
 use super::history::{Answer, History, Request, Session, SessionEnd};
-use super::log_transaction::Action;
+use super::log_transaction::{Action, Transaction};
 use super::sync_reader::{LastWrite, SyncReader};
 use super::violations::Verdict;
 use super::workload::{Workload, create_permanent_znodes};
@@ -132,22 +138,7 @@ pub fn run(
     let mut missing_log_reason = None;
     let last_zxid = history.ops().filter_map(|(_, op)| op.zxid()).max().unwrap_or_default();
     match reference_log::transactions(ensemble, observer, last_zxid) {
-        Ok(mut log) => {
-            let opens = log.iter().filter(|transaction| transaction.action == Action::Open);
-            let opens: HashMap<i64, i64> = opens.map(|open| (open.session, open.zxid)).collect();
-            for session in &mut history.sessions {
-                session.open_zxid = opens.get(&session.id).copied().unwrap_or_default();
-            }
-
-            let first = history
-                .sessions
-                .iter()
-                .filter_map(|session| opens.get(&session.id).copied())
-                .min()
-                .unwrap_or_default();
-            log.retain(|transaction| transaction.zxid >= first);
-            history.log = Some(log);
-        }
+        Ok(log) => add_log(&mut history, log),
         Err(error) => missing_log_reason = Some(format!("{error:#}")),
     }
 
@@ -157,6 +148,24 @@ pub fn run(
         differences.extend(ensemble.compare_digests().err());
     }
     RoundResult { history, verdict, differences, missing_log_reason }
+}
+
+/// Adds the log to a history, from the transaction that opened the history's first session.
+fn add_log(history: &mut History, mut log: Vec<Transaction>) {
+    let opens = log.iter().filter(|transaction| transaction.action == Action::Open);
+    let opens: HashMap<i64, i64> = opens.map(|open| (open.session, open.zxid)).collect();
+    for session in &mut history.sessions {
+        session.open_zxid = opens.get(&session.id).copied().unwrap_or_default();
+    }
+
+    let first = history
+        .sessions
+        .iter()
+        .filter_map(|session| opens.get(&session.id).copied())
+        .min()
+        .unwrap_or_default();
+    log.retain(|transaction| transaction.zxid >= first);
+    history.log = Some(log);
 }
 
 /// Waits until abandoned sessions must have expired. Time without a leader does not count toward a
@@ -178,8 +187,10 @@ fn wait_for_expiry(ensemble: &Ensemble) {
     panic!("members repeatedly look for a leader although no fault is active");
 }
 
+/// What the threads of the clients share.
 struct ClientsState {
     stop: AtomicBool,
+    /// The number of sessions opened so far, which gives each workload a unique number.
     opened: AtomicU64,
     last_write: LastWrite,
 }
@@ -190,7 +201,7 @@ fn create_znodes(context: &RoundContext, root: &str, rng: Rng) -> Session {
         RecordingClient::open(context, LONG_TIMEOUT_MS, rng).expect("open a session to prepare the round");
     for request in create_permanent_znodes(root) {
         let reply = client.call_until_answered(&request).expect("prepare the round");
-        assert!(matches!(reply.result, Ok(_) | Err(-110)), "{request:?}: {reply:?}");
+        assert!(matches!(reply.result, Ok(_) | Err(NODE_EXISTS)), "{request:?}: {reply:?}");
     }
     client.close()
 }
@@ -252,6 +263,7 @@ fn differences(ensemble: &Ensemble, root: &str) -> Vec<String> {
     found
 }
 
+/// A client with random requests. It opens one session after another, and keeps their records.
 struct ClientTask {
     context: RoundContext,
     root: String,
@@ -300,6 +312,7 @@ impl ClientTask {
             shared.last_write.record(client.member_id(), &requests, &replies);
             workload.learn_from_replies(&requests, &replies);
 
+            // Sometimes move to another member, close the session, or abandon it.
             match self.rng.u32(..400) {
                 0..12 => client.disconnect(),
                 12..16 => break,

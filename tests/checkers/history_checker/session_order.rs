@@ -23,8 +23,13 @@ fn sessions(history: &History, verdict: &mut Verdict) {
             verdict.report(ViolationKind::ReplyOrder, None, format!("session {:#x}: {text}", session.id));
         }
 
-        let mut highest = (session.open_zxid, None);
-        let mut last_reply = (0, 0);
+        // The highest zxid of the session so far, and the operation whose reply had it.
+        let mut highest_zxid = session.open_zxid;
+        let mut highest_op = None;
+        // The connection of the last reply, and the highest position of a reply on it.
+        let mut last_connection = 0;
+        let mut last_place = 0;
+        // The first request without a reply, with its connection.
         let mut unanswered = None;
         for (op, operation) in session.ops.iter().enumerate() {
             let id = OperationId { session: session_index, op };
@@ -43,25 +48,25 @@ fn sessions(history: &History, verdict: &mut Verdict) {
                 verdict.report(ViolationKind::ReplyOrder, Some(earlier), text);
             }
 
-            if operation.connection == last_reply.0 && reply.place <= last_reply.1 {
+            let is_same_connection = operation.connection == last_connection;
+            if is_same_connection && reply.place <= last_place {
                 let text = format!("answered before an earlier request: {}", history.describe(id));
                 verdict.report(ViolationKind::ReplyOrder, Some(id), text);
             }
-            last_reply = (
-                operation.connection,
-                reply.place.max(if operation.connection == last_reply.0 { last_reply.1 } else { 0 }),
-            );
+            last_connection = operation.connection;
+            last_place = if is_same_connection { last_place.max(reply.place) } else { reply.place };
 
             // Each write has its own zxid, even if it fails.
             let has_decreased =
-                reply.zxid < highest.0 || (operation.request.is_write() && reply.zxid == highest.0);
+                reply.zxid < highest_zxid || (operation.request.is_write() && reply.zxid == highest_zxid);
             if has_decreased {
                 let earlier =
-                    highest.1.map_or_else(|| "the session was opened".to_owned(), |id| history.describe(id));
+                    highest_op.map_or_else(|| "the session was opened".to_owned(), |id| history.describe(id));
                 let text = format!("{} after {earlier}", history.describe(id));
                 verdict.report(ViolationKind::ZxidDecreased, Some(id), text);
             } else {
-                highest = (reply.zxid, Some(id));
+                highest_zxid = reply.zxid;
+                highest_op = Some(id);
             }
         }
     }
@@ -116,7 +121,10 @@ fn synced_reads(history: &History, bounds: &ZxidBounds, verdict: &mut Verdict) {
         let is_read = matches!(read.request, Request::GetData(_) | Request::Exists(_) | Request::Children(_));
         let has_synced = matches!(sync.request, Request::Sync(_))
             && sync.reply.as_ref().is_some_and(|reply| reply.result.is_ok());
-        let Some(zxid) = read.zxid().filter(|_| is_read && has_synced) else { continue };
+        if !is_read || !has_synced {
+            continue;
+        }
+        let Some(zxid) = read.zxid() else { continue };
 
         verdict.counts.synced_reads += 1;
         let shown = bounds.shown_before(sync.invoked);
@@ -130,7 +138,9 @@ fn synced_reads(history: &History, bounds: &ZxidBounds, verdict: &mut Verdict) {
 
 /// Sequence numbers increase with the zxid as long as their parent exists.
 fn sequences(history: &History, verdict: &mut Verdict) {
+    // Parents that may be deleted and created again, which resets their counter.
     let mut deletable = BTreeSet::new();
+    // By parent: the zxid, the position in the multi, the name and the operation of each create.
     let mut assigned: BTreeMap<&str, Vec<(i64, usize, &str, OperationId)>> = BTreeMap::new();
     for (id, op) in history.ops() {
         for (position, part) in op.request.parts().iter().enumerate() {
@@ -170,6 +180,7 @@ fn sequences(history: &History, verdict: &mut Verdict) {
     }
 }
 
+/// The ten digits at the end of a sequential name.
 fn number(path: &str) -> Option<i64> {
     path.len().checked_sub(10).and_then(|digits| path.get(digits..)?.parse().ok())
 }

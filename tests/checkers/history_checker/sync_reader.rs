@@ -53,7 +53,9 @@ impl LastWrite {
             };
 
             let mut last = self.write.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Some(path) = path.filter(|_| *zxid > last.zxid) {
+            if let Some(path) = path
+                && *zxid > last.zxid
+            {
                 *last = AcknowledgedWrite { zxid: *zxid, member, path: path.to_owned() };
                 self.changed.notify_all();
             }

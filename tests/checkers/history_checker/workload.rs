@@ -1,6 +1,15 @@
 //! Generates random client requests from a seed.
 //!
-//! The requests use only a few znodes, so that clients conflict.
+//! The requests use only a few znodes, so that clients conflict. Each [round](super::round) has a
+//! root of its own, with these below it:
+//!
+//! | path | znodes |
+//! |---|---|
+//! | `n/N` | persistent |
+//! | `e/N` | ephemeral |
+//! | `k/N`, `k/N/M` | containers, and their children |
+//! | `d/q-…` | sequential |
+//! | `p0`, `p1` | a pair that multis always write together |
 
 use fastrand::Rng;
 
@@ -152,7 +161,9 @@ impl Workload {
             _ => ["p0", "p1"].map(|name| set(format!("{}/{name}", self.root), &data)).to_vec(),
         };
 
-        if let Some((path, version)) = self.versions.pop().filter(|_| rng.u8(..3) == 0) {
+        if let Some((path, version)) = self.versions.pop()
+            && rng.u8(..3) == 0
+        {
             parts.insert(0, Request::Check { path, version });
         }
         Request::Multi(parts)

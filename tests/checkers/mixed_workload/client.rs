@@ -1,4 +1,15 @@
 //! Runs one session of a mixed workload, and checks everything that it receives.
+//!
+//! The [workload](super) overloads a member with a *burst* of changes below `/changed`. A client
+//! goes through these phases:
+//!
+//! 1. It sets its watches and takes its *lock*, the ephemeral znode `/locks/NUMBER`.
+//! 2. It waits until all clients are ready and the load begins.
+//! 3. Until the load is over, it reads and writes a batch of large values, rests, and repeats that.
+//!    Early in this phase it meets its [`Fate`]: it may pause, reconnect, hang or lose its session.
+//! 4. It syncs, and checks that all its events have arrived.
+//!
+//! All waiting is done by calls of `step`, which moves bytes and reconnects if necessary.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -19,6 +30,7 @@ use super::profile::{Fate, Pace, Profile};
 use super::{Progress, Shared};
 
 const SET_WATCHES_XID: i32 = -8;
+/// The mode of `addWatch` for a persistent recursive watch.
 const RECURSIVE: i32 = 1;
 
 /// How long a member may keep sending after it knows that the session has ended.
@@ -33,7 +45,9 @@ pub(super) struct Client {
     number: usize,
     profile: Profile,
     random: Rng,
+    /// The connect request for the next connection.
     request: ConnectRequest,
+    /// The index of its current member.
     member: usize,
     link: Option<Link>,
     next_xid: i32,
@@ -81,6 +95,7 @@ impl Client {
         if let Err(Expired) = outcome {
             self.shared.progress().report.ended_sessions += 1;
             if self.profile.keeps_session(self.shared.settings.has_faults) {
+                // Report this even after another violation.
                 self.has_violation = false;
                 self.report("has lost its session");
             }
@@ -120,7 +135,8 @@ impl Client {
         Ok(())
     }
 
-    /// Takes the lock, and sets the watches. The clients without a backlog watch all locks.
+    /// Takes the lock, and sets the watches. The clients that do not watch the burst watch all
+    /// locks.
     pub(super) async fn prepare(&mut self) -> Result<(), Expired> {
         let watched = if self.profile.listens { "/changed" } else { "/locks" };
         let mut requests = vec![Op::sync("/"), Op::add_watch(watched, RECURSIVE)];
@@ -156,6 +172,7 @@ impl Client {
         Ok(())
     }
 
+    /// Connects if there is no connection. Otherwise sends and receives for a short time.
     async fn step(&mut self) -> Result<(), Expired> {
         self.meet_fate().await?;
         let Some(mut link) = self.link.take() else { return self.connect().await };
@@ -321,7 +338,11 @@ impl Client {
             let mut progress = self.shared.progress();
             let after = progress.began_at.map(|at| at.elapsed()).unwrap_or_default();
             let Self { number, longest_delay, profile, .. } = &*self;
-            progress.report.violations.push(format!("client {number} {violation}, after {after:.1?}, itself late by {longest_delay:.1?}: {profile:?}"));
+            let text = format!(
+                "client {number} {violation}, after {after:.1?}, \
+                 itself late by {longest_delay:.1?}: {profile:?}"
+            );
+            progress.report.violations.push(text);
         }
     }
 }

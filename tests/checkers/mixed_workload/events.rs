@@ -1,4 +1,8 @@
 //! Names the znodes of a mixed workload, and checks the events that one client receives for them.
+//!
+//! One client writes the *burst*: a series of multis that each change the same znodes below
+//! `/changed`, followed by the creation of the znodes below `/awaited`. Most other clients have a
+//! recursive watch on the former, and some have one-shot watches on the latter.
 
 use std::collections::BTreeSet;
 

@@ -32,11 +32,13 @@ pub(super) struct Link {
     received: BytesMut,
     unsent: VecDeque<BytesMut>,
     checker: WireChecker,
+    /// When the socket last accepted outgoing bytes.
     sent_at: Instant,
     /// When bytes last arrived.
     pub(super) heard_at: Instant,
     /// When the socket first accepted outgoing bytes after `heard_at`.
     asked_at: Option<Instant>,
+    /// A client with a limited pace does not read before this time.
     next_read_at: Instant,
 }
 
@@ -117,6 +119,8 @@ impl Link {
             && self.asked_at.is_none_or(|at| at.elapsed() > self.timeout / 3)
     }
 
+    /// Writes a part of the oldest request, and reads as much as the pace allows. Ready if any
+    /// bytes have moved.
     fn poll_transfer(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let now = Instant::now();
         let mut has_moved = false;

@@ -1,4 +1,7 @@
 //! Chooses the random behaviour of one client of a mixed workload.
+//!
+//! In the [workload](super), one client writes a *burst* of changes that overloads a member. The
+//! others differ in how fast they read, what they watch, and what happens to them meanwhile.
 
 use std::time::Duration;
 
@@ -21,6 +24,7 @@ pub(super) enum Pace {
 /// What happens to a client during the load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
+    /// Nothing happens.
     Lives,
     /// It pauses for a quarter of its timeout.
     Pauses,

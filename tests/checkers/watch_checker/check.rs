@@ -3,6 +3,15 @@
 //! This is a pure function of the recorded history. `expected_events` computes what each session's
 //! watches require. This file walks through the session's observations, and reports events that
 //! are missing, late, out of order, repeated or unexpected.
+//!
+//! Three rules decide most cases:
+//!
+//! * An event must precede every reply with the same or a higher zxid, because that reply *shows*
+//!   the change. An event that is newer than the session's last reply is not required.
+//! * A new connection may repeat the events after the zxid in its connect request. The delivery of
+//!   older ones is *confirmed*, so repeating them is a violation.
+//! * A member replicates a watch only after it has answered the request. If the client moves before
+//!   that, the watch is *replicated late*, and its event may be late or come once more.
 
 use std::collections::{HashMap, HashSet};
 
@@ -88,14 +97,17 @@ struct EventState {
     received: u32,
     /// The last connection that received the event, and how often it came there.
     received_on: (u32, u32),
-    /// Whether it came so early on that connection that the member remembers it.
+    /// Whether it came so early on that connection that the member remembers having sent it.
     is_remembered: bool,
+    /// Whether another event for the same znode came instead.
     is_replaced: bool,
+    /// Whether it came late, whether or not that was permitted.
     is_late: bool,
     /// How often it was repeated for watches that may have been replicated late.
     received_late: u32,
 }
 
+/// The check of one session, which goes through its observations in order.
 struct SessionCheck<'a> {
     paths: &'a Paths,
     session: usize,
@@ -104,8 +116,10 @@ struct SessionCheck<'a> {
     observation: usize,
     /// In the order of their zxids.
     events: Vec<EventState>,
+    /// Indexes into `events`, by zxid, type and znode, and by znode alone.
     by_event: HashMap<(i64, EventKind, PathId), usize>,
     by_path: HashMap<PathId, Vec<usize>>,
+    /// Number of the current connection, from 1.
     connection: u32,
     /// Number of events with a zxid on this connection.
     connection_events: usize,
@@ -116,6 +130,7 @@ struct SessionCheck<'a> {
     connect_zxid: i64,
     /// Highest zxid in a reply, over all connections.
     highest_zxid: i64,
+    /// Highest zxid of an event on this connection.
     last_event: i64,
     /// Start of this connection, until the first reply.
     connected_at: Option<Millis>,
@@ -222,6 +237,7 @@ impl<'a> SessionCheck<'a> {
         }
     }
 
+    /// Matches an event with an expected one, and checks that it is neither repeated nor late.
     fn event_received(&mut self, zxid: i64, kind: EventKind, path: PathId, at: Millis) {
         self.counts.events += 1;
         self.connection_events += 1;
@@ -324,6 +340,8 @@ impl<'a> SessionCheck<'a> {
         }
     }
 
+    /// Reports an event that matches no expected one. If a one-shot watch on its znode still waits
+    /// for an earlier event, this one has replaced it. `zxid` is `i64::MAX` if the event has none.
     fn unexpected_event(&mut self, zxid: i64, kind: EventKind, path: PathId) {
         let positions = self.by_path.get(&path).map_or(&[][..], Vec::as_slice);
 
@@ -348,6 +366,7 @@ impl<'a> SessionCheck<'a> {
         }
     }
 
+    /// Reports the required events that never came, and adds the session's results to the verdict.
     fn finish(mut self, verdict: &mut Verdict) {
         for text in &self.log.violations {
             let text = self.describe(text);
@@ -383,7 +402,10 @@ impl<'a> SessionCheck<'a> {
 
         for (event, reason) in missing_events {
             // The first reply that shows the change: the event must come before it.
-            let shows_change = |observation: &Observation| matches!(observation, Observation::ReplyReceived { zxid, .. } if *zxid >= event.0);
+            let shows_change = |observation: &Observation| match observation {
+                Observation::ReplyReceived { zxid, .. } => *zxid >= event.0,
+                _ => false,
+            };
             self.observation = self.log.observations.iter().position(shows_change).unwrap_or_default();
             self.report_event(ViolationKind::Missing, event, &reason);
         }
@@ -421,6 +443,7 @@ impl<'a> SessionCheck<'a> {
     }
 }
 
+/// Whether this is the opcode with which a client resends its watches after a reconnect.
 fn is_watch_list(op: i32) -> bool {
     op == OpCode::SetWatches as i32 || op == OpCode::SetWatches2 as i32
 }

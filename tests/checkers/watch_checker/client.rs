@@ -22,7 +22,7 @@ const TIMEOUT_MS: i32 = 60_000;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Disconnected;
 
-/// State shared by all sessions of a round.
+/// State shared by all sessions of a round, the run of clients that records one history.
 #[derive(Clone, Debug)]
 pub(super) struct RoundContext {
     pub(super) members: Vec<SocketAddr>,
@@ -36,6 +36,7 @@ impl RoundContext {
     }
 }
 
+/// A session with the log of its observations.
 #[derive(Debug)]
 pub(super) struct RecordingClient {
     pub(super) context: RoundContext,

@@ -127,8 +127,8 @@ impl fmt::Display for EventCounts {
             let WatchCounts { expected, received, late, unreplicated, overtaken, replaced, missing } = count;
             writeln!(
                 f,
-                "{behavior:<12} {watch:<10} {expected:>10} {received:>10} {late:>8} {unreplicated:>12} {overtaken:>9} \
-                 {replaced:>8} {missing:>8}"
+                "{behavior:<12} {watch:<10} {expected:>10} {received:>10} {late:>8} {unreplicated:>12} \
+                 {overtaken:>9} {replaced:>8} {missing:>8}"
             )
         };
 

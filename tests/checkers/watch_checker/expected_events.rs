@@ -3,6 +3,11 @@
 //! A session's log is first reduced to watch periods: the ranges of zxids in which each watch
 //! existed. Every matching change in a period is an expected event. A member replicates a watch
 //! only after it has answered the request, so a fault in between weakens the [`Requirement`].
+//!
+//! For example, a session sets a data watch on `/a`, and the reply has zxid 5. If `/a` is written
+//! at 7 and at 8, the period begins after 5, and the event of 7 is required. But if the member is
+//! killed right after its reply, and the client does not resend its watches, no other member may
+//! know the watch. The event is then [`Requirement::Unreplicated`], and may be missing.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -81,6 +86,8 @@ pub fn expected_events(
     log: &SessionLog,
 ) -> Vec<ExpectedEvent> {
     let changes = &history.changes;
+    // Each event has a key: the position of its change, and whether it is the parent's event about
+    // that change.
     let mut found: Vec<((u32, bool), ExpectedEvent)> = Vec::new();
     for period in watch_periods(log, &history.faults) {
         let first = changes.partition_point(|change| change.zxid <= period.after);
@@ -122,16 +129,18 @@ pub fn expected_events(
                 }
             }
             Watch::Data | Watch::Exists | Watch::Child => {
+                // A child watch fires for the deletion of its znode, and for changes of children.
                 let is_child = period.watch == Watch::Child;
                 let own = ChangeIndex::in_range(&index.own_changes, period.path, &range)
                     .filter(|position| !is_child || changes[*position as usize].kind == ChangeKind::Deleted);
-                let own = own.map(|position| (position, false));
-                let child_changes = ChangeIndex::in_range(&index.child_changes, period.path, &range);
-                let child_changes = child_changes.filter(|_| is_child).map(|position| (position, true));
+                let mut positions: Vec<(u32, bool)> = own.map(|position| (position, false)).collect();
+                if is_child {
+                    let child_changes = ChangeIndex::in_range(&index.child_changes, period.path, &range);
+                    positions.extend(child_changes.map(|position| (position, true)));
+                }
 
                 // If it is unknown whether the watch existed, any of these may be its first event.
                 let limit = if period.requirement == Requirement::Optional { usize::MAX } else { 1 };
-                let mut positions: Vec<(u32, bool)> = own.chain(child_changes).collect();
                 positions.sort_unstable();
                 for (position, is_child_change) in positions.into_iter().take(limit) {
                     let kind = if is_child_change {
@@ -200,7 +209,7 @@ impl ChangeIndex {
 /// State of a watch while a session's log is read.
 #[derive(Debug, Default)]
 struct WatchState {
-    /// Open periods of the watch.
+    /// The periods of the watch that have not ended, as indexes into the reader's `periods`.
     open_periods: Vec<usize>,
     /// When the current connection set the watch, if no write was acknowledged afterwards.
     set_at: Option<Millis>,
@@ -211,6 +220,7 @@ struct WatchState {
     late_copy: Option<(Millis, u32)>,
 }
 
+/// Reduces the log of a session to the periods in which its watches existed.
 fn watch_periods(log: &SessionLog, faults: &[FaultRecord]) -> Vec<WatchPeriod> {
     let mut reader = WatchPeriodReader {
         periods: Vec::new(),
@@ -253,6 +263,7 @@ fn watch_periods(log: &SessionLog, faults: &[FaultRecord]) -> Vec<WatchPeriod> {
     reader.periods
 }
 
+/// Builds the watch periods from the observations of a session, in their order.
 struct WatchPeriodReader {
     periods: Vec<WatchPeriod>,
     watches: HashMap<(Watch, PathId), WatchState>,
@@ -320,6 +331,7 @@ impl WatchPeriodReader {
         self.watches.entry((watch.slot(), path)).or_default().set_at = None;
     }
 
+    /// Weakens the requirements of the watches that the broken connection leaves in doubt.
     fn handle_disconnect(
         &mut self,
         behavior: ReconnectBehavior,
@@ -333,6 +345,7 @@ impl WatchPeriodReader {
         // There it does not resend a watch that has already fired. If the late replication arrives
         // after the client has moved on again, the event may be repeated.
         let next = self.connection + if behavior == ReconnectBehavior::Nothing { 1 } else { 2 };
+        // First the requests that were never answered.
         while let Some((watch, path, is_set)) = self.pending.pop_front() {
             if is_set {
                 // A frozen member answers the request when it wakes, and replicates the watch.
@@ -351,6 +364,7 @@ impl WatchPeriodReader {
             });
         }
 
+        // Then the watches that were set, but may not have been replicated.
         for state in self.watches.values_mut() {
             if state.left_at.is_some_and(|left_at| time_without_fault(left_at, at, faults) < REPLICATION_MS) {
                 for &period in &state.open_periods {

@@ -1,7 +1,14 @@
 //! Describes what led to a violation, to help with debugging it.
 //!
 //! The text shows the session's observations around the violation, the changes of the znode, and
-//! the faults at that time.
+//! the faults at that time. The first character of a line gives its kind:
+//!
+//! ```text
+//! >   the observation at which the violation was found; its neighbours have no mark
+//! .   a more distant observation of the same znode, or a later connect or disconnect
+//! =   a change of the znode
+//! !   a fault
+//! ```
 
 use std::fmt::Write as _;
 

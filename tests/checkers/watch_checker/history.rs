@@ -1,4 +1,7 @@
 //! Defines the history: the recorded changes and session logs that the check works on.
+//!
+//! A history covers one [round](super::round), in which sessions write and watch while faults are
+//! injected.
 
 use proto::EventKind;
 

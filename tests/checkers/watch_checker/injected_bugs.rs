@@ -1,4 +1,8 @@
 //! Injects bugs into received messages, to show that the checker finds them.
+//!
+//! The injector sits between a connection and the session's log. For most bugs it holds an event
+//! back until a later event arrives, or a reply that *confirms* its delivery: one whose zxid is at
+//! least that of the event.
 
 use std::collections::VecDeque;
 
@@ -31,7 +35,9 @@ pub struct EventBugInjector {
     /// Highest zxid of an event. A lower one may be a permitted repetition, where the bug would do
     /// no harm.
     highest_zxid: i64,
+    /// The event that the bug is being applied to.
     held_event: Option<Packet>,
+    /// The messages that the session may take.
     ready: VecDeque<Packet>,
 }
 
@@ -90,9 +96,12 @@ impl EventBugInjector {
                     // There was no later event to swap with.
                     self.ready.extend(self.held_event.take());
                     self.ready.push_back(packet);
+                } else if bug == EventBug::Drop {
+                    self.ready.push_back(packet);
+                    self.held_event = None;
                 } else {
                     self.ready.push_back(packet);
-                    self.ready.extend(self.held_event.take().filter(|_| bug != EventBug::Drop));
+                    self.ready.extend(self.held_event.take());
                 }
             }
         }

@@ -1,4 +1,6 @@
 //! Maps the znode paths of a round to small ids, so that logs need little memory.
+//!
+//! A [round](super::round) records one history, on a set of znodes that is chosen at its start.
 
 use std::collections::HashMap;
 

@@ -1,6 +1,11 @@
 //! Runs one round of the watch checker.
 //!
-//! Sessions set watches and write while faults are injected. Then the recorded history is checked.
+//! A round records and checks one history, on znodes of its own:
+//!
+//! 1. *Writers* change the znodes and *watchers* set watches on them, while faults are injected.
+//! 2. The writers stop, and report their changes.
+//! 3. The watchers continue until they have seen the last of these changes.
+//! 4. The events of each watcher are compared with the changes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -78,12 +83,13 @@ pub fn run(ensemble: &mut Ensemble, settings: &RoundSettings) -> RoundResult {
     };
 
     let stop = Arc::new(AtomicBool::new(false));
+    // The zxid of the writers' last change. It is 0 while they run.
     let end = Arc::new(AtomicI64::new(0));
     let watchers: Vec<_> = (0..settings.watchers)
         .map(|number| {
             let behavior = settings.reconnect_behaviors[number % settings.reconnect_behaviors.len()];
             let mut client = open(behavior, rng.fork());
-            client.inject_bug(settings.injected_bug.filter(|_| number == 0));
+            client.inject_bug(if number == 0 { settings.injected_bug } else { None });
             let watcher = Watcher::new(client, znodes.watcher_znodes[number], znodes.watch_targets.clone());
             let end = Arc::clone(&end);
             std::thread::spawn(move || watcher.run(&end))

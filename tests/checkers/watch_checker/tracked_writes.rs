@@ -1,4 +1,7 @@
 //! Writes znodes that no other session writes, and determines the outcome of every write.
+//!
+//! The checker needs every change with its zxid, even if the reply was lost. Since a znode has only
+//! one writer, its Stat after the reconnect shows whether that write was executed, and when.
 
 use std::collections::HashMap;
 
@@ -57,7 +60,7 @@ impl TrackedWrites {
         let reply = client.call(&op)?;
         let changes = std::mem::take(&mut self.pending);
 
-        // The record of a failed multi begins with an error result.
+        // The record of a failed multi begins with an error result, whose opcode is -1.
         let is_failed_multi = changes.len() > 1 && reply.body.starts_with(&[0xff; 4]);
         if reply.err != 0 || is_failed_multi {
             let text = format!("{} failed: {:?}", describe(client, &changes), reply);
@@ -79,6 +82,7 @@ impl TrackedWrites {
         client.call(&Op::sync(&name))?;
         let reply = client.call(&Op::exists(&name, false))?;
 
+        // The zxid of the write, if it was executed. That of a deletion is the parent's pzxid.
         let zxid = match (change, reply.err) {
             (ChangeKind::DataChanged, 0)
                 if reply.stat().version > self.versions.get(&path).copied().unwrap_or(-1) =>

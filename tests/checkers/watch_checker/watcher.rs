@@ -1,4 +1,12 @@
 //! Runs a session that sets and removes random watches, and occasionally reconnects.
+//!
+//! The session only records what it observes, and the [check](super::check) judges it afterwards.
+//! It also writes a znode of its own, because an acknowledged write proves that its earlier watches
+//! are replicated.
+//!
+//! After a reconnect, a session normally resends its watches, as client libraries do. One with
+//! [`ReconnectBehavior::Nothing`] relies on their replication instead, and sets again only those
+//! that were too new to be certain.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -38,19 +46,22 @@ pub(super) struct WatchTargets {
 #[derive(Clone, Copy, Debug)]
 struct ActiveWatch {
     watch: Watch,
+    /// Zxid of the reply that set it.
     zxid: i64,
+    /// Time of that reply.
     at: Millis,
     /// Whether a write was acknowledged afterwards. Then all members know the watch.
     is_replicated: bool,
 }
 
+/// A session that watches.
 #[derive(Debug)]
 pub(super) struct Watcher {
     client: RecordingClient,
     writes: TrackedWrites,
     own_znode: PathId,
     targets: WatchTargets,
-    /// Watches that are set as far as the client knows, by path and mode.
+    /// Watches that are set as far as the client knows, by path and [slot](Watch::slot).
     active: HashMap<(PathId, Watch), ActiveWatch>,
     /// Watches to set: the reply was lost, or the watch may not exist any more.
     to_set: Vec<(Watch, PathId)>,
@@ -142,6 +153,7 @@ impl Watcher {
         })
     }
 
+    /// Sets a watch that is due, or else takes one random action.
     fn step(&mut self) -> Result<(), Disconnected> {
         if let Some((watch, path)) = self.to_set.pop() {
             return self.set_watch(watch, path);
@@ -195,6 +207,7 @@ impl Watcher {
     fn set_random_watch(&mut self) -> Result<(), Disconnected> {
         let rng = &mut self.client.rng;
         let watch = match self.client.log.reconnect_behavior {
+            // `setWatches` can resend only the three kinds of one-shot watches.
             ReconnectBehavior::SetWatches => Watch::ALL[rng.usize(..3)],
             ReconnectBehavior::SetWatches2 | ReconnectBehavior::Nothing => Watch::ALL[rng.usize(..5)],
         };
@@ -290,11 +303,10 @@ impl Watcher {
         }
 
         if self.client.log.reconnect_behavior == ReconnectBehavior::Nothing {
-            let unreplicated = self.active.values().zip(self.active.keys());
             let unreplicated =
-                unreplicated.filter(|(active, _)| !active.is_replicated && is_recent(active.at));
+                self.active.iter().filter(|(_, active)| !active.is_replicated && is_recent(active.at));
             let mut unreplicated: Vec<_> =
-                unreplicated.map(|(active, (path, _))| (active.watch, *path)).collect();
+                unreplicated.map(|((path, _), active)| (active.watch, *path)).collect();
             unreplicated.sort_unstable();
             if self.sets_at_once {
                 self.to_set.extend(unreplicated);

@@ -1,4 +1,8 @@
 //! A session that changes its own znodes continuously, in every way that watches distinguish.
+//!
+//! A step picks one znode, and creates, writes or deletes it or its children. Some steps make
+//! several changes in one multi, and some undo a change at once. The writer records all changes,
+//! from which the [check](super::check) derives the events that the watchers must receive.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -19,6 +23,7 @@ pub(super) struct WriterZnodes {
     pub(super) znodes: Vec<(PathId, Vec<PathId>)>,
 }
 
+/// A session that writes.
 #[derive(Debug)]
 pub(super) struct Writer {
     client: RecordingClient,
@@ -70,7 +75,7 @@ impl Writer {
         let missing: Vec<PathId> = children.iter().copied().filter(|child| !writes.exists(*child)).collect();
         let missing = rng.choice(missing);
         let delete_with_children =
-            |kind| existing.iter().map(|child| (*child, ChangeKind::Deleted)).chain([(path, kind)]);
+            || existing.iter().copied().chain([path]).map(|deleted| (deleted, ChangeKind::Deleted));
 
         if !writes.exists(path) {
             return match rng.u8(..10) {
@@ -103,15 +108,14 @@ impl Writer {
             }
             // Delete and create the znode, in two transactions or in one.
             15..17 => {
-                writes.write(client, &delete_with_children(ChangeKind::Deleted).collect::<Vec<_>>())?;
+                writes.write(client, &delete_with_children().collect::<Vec<_>>())?;
                 writes.write(client, &[(path, ChangeKind::Created)])
             }
             17 => {
-                let changes: Vec<_> =
-                    delete_with_children(ChangeKind::Deleted).chain([(path, ChangeKind::Created)]).collect();
+                let changes: Vec<_> = delete_with_children().chain([(path, ChangeKind::Created)]).collect();
                 writes.write(client, &changes)
             }
-            _ => writes.write(client, &delete_with_children(ChangeKind::Deleted).collect::<Vec<_>>()),
+            _ => writes.write(client, &delete_with_children().collect::<Vec<_>>()),
         }
     }
 }

@@ -4,10 +4,10 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use proto::Stat;
 use proto::jute::frame;
 use proto::jute::read::{Malformed, Reader};
 use proto::jute::write::Writer;
+use proto::{OpCode, Stat};
 
 use crate::Op;
 
@@ -214,7 +214,7 @@ pub fn create_with_acl_entries<'a>(
     flags: i32,
     entries: impl ExactSizeIterator<Item = (i32, &'a str, impl AsRef<str>)>,
 ) -> Op {
-    Op::raw(1, |out| {
+    Op::raw(OpCode::Create.to_wire(), |out| {
         out.text(path);
         out.buffer(None);
         out.count(entries.len());
@@ -260,6 +260,7 @@ fn read_packet(frame: Bytes) -> Result<Packet, Malformed> {
     let zxid = r.long()?;
     let err = r.int()?;
 
+    // The xid -1 marks an event.
     if xid != -1 {
         return Ok(Packet::Reply(Reply { xid, zxid, err, body: r.rest() }));
     }

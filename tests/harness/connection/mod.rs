@@ -15,6 +15,7 @@ pub use messages::{
     decode_packet, encode_connect_request, encode_request, read_stat,
 };
 pub use pending_connect::PendingConnect;
+use proto::OpCode;
 use proto::jute::frame;
 
 use crate::Op;
@@ -23,6 +24,9 @@ use crate::wire::WireChecker;
 
 /// Xid of pings and of their replies.
 pub const PING_XID: i32 = -2;
+
+/// Xid of `auth` requests and of their replies.
+const AUTH_XID: i32 = -4;
 
 /// Upper limit for the size of a reply. Tests read larger replies than clients do.
 const REPLY_BYTES_MAX: usize = 64 << 20;
@@ -137,7 +141,8 @@ impl Connection {
         self.write(&encode_connect_request(request))?;
         let response = decode_connect_response(self.read_frame(timeout)?)?;
 
-        // Otherwise a test could pass only because its session has not had the time to expire.
+        // With slow timers, a member raises a short timeout to two ticks. A test could then pass
+        // only because its session has not had the time to expire.
         let is_lengthened =
             response.timeout_ms > request.timeout_ms && response.timeout_ms as u64 == 2 * SLOW_TICK_MS;
         assert!(!(is_lengthened && has_slow_timers()), "this session needs `with_quick_timers`");
@@ -173,9 +178,9 @@ impl Connection {
     /// # Errors
     /// If the connection is broken.
     pub fn send(&mut self, op: &Op) -> io::Result<i32> {
-        let xid = match op.opcode {
-            11 => PING_XID,
-            100 => -4,
+        let xid = match OpCode::from_wire(op.opcode) {
+            Some(OpCode::Ping) => PING_XID,
+            Some(OpCode::Auth) => AUTH_XID,
             _ => {
                 self.next_xid += 1;
                 self.next_xid - 1

@@ -2,6 +2,9 @@
 //!
 //! An [`Ensemble`] owns the processes, their ports and their temporary directories. It runs either
 //! Corral or Apache ZooKeeper. The other files of this directory add methods to it, by topic.
+//!
+//! An ensemble may have a *reference observer*: one more member, which suffers no faults and keeps
+//! its whole log for the history checker. All other members are *ordinary*.
 
 mod config;
 mod digests;
@@ -39,6 +42,7 @@ pub struct Ensemble {
     /// Number of ordinary members. The reference observer is not counted.
     ordinary_members: usize,
     server: ServerKind,
+    /// Java system properties for each member.
     flags: Vec<String>,
     /// Libraries for `LD_PRELOAD` that inject faults into system calls.
     preload: Vec<PathBuf>,
@@ -63,7 +67,9 @@ struct Member {
     client: SocketAddr,
     admin: Option<SocketAddr>,
     directory: PathBuf,
+    /// The program to run instead of the one under test.
     binary: Option<PathBuf>,
+    /// Its process, while it runs.
     child: Option<Child>,
     frozen: bool,
 }
@@ -132,76 +138,16 @@ impl Ensemble {
             std::fs::create_dir_all(&data)?;
             std::fs::write(data.join("myid"), format!("{}\n", member.id))?;
 
-            let mut cfg = format!("tickTime={}\ninitLimit=20\nsyncLimit=10\n", options.tick_ms);
-            writeln!(cfg, "dataDir={}\nclientPort={}", data.display(), member.client.port())?;
-            // Injected faults take long on a busy machine, so clients may request more than 20
-            // ticks.
-            cfg.push_str("clientPortAddress=127.0.0.1\nmaxClientCnxns=0\nmaxSessionTimeout=60000\n");
-            cfg.push_str("4lw.commands.whitelist=*\n");
-            if options.has_slow_timers {
-                cfg.push_str(config::THRIFTY_LINES);
-            }
-            if options.has_keeper_port {
-                writeln!(cfg, "corral.keeperPort={}", ports.take()?)?;
-            }
-            if options.has_secure_port {
-                writeln!(cfg, "secureClientPort={}\nsecureClientPortAddress=127.0.0.1", ports.take()?)?;
-            }
-            match member.admin {
-                Some(admin) => writeln!(cfg, "admin.serverPort={}", admin.port())?,
-                None => cfg.push_str("admin.enableServer=false\n"),
-            }
-
-            let observer = options.has_reference_observer.then_some(options.members + 1);
-            let keeps_whole_log = observer == Some(member.id);
-            for line in
-                options.config_lines.iter().filter(|line| !(keeps_whole_log && line.starts_with(LOG_KEEP)))
-            {
-                writeln!(cfg, "{line}")?;
-            }
-            if keeps_whole_log {
-                writeln!(cfg, "{LOG_KEEP}=1000000000")?;
-            }
-
+            let mut cfg = member_settings(options, member, &mut ports)?;
             if options.members > 1 {
-                for (id, mut port, mut election) in peer_ports.iter().copied() {
-                    if options.uses_relays && id != member.id {
-                        for (port_kind, port) in
-                            [(PeerPort::Peer, &mut port), (PeerPort::Election, &mut election)]
-                        {
-                            let relay = Relay::to((Ipv4Addr::LOCALHOST, *port).into())?;
-                            *port = relay.address().port();
-                            relays.insert((member.id, id, port_kind), relay);
-                        }
-                    }
-                    let role = if id > options.members - options.observers { ":observer" } else { "" };
-                    writeln!(cfg, "server.{id}=127.0.0.1:{port}:{election}{role}")?;
-                }
+                cfg.push_str(&server_lines(options, member.id, &peer_ports, &mut relays)?);
             }
-
             std::fs::write(member.directory.join("zoo.cfg"), cfg)?;
         }
 
         let server = options.server;
         let flags = options.jvm_flags.clone();
-        let mut preload = Vec::new();
-        if options.has_disk_faults {
-            preload.push(preload::compile_library(disk_faults::SOURCE)?);
-            let slow = Some(options.sync_delay).filter(|delay| !delay.is_zero());
-            for member in &members {
-                disk_faults::set_fault(
-                    &member.directory.join("zoo.cfg"),
-                    slow.map(|delay| (disk_faults::DiskFault::SlowSync(delay), "/")),
-                )?;
-            }
-        }
-
-        if options.has_clock_shifts {
-            preload.push(preload::compile_library(clock::SOURCE)?);
-            for member in &members {
-                clock::write_shift(&clock::shift_path(&member.directory.join("zoo.cfg")), 0)?;
-            }
-        }
+        let preload = prepare_fault_injection(options, &members)?;
 
         Ok(Self {
             members,
@@ -459,6 +405,87 @@ impl Ensemble {
         let lines: Vec<&str> = log.lines().collect();
         lines[lines.len().saturating_sub(30)..].join("\n")
     }
+}
+
+/// The `zoo.cfg` of a member, without the server lines.
+fn member_settings(options: &EnsembleOptions, member: &Member, ports: &mut PortRange) -> Result<String> {
+    let data = member.directory.join("data");
+    let mut cfg = format!("tickTime={}\ninitLimit=20\nsyncLimit=10\n", options.tick_ms);
+    writeln!(cfg, "dataDir={}\nclientPort={}", data.display(), member.client.port())?;
+    // Injected faults take long on a busy machine, so clients may request more than 20 ticks.
+    cfg.push_str("clientPortAddress=127.0.0.1\nmaxClientCnxns=0\nmaxSessionTimeout=60000\n");
+    cfg.push_str("4lw.commands.whitelist=*\n");
+
+    if options.has_slow_timers {
+        cfg.push_str(config::THRIFTY_LINES);
+    }
+    if options.has_keeper_port {
+        writeln!(cfg, "corral.keeperPort={}", ports.take()?)?;
+    }
+    if options.has_secure_port {
+        writeln!(cfg, "secureClientPort={}\nsecureClientPortAddress=127.0.0.1", ports.take()?)?;
+    }
+    match member.admin {
+        Some(admin) => writeln!(cfg, "admin.serverPort={}", admin.port())?,
+        None => cfg.push_str("admin.enableServer=false\n"),
+    }
+
+    let observer = options.has_reference_observer.then_some(options.members + 1);
+    let keeps_whole_log = observer == Some(member.id);
+    for line in options.config_lines.iter().filter(|line| !(keeps_whole_log && line.starts_with(LOG_KEEP))) {
+        writeln!(cfg, "{line}")?;
+    }
+    if keeps_whole_log {
+        writeln!(cfg, "{LOG_KEEP}=1000000000")?;
+    }
+    Ok(cfg)
+}
+
+/// The server lines for the member `own_id`. `peer_ports` has each member's id, peer port and
+/// election port. With relays, the lines of the other members lead to new ones.
+fn server_lines(
+    options: &EnsembleOptions,
+    own_id: usize,
+    peer_ports: &[(usize, u16, u16)],
+    relays: &mut BTreeMap<(usize, usize, PeerPort), Relay>,
+) -> Result<String> {
+    let mut lines = String::new();
+    for (id, mut port, mut election) in peer_ports.iter().copied() {
+        if options.uses_relays && id != own_id {
+            for (port_kind, port) in [(PeerPort::Peer, &mut port), (PeerPort::Election, &mut election)] {
+                let relay = Relay::to((Ipv4Addr::LOCALHOST, *port).into())?;
+                *port = relay.address().port();
+                relays.insert((own_id, id, port_kind), relay);
+            }
+        }
+
+        let role = if id > options.members - options.observers { ":observer" } else { "" };
+        writeln!(lines, "server.{id}=127.0.0.1:{port}:{election}{role}")?;
+    }
+    Ok(lines)
+}
+
+/// Writes the files that control disk faults and clock shifts. Returns the libraries to preload.
+fn prepare_fault_injection(options: &EnsembleOptions, members: &[Member]) -> Result<Vec<PathBuf>> {
+    let mut preload = Vec::new();
+    if options.has_disk_faults {
+        preload.push(preload::compile_library(disk_faults::SOURCE)?);
+        let slow = Some(options.sync_delay).filter(|delay| !delay.is_zero());
+        for member in members {
+            disk_faults::set_fault(
+                &member.directory.join("zoo.cfg"),
+                slow.map(|delay| (disk_faults::DiskFault::SlowSync(delay), "/")),
+            )?;
+        }
+    }
+
+    if options.has_clock_shifts {
+        preload.push(preload::compile_library(clock::SOURCE)?);
+        for member in members {
+            clock::write_shift(&clock::shift_path(&member.directory.join("zoo.cfg")), 0)?;
+        }
+    }
+    Ok(preload)
 }
 
 impl Drop for Ensemble {

@@ -74,6 +74,7 @@ pub(super) fn append_partial_record(ensemble: &mut Ensemble, rng: &mut Rng, id: 
 
     let length = rng.usize(200..2_000);
     let partial = rng.usize(..FRAME_HEADER_BYTES + length);
+    // The frame's number and length are valid. Its checksums and its content are random.
     let mut frame = [next.to_le_bytes(), (length as u64).to_le_bytes()].concat();
     frame.extend(std::iter::repeat_with(|| rng.u8(1..)).take(length + FRAME_HEADER_BYTES - 16));
 

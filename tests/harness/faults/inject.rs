@@ -170,8 +170,10 @@ fn shift_clock(ensemble: &Ensemble, rng: &mut Rng, member: usize) -> String {
 
     let millis = sleep_random(rng, 100..=3_000);
     let is_removed = rng.bool();
-    for id in members.iter().filter(|_| is_removed) {
-        ensemble.shift_clock(*id, 0);
+    if is_removed {
+        for id in &members {
+            ensemble.shift_clock(*id, 0);
+        }
     }
 
     let duration =

@@ -14,6 +14,7 @@ pub(super) fn is_printed(shown: &str, printed: &str) -> bool {
 
     // The table of `corral status` has the roles, the version and measurements of the machine.
     let paragraphs = shown.split("\n\n").filter(|paragraph| !paragraph.starts_with("Members\n"));
+    // `any` consumes the printed lines up to its match, which enforces the order.
     paragraphs.flat_map(str::lines).map(masked).all(|line| printed.any(|other| other == line))
 }
 

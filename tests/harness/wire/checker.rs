@@ -1,4 +1,14 @@
 //! Checks each packet from a server against the outstanding requests on its connection.
+//!
+//! The [rules](super) that it enforces:
+//!
+//! * Each reply answers an open request, and replies are in the order of the requests. Only an
+//!   *early* reply, which has the zxid 0, may overtake others, and only for a ping or a login.
+//! * No event arrives while the client has sent nothing but logins.
+//! * The zxid never goes back, with two exceptions after a reconnect. One is the reply to a *watch
+//!   list* (`setWatches` or `setWatches2`), along with the events that the listed watches have
+//!   missed. The other is an event of a *late watch*: one that was set on an earlier connection,
+//!   and may be replicated only now.
 
 use std::collections::{HashSet, VecDeque};
 use std::fmt;
@@ -134,8 +144,11 @@ impl WireChecker {
                         read_connect_request(request).is_ok_and(|request| request.session != SessionId::NONE);
                 }
                 // A server closes the connection at a request without a header.
-                Ok(Some(request)) => self.open(request).unwrap_or_default(),
-                Err(_) => return self.has_lost_framing = true,
+                Ok(Some(request)) => self.record_request(request).unwrap_or_default(),
+                Err(_) => {
+                    self.has_lost_framing = true;
+                    return;
+                }
             }
         }
     }
@@ -156,7 +169,8 @@ impl WireChecker {
         }
     }
 
-    fn open(&mut self, request: Bytes) -> Result<(), Malformed> {
+    /// Adds a request to the open ones, and notes the paths in it if it is a watch list.
+    fn record_request(&mut self, request: Bytes) -> Result<(), Malformed> {
         let mut reader = Reader::new(request);
         let xid = reader.int()?;
         let op = reader.int()?;

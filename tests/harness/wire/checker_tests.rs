@@ -1,4 +1,8 @@
 //! Tests that the checker rejects each broken rule, and accepts each exception.
+//!
+//! A test is a list of [`Step`]s on one connection. For example, `[read(1), Reply(1, 5)]` is a
+//! request with the xid 1, and its reply with the zxid 5. A *list* is the `setWatches2` request
+//! with which a client resends its watches.
 
 use bytes::BytesMut;
 use proto::jute::write::Writer;
@@ -7,10 +11,16 @@ use super::{WireChecker, WireViolation};
 use crate::Op;
 use crate::connection::{ConnectRequest, PING_XID, encode_connect_request, encode_request};
 
+/// The xids that clients use for a login and for a list of watches.
+const LOGIN_XID: i32 = -4;
+const LIST_XID: i32 = -8;
+
 enum Step {
+    /// With its xid.
     Request(i32, Op),
     /// With its xid and its zxid.
     Reply(i32, i64),
+    /// With its path and its zxid.
     Event(&'static str, i64),
 }
 use Step::{Event, Reply, Request};
@@ -24,11 +34,11 @@ fn ping() -> Step {
 }
 
 fn login() -> Step {
-    Request(-4, Op::auth("digest", b"user:password"))
+    Request(LOGIN_XID, Op::auth("digest", b"user:password"))
 }
 
 fn list(path: &str) -> Step {
-    Request(-8, Op::set_watches2(1, [&[], &[], &[], &[], &[path]]))
+    Request(LIST_XID, Op::set_watches2(1, [&[], &[], &[], &[], &[path]]))
 }
 
 fn check(steps: &[Step]) -> Result<(), WireViolation> {
@@ -56,6 +66,7 @@ fn check_session(session: i64, steps: &[Step]) -> Result<(), WireViolation> {
             Event(path, zxid) => {
                 packet.int(-1);
                 packet.long(zxid);
+                // No error, the type "created", and the state "connected".
                 [0, 1, 3].into_iter().for_each(|field| packet.int(field));
                 packet.text(path);
             }
@@ -78,7 +89,10 @@ fn each_request_has_at_most_one_reply() {
 fn only_pings_and_logins_overtake_and_only_with_the_zxid_0() {
     let overtaken_by = |xid| Err(WireViolation::ReplyOutOfOrder { xid, oldest: 1 });
 
-    assert_eq!(check(&[read(1), ping(), login(), Reply(-4, 0), Reply(PING_XID, 0), Reply(1, 5)]), Ok(()));
+    assert_eq!(
+        check(&[read(1), ping(), login(), Reply(LOGIN_XID, 0), Reply(PING_XID, 0), Reply(1, 5)]),
+        Ok(())
+    );
     assert_eq!(check(&[read(1), ping(), Reply(PING_XID, 5)]), overtaken_by(PING_XID));
     assert_eq!(check(&[read(1), read(2), Reply(2, 0)]), overtaken_by(2));
 }
@@ -90,9 +104,9 @@ fn zxid_goes_back_only_for_a_list_and_its_missed_events() {
 
     for steps in [
         vec![Event("/a", -1), ping(), Reply(PING_XID, 0), read(2), Reply(2, 9)],
-        vec![list("/a"), Event("/a/b", 5), Reply(-8, 1)],
-        vec![list("/a"), Reply(-8, 0), Event("/a", 5)],
-        vec![list("/a"), Reply(-8, 1), login(), Reply(-4, 0), Event("/a", 5)],
+        vec![list("/a"), Event("/a/b", 5), Reply(LIST_XID, 1)],
+        vec![list("/a"), Reply(LIST_XID, 0), Event("/a", 5)],
+        vec![list("/a"), Reply(LIST_XID, 1), login(), Reply(LOGIN_XID, 0), Event("/a", 5)],
     ] {
         assert_eq!(after_zxid_9(steps), Ok(()));
     }
@@ -101,8 +115,8 @@ fn zxid_goes_back_only_for_a_list_and_its_missed_events() {
         vec![ping(), Reply(PING_XID, 8)],
         vec![Event("/a", 8)],
         vec![list("/a"), Event("/b", 5)],
-        vec![list("/a"), Reply(-8, 1), Event("/a", 5)],
-        vec![list("/a"), Reply(-8, 1), read(2), Reply(2, 8)],
+        vec![list("/a"), Reply(LIST_XID, 1), Event("/a", 5)],
+        vec![list("/a"), Reply(LIST_XID, 1), read(2), Reply(2, 8)],
     ] {
         assert!(matches!(after_zxid_9(steps), Err(WireViolation::ZxidWentBack { highest: 9, .. })));
     }
@@ -111,7 +125,7 @@ fn zxid_goes_back_only_for_a_list_and_its_missed_events() {
 #[test]
 fn late_watch_may_send_an_old_event_until_a_complete_list_replaces_it() {
     assert_eq!(check_session(7, &[read(1), Reply(1, 9), Event("/late", 5)]), Ok(()));
-    assert!(check_session(7, &[list("/a"), Reply(-8, 9), Event("/late", 5)]).is_err());
+    assert!(check_session(7, &[list("/a"), Reply(LIST_XID, 9), Event("/late", 5)]).is_err());
     assert!(check_session(7, &[read(1), Reply(1, 9), ping(), Reply(PING_XID, 5)]).is_err());
 }
 
@@ -119,8 +133,8 @@ fn late_watch_may_send_an_old_event_until_a_complete_list_replaces_it() {
 fn client_that_has_only_logged_in_receives_no_event() {
     let during_login = Err(WireViolation::EventDuringLogin { path: "/a".into() });
 
-    assert_eq!(check(&[login(), Reply(-4, 0), ping(), Event("/a", 5)]), Ok(()));
-    assert_eq!(check(&[login(), Reply(-4, 0), Event("/a", 5)]), during_login);
+    assert_eq!(check(&[login(), Reply(LOGIN_XID, 0), ping(), Event("/a", 5)]), Ok(()));
+    assert_eq!(check(&[login(), Reply(LOGIN_XID, 0), Event("/a", 5)]), during_login);
 }
 
 #[test]

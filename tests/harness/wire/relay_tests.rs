@@ -197,6 +197,7 @@ fn receive_records(relay: SocketAddr, certificates: &Certificates, requests: &[u
     let mut rest = &encrypted[..];
     let mut records = Vec::new();
 
+    // The header of a TLS record has five bytes, and ends with the length.
     while let [_, _, _, high, low, ..] = *rest {
         let mut record = rest.split_off(..5 + usize::from(u16::from_be_bytes([high, low]))).unwrap();
         while !record.is_empty() {

@@ -1,4 +1,7 @@
 //! Splits the bytes of a relayed connection into packets, and checks those and their TLS records.
+//!
+//! The connection is between a client *library* and a *member*. Each packet of the member goes to a
+//! [`WireChecker`]. With TLS, no record may hold bytes of two packets.
 
 use std::sync::{Arc, Mutex};
 
@@ -38,6 +41,7 @@ pub(super) struct StreamChecker {
     opening: Vec<u8>,
     partial_packet: BytesMut,
     packets: usize,
+    /// Whether checking has ended, after a violation or at the answer to a four-letter word.
     is_finished: bool,
     findings: Arc<Mutex<Findings>>,
 }

@@ -1,6 +1,10 @@
 //! Records every change to the watched znodes and every session end, as the members apply them.
 //!
 //! This is the ground truth against which the events that clients receive are checked.
+//!
+//! It also tracks the members' *history*, the recent changes from which a client that reconnects
+//! receives its missed events. The history is bounded, so old changes are *pruned*. A client that
+//! has fallen behind it is not promised every event.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -56,15 +60,17 @@ impl AppliedChanges {
     /// Returns whether a session ever fell behind the history, that is, whether changes after its
     /// last reply had been pruned by the time it received its next message.
     pub(crate) fn has_left_history(&self, observations: &[Observation]) -> bool {
+        // The zxid of the last reply, and whether events have followed it.
         let mut seen = None;
         let mut has_later_events = false;
 
         for observation in observations {
             match *observation {
                 Observation::ReplyReceived { zxid, .. } => {
-                    if seen.replace(zxid).is_some_and(|seen| seen < self.pruned_to(zxid)) {
+                    if seen.is_some_and(|seen| seen < self.pruned_to(zxid)) {
                         return true;
                     }
+                    seen = Some(zxid);
                     has_later_events = false;
                 }
                 Observation::EventReceived { .. } => has_later_events = true,

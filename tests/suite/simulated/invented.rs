@@ -1,7 +1,13 @@
 //! Checks that no event is invented: each one must report a change that has really happened.
 //!
-//! This also holds for a client that has fallen behind the history. Its events are inferred from
-//! the tree, and carry no zxid.
+//! An event with a zxid must match a change with that zxid. But a member keeps only a bounded
+//! history of changes. For a client that has fallen behind it, the member *infers* the events from
+//! the tree, and these carry no zxid. Such an event must match some change that the client could
+//! have missed.
+//!
+//! A client has *stale lists* if it resends its watches with an older zxid than the last one that
+//! it has seen, as some libraries do. The member then cannot know which changes are new to the
+//! client.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +27,10 @@ pub(crate) fn first_invented(
     let paths = applied.paths();
     let promised_from = applied.newest_level_from.get().copied().unwrap_or(i64::MAX);
 
+    // The zxid in the last connect request.
     let mut seen = 0;
+    // The value of `seen` at the session's first watch, and at the first one-shot watch of each
+    // path.
     let mut first_watch = i64::MAX;
     let mut one_shots = BTreeMap::new();
     for observation in &log.observations {
@@ -35,6 +44,7 @@ pub(crate) fn first_invented(
                 }
             }
             Observation::EventReceived { zxid, kind, path, .. } => {
+                // An inferred event must be about a change after `since`.
                 let lists_all = log.reconnect_behavior == ReconnectBehavior::SetWatches2;
                 let since =
                     if lists_all { one_shots.get(&path).copied().unwrap_or(seen) } else { first_watch };
@@ -45,7 +55,7 @@ pub(crate) fn first_invented(
                     }
                     _ => change.kind.event() == kind && change.path == path,
                 };
-                let is_true = changes
+                let has_cause = changes
                     .iter()
                     .filter(causes)
                     .any(|change| if zxid > 0 { change.zxid == zxid } else { change.zxid > since });
@@ -55,17 +65,17 @@ pub(crate) fn first_invented(
                 // that path.
                 let may_be_recreated = applied.pruned_to(i64::MAX) > 0
                     || changes.iter().any(|change| change.path == path && change.kind == ChangeKind::Deleted);
-                let is_comparison =
+                let is_inferred_change =
                     zxid <= 0 && matches!(kind, EventKind::DataChanged | EventKind::ChildrenChanged);
                 if has_stale_lists
-                    && is_comparison
+                    && is_inferred_change
                     && (may_be_recreated || changes.iter().any(|change| causes(&change)))
                 {
                     continue;
                 }
 
                 let is_checked = zxid > 0 || kind != EventKind::Deleted || seen >= promised_from;
-                if is_checked && !is_true {
+                if is_checked && !has_cause {
                     return Some(format!(
                         "{:#x}: event `{kind} {}` after {since:#x} is invented",
                         log.session,

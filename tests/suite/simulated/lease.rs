@@ -3,6 +3,11 @@
 //! A client trusts its locks for that long. Closing the connection does not shorten this time,
 //! because a host that loses power closes nothing. The test also checks for the opposite error: a
 //! disconnect while nothing fails.
+//!
+//! To keep this promise, a member answers a client only while it holds a *lease*: a time within
+//! which no leader ends the session. Each member gets three clients, one of each `Behavior`. After
+//! some faults, the end of each session is compared with the last packet that its client has
+//! received.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -86,6 +91,7 @@ struct Trial {
     timeout: Duration,
     /// When the client of each session received its last packet.
     last_packets: RefCell<BTreeMap<i64, Instant>>,
+    /// Whether the faults have begun. Before that, no member may disconnect a client.
     has_faults: Cell<bool>,
 }
 
@@ -118,6 +124,7 @@ impl Trial {
 
         for _ in 0..rng.in_range(1..4) {
             let any_member = rng.in_range(1..self.sim.size() + 1);
+            // Half of the time, the fault hits the leader.
             let victim = controls.leader().filter(|_| rng.chance(500)).unwrap_or(any_member);
             match rng.in_range(0..6) {
                 0 => controls.set_disks_stalled(true),
@@ -204,6 +211,7 @@ impl Trial {
         Ok(())
     }
 
+    /// A random time below the session timeout.
     fn part_of_timeout(&self) -> Duration {
         self.rng.millis(1..self.timeout.as_millis().try_into().unwrap())
     }

@@ -1,4 +1,7 @@
 //! Runs the client-facing server on each simulated member, and connects clients to it in memory.
+//!
+//! The simulation calls `prepare` when a member's process starts, `join` when its consensus runs,
+//! `stop` for a graceful shutdown, and `remove` when the process is gone. Clients use `dial`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,7 +30,9 @@ const MEMBERS_MAX: u64 = 9;
 #[derive(Clone, Copy)]
 pub(crate) enum Stores {
     Usual,
+    /// So small that they overflow within a simulation.
     Tiny,
+    /// Buffer pools of this many bytes.
     PoolsOf(usize),
 }
 
@@ -41,7 +46,7 @@ pub(crate) struct Members {
 
 /// State of a member process.
 enum Member {
-    /// The process has started, but consensus is not running yet.
+    /// The process with this boot number has started, but consensus is not running yet.
     Prepared(u64, Box<SimulatedServerBuilder>),
     /// Consensus is running, and clients can connect. Each connection holds the `Cpu`.
     Open(MemberHandle, SimulatedServer, Arc<Cpu>),
@@ -94,15 +99,16 @@ impl Members {
 
     /// Stops accepting clients. Returns when all connections are closed.
     pub(crate) async fn stop(self: Arc<Self>, member: MemberId) {
-        let (server, connections) = match self.members.lock().unwrap().get(&member.get()) {
-            Some(Member::Open(_, server, connections)) => (server.clone(), connections.clone()),
+        let (server, cpu) = match self.members.lock().unwrap().get(&member.get()) {
+            Some(Member::Open(_, server, cpu)) => (server.clone(), cpu.clone()),
             _ => return,
         };
 
         server.shut_down();
         let until = Instant::now() + SimulatedServer::SHUTDOWN_WAIT;
-        // One reference belongs to the member state, and one to this function.
-        while Arc::strong_count(&connections) > 2 {
+        // Each connection holds a reference. One more belongs to the member state, and one to this
+        // function.
+        while Arc::strong_count(&cpu) > 2 {
             if Instant::now() > until {
                 server.disconnect_all();
             }

@@ -5,13 +5,14 @@
 //! member may send an *early response* before the attach is committed. These tests check that
 //! clients get back in this way, and that an early response promises nothing false.
 //!
-//! Each test is a scenario for one client that has just lost its connection: see `run`.
+//! Each test is a scenario for one client that has just lost its connection: see `run`. A scenario
+//! returns `Err` with the promise that was broken. In a *stall*, no disk finishes an fsync.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::simulation::{Bug, Configuration, Controls, SimContext, run_directed};
-use harness::connection::{ConnectRequest, Reply};
+use harness::connection::{ConnectRequest, PING_XID, Reply};
 use harness::{ConnectResponse, Op, Packet};
 use tokio::time::{Instant, sleep};
 
@@ -461,7 +462,7 @@ async fn call(connection: &mut ClientConnection, op: &Op) -> Result<Reply, &'sta
 /// Waits for a reply as long as a client does, and returns whether it is the reply to a ping.
 async fn next_is_ping(connection: &mut ClientConnection) -> Result<bool, &'static str> {
     match connection.receive(Instant::now() + TIMEOUT * 2 / 3).await {
-        Ok(Some(Packet::Reply(reply))) => Ok(reply.xid == -2),
+        Ok(Some(Packet::Reply(reply))) => Ok(reply.xid == PING_XID),
         _ => Err("no reply within the read timeout"),
     }
 }
@@ -502,10 +503,12 @@ fn run(
     result.violation
 }
 
+/// The client of a scenario, with the controls of the simulation.
 struct Client {
     sim: SimContext,
     controls: Controls,
     workload: Arc<SessionWorkload>,
+    /// The response that opened its session.
     opened: ConnectResponse,
 }
 

@@ -2,6 +2,10 @@
 //!
 //! `start` spawns the clients. After the last fault, `finish` lets them catch up, and passes their
 //! logs and the applied changes to the watch checker.
+//!
+//! Some clients also send *bursts* of pipelined requests. Two kinds of sessions are only checked
+//! for invented events: those that resend their watches with an outdated zxid (*stale lists*), and
+//! those that have missed more changes than the members keep in their *history*.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -38,7 +42,9 @@ pub(crate) struct SessionWorkload {
     znodes: Vec<PathId>,
     /// For each client that sends bursts, the znodes that only this client writes.
     own_znodes: Vec<Vec<PathId>>,
+    /// Tells the clients the last zxid, once the simulation ends.
     end: watch::Sender<i64>,
+    /// Whether the clients drop some events, as a test of the checker.
     drops_events: bool,
     sessions_with_stale_lists: Arc<Mutex<BTreeSet<i64>>>,
     state: Arc<Mutex<State>>,

@@ -73,21 +73,8 @@ enum Fault {
 
 fn main() {
     let Arguments { fault, times, tree, sync_delay, peer_tls } = Arguments::parse();
-    let is_apache = ServerKind::under_test().is_apache();
-    let mut options = EnsembleOptions {
-        tick_ms: TICK_MS,
-        uses_relays: fault == Fault::CutOff,
-        ..EnsembleOptions::members(3).on_disk()
-    };
-    // The values of ZooKeeper's sample configuration, and enough memory for the tree.
-    options =
-        options.with_config_line("initLimit=10").with_config_line("syncLimit=5").with_jvm_flag("-Xmx2g");
-    options = options.with_sync_delay(Duration::from_millis(sync_delay));
     let certificates = peer_tls.then(Certificates::new);
-    if let Some(certificates) = &certificates {
-        let stores = certificates.quorum_lines(&certificates.create_pkcs12("server"));
-        options = options.with_config_line(&stores).with_config_line("sslQuorum=true");
-    }
+    let options = ensemble_options(fault, sync_delay, certificates.as_ref());
 
     let mut ensemble = Ensemble::start(&options);
     create_tree(ensemble.address(ensemble.wait_for_leader()), tree);
@@ -96,73 +83,13 @@ fn main() {
 
     let mut results = Results::default();
     for number in 1..=times {
-        let leader = ensemble.wait_for_leader();
-        let survivors: Vec<SocketAddr> =
-            ensemble.ids().filter(|id| *id != leader).map(|id| ensemble.address(id)).collect();
-        let probes: Vec<Probe> = survivors.iter().map(|member| Probe::start(&[*member], 20_000)).collect();
-        let mut leader_first = vec![ensemble.address(leader)];
-        leader_first.extend(&survivors);
-        let leader_probe = Probe::start(&leader_first, LEADER_CLIENT_TIMEOUT_MS);
-        for probe in probes.iter().chain([&leader_probe]) {
-            probe.wait_for_writes(20);
-        }
-
-        let others = ensemble.others(leader);
-        slowest_sync(&ensemble, &others);
-        let failed = Instant::now();
-        match fault {
-            Fault::Kill => ensemble.kill(leader),
-            Fault::Freeze => ensemble.pause(leader),
-            Fault::CutOff => ensemble.isolate(leader),
-            Fault::Leave => assert!(ensemble.stop(leader).success() || is_apache, "member {leader} failed"),
-        }
-        for probe in probes.iter().chain([&leader_probe]) {
-            probe.wait_for_writes(20);
-        }
-        let leader_gap = longest_gap(&leader_probe.stop().0, failed, Instant::now());
-
-        // An isolated leader may still report that it leads, so ask the others only.
-        let leads = || survivors.iter().find(|member| is_leader(**member)).copied();
-        let successor = wait::until("another member led", leads);
-
-        let outage_sync = slowest_sync(&ensemble, &others);
-        let returned = Instant::now();
-        match fault {
-            Fault::Kill | Fault::Leave => ensemble.start_member(leader),
-            Fault::Freeze => ensemble.resume(leader),
-            Fault::CutOff => ensemble.reconnect(leader),
-        }
-        ensemble.wait_until_serving();
-        background.wait_for_progress(20);
-        results.elections += usize::from(!is_leader(successor));
-
-        let mut gaps = Vec::new();
-        let mut return_gaps = Vec::new();
-        for probe in probes {
-            let (acknowledged, connections_lost) = probe.stop();
-            results.broken_connections += connections_lost;
-            gaps.push(longest_gap(&acknowledged, failed, returned));
-            return_gaps.push(longest_gap(&acknowledged, returned, Instant::now()));
-        }
-
-        println!(
-            "fault {number:>3}, member {leader}: {}; its own client {} ms; at its return {}; slowest syncs \
-             {outage_sync} and {} ms",
-            format_gaps(&gaps),
-            leader_gap.as_millis(),
-            format_gaps(&return_gaps),
-            slowest_sync(&ensemble, &others)
-        );
-
-        results.other_clients.extend(gaps);
-        results.leader_clients.push(leader_gap);
-        results.return_gaps.extend(return_gaps);
+        fail_leader(&mut ensemble, &background, fault, number, &mut results);
     }
 
     let znodes = check_load(&ensemble.addresses(), &background.pause());
     println!(
-        "{fault:?} of the leader, {times} times, tickTime {TICK_MS} ms, {tree} znodes, syncs {sync_delay} ms \
-         slower; gaps in ms"
+        "{fault:?} of the leader, {times} times, tickTime {TICK_MS} ms, {tree} znodes, \
+         syncs {sync_delay} ms slower; gaps in ms"
     );
     println!("{:<32} {:>6} {:>8} {:>8} {:>8}", "clients", "gaps", "median", "p99", "max");
     print_row("of other members", &mut results.other_clients);
@@ -174,6 +101,104 @@ fn main() {
         "all acknowledged writes exist on all members: {} writes, {znodes} znodes",
         background.acknowledged()
     );
+}
+
+fn ensemble_options(
+    fault: Fault,
+    sync_delay_ms: u64,
+    certificates: Option<&Certificates>,
+) -> EnsembleOptions {
+    let mut options = EnsembleOptions {
+        tick_ms: TICK_MS,
+        uses_relays: fault == Fault::CutOff,
+        ..EnsembleOptions::members(3).on_disk()
+    };
+    // The values of ZooKeeper's sample configuration, and enough memory for the tree.
+    options =
+        options.with_config_line("initLimit=10").with_config_line("syncLimit=5").with_jvm_flag("-Xmx2g");
+    options = options.with_sync_delay(Duration::from_millis(sync_delay_ms));
+
+    if let Some(certificates) = certificates {
+        let stores = certificates.quorum_lines(&certificates.create_pkcs12("server"));
+        options = options.with_config_line(&stores).with_config_line("sslQuorum=true");
+    }
+    options
+}
+
+/// Injects the fault into the leader once, brings that member back, and records the gaps.
+fn fail_leader(
+    ensemble: &mut Ensemble,
+    background: &Load,
+    fault: Fault,
+    number: usize,
+    results: &mut Results,
+) {
+    let is_apache = ServerKind::under_test().is_apache();
+
+    // Start a writing client at each member.
+    let leader = ensemble.wait_for_leader();
+    let survivors: Vec<SocketAddr> =
+        ensemble.ids().filter(|id| *id != leader).map(|id| ensemble.address(id)).collect();
+    let probes: Vec<Probe> = survivors.iter().map(|member| Probe::start(&[*member], 20_000)).collect();
+    let mut leader_first = vec![ensemble.address(leader)];
+    leader_first.extend(&survivors);
+    let leader_probe = Probe::start(&leader_first, LEADER_CLIENT_TIMEOUT_MS);
+    for probe in probes.iter().chain([&leader_probe]) {
+        probe.wait_for_writes(20);
+    }
+
+    // Reset the fsync statistics, inject the fault, and wait until all clients write again.
+    let others = ensemble.others(leader);
+    slowest_sync(ensemble, &others);
+    let failed = Instant::now();
+    match fault {
+        Fault::Kill => ensemble.kill(leader),
+        Fault::Freeze => ensemble.pause(leader),
+        Fault::CutOff => ensemble.isolate(leader),
+        Fault::Leave => assert!(ensemble.stop(leader).success() || is_apache, "member {leader} failed"),
+    }
+    for probe in probes.iter().chain([&leader_probe]) {
+        probe.wait_for_writes(20);
+    }
+    let leader_gap = longest_gap(&leader_probe.stop().0, failed, Instant::now());
+
+    // An isolated leader may still report that it leads, so ask the others only.
+    let leads = || survivors.iter().find(|member| is_leader(**member)).copied();
+    let successor = wait::until("another member led", leads);
+
+    // Bring the old leader back.
+    let outage_sync = slowest_sync(ensemble, &others);
+    let returned = Instant::now();
+    match fault {
+        Fault::Kill | Fault::Leave => ensemble.start_member(leader),
+        Fault::Freeze => ensemble.resume(leader),
+        Fault::CutOff => ensemble.reconnect(leader),
+    }
+    ensemble.wait_until_serving();
+    background.wait_for_progress(20);
+    results.elections += usize::from(!is_leader(successor));
+
+    let mut gaps = Vec::new();
+    let mut return_gaps = Vec::new();
+    for probe in probes {
+        let (acknowledged, connections_lost) = probe.stop();
+        results.broken_connections += connections_lost;
+        gaps.push(longest_gap(&acknowledged, failed, returned));
+        return_gaps.push(longest_gap(&acknowledged, returned, Instant::now()));
+    }
+
+    println!(
+        "fault {number:>3}, member {leader}: {}; its own client {} ms; at its return {}; slowest syncs \
+         {outage_sync} and {} ms",
+        format_gaps(&gaps),
+        leader_gap.as_millis(),
+        format_gaps(&return_gaps),
+        slowest_sync(ensemble, &others)
+    );
+
+    results.other_clients.extend(gaps);
+    results.leader_clients.push(leader_gap);
+    results.return_gaps.extend(return_gaps);
 }
 
 /// Results of all faults.
@@ -291,6 +316,8 @@ impl Probe {
         });
     }
 
+    /// Returns the times of its acknowledged writes, and the number of connections that it has
+    /// lost.
     fn stop(self) -> (Vec<Instant>, u32) {
         self.stop.store(true, Ordering::SeqCst);
         self.thread.join().expect("the thread of a measuring session failed")

@@ -18,7 +18,9 @@ start_ensemble
 calls=(futex epoll_wait write writev sendto recvfrom pwrite64 fdatasync)
 events=$(printf 'syscalls:sys_enter_%s,' "${calls[@]}")raw_syscalls:sys_enter,context-switches
 
+# Prints the field $2 of the answer of member $1 to `srvr`.
 srvr() { (exec 3<> "/dev/tcp/127.0.0.1/218$1" && printf srvr >&3 && sed -n "s/^$2: //p" <&3); }
+# Prints the process id of member $1.
 pid_of() { pgrep --parent "$ensemble" --full "data/$1/"; }
 
 followers=()

@@ -33,6 +33,7 @@ const PLACES: [(&str, Place); 3] =
     [("leader", Place::Leader), ("follower", Place::Follower), ("observers", Place::Observers)];
 const BURSTS: [(&str, Burst); 2] = [("creates", Burst::Creates), ("session-end", Burst::SessionEnd)];
 
+/// The members to which the watchers connect.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
     Leader,
@@ -40,6 +41,7 @@ enum Place {
     Observers,
 }
 
+/// The changes that the watchers receive.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Burst {
     Creates,
@@ -62,8 +64,9 @@ fn main() -> ExitCode {
     assert!(names.iter().all(|name| known.contains(&name.as_str())), "choose from {known:?}");
 
     println!(
-        "| watchers on | burst | server | disconnected | have all events | events a second | creates a second \
-         | without watchers | longest ping gap |\n|---|---|---|---:|---:|---:|---:|---:|---:|"
+        "| watchers on | burst | server | disconnected | have all events | events a second \
+         | creates a second | without watchers | longest ping gap |\n\
+         |---|---|---|---:|---:|---:|---:|---:|---:|"
     );
     let mut has_failed = false;
     for (place_name, place) in selected(&PLACES, &names) {
@@ -104,7 +107,8 @@ fn measure(server: ServerKind, place: Place, burst: Burst) -> Outcome {
     let write_rates = match burst {
         Burst::Creates => Some((create_all(&mut writer, &paths, PERSISTENT, time_max), undisturbed_rate)),
         Burst::SessionEnd => {
-            writer.send(&Op::close_session()).map(|_| None).expect("the writer is connected")
+            writer.send(&Op::close_session()).expect("the writer is connected");
+            None
         }
     };
 

@@ -35,7 +35,8 @@ struct Sample {
 
 fn main() {
     println!(
-        "| round trip | server | at the leader, ms | at a follower, ms | per second | Corral's rate is | stale reads |"
+        "| round trip | server | at the leader, ms | at a follower, ms | per second | Corral's rate is \
+         | stale reads |"
     );
     println!("|---|---|---:|---:|---:|---:|---:|");
     compare(&start_sides(false), "loopback");
@@ -117,6 +118,7 @@ impl Side {
 
         let (at_leader, _) = repeat(|| write(&mut leader) > 0);
         let (at_follower, _) = repeat(|| write(&mut follower) > 0);
+        // A read is stale if its zxid is below that of the write before it.
         let (_, stale_reads) = repeat(|| write(&mut leader) > follower.call(&Op::exists("/", false)).zxid);
 
         for mut client in [leader, follower] {

@@ -4,6 +4,8 @@
 //! clients are active. A backup is taken each night, and the members compare their data every hour
 //! on their own. Member 1 never restarts, so nothing hides its growth. Member 2 restarts each
 //! Tuesday. Member 3 is killed each Thursday, and catches up from a snapshot a day later.
+//!
+//! When the work of an hour is done, the members' clocks *leap* forward over the rest of it.
 
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
@@ -17,6 +19,12 @@ use crate::young_ensemble::YoungEnsemble;
 
 const HOUR: Duration = Duration::from_hours(1);
 
+/// Weekdays, as `day % 7`.
+const MONDAY: u32 = 0;
+const TUESDAY: u32 = 1;
+const THURSDAY: u32 = 3;
+const FRIDAY: u32 = 4;
+
 /// The clocks leap this far at once, and then the members have a moment for their heartbeats.
 const LEAP: Duration = Duration::from_mins(5);
 const LEAP_PAUSE: Duration = Duration::from_millis(120);
@@ -24,7 +32,8 @@ const LEAP_PAUSE: Duration = Duration::from_millis(120);
 /// How long a simulated hour lasts on the real clock.
 const REAL_HOUR: Duration = Duration::from_secs(10);
 
-/// Writes in a busy hour. The history wraps once more during the month.
+/// Writes in a busy hour. During the month, they replace the members' history of recent changes
+/// once more.
 const BUSY_WRITES: usize = 6_000;
 
 /// Writes in a quiet hour with leaps. The night after each Monday has many more: as many as two
@@ -78,9 +87,11 @@ impl Calendar {
 
             self.operate(day % 7, hour);
             match (day % 7, hour) {
-                (0..5, 8..18) => self.busy_hour(time, young.get_or_insert_with(YoungEnsemble::start)),
-                (0, 18..) | (1, ..8) => self.quiet_hour(began, LONG_NIGHT_WRITES),
-                (0..5, _) => self.quiet_hour(began, QUIET_WRITES),
+                (MONDAY..=FRIDAY, 8..18) => {
+                    self.busy_hour(time, young.get_or_insert_with(YoungEnsemble::start));
+                }
+                (MONDAY, 18..) | (TUESDAY, ..8) => self.quiet_hour(began, LONG_NIGHT_WRITES),
+                (MONDAY..=FRIDAY, _) => self.quiet_hour(began, QUIET_WRITES),
                 _ => {}
             }
 
@@ -122,22 +133,23 @@ impl Calendar {
         assert!(self.ensemble.ids().all(|id| count(id, "differs from") == 0), "the members have differed");
     }
 
+    /// Does what an operator has scheduled for this hour.
     fn operate(&mut self, weekday: u32, hour: u32) {
         match (weekday, hour) {
             (_, 7) => self.back_up(),
-            (1, 12) => {
+            (TUESDAY, 12) => {
                 assert!(self.ensemble.stop(2).success());
                 self.ensemble.start_member(2);
                 self.wait_until_serving();
             }
-            (3, 12) => {
+            (THURSDAY, 12) => {
                 self.ensemble.kill(3);
                 self.wait_until_serving();
             }
-            (3, 17) => {
+            (THURSDAY, 17) => {
                 self.client(0).run(&vec![Op::set_data("/large", &vec![7; 1_000_000], -1); LARGE_WRITES]);
             }
-            (4, 12) => {
+            (FRIDAY, 12) => {
                 self.ensemble.start_member(3);
                 self.wait_until_serving();
             }
@@ -145,6 +157,7 @@ impl Calendar {
         }
     }
 
+    /// Runs a busy hour, and compares its CPU time with that of the same writes on new members.
     fn busy_hour(&mut self, time: f64, young: &mut YoungEnsemble) {
         (0..20).for_each(|number| self.client(number).visit());
         let ops = self.workload.churn(BUSY_WRITES);

@@ -1,9 +1,9 @@
 //! Runs three real members through a simulated month, and fails if anything grows or gets lost.
 //!
 //! The members have the settings of the Helm chart, and its memory limit in a [`cgroup`]. The
-//! [`workload`] first fills their histories, rings and archives. Then the [`calendar`] runs hour by
-//! hour, while kazoo clients hold their sessions. At the end, [`trends`] compares the last week
-//! with the second one.
+//! [`workload`] first fills their stores that have a bounded size, such as the history of recent
+//! changes. Then the [`calendar`] runs hour by hour, while kazoo clients hold their sessions. At
+//! the end, [`trends`] compares the last week with the second one.
 //!
 //! The members' clocks leap over the rest of each hour. A leap looks like minutes of silence, so
 //! the timeouts of elections, slow work and sessions must be longer than that. With `--real-clock`

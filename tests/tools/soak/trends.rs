@@ -1,4 +1,7 @@
 //! Measures the members each hour, plots the figures, and finds those that grow.
+//!
+//! The soak test simulates a month. A figure has a *trend*, which fails the test, if its median
+//! over the last week is clearly above that over the second week.
 
 use std::collections::BTreeMap;
 use std::fs;

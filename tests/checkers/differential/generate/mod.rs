@@ -1,4 +1,7 @@
 //! Generates sequences of test steps from a seed.
+//!
+//! Each sequence first draws its [`SequenceOptions`], creates a few znodes, and ends by closing all
+//! sessions. Most steps in between are *bursts*: requests that one client sends all at once.
 
 mod bursts;
 mod malformed;
@@ -11,6 +14,7 @@ use clap::ValueEnum;
 use fastrand::Rng;
 
 use super::encode::RequestBuilder;
+use super::opcode;
 use super::step::{ReconnectMode, Request, Step};
 use super::values::{chance, pick};
 
@@ -90,7 +94,8 @@ pub fn steps(seed: u64, requests: usize, areas: &[Area]) -> Vec<Step> {
 
     // Close all sessions.
     steps.extend(
-        (0..options.clients).map(|client| single_request(client, RequestBuilder::default().request(-11))),
+        (0..options.clients)
+            .map(|client| single_request(client, RequestBuilder::default().request(opcode::CLOSE_SESSION))),
     );
     steps
 }
@@ -131,6 +136,7 @@ fn single_request(client: usize, request: Request) -> Step {
     Step::Requests { client, requests: vec![request] }
 }
 
+/// Generates the next step, with at most `left` requests.
 fn step(rng: &mut Rng, options: &SequenceOptions, left: usize) -> Step {
     let client = rng.usize(..options.clients);
 
@@ -154,7 +160,7 @@ fn step(rng: &mut Rng, options: &SequenceOptions, left: usize) -> Step {
                 rng,
                 &[&0, &-1, &1, &20_000, &25_000, &39_999, &60_000, &60_001, &i32::MAX, &i32::MIN],
             )),
-            _ => single_request(client, RequestBuilder::default().request(-11)),
+            _ => single_request(client, RequestBuilder::default().request(opcode::CLOSE_SESSION)),
         };
     }
 
@@ -162,7 +168,7 @@ fn step(rng: &mut Rng, options: &SequenceOptions, left: usize) -> Step {
         let request = requests::request(rng, options);
         // createSession and deleteContainer have side effects that the test must undo before the
         // next request.
-        if !matches!(request.op, -10 | 20) {
+        if !matches!(request.op, opcode::CREATE_SESSION | opcode::DELETE_CONTAINER) {
             return Step::Unauthenticated(request);
         }
     }
@@ -179,12 +185,17 @@ fn step(rng: &mut Rng, options: &SequenceOptions, left: usize) -> Step {
         return Step::Requests { client, requests: bursts::requests(rng, options, left) };
     }
 
+    random_burst(rng, options, client, left)
+}
+
+/// Generates a burst of at most `left` requests of any kind.
+fn random_burst(rng: &mut Rng, options: &SequenceOptions, client: usize, left: usize) -> Step {
     let mut requests = Vec::new();
     for _ in 0..rng.usize(1..=options.burst_max.min(left)) {
         let mut request = requests::request(rng, options);
         // Leave negative TTLs and malformed quota limits alone: as long as they exist, ZooKeeper
         // rejects all writes below them.
-        let must_stay_valid = request.op == 21 || quota::sets_limits(&request);
+        let must_stay_valid = request.op == opcode::CREATE_TTL || quota::sets_limits(&request);
         if chance(rng, options.malformed_percent) && !request.must_be_alone() && !must_stay_valid {
             request = malformed::corrupt(rng, &request);
         }
@@ -197,13 +208,14 @@ fn step(rng: &mut Rng, options: &SequenceOptions, left: usize) -> Step {
             break;
         }
 
-        if chance(rng, 3) && request.op != 11 {
+        // Sometimes use an extreme xid, or one that is reserved for another kind of request.
+        if chance(rng, 3) && request.op != opcode::PING {
             request.xid = Some(*pick(rng, &[&0, &i32::MAX, &i32::MIN, &-100, &-8, &-4, &-2]));
         }
 
         // ZooKeeper checks requests that follow a setACL against the old ACL, unless the new one
         // has been applied in the meantime.
-        let is_last = request.op == 7;
+        let is_last = request.op == opcode::SET_ACL;
         requests.push(request);
         if is_last {
             break;

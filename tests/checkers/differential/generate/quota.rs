@@ -1,8 +1,14 @@
 //! Generates quotas, and requests that read, change or exceed them.
+//!
+//! The quota of `/a` consists of two znodes below `/zookeeper/quota/a`: `zookeeper_limits` has the
+//! limits, and `zookeeper_stats` the usage. In the requests, the version -1 matches any, and the
+//! byte after the path of a read is its watch flag.
 
 use fastrand::Rng;
+use harness::op::flags::PERSISTENT;
 
 use crate::differential::encode::RequestBuilder;
+use crate::differential::opcode;
 use crate::differential::step::Request;
 use crate::differential::values::{chance, pick};
 
@@ -27,13 +33,14 @@ fn generate_limits(rng: &mut Rng) -> String {
 }
 
 fn create(path: &str, data: &str) -> Request {
-    let open = [(31, Some("world".to_owned()), Some("anyone".to_owned()))];
+    let all_permissions = 31;
+    let open = [(all_permissions, Some("world".to_owned()), Some("anyone".to_owned()))];
     RequestBuilder::default()
         .string(Some(path))
         .buffer(Some(data.as_bytes()))
         .acl(Some(&open))
-        .int(0)
-        .request(1)
+        .int(PERSISTENT)
+        .request(opcode::CREATE)
 }
 
 /// Returns the requests with which zkCli sets a quota.
@@ -66,27 +73,38 @@ pub(super) fn request(rng: &mut Rng, quota_paths: &[&'static str]) -> Request {
     let stats = format!("{directory}/zookeeper_stats");
 
     match rng.u32(..20) {
-        0..6 => RequestBuilder::default().string(Some(&stats)).byte(u8::from(chance(rng, 30))).request(4),
-        6..8 => {
-            RequestBuilder::default().string(Some(&limits_node)).byte(u8::from(chance(rng, 30))).request(4)
-        }
+        0..6 => RequestBuilder::default()
+            .string(Some(&stats))
+            .byte(u8::from(chance(rng, 30)))
+            .request(opcode::GET_DATA),
+        6..8 => RequestBuilder::default()
+            .string(Some(&limits_node))
+            .byte(u8::from(chance(rng, 30)))
+            .request(opcode::GET_DATA),
         8..11 => {
             let text = generate_limits(rng);
             RequestBuilder::default()
                 .string(Some(&limits_node))
                 .buffer(Some(text.as_bytes()))
                 .int(-1)
-                .request(5)
+                .request(opcode::SET_DATA)
         }
         11..13 => create(&stats, "count=0,bytes=0"),
         13 => create(&limits_node, &generate_limits(rng)),
-        14..16 => RequestBuilder::default().string(Some(&stats)).int(-1).request(2),
-        16 => RequestBuilder::default().string(Some(&directory)).byte(0).request(12),
+        14..16 => RequestBuilder::default().string(Some(&stats)).int(-1).request(opcode::DELETE),
+        16 => RequestBuilder::default().string(Some(&directory)).byte(0).request(opcode::GET_CHILDREN2),
         // Limits directly below /zookeeper/quota belong to no path. Creating them would block
         // ZooKeeper forever, so only delete them.
-        17 => RequestBuilder::default().string(Some("/zookeeper/quota/zookeeper_limits")).int(-1).request(2),
+        17 => RequestBuilder::default()
+            .string(Some("/zookeeper/quota/zookeeper_limits"))
+            .int(-1)
+            .request(opcode::DELETE),
         // Writes within the limits and beyond them.
-        _ => RequestBuilder::default().string(Some(path)).buffer(Some(&[b'q'; 9])).int(-1).request(5),
+        _ => RequestBuilder::default()
+            .string(Some(path))
+            .buffer(Some(&[b'q'; 9]))
+            .int(-1)
+            .request(opcode::SET_DATA),
     }
 }
 

@@ -1,9 +1,13 @@
 //! Generates single random requests, valid and invalid.
 
 use fastrand::Rng;
+use harness::op::flags::{
+    CONTAINER, EPHEMERAL, EPHEMERAL_SEQUENTIAL, PERSISTENT, SEQUENTIAL, TTL, TTL_SEQUENTIAL,
+};
 
 use super::{Area, SequenceOptions, multi, quota, watches};
 use crate::differential::encode::RequestBuilder;
+use crate::differential::opcode;
 use crate::differential::step::Request;
 use crate::differential::values::{
     acl, chance, common_path, credentials, data, path, pick, sequential_prefix, version,
@@ -15,33 +19,40 @@ pub(super) fn request(rng: &mut Rng, options: &SequenceOptions) -> Request {
         return quota::request(rng, &options.quota_paths);
     }
 
+    // The width of a range is the weight of its operation. Draw again if that one is not enabled.
     loop {
         let request = match rng.u32(..1000) {
             0..210 => create(rng, options),
             210..310 => delete(rng),
             310..400 => set_data(rng),
             400..440 => exists(rng, options),
-            440..500 => read(rng, options, 4),
-            500..550 => read(rng, options, 8),
-            550..590 => read(rng, options, 12),
-            590..620 => RequestBuilder::default().string(path(rng).as_deref()).request(6),
+            440..500 => read(rng, options, opcode::GET_DATA),
+            500..550 => read(rng, options, opcode::GET_CHILDREN),
+            550..590 => read(rng, options, opcode::GET_CHILDREN2),
+            590..620 => RequestBuilder::default().string(path(rng).as_deref()).request(opcode::GET_ACL),
             620..660 if options.has(Area::Acl) => set_acl(rng, options),
             660..760 if options.has(Area::Multi) => multi::multi(rng, options),
             760..790 if options.has(Area::Multi) => multi::multi_read(rng),
             790..890 if options.has(Area::Watches) => watches::request(rng),
-            905..915 => prefix(rng, 103),
-            915..930 => RequestBuilder::default().string(path(rng).as_deref()).request(104),
-            930..940 if options.has(Area::Acl) => RequestBuilder::default().request(107),
+            905..915 => prefix(rng, opcode::GET_EPHEMERALS),
+            915..930 => RequestBuilder::default()
+                .string(path(rng).as_deref())
+                .request(opcode::GET_ALL_CHILDREN_NUMBER),
+            930..940 if options.has(Area::Acl) => RequestBuilder::default().request(opcode::WHO_AM_I),
             940..955 if options.has(Area::Acl) && options.unusual_acl_percent > 0 => auth(rng),
-            955..965 => RequestBuilder::default().string(path(rng).as_deref()).request(9),
-            965..975 => RequestBuilder::default().request(11),
-            975..977 if options.has(Area::Sessions) => RequestBuilder::default().request(-11),
+            955..965 => RequestBuilder::default().string(path(rng).as_deref()).request(opcode::SYNC),
+            965..975 => RequestBuilder::default().request(opcode::PING),
+            975..977 if options.has(Area::Sessions) => {
+                RequestBuilder::default().request(opcode::CLOSE_SESSION)
+            }
             977..982 if options.has(Area::Reconfig) => reconfig(rng),
             982..984 if options.has(Area::Sasl) => {
-                RequestBuilder::default().buffer(Some(&data(rng).unwrap_or_default())).request(102)
+                RequestBuilder::default().buffer(Some(&data(rng).unwrap_or_default())).request(opcode::SASL)
             }
             984..987 if options.has(Area::Unknown) => unknown(rng),
-            987..1000 => RequestBuilder::default().string(Some(&common_path(rng))).int(-1).request(2),
+            987..1000 => {
+                RequestBuilder::default().string(Some(&common_path(rng))).int(-1).request(opcode::DELETE)
+            }
             _ => continue,
         };
         return request;
@@ -54,48 +65,49 @@ pub(super) fn simple_create(rng: &mut Rng, path: &str) -> Request {
         .string(Some(path))
         .buffer(data(rng).as_deref())
         .acl(acl(rng, 0).as_deref())
-        .int(0)
-        .request(*pick(rng, &[&1, &15]))
+        .int(PERSISTENT)
+        .request(*pick(rng, &[&opcode::CREATE, &opcode::CREATE2]))
 }
 
 /// Generates one of the four create operations.
 pub(super) fn create(rng: &mut Rng, options: &SequenceOptions) -> Request {
     let has_kinds = options.has(Area::Kinds);
     let op = match rng.u32(..20) {
-        14 | 15 if has_kinds => 19,
-        16 | 17 if has_kinds => 21,
-        0..9 => 1,
-        _ => 15,
+        14 | 15 if has_kinds => opcode::CREATE_CONTAINER,
+        16 | 17 if has_kinds => opcode::CREATE_TTL,
+        0..9 => opcode::CREATE,
+        _ => opcode::CREATE2,
     };
 
     let flags = match rng.u32(..100) {
-        0..45 => 0,
-        45..60 => 1,
-        60..75 => 2,
-        75..88 => 3,
-        88..91 => 4,
-        91..95 if has_kinds => 5,
-        95..98 if has_kinds => 6,
+        0..45 => PERSISTENT,
+        45..60 => EPHEMERAL,
+        60..75 => SEQUENTIAL,
+        75..88 => EPHEMERAL_SEQUENTIAL,
+        88..91 => CONTAINER,
+        91..95 if has_kinds => TTL,
+        95..98 if has_kinds => TTL_SEQUENTIAL,
         _ => *pick(rng, &[&-1, &7, &8, &100, &i32::MIN, &i32::MAX]),
     };
     let flags = match op {
         // Most creates of TTL znodes and containers have the matching flags.
-        21 if chance(rng, 80) => rng.i32(5..=6),
-        19 if chance(rng, 80) => 4,
+        opcode::CREATE_TTL if chance(rng, 80) => rng.i32(TTL..=TTL_SEQUENTIAL),
+        opcode::CREATE_CONTAINER if chance(rng, 80) => CONTAINER,
         _ => flags,
     };
 
-    let path = if matches!(flags, 2 | 3 | 6) { Some(sequential_prefix(rng)) } else { path(rng) };
+    let is_sequential = matches!(flags, SEQUENTIAL | EPHEMERAL_SEQUENTIAL | TTL_SEQUENTIAL);
+    let path = if is_sequential { Some(sequential_prefix(rng)) } else { path(rng) };
     let builder = RequestBuilder::default()
         .string(path.as_deref())
         .buffer(data(rng).as_deref())
         .acl(acl(rng, options.unusual_acl_percent).as_deref())
         .int(flags);
     match op {
-        21 => {
+        opcode::CREATE_TTL => {
             // ZooKeeper accepts a negative TTL with the other flags, and then blocks forever.
             let ttl = ttl(rng);
-            builder.long(if matches!(flags, 5 | 6) { ttl } else { ttl.max(0) }).request(op)
+            builder.long(if matches!(flags, TTL | TTL_SEQUENTIAL) { ttl } else { ttl.max(0) }).request(op)
         }
         _ => builder.request(op),
     }
@@ -111,7 +123,7 @@ fn ttl(rng: &mut Rng) -> i64 {
 }
 
 pub(super) fn delete(rng: &mut Rng) -> Request {
-    RequestBuilder::default().string(path(rng).as_deref()).int(version(rng)).request(2)
+    RequestBuilder::default().string(path(rng).as_deref()).int(version(rng)).request(opcode::DELETE)
 }
 
 pub(super) fn set_data(rng: &mut Rng) -> Request {
@@ -119,7 +131,7 @@ pub(super) fn set_data(rng: &mut Rng) -> Request {
         .string(path(rng).as_deref())
         .buffer(data(rng).as_deref())
         .int(version(rng))
-        .request(5)
+        .request(opcode::SET_DATA)
 }
 
 fn set_acl(rng: &mut Rng, options: &SequenceOptions) -> Request {
@@ -127,11 +139,11 @@ fn set_acl(rng: &mut Rng, options: &SequenceOptions) -> Request {
         .string(path(rng).as_deref())
         .acl(acl(rng, options.unusual_acl_percent).as_deref())
         .int(version(rng))
-        .request(7)
+        .request(opcode::SET_ACL)
 }
 
 fn exists(rng: &mut Rng, options: &SequenceOptions) -> Request {
-    read(rng, options, 3)
+    read(rng, options, opcode::EXISTS)
 }
 
 fn read(rng: &mut Rng, options: &SequenceOptions, op: i32) -> Request {
@@ -141,6 +153,7 @@ fn read(rng: &mut Rng, options: &SequenceOptions, op: i32) -> Request {
     RequestBuilder::default().string(path.as_deref()).byte(u8::from(watch)).request(op)
 }
 
+/// Generates a request whose only field is a path prefix.
 fn prefix(rng: &mut Rng, op: i32) -> Request {
     let prefix = match rng.u32(..10) {
         0 => None,
@@ -156,7 +169,11 @@ fn prefix(rng: &mut Rng, op: i32) -> Request {
 fn auth(rng: &mut Rng) -> Request {
     let (scheme, auth) = credentials(rng);
     let kind = *pick(rng, &[&0, &0, &0, &1, &-1]);
-    RequestBuilder::default().int(kind).string(scheme.as_deref()).buffer(auth.as_deref()).request(100)
+    RequestBuilder::default()
+        .int(kind)
+        .string(scheme.as_deref())
+        .buffer(auth.as_deref())
+        .request(opcode::AUTH)
 }
 
 fn reconfig(rng: &mut Rng) -> Request {
@@ -170,16 +187,21 @@ fn reconfig(rng: &mut Rng) -> Request {
     let leaving = text();
     let members = text();
     let config = *pick(rng, &[&-1, &0, &5]);
-    RequestBuilder::default().string(joining).string(leaving).string(members).long(config).request(16)
+    RequestBuilder::default()
+        .string(joining)
+        .string(leaving)
+        .string(members)
+        .long(config)
+        .request(opcode::RECONFIG)
 }
 
 /// Generates operations that clients may not send: unknown ones, and those for servers only.
 /// deleteContainer names a znode that does not exist, because ZooKeeper would delete it.
 fn unknown(rng: &mut Rng) -> Request {
     match rng.u32(..10) {
-        0 => RequestBuilder::default().string(Some("/never")).request(20),
-        1 => RequestBuilder::default().int(30_000).request(-10),
-        2..4 => RequestBuilder::default().string(Some(&common_path(rng))).int(-1).request(13),
+        0 => RequestBuilder::default().string(Some("/never")).request(opcode::DELETE_CONTAINER),
+        1 => RequestBuilder::default().int(30_000).request(opcode::CREATE_SESSION),
+        2..4 => RequestBuilder::default().string(Some(&common_path(rng))).int(-1).request(opcode::CHECK),
         _ => RequestBuilder::default().string(Some("/a")).byte(0).request(*pick(
             rng,
             &[&0, &-1, &10, &23, &71, &99, &108, &500, &507, &-2, &-12, &i32::MAX, &i32::MIN],

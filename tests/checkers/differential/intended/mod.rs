@@ -3,24 +3,27 @@
 //! For each of them, the protocol document describes a defect of ZooKeeper that Corral avoids.
 //!
 //! Each difference has a function that recognizes it in an [`Exchange`], edits the messages so that
-//! they are equal, and returns the [`Repair`] that brings the servers' states together again. In
-//! these functions, `theirs` and `one` are from ZooKeeper, and `ours` and `other` are from Corral.
+//! they are equal, and returns the [`Repair`] that brings the servers' states together again. It
+//! returns `None` if the difference is not there. In these functions, `theirs` is from ZooKeeper
+//! (`messages[0]`), and `ours` from Corral (`messages[1]`). A *relative* zxid, such as `+5`, counts
+//! the transactions since the start of the sequence.
 
 mod reconnect;
 
 use harness::codes::{
     BAD_VERSION, INVALID_ACL, MALFORMED, NO_CHILDREN_FOR_EPHEMERALS, QUOTA_EXCEEDED, UNIMPLEMENTED,
 };
+use harness::op::flags::{EPHEMERAL, EPHEMERAL_SEQUENTIAL};
 use proto::jute::read::Reader;
 use proto::request::Write;
 use proto::{OpCode, Text};
 
-pub(super) use self::reconnect::awaited_in_vain;
+pub(super) use self::reconnect::silently_consumed_watches;
 use super::exchange::Exchange;
 use super::normalized::{Message, MessageKind};
-use super::schema;
 use super::schema::FieldValue;
 use super::step::{ReconnectMode, Request, is_client_operation};
+use super::{opcode, schema};
 
 /// The action that makes the states of both servers equal again.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +59,8 @@ pub const INTENDED: &[IntendedDifference] = &[
     IntendedDifference {
         name: "zxid of a malformed request",
         section: "4.5",
-        reason: "the rejection is in the log like any other; ZooKeeper 3.9 assigns a zxid to some of them only",
+        reason: "the rejection is in the log like any other; \
+                 ZooKeeper 3.9 assigns a zxid to some of them only",
         remove: zxid_of_malformed_request,
     },
     IntendedDifference {
@@ -74,7 +78,8 @@ pub const INTENDED: &[IntendedDifference] = &[
     IntendedDifference {
         name: "operation for servers only",
         section: "4.5",
-        reason: "createSession and deleteContainer are rejected as unknown, because clients may not send them",
+        reason: "createSession and deleteContainer are rejected as unknown, \
+                 because clients may not send them",
         remove: server_only_operation,
     },
     IntendedDifference {
@@ -110,13 +115,15 @@ pub const INTENDED: &[IntendedDifference] = &[
     IntendedDifference {
         name: "quota inside a multi",
         section: "15",
-        reason: "each operation sees the usage after those before it; ZooKeeper uses the usage before the multi",
+        reason: "each operation sees the usage after those before it; \
+                 ZooKeeper uses the usage before the multi",
         remove: quota_inside_multi,
     },
     IntendedDifference {
         name: "container with ephemeral flags",
         section: "9.1",
-        reason: "createContainer always creates a container; ZooKeeper trusts the flags until it has applied it",
+        reason: "createContainer always creates a container; \
+                 ZooKeeper trusts the flags until it has applied it",
         remove: container_with_ephemeral_flags,
     },
     IntendedDifference {
@@ -169,7 +176,8 @@ pub const INTENDED: &[IntendedDifference] = &[
     },
 ];
 
-/// Removes all intended differences from the messages, and returns which ones were found.
+/// Removes all intended differences from the messages. Returns those that were found, each as its
+/// index in [`INTENDED`] with its repair.
 pub(super) fn remove_intended(exchange: &mut Exchange) -> Vec<(usize, Repair)> {
     let mut found = Vec::new();
     for (number, intended) in INTENDED.iter().enumerate() {
@@ -191,9 +199,9 @@ fn different_replies(
     let requests = &exchange.requests;
     // There may be events between the replies.
     let is_reply = |message: &&mut Message| matches!(message.kind, MessageKind::Reply(_));
-    theirs.iter_mut().filter(is_reply).zip(ours.iter_mut().filter(is_reply)).filter_map(|(one, other)| {
-        let MessageKind::Reply(index) = one.kind else { return None };
-        (one.kind == other.kind && one != other).then_some((requests.get(index)?, one, other))
+    theirs.iter_mut().filter(is_reply).zip(ours.iter_mut().filter(is_reply)).filter_map(|(theirs, ours)| {
+        let MessageKind::Reply(index) = theirs.kind else { return None };
+        (theirs.kind == ours.kind && theirs != ours).then_some((requests.get(index)?, theirs, ours))
     })
 }
 
@@ -201,10 +209,10 @@ fn different_replies(
 /// below it. Until the container is applied, ZooKeeper checks that create against the flags.
 fn container_with_ephemeral_flags(exchange: &mut Exchange) -> Option<Repair> {
     let containers: Vec<Text> = exchange.requests.iter().filter_map(ephemeral_container).collect();
-    let found = different_replies(exchange).any(|(request, one, other)| {
+    let found = different_replies(exchange).any(|(request, theirs, ours)| {
         let parent = created_path(request).and_then(|path| Some(path.rsplit_once('/')?.0.to_owned()));
-        one.is_reply_with_code(NO_CHILDREN_FOR_EPHEMERALS)
-            && !other.is_reply_with_code(NO_CHILDREN_FOR_EPHEMERALS)
+        theirs.is_reply_with_code(NO_CHILDREN_FOR_EPHEMERALS)
+            && !ours.is_reply_with_code(NO_CHILDREN_FOR_EPHEMERALS)
             && parent.is_some_and(|parent| containers.iter().any(|path| **path == *parent))
     });
 
@@ -217,7 +225,10 @@ fn container_with_ephemeral_flags(exchange: &mut Exchange) -> Option<Repair> {
 
 /// Returns the path of a create of any kind.
 fn created_path(request: &Request) -> Option<Text> {
-    let is_create = matches!(request.op, 1 | 15 | 19 | 21);
+    let is_create = matches!(
+        request.op,
+        opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL
+    );
     if is_create { Reader::new(request.body.clone()).text().ok() } else { None }
 }
 
@@ -225,20 +236,36 @@ fn created_path(request: &Request) -> Option<Text> {
 fn ephemeral_container(request: &Request) -> Option<Text> {
     let create = proto::jute::request::read_write(OpCode::CreateContainer, request.body.clone());
     match create {
-        Ok(Write::Create(create)) if request.op == 19 && matches!(create.flags, 1 | 3) => Some(create.path),
+        Ok(Write::Create(create))
+            if request.op == opcode::CREATE_CONTAINER
+                && matches!(create.flags, EPHEMERAL | EPHEMERAL_SEQUENTIAL) =>
+        {
+            Some(create.path)
+        }
         _ => None,
     }
 }
 
 /// Both servers reject a malformed write, but only Corral assigns it a zxid.
 fn zxid_of_malformed_request(exchange: &mut Exchange) -> Option<Repair> {
-    let extra_zxid = different_replies(exchange).find_map(|(request, one, other)| {
-        let is_write = matches!(request.op, 1 | 2 | 5 | 7 | 14..=16 | 19 | 21);
+    let extra_zxid = different_replies(exchange).find_map(|(request, theirs, ours)| {
+        let is_write = matches!(
+            request.op,
+            opcode::CREATE
+                | opcode::DELETE
+                | opcode::SET_DATA
+                | opcode::SET_ACL
+                | opcode::MULTI
+                | opcode::CREATE2
+                | opcode::RECONFIG
+                | opcode::CREATE_CONTAINER
+                | opcode::CREATE_TTL
+        );
         let zxid = |message: &Message| message.field("zxid").strip_prefix('+')?.parse::<i64>().ok();
-        let is_next = zxid(other) == zxid(one).map(|zxid| zxid + 1);
+        let is_next = zxid(ours) == zxid(theirs).map(|zxid| zxid + 1);
         let is_match =
-            is_write && is_next && one.is_reply_with_code(MALFORMED) && other.is_reply_with_code(MALFORMED);
-        is_match.then(|| zxid(other)).flatten()
+            is_write && is_next && theirs.is_reply_with_code(MALFORMED) && ours.is_reply_with_code(MALFORMED);
+        is_match.then(|| zxid(ours)).flatten()
     })?;
 
     ignore_zxid(&mut exchange.messages[1], extra_zxid);
@@ -267,13 +294,14 @@ fn auth_entry_order(exchange: &mut Exchange) -> Option<Repair> {
         entries
     };
 
-    different_replies(exchange).find_map(|(request, one, other)| {
-        let is_match =
-            request.op == 6 && one.field("acl") != other.field("acl") && sorted(one) == sorted(other);
+    different_replies(exchange).find_map(|(request, theirs, ours)| {
+        let is_match = request.op == opcode::GET_ACL
+            && theirs.field("acl") != ours.field("acl")
+            && sorted(theirs) == sorted(ours);
         is_match.then(|| {
-            let theirs = one.field("acl").to_owned();
-            let ours = other.fields.iter_mut().find(|(name, _)| name == "acl");
-            ours.into_iter().for_each(|(_, list)| list.clone_from(&theirs));
+            let their_list = theirs.field("acl").to_owned();
+            let our_field = ours.fields.iter_mut().find(|(name, _)| name == "acl");
+            our_field.into_iter().for_each(|(_, list)| list.clone_from(&their_list));
             Repair::Nothing
         })
     })
@@ -281,25 +309,28 @@ fn auth_entry_order(exchange: &mut Exchange) -> Option<Repair> {
 
 /// ZooKeeper rejects every size change that leaves the usage above the limit.
 fn write_that_reduces_usage(exchange: &mut Exchange) -> Option<Repair> {
-    let found = different_replies(exchange).any(|(request, one, other)| {
-        request.op == 5
-            && one.is_reply_with_code(QUOTA_EXCEEDED)
-            && (other.is_reply_with_code(0) || other.is_reply_with_code(BAD_VERSION))
+    let found = different_replies(exchange).any(|(request, theirs, ours)| {
+        request.op == opcode::SET_DATA
+            && theirs.is_reply_with_code(QUOTA_EXCEEDED)
+            && (ours.is_reply_with_code(0) || ours.is_reply_with_code(BAD_VERSION))
     });
     found.then(|| end_sequence(exchange))
 }
 
 /// The servers disagree about which operation exceeds a quota.
 fn quota_inside_multi(exchange: &mut Exchange) -> Option<Repair> {
+    let exceeded = QUOTA_EXCEEDED.to_string();
     let is_exceeded = |message: &Message| {
-        message.fields.iter().any(|(name, value)| name.ends_with(".err") && value == "-125")
+        message.fields.iter().any(|(name, value)| name.ends_with(".err") && *value == exceeded)
     };
 
-    let found = different_replies(exchange)
-        .any(|(request, one, other)| request.op == 14 && (is_exceeded(one) || is_exceeded(other)));
+    let found = different_replies(exchange).any(|(request, theirs, ours)| {
+        request.op == opcode::MULTI && (is_exceeded(theirs) || is_exceeded(ours))
+    });
     found.then(|| end_sequence(exchange))
 }
 
+/// Makes the messages equal by copying ZooKeeper's, when the states cannot be made equal.
 fn end_sequence(exchange: &mut Exchange) -> Repair {
     exchange.messages[1] = exchange.messages[0].clone();
     Repair::EndSequence
@@ -307,13 +338,13 @@ fn end_sequence(exchange: &mut Exchange) -> Repair {
 
 /// sync returns its path unchanged, whatever it is.
 fn text_beyond_bmp(exchange: &mut Exchange) -> Option<Repair> {
-    different_replies(exchange).find_map(|(request, one, other)| {
+    different_replies(exchange).find_map(|(request, theirs, ours)| {
         let path = Reader::new(request.body.clone()).text().ok()?;
-        let is_match = request.op == 9
+        let is_match = request.op == opcode::SYNC
             && path.chars().any(|c| u32::from(c) > 0xffff)
-            && other.field("path") == format!("{path:?}");
+            && ours.field("path") == format!("{path:?}");
         is_match.then(|| {
-            other.clone_from(one);
+            ours.clone_from(theirs);
             Repair::Nothing
         })
     })
@@ -323,27 +354,30 @@ fn text_beyond_bmp(exchange: &mut Exchange) -> Option<Repair> {
 /// preceding operations are not executed, but they remain visible for a while and may affect later
 /// requests.
 fn null_in_acl(exchange: &mut Exchange) -> Option<Repair> {
-    let (failed, is_refused) = different_replies(exchange).find_map(|(request, one, other)| {
+    let invalid_acl = INVALID_ACL.to_string();
+    let (failed, is_refused) = different_replies(exchange).find_map(|(request, theirs, ours)| {
         let fields = schema::read_request(request.op, request.body.clone()).ok()?;
         let has_null = |value: &FieldValue| {
             matches!(value, FieldValue::Text(text) if text.contains(":null may") || text.contains("null:"))
         };
 
         let has_null_entry = fields.iter().any(|(name, value)| name.ends_with("acl") && has_null(value));
-        let has_invalid_acl_in_multi = request.op == 14
-            && other.fields.iter().any(|(name, code)| name.ends_with(".err") && code == "-114");
-        let is_refused = other.is_reply_with_code(INVALID_ACL) || has_invalid_acl_in_multi;
-        if !has_null_entry || !one.is_reply_with_code(MALFORMED) {
+        let has_invalid_acl_in_multi = request.op == opcode::MULTI
+            && ours.fields.iter().any(|(name, code)| name.ends_with(".err") && *code == invalid_acl);
+        let is_refused = ours.is_reply_with_code(INVALID_ACL) || has_invalid_acl_in_multi;
+        if !has_null_entry || !theirs.is_reply_with_code(MALFORMED) {
             return None;
         }
 
-        other.clone_from(one);
-        Some((one.kind.clone(), is_refused))
+        ours.clone_from(theirs);
+        Some((theirs.kind.clone(), is_refused))
     })?;
 
     let MessageKind::Reply(failed) = failed else { return None };
-    let is_later = |one: &Message| matches!(one.kind, MessageKind::Reply(index) if index > failed);
-    if exchange.requests[failed].op == 14 && different_replies(exchange).any(|(_, one, _)| is_later(one)) {
+    let is_later = |theirs: &Message| matches!(theirs.kind, MessageKind::Reply(index) if index > failed);
+    if exchange.requests[failed].op == opcode::MULTI
+        && different_replies(exchange).any(|(_, theirs, _)| is_later(theirs))
+    {
         return Some(end_sequence(exchange));
     }
 
@@ -355,7 +389,9 @@ fn null_in_acl(exchange: &mut Exchange) -> Option<Repair> {
 /// Both servers reject the request and close the connection. ZooKeeper replies with the zxid -1.
 fn unknown_operation(exchange: &mut Exchange) -> Option<Repair> {
     let [request] = &exchange.requests[..] else { return None };
-    if is_client_operation(request.op) || matches!(request.op, -10 | 20) {
+    if is_client_operation(request.op)
+        || matches!(request.op, opcode::CREATE_SESSION | opcode::DELETE_CONTAINER)
+    {
         return None;
     }
 
@@ -392,16 +428,16 @@ fn foreign_zxid(exchange: &mut Exchange) -> Option<Repair> {
 fn record_after_error(exchange: &mut Exchange) -> Option<Repair> {
     let [theirs, ours] = &mut exchange.messages;
     let mut found = None;
-    for (one, other) in theirs.iter_mut().zip(ours) {
-        let MessageKind::Reply(index) = one.kind else { continue };
-        let is_match = exchange.requests.get(index).is_some_and(|request| request.op == 22)
-            && one.is_reply_with_code(MALFORMED)
-            && other.is_reply_with_code(MALFORMED)
-            && !one.field("body").is_empty()
-            && other.field("body").is_empty();
+    for (their_reply, our_reply) in theirs.iter_mut().zip(ours) {
+        let MessageKind::Reply(index) = their_reply.kind else { continue };
+        let is_match = exchange.requests.get(index).is_some_and(|request| request.op == opcode::MULTI_READ)
+            && their_reply.is_reply_with_code(MALFORMED)
+            && our_reply.is_reply_with_code(MALFORMED)
+            && !their_reply.field("body").is_empty()
+            && our_reply.field("body").is_empty();
 
         if is_match {
-            one.fields.retain(|(name, _)| name != "body");
+            their_reply.fields.retain(|(name, _)| name != "body");
             found = Some(Repair::Nothing);
         }
     }
@@ -412,7 +448,7 @@ fn record_after_error(exchange: &mut Exchange) -> Option<Repair> {
 fn server_only_operation(exchange: &mut Exchange) -> Option<Repair> {
     let [request] = &exchange.requests[..] else { return None };
     let [theirs, ours] = &mut exchange.messages;
-    let is_server_only = matches!(request.op, -10 | 20);
+    let is_server_only = matches!(request.op, opcode::CREATE_SESSION | opcode::DELETE_CONTAINER);
     let is_rejected = matches!(&ours[..], [reply, end]
         if reply.is_reply_with_code(UNIMPLEMENTED) && end.kind == MessageKind::Disconnected);
 

@@ -1,16 +1,24 @@
 //! Removes intended differences in the events after a reconnect (`proto/protocol.md`,
 //! "SetWatches").
 //!
-//! ZooKeeper compares the lists of watches with the stats of znodes. Corral knows which events the
-//! client missed, and their zxids.
+//! A client that reconnects lists its watches in a setWatches request. ZooKeeper compares these
+//! lists with the stats of znodes. Corral knows which events the client missed, and their zxids.
+//! Both send the events before the reply to the request.
+//!
+//! As in the [parent module](super), each function edits the messages of an [`Exchange`] until one
+//! difference is gone. `theirs` is from ZooKeeper (`messages[0]`), and `ours` from Corral
+//! (`messages[1]`). The fields of a message are text, and an event whose zxid is known has a
+//! relative one, such as `+5`.
 
 use std::ops::Range;
 
+use harness::codes::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED};
 use proto::jute::read::{Malformed, Reader};
 
 use super::{Repair, different_replies};
 use crate::differential::exchange::Exchange;
 use crate::differential::normalized::{Message, MessageKind, relative_zxid};
+use crate::differential::opcode;
 use crate::differential::step::{Request, ZxidRef};
 
 /// The lists of setWatches2. For setWatches, the last two are empty.
@@ -26,8 +34,8 @@ struct WatchLists {
 impl WatchLists {
     fn of(request: &Request) -> Option<Self> {
         let count = match request.op {
-            101 => 3,
-            105 => 5,
+            opcode::SET_WATCHES => 3,
+            opcode::SET_WATCHES2 => 5,
             _ => return None,
         };
         Self::read(&mut Reader::new(request.body.clone()), count).ok()
@@ -52,7 +60,8 @@ impl WatchLists {
     }
 
     /// Whether a persistent watch in the lists receives this event.
-    fn matches_persistent(&self, kind: &str, path: &str) -> bool {
+    fn matches_persistent(&self, event: &Message) -> bool {
+        let path = event.field("path");
         let is_within = |root: &String| {
             path == root
                 || root == "/"
@@ -60,13 +69,15 @@ impl WatchLists {
         };
 
         let is_watched = self.persistent.iter().any(|watched| watched == path);
-        // A recursive watch receives no events about children (type 4).
-        let is_watched_recursively = kind != "4" && self.recursive.iter().any(is_within);
+        // A recursive watch receives no events about children.
+        let is_watched_recursively =
+            !event.is_event(CHILDREN_CHANGED) && self.recursive.iter().any(is_within);
         is_watched || is_watched_recursively
     }
 }
 
-/// The events that both servers sent before the reply to a setWatches request.
+/// The events that both servers sent before the reply to a setWatches request, as ranges of their
+/// messages.
 struct SetWatchesEvents {
     lists: WatchLists,
     theirs: Range<usize>,
@@ -86,6 +97,7 @@ fn events_before_replies(exchange: &Exchange) -> Vec<SetWatchesEvents> {
     exchange.requests.iter().enumerate().filter_map(before_reply).collect()
 }
 
+/// Returns the range of the events directly before the reply to the request with this index.
 fn events_before(messages: &[Message], index: usize) -> Option<Range<usize>> {
     let end = messages.iter().position(|message| message.kind == MessageKind::Reply(index))?;
     let count = messages[..end].iter().rev().take_while(|message| message.kind == MessageKind::Event).count();
@@ -100,30 +112,30 @@ fn is_same_event(a: &Message, b: &Message) -> bool {
 /// and of those that only ZooKeeper sent.
 fn unmatched_events(exchange: &Exchange, events: &SetWatchesEvents) -> (Vec<usize>, Vec<usize>) {
     let [theirs, ours] = &exchange.messages;
-    let mut left: Vec<usize> = events.theirs.clone().collect();
-    let mut extra = Vec::new();
+    let mut only_theirs: Vec<usize> = events.theirs.clone().collect();
+    let mut only_ours = Vec::new();
 
     for at in events.ours.clone() {
-        match left.iter().position(|index| is_same_event(&theirs[*index], &ours[at])) {
+        match only_theirs.iter().position(|index| is_same_event(&theirs[*index], &ours[at])) {
             Some(index) => {
-                left.remove(index);
+                only_theirs.remove(index);
             }
-            None => extra.push(at),
+            None => only_ours.push(at),
         }
     }
 
-    (extra, left)
+    (only_ours, only_theirs)
 }
 
 /// Corral sends persistent watches all events that they missed.
 pub(super) fn missed_persistent_events(exchange: &mut Exchange) -> Option<Repair> {
     let mut found = None;
     for events in events_before_replies(exchange).into_iter().rev() {
-        let (extra, _) = unmatched_events(exchange, &events);
-        for at in extra.into_iter().rev() {
+        let (only_ours, _) = unmatched_events(exchange, &events);
+        for at in only_ours.into_iter().rev() {
             let message = &exchange.messages[1][at];
             let has_zxid = message.field("zxid").starts_with('+');
-            if has_zxid && events.lists.matches_persistent(message.field("type"), message.field("path")) {
+            if has_zxid && events.lists.matches_persistent(message) {
                 exchange.messages[1].remove(at);
                 found = Some(Repair::Nothing);
             }
@@ -137,45 +149,29 @@ pub(super) fn missed_persistent_events(exchange: &mut Exchange) -> Option<Repair
 pub(super) fn first_one_shot_event(exchange: &mut Exchange) -> Option<Repair> {
     let mut found = None;
     for events in events_before_replies(exchange).into_iter().rev() {
-        let (extra, mut left) = unmatched_events(exchange, &events);
+        let (only_ours, mut candidates) = unmatched_events(exchange, &events);
         // Consider ZooKeeper's matched events too: one of them may have been paired with an event
         // that Corral sent to a persistent watch on the same path.
-        let matched: Vec<usize> = events.theirs.clone().filter(|other| !left.contains(other)).collect();
-        left.extend(matched);
+        let matched: Vec<usize> = events.theirs.clone().filter(|other| !candidates.contains(other)).collect();
+        candidates.extend(matched);
 
         // Only the first event on a path belongs to the one-shot watch. Use a copy to find it,
         // because the messages are changed below.
         let first = events.ours.start;
         let original = exchange.messages[1][events.ours.clone()].to_vec();
 
-        for at in extra {
+        for at in only_ours {
             let ours = &original[at - first];
-            let path = ours.field("path");
-            let kind = ours.field("type");
+            let earlier = &original[..at - first];
             // A znode created after the client's last zxid has been deleted, even if the time of
             // the deletion is no longer known.
-            let has_zxid = ours.field("zxid").starts_with('+') || kind == "2";
+            let has_zxid = ours.field("zxid").starts_with('+') || ours.is_event(DELETED);
 
-            // The event that ZooKeeper sent to the same watch instead.
-            let instead = left.iter().position(|other| {
-                let theirs = &exchange.messages[0][*other];
-                let is_of = |list: &[String], kinds: [&str; 3]| {
-                    let mut earlier = original[..at - first].iter();
-                    list.iter().any(|watched| watched == path)
-                        && kinds.contains(&kind)
-                        && kinds.contains(&theirs.field("type"))
-                        && !earlier
-                            .any(|event| event.field("path") == path && kinds.contains(&event.field("type")))
-                };
-                theirs.field("path") == path
-                    && theirs.field("type") != kind
-                    && (is_of(&events.lists.data, ["2", "3", "2"])
-                        || is_of(&events.lists.child, ["2", "4", "2"])
-                        || is_of(&events.lists.exist, ["1", "2", "3"]))
+            let instead = candidates.iter().position(|other| {
+                is_for_same_watch(&events.lists, &exchange.messages[0][*other], ours, earlier)
             });
-
-            if let (true, Some(index)) = (has_zxid, instead) {
-                exchange.messages[1][at] = exchange.messages[0][left.remove(index)].clone();
+            if has_zxid && let Some(index) = instead {
+                exchange.messages[1][at] = exchange.messages[0][candidates.remove(index)].clone();
                 found = Some(Repair::Nothing);
             }
         }
@@ -183,21 +179,38 @@ pub(super) fn first_one_shot_event(exchange: &mut Exchange) -> Option<Repair> {
     found
 }
 
+/// Whether `theirs` and `ours` are events of different types for the same one-shot watch. `earlier`
+/// has Corral's events before `ours`, and none of them may have fired that watch.
+fn is_for_same_watch(lists: &WatchLists, theirs: &Message, ours: &Message, earlier: &[Message]) -> bool {
+    let path = ours.field("path");
+    let both_fire = |watched_paths: &[String], kinds: &[i32]| {
+        let fires =
+            |event: &Message| event.field("path") == path && kinds.iter().any(|kind| event.is_event(*kind));
+        let is_watched = watched_paths.iter().any(|watched| watched == path);
+        is_watched && fires(ours) && fires(theirs) && !earlier.iter().any(fires)
+    };
+
+    theirs.field("type") != ours.field("type")
+        && (both_fire(&lists.data, &[DELETED, DATA_CHANGED])
+            || both_fire(&lists.child, &[DELETED, CHILDREN_CHANGED])
+            || both_fire(&lists.exist, &[CREATED, DELETED, DATA_CHANGED]))
+}
+
 /// A znode with a data and a child watch was deleted and created again. Corral sends one deletion
 /// event for both watches, while ZooKeeper sends a change event to each. This removes the
 /// children-changed event, and leaves the other one to [`first_one_shot_event`].
 pub(super) fn one_deletion_for_two_changes(exchange: &mut Exchange) -> Option<Repair> {
     for events in events_before_replies(exchange) {
-        let (extra, left) = unmatched_events(exchange, &events);
+        let (only_ours, only_theirs) = unmatched_events(exchange, &events);
         let [theirs, ours] = &mut exchange.messages;
-        for deletion in extra.into_iter().map(|at| &ours[at]).filter(|event| event.is_event(2)) {
+        for deletion in only_ours.into_iter().map(|at| &ours[at]).filter(|event| event.is_event(DELETED)) {
             let change = |kind| {
                 let is_change =
                     |event: &Message| event.is_event(kind) && event.field("path") == deletion.field("path");
-                left.iter().copied().find(|at| is_change(&theirs[*at]))
+                only_theirs.iter().copied().find(|at| is_change(&theirs[*at]))
             };
 
-            if let (Some(_), Some(of_children)) = (change(3), change(4)) {
+            if let (Some(_), Some(of_children)) = (change(DATA_CHANGED), change(CHILDREN_CHANGED)) {
                 theirs.remove(of_children);
                 return Some(Repair::Nothing);
             }
@@ -209,11 +222,11 @@ pub(super) fn one_deletion_for_two_changes(exchange: &mut Exchange) -> Option<Re
 /// Corral fires an exists watch even if the znode was created and then deleted again.
 pub(super) fn created_and_deleted(exchange: &mut Exchange) -> Option<Repair> {
     for events in events_before_replies(exchange) {
-        let (extra, _) = unmatched_events(exchange, &events);
-        for at in extra {
+        let (only_ours, _) = unmatched_events(exchange, &events);
+        for at in only_ours {
             let message = &exchange.messages[1][at];
             let path = message.field("path").to_owned();
-            if message.is_event(1) && events.lists.exist.contains(&path) {
+            if message.is_event(CREATED) && events.lists.exist.contains(&path) {
                 exchange.messages[1].remove(at);
                 // ZooKeeper's watch is still set.
                 return Some(Repair::RemoveWatch(path));
@@ -227,16 +240,16 @@ pub(super) fn created_and_deleted(exchange: &mut Exchange) -> Option<Repair> {
 /// watched.
 pub(super) fn repeated_deletion(exchange: &mut Exchange) -> Option<Repair> {
     for events in events_before_replies(exchange) {
-        let (_, left) = unmatched_events(exchange, &events);
+        let (_, only_theirs) = unmatched_events(exchange, &events);
         let theirs = &mut exchange.messages[0];
-        for at in left {
+        for at in only_theirs {
             let path = theirs[at].field("path").to_owned();
             let is_repeated =
                 events.theirs.clone().any(|other| other != at && theirs[other].field("path") == path);
             let lists = [&events.lists.data, &events.lists.child, &events.lists.exist];
             let is_in_two_lists = lists.iter().filter(|list| list.contains(&path)).count() > 1;
 
-            if theirs[at].is_event(2) && is_repeated && is_in_two_lists {
+            if theirs[at].is_event(DELETED) && is_repeated && is_in_two_lists {
                 theirs.remove(at);
                 return Some(Repair::Nothing);
             }
@@ -249,12 +262,12 @@ pub(super) fn repeated_deletion(exchange: &mut Exchange) -> Option<Repair> {
 /// on both servers.
 pub(super) fn hidden_by_acl(exchange: &mut Exchange) -> Option<Repair> {
     for events in events_before_replies(exchange) {
-        let (_, left) = unmatched_events(exchange, &events);
+        let (_, only_theirs) = unmatched_events(exchange, &events);
         let [theirs, ours] = &mut exchange.messages;
         let is_restricted = |event: &&Message| {
             exchange.restricted_paths.iter().any(|restriction| restriction.covers(event.field("path")))
         };
-        if let Some(event) = left.iter().map(|at| &theirs[*at]).find(is_restricted) {
+        if let Some(event) = only_theirs.iter().map(|at| &theirs[*at]).find(is_restricted) {
             ours.insert(events.ours.end, event.clone());
             return Some(Repair::Nothing);
         }
@@ -266,7 +279,7 @@ pub(super) fn hidden_by_acl(exchange: &mut Exchange) -> Option<Repair> {
 /// disconnected, hidden by its ACL, and deleted again. No message shows this difference: Corral has
 /// consumed the watch, as both servers do for a connected client, but ZooKeeper has noticed
 /// nothing.
-pub(in crate::differential) fn awaited_in_vain(exchange: &Exchange) -> Vec<String> {
+pub(in crate::differential) fn silently_consumed_watches(exchange: &Exchange) -> Vec<String> {
     let seen = relative_zxid(&exchange.zxid_at_connect).unwrap_or_default();
     let mut paths = Vec::new();
 

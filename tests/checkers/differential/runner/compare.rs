@@ -1,12 +1,22 @@
 //! Compares what both servers sent, and repairs the effects of intended differences.
+//!
+//! An [`Exchange`] is what one client received in one step. Arrays of two have ZooKeeper at index 0
+//! and Corral at index 1.
+//!
+//! Zxids are compared relative to the start of the sequence. If only one server assigns a zxid to a
+//! request, that zxid is *ignored* from then on: it is not counted, so the later ones agree again.
 
 use super::ServerPair;
 use crate::differential::encode::RequestBuilder;
 use crate::differential::exchange::Exchange;
 use crate::differential::intended::{self, Repair};
 use crate::differential::normalized::MessageKind;
+use crate::differential::opcode;
 use crate::differential::reset::SuperUser;
 use crate::differential::restricted_paths::Restriction;
+
+/// The index of Corral in the arrays of servers and of messages.
+const CORRAL: usize = 1;
 
 /// A difference that is not intended.
 #[derive(Clone, Debug)]
@@ -68,15 +78,15 @@ impl ServerPair {
                 Repair::EndSequence => self.has_diverged = true,
                 Repair::RemoveWatch(path) => self.remove_watch(exchange.client, &path),
                 Repair::IgnoreZxid(zxid) => {
-                    let absolute = self.servers[1].absolute_zxid(zxid);
-                    self.servers[1].exclude_zxids(1, absolute);
-                    ignored.push((1, zxid));
+                    let absolute = self.servers[CORRAL].absolute_zxid(zxid);
+                    self.servers[CORRAL].exclude_zxids(1, absolute);
+                    ignored.push((CORRAL, zxid));
                 }
             }
         }
 
         if self.is_connected(exchange.client) {
-            for path in intended::awaited_in_vain(&exchange) {
+            for path in intended::silently_consumed_watches(&exchange) {
                 self.remove_watch(exchange.client, &path);
             }
         }
@@ -105,7 +115,11 @@ impl ServerPair {
     /// Removes a one-shot data watch on both servers without comparing the replies, because it has
     /// already fired on one of them.
     fn remove_watch(&mut self, client: usize, path: &str) {
-        let request = [RequestBuilder::default().string(Some(path)).int(2).request(18)];
+        let data_watcher_type = 2;
+        let request = [RequestBuilder::default()
+            .string(Some(path))
+            .int(data_watcher_type)
+            .request(opcode::REMOVE_WATCHES)];
         for server in &mut self.servers {
             server.send(client, &request, None);
             server.receive(client, &request, None);

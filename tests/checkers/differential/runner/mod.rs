@@ -1,4 +1,14 @@
 //! Runs a sequence of steps on both servers and compares what they send.
+//!
+//! [`ServerPair::run`] resets both servers to the same state, and then does this for each step:
+//!
+//! 1. The client connects if necessary, and sends a *burst*, several requests at once, to both
+//!    servers.
+//! 2. Every connected client sends a *barrier* request, a ping or a sync. Once its reply is there,
+//!    the client has received all events that the step caused.
+//! 3. `compare` checks the [`Exchange`] of each client: what it has received from the two servers.
+//!
+//! Arrays of two have ZooKeeper at index 0 and Corral at index 1.
 
 mod compare;
 
@@ -7,6 +17,7 @@ use std::time::Duration;
 pub use compare::Difference;
 
 use harness::codes::AUTH_REQUIRED;
+use harness::connection::PING_XID;
 use harness::{Ensemble, EnsembleOptions, ServerKind};
 
 use super::client_watches::ClientWatches;
@@ -14,6 +25,7 @@ use super::coverage::Coverage;
 use super::encode::RequestBuilder;
 use super::exchange::Exchange;
 use super::normalized::{Message, MessageKind};
+use super::opcode;
 use super::reset::{self, SuperUser};
 use super::restricted_paths::Restriction;
 use super::server::ServerClients;
@@ -36,6 +48,7 @@ pub struct ServerPair {
     _ensembles: [Ensemble; 2],
     servers: [ServerClients; 2],
     super_users: [SuperUser; 2],
+    /// The watches of each client.
     watches: Vec<ClientWatches>,
     /// Number of sessions in this sequence.
     sessions: usize,
@@ -118,6 +131,7 @@ impl ServerPair {
         self.reset(client_count(steps));
 
         for (number, step) in steps.iter().enumerate() {
+            // Keep the sessions of the super users alive.
             if number % 64 == 0 {
                 self.super_users.iter_mut().for_each(|super_user| {
                     super_user.ping();
@@ -162,7 +176,7 @@ impl ServerPair {
 
     /// Closes all sessions, so that none of them expires during a later sequence.
     fn close_sessions(&mut self) {
-        let close = [RequestBuilder::default().request(-11)];
+        let close = [close_session()];
         for server in &mut self.servers {
             for client in 0..server.clients() {
                 if !server.has_session(client) {
@@ -187,7 +201,7 @@ impl ServerPair {
             Step::SetWatches { client, request } => {
                 let mut exchanges = Vec::new();
                 if self.servers.iter().any(|server| server.has_session(*client)) {
-                    exchanges = self.burst(*client, &[RequestBuilder::default().request(-11)]);
+                    exchanges = self.burst(*client, &[close_session()]);
                 }
                 exchanges.extend(self.burst(*client, std::slice::from_ref(request)));
                 exchanges
@@ -207,7 +221,7 @@ impl ServerPair {
             Step::OpenAndClose(timeout) => {
                 let client = self.one_step_client();
                 let mut exchanges = self.connect(client, ReconnectMode::Correct, *timeout);
-                exchanges.extend(self.burst(client, &[RequestBuilder::default().request(-11)]));
+                exchanges.extend(self.burst(client, &[close_session()]));
                 exchanges
             }
             Step::Unauthenticated(request) => {
@@ -215,7 +229,7 @@ impl ServerPair {
                 let mut exchanges = self.open_connection(client, ReconnectMode::Correct, TIMEOUT_MS);
                 exchanges.extend(self.burst(client, std::slice::from_ref(request)));
                 self.servers.iter_mut().for_each(|server| server.disconnect(client));
-                exchanges.extend(self.burst(client, &[RequestBuilder::default().request(-11)]));
+                exchanges.extend(self.burst(client, &[close_session()]));
                 exchanges
             }
             Step::InvalidBytes { client, bytes } => {
@@ -240,6 +254,7 @@ impl ServerPair {
         self.servers.iter().any(|server| server.is_connected(client))
     }
 
+    /// Sends the requests and the barriers. Returns what all clients have received.
     fn burst(&mut self, client: usize, requests: &[Request]) -> Vec<Exchange> {
         let mut exchanges = self.ensure_connected(client);
         // After a request that may end the connection, send nothing until it is known whether it
@@ -255,7 +270,8 @@ impl ServerPair {
         // The client may connect again in this step, before the comparison.
         exchange.zxid_at_connect = self.servers[1].zxid_at_connect(client);
 
-        let rest = self.barrier(barrier.map(|_| client));
+        let client_past_barrier = barrier.is_some().then_some(client);
+        let rest = self.barrier(client_past_barrier);
         for mut other in rest {
             if other.client == client {
                 for (messages, more) in exchange.messages.iter_mut().zip(&mut other.messages) {
@@ -267,7 +283,7 @@ impl ServerPair {
         }
 
         // The ephemeral znodes of a closed session are deleted in an unspecified order.
-        if requests.iter().any(|request| request.op == -11) {
+        if requests.iter().any(|request| request.op == opcode::CLOSE_SESSION) {
             exchanges
                 .iter_mut()
                 .flat_map(|exchange| &mut exchange.messages)
@@ -308,9 +324,9 @@ impl ServerPair {
         // A single member sends events in order, so a ping suffices. Other members must apply the
         // change first, so use a sync.
         if is_single_member {
-            Request { xid: Some(-2), ..builder.request(11) }
+            Request { xid: Some(PING_XID), ..builder.request(opcode::PING) }
         } else {
-            builder.string(Some("/")).request(9)
+            builder.string(Some("/")).request(opcode::SYNC)
         }
     }
 
@@ -374,13 +390,17 @@ impl ServerPair {
     }
 }
 
+fn close_session() -> Request {
+    RequestBuilder::default().request(opcode::CLOSE_SESSION)
+}
+
 /// Returns the credentials that clients authenticate with.
 fn credentials() -> Request {
     RequestBuilder::default()
         .int(0)
         .string(Some("digest"))
         .buffer(Some(super::values::DEFAULT_USER.as_bytes()))
-        .request(100)
+        .request(opcode::AUTH)
 }
 
 /// Returns the number of clients in a sequence, including the one for single steps.

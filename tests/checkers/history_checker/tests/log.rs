@@ -1,4 +1,14 @@
 //! Tests what the log shows: unanswered writes, ends of sessions and deleted containers.
+//!
+//! Each history begins with `/r` and `/r/a`, created at the zxids 10 and 20. Sessions are numbered
+//! from 0, and their timeout is 1000 µs. [`HistoryBuilder`] takes these arguments:
+//!
+//! ```text
+//! answered(session, sent at µs, zxid, request, result)
+//! unanswered(session, sent at µs, request)
+//! logged(session, zxid, action)              a transaction in the log
+//! check(the violations that must be found)
+//! ```
 
 use super::*;
 
@@ -193,7 +203,7 @@ fn expiry_is_false_unless_the_log_had_ended_the_session() {
 
 #[test]
 fn only_empty_containers_are_deleted() {
-    let base = |path: &str| {
+    let base = |is_emptied: bool| {
         let container = Request::Create {
             path: "/r/k".into(),
             data: "k".into(),
@@ -206,14 +216,14 @@ fn only_empty_containers_are_deleted() {
         let mut builder = HistoryBuilder::new(2);
         builder.answered(0, 30, 30, container, Ok(Answer::Created("/r/k".into(), Some(stat))));
         builder.answered(0, 40, 40, create("/r/k/a"), Ok(Answer::Created("/r/k/a".into(), None)));
-        if path == "/r/k/a" {
-            let delete = Request::Delete { path: path.into(), version: -1 };
+        if is_emptied {
+            let delete = Request::Delete { path: "/r/k/a".into(), version: -1 };
             builder.answered(0, 50, 50, delete, Ok(Answer::Done));
         }
         builder.logged(9, 60, Action::Reap("/r/k".into()));
         builder
     };
 
-    base("/r/k/a").check(&[]);
-    base("").check(&[ViolationKind::EndedEarly]);
+    base(true).check(&[]);
+    base(false).check(&[ViolationKind::EndedEarly]);
 }

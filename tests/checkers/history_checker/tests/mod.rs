@@ -1,5 +1,14 @@
 //! Tests the checks against small handwritten histories.
+//!
+//! Each history begins with `/r` and `/r/a`, which session 0 has created at the zxids 10 and 20.
+//! For example, this line says that session 1 sent a read at 41 µs, and that the reply had the zxid
+//! 30 and showed the data `x` with mzxid 30 and version 1:
+//!
+//! ```text
+//! builder.answered(1, 41, 30, get(), data("x", 30, 1));
+//! ```
 
+use harness::codes::NO_NODE;
 use proto::Stat;
 
 use super::history::{
@@ -10,6 +19,7 @@ use super::violations::ViolationKind;
 
 mod log;
 
+/// The base of the session ids. The session with index 0 has `ID + 1`.
 const ID: i64 = 0x0100_0000_0000_0000;
 
 /// Builds a history and its log. The sessions were opened at zxids 1, 2 and so on.
@@ -32,6 +42,7 @@ impl HistoryBuilder {
         builder
     }
 
+    /// Adds an operation. An answer that follows an unanswered request is on the next connection.
     fn op(
         &mut self,
         session: usize,
@@ -75,6 +86,7 @@ impl HistoryBuilder {
         self.op(session, invoked, request, None);
     }
 
+    /// Adds a sync that is answered on a new connection.
     fn reconnect(&mut self, session: usize, invoked: Micros, zxid: i64) {
         let before = self.connection(session);
         self.answered(session, invoked, zxid, Request::Sync("/r".into()), Ok(Answer::Done));
@@ -238,12 +250,12 @@ fn ephemeral_znode_lives_exactly_as_long_as_its_session() {
     builder.check(&[]);
     let mut builder = base();
     builder.logged(0, 35, EXPIRE);
-    builder.answered(1, 2_000, 40, exists.clone(), Err(-101));
+    builder.answered(1, 2_000, 40, exists.clone(), Err(NO_NODE));
     builder.check(&[]);
 
     // The znode is missing, although the session has not ended.
     let mut builder = base();
-    builder.answered(1, 500, 40, exists.clone(), Err(-101));
+    builder.answered(1, 500, 40, exists.clone(), Err(NO_NODE));
     builder.check(&[ViolationKind::EndedEarly]);
 
     // After the session was reported as expired, no client may see its znode.
@@ -292,7 +304,7 @@ fn read_after_sync_must_show_acknowledged_writes() {
         let mut builder = HistoryBuilder::new(2);
         builder.answered(0, 30, 30, create("/r/b"), Ok(Answer::Created("/r/b".into(), None)));
         builder.answered(1, sync_sent, 20, Request::Sync("/r".into()), Ok(Answer::Done));
-        builder.answered(1, 50, 20, Request::Exists("/r/b".into()), Err(-101));
+        builder.answered(1, 50, 20, Request::Exists("/r/b".into()), Err(NO_NODE));
 
         let verdict = super::check(&builder.0);
         assert_eq!((verdict.counts.synced_reads, verdict.counts.stale_reads), (1, stale_reads), "{verdict}");

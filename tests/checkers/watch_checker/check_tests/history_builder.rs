@@ -1,4 +1,7 @@
 //! Builds small histories by hand, for the tests of the watch checker.
+//!
+//! `create`, `write` and `delete` add changes of the tree. Most other methods add what the session
+//! has observed. The first argument is a zxid, unless it has another name.
 
 use proto::EventKind;
 
@@ -123,6 +126,7 @@ impl HistoryBuilder {
         check(&self.paths, &self.history)
     }
 
+    /// Runs the checker, and asserts the number of expected events and the violations.
     #[track_caller]
     pub(super) fn check(self, expected_events: u64, violations: &[ViolationKind]) -> Verdict {
         let verdict = self.finish();

@@ -1,9 +1,25 @@
 //! Tests the watch checker against small handwritten histories.
+//!
+//! A history is a chain of calls whose numbers are zxids, except for times in milliseconds in
+//! `wait` and `freeze_member`:
+//!
+//! ```text
+//! .write(7, "/a/b")                    the tree changed at zxid 7
+//! .set_watch(5, Watch::Data, "/a/b")   the session set a watch, and the reply had zxid 5
+//! .disconnect().connect(5)             it reconnected, and had last seen zxid 5
+//! .receive(7, DataChanged, "/a/b")     it received this event
+//! .reply(9)                            it received a reply, so all events up to zxid 9 were due
+//! .check(1, NO_VIOLATIONS)             the checker must expect one event, and find no violation
+//! ```
+//!
+//! A client with [`ReconnectBehavior::Nothing`] does not resend its watches, and so depends on
+//! their replication.
 
 mod history_builder;
 
 use history_builder::HistoryBuilder;
 use proto::EventKind::{ChildrenChanged, Created, DataChanged, Deleted};
+use proto::OpCode::{Exists, SetWatches, SetWatches2};
 
 use super::check::ViolationKind;
 use super::history::{Observation, ReconnectBehavior, Watch};
@@ -156,14 +172,17 @@ fn event_precedes_its_change_and_later_events() {
 #[test]
 fn only_the_reply_to_a_watch_list_may_go_back_to_the_zxid_of_the_connect_request() {
     const DECREASED: &[ViolationKind] = &[ViolationKind::ZxidDecreased];
-    for (op, zxid, expected) in
-        [(101, 5, NO_VIOLATIONS), (105, 5, NO_VIOLATIONS), (105, 4, DECREASED), (3, 5, DECREASED)]
-    {
+    for (op, zxid, expected) in [
+        (SetWatches, 5, NO_VIOLATIONS),
+        (SetWatches2, 5, NO_VIOLATIONS),
+        (SetWatches2, 4, DECREASED),
+        (Exists, 5, DECREASED),
+    ] {
         history_with_resent_watches()
             .reply(9)
             .disconnect()
             .connect(5)
-            .observe(Observation::ReplyReceived { zxid, op, at: 0 })
+            .observe(Observation::ReplyReceived { zxid, op: op as i32, at: 0 })
             .check(0, expected);
     }
 }
@@ -174,7 +193,7 @@ fn list_that_is_answered_before_the_attach_may_have_the_zxid_0() {
         .reply(9)
         .disconnect()
         .connect(9)
-        .observe(Observation::ReplyReceived { zxid: 0, op: 101, at: 0 })
+        .observe(Observation::ReplyReceived { zxid: 0, op: SetWatches as i32, at: 0 })
         .check(0, NO_VIOLATIONS);
 }
 

@@ -1,4 +1,9 @@
 //! Sends bursts of pipelined writes and reads, like application threads that share one session.
+//!
+//! The client sends all requests of a burst before it reads a reply. It writes only its *own*
+//! znodes, which no other client writes, so the `BurstChecker` can predict each reply. If the
+//! connection breaks, it is unknown how many of the writes were applied, and the checker keeps
+//! several possible states. Chances are per mille.
 
 use checkers::watch_checker::history::{Observation, ReconnectBehavior, Watch};
 use checkers::watch_checker::paths::PathId;

@@ -1,5 +1,7 @@
 //! Checks that the reply to each request of a burst reflects its position among the writes.
 //!
+//! A *burst* is a series of pipelined requests from one client. The rules:
+//!
 //! * A reply shows the client's earlier writes, and none of its later ones.
 //! * The zxid of a reply is at least that of the previous reply. For a write, it is higher.
 //! * A watch that a read sets fires for the next write that concerns it. The event comes after all
@@ -128,8 +130,12 @@ impl BurstChecker {
     ) -> Result<(), String> {
         for (kind, path) in writes.iter().flat_map(|write| events_of(paths, *write)) {
             for watch in [Watch::Data, Watch::Child] {
-                let is_fired = watch.is_fired_by(kind) && self.watches.remove(&(watch, path));
-                if is_fired && !events.contains(&(zxid, kind, path)) && !events.contains(&(-1, kind, path)) {
+                if !watch.is_fired_by(kind) {
+                    continue;
+                }
+
+                let was_set = self.watches.remove(&(watch, path));
+                if was_set && !events.contains(&(zxid, kind, path)) && !events.contains(&(-1, kind, path)) {
                     return Err(format!("the event `{kind} {}` did not come before it", paths.name(path)));
                 }
             }
@@ -145,7 +151,7 @@ fn events_of(paths: &Paths, write: Write) -> impl Iterator<Item = (EventKind, Pa
         Write::SetData { path, .. } => (EventKind::DataChanged, path),
         Write::Delete { path } => (EventKind::Deleted, path),
     };
-    let parent = paths.parent(path).filter(|_| kind != EventKind::DataChanged);
+    let parent = if kind == EventKind::DataChanged { None } else { paths.parent(path) };
     std::iter::once((kind, path)).chain(parent.map(|parent| (EventKind::ChildrenChanged, parent)))
 }
 

@@ -3,6 +3,15 @@
 //! The client runs one session after another. In each, it picks random actions (`next_action`) and
 //! appends what it observes to a `SessionLog`. At the end of the simulation, the watch checker
 //! compares these logs with the changes that were applied.
+//!
+//! A session repeats these steps (`run_session`):
+//!
+//! 1. If it has no connection, it connects to a random member and resends its watches.
+//! 2. It takes a random action: a write, a watch, a sync, a disconnect, or a *burst* of pipelined
+//!    requests.
+//! 3. Once the simulation has announced its last zxid, it reads up to that zxid instead, and stops.
+//!
+//! A lost connection leads back to step 1. Chances are per mille: `chance(50)` is 5 %.
 
 mod burst;
 mod burst_checker;
@@ -22,7 +31,7 @@ use harness::codes::{
 use harness::connection::{ConnectRequest, Reply};
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{ConnectResponse, Op, Packet};
-use proto::EventKind;
+use proto::{EventKind, OpCode};
 use tokio::time::{Instant, sleep};
 
 use self::burst::BurstState;
@@ -58,9 +67,11 @@ pub(crate) struct ClientContext {
     pub(crate) sessions_with_stale_lists: Arc<Mutex<BTreeSet<i64>>>,
 }
 
-/// End of a session, or of the simulation.
+/// Why a session stops running.
 enum End {
+    /// The session was closed or has expired. The client opens another one.
     Session,
+    /// The simulation is over.
     Simulation,
 }
 
@@ -79,6 +90,7 @@ pub(crate) struct Client {
     number: u64,
     rng: SimRng,
     log: SessionLog,
+    /// The last connect response of the session. `None` until the session is opened.
     response: Option<ConnectResponse>,
     /// Start of the last successful connect request.
     connected_at: Instant,
@@ -97,7 +109,9 @@ pub(crate) struct Client {
     unconfirmed: Vec<(Watch, PathId)>,
     /// Watches whose removal was not answered.
     unconfirmed_removals: Vec<(Watch, PathId)>,
+    /// The events since the last call of `remove_fired_watches`.
     events: Vec<(i64, EventKind, PathId)>,
+    /// The opcode of the request whose reply is awaited.
     last_operation: i32,
     /// `None` if it sends one request at a time.
     bursts: Option<BurstState>,
@@ -107,12 +121,7 @@ impl Client {
     /// Creates a client. If it has znodes that no other client writes, it also sends bursts.
     pub(crate) fn new(context: Arc<ClientContext>, number: u64, own_znodes: Option<Vec<PathId>>) -> Self {
         let rng = context.sim.rng();
-        let log = SessionLog {
-            session: 0,
-            reconnect_behavior: ReconnectBehavior::SetWatches2,
-            observations: Vec::new(),
-            violations: Vec::new(),
-        };
+        let log = empty_log(ReconnectBehavior::SetWatches2);
         Self {
             context,
             number,
@@ -144,13 +153,7 @@ impl Client {
                 ReconnectBehavior::SetWatches,
                 ReconnectBehavior::Nothing,
             ]);
-            let new_log = SessionLog {
-                session: 0,
-                reconnect_behavior: behavior,
-                observations: Vec::new(),
-                violations: Vec::new(),
-            };
-            self.log = new_log;
+            self.log = empty_log(behavior);
             self.stale_list_zxid = self.draw_stale_list_zxid();
             self.response = None;
             self.connection = None;
@@ -162,15 +165,7 @@ impl Client {
 
             let end = self.run_session().await;
             self.disconnect();
-            logs.push(std::mem::replace(
-                &mut self.log,
-                SessionLog {
-                    session: 0,
-                    reconnect_behavior: behavior,
-                    observations: Vec::new(),
-                    violations: Vec::new(),
-                },
-            ));
+            logs.push(std::mem::replace(&mut self.log, empty_log(behavior)));
             if matches!(end, End::Simulation) {
                 return logs;
             }
@@ -191,7 +186,7 @@ impl Client {
                 return End::Simulation;
             }
 
-            let end = *self.context.end.borrow();
+            let final_zxid = *self.context.end.borrow();
             if self.connection.is_none() {
                 match self.connect().await {
                     Ok(true) => {}
@@ -199,7 +194,7 @@ impl Client {
                         sleep(self.rng.millis(5..60)).await;
                         continue;
                     }
-                    Err(End::Session) if end == 0 => return End::Session,
+                    Err(End::Session) if final_zxid == 0 => return End::Session,
                     Err(_) => return End::Simulation,
                 }
                 if self.send_watches().await.is_err() {
@@ -207,8 +202,8 @@ impl Client {
                 }
             }
 
-            if end != 0 {
-                if self.reach_end(end).await.is_ok() {
+            if final_zxid != 0 {
+                if self.reach_end(final_zxid).await.is_ok() {
                     return End::Simulation;
                 }
             } else if let Ok(Some(end_reason)) = self.next_action().await {
@@ -222,7 +217,7 @@ impl Client {
     }
 
     /// Connects to a random member. Returns `false` if that member does not accept the session at
-    /// the moment.
+    /// the moment, and an error if the session has expired.
     async fn connect(&mut self) -> Result<bool, End> {
         let member = self.rng.in_range(1..self.context.sim.size() + 1);
         let Some(stream) = self.context.members.dial(member) else { return Ok(false) };
@@ -235,6 +230,7 @@ impl Client {
             }
         };
 
+        // Sometimes abandon the request before the member reads it. It must not reach the log.
         if self.rng.chance(50) {
             let timeout_ms = ABANDONED_TIMEOUT_MS.cast_signed();
             ClientConnection::abandon(stream, &ConnectRequest { timeout_ms, ..request });
@@ -421,6 +417,7 @@ impl Client {
             62..350 => self.write(path).await?,
             350..700 => {
                 let watch = match self.log.reconnect_behavior {
+                    // `setWatches` can resend only the three kinds of one-shot watches.
                     ReconnectBehavior::SetWatches => {
                         Watch::ALL[usize::try_from(self.rng.in_range(0..3)).unwrap()]
                     }
@@ -481,7 +478,7 @@ impl Client {
             _ => Op::multi(&[Op::create(&name, b"", PERSISTENT), Op::set_data(&name, b"y", -1)]),
         };
 
-        let is_multi = op.opcode == 14;
+        let is_multi = op.opcode == OpCode::Multi.to_wire();
         let reply = self.call(&op).await?;
         // All results of a failed multi have the type -1.
         let is_failed_multi = is_multi && reply.body.starts_with(&[0xff; 4]);
@@ -606,6 +603,10 @@ impl Client {
         }
         Ok(())
     }
+}
+
+fn empty_log(reconnect_behavior: ReconnectBehavior) -> SessionLog {
+    SessionLog { session: 0, reconnect_behavior, observations: Vec::new(), violations: Vec::new() }
 }
 
 /// Whether the member has answered a ping or a list of watches ahead of earlier requests. Such an

@@ -1,4 +1,7 @@
 //! Defines the requests of a burst, and the parts of their replies that are checked.
+//!
+//! A *burst* is a series of pipelined requests. Its writes go to the client's *own* znodes, which
+//! no other client writes.
 
 use checkers::watch_checker::history::Watch;
 use checkers::watch_checker::paths::{PathId, Paths};

@@ -17,6 +17,7 @@ use crate::workload::SessionWorkload;
 /// session timeout.
 const BACKLOG_WRITES: usize = 720;
 
+/// Creates the clients of one simulation.
 #[derive(Clone)]
 pub(super) struct Clients {
     pub(super) sim: SimContext,
@@ -30,6 +31,7 @@ pub(super) struct DeadClient {
     pub(super) member: u64,
     /// When it sent its last request.
     pub(super) heard_at: Instant,
+    /// False once its member has restarted.
     pub(super) member_runs: bool,
     /// How long the ensemble has served since then.
     pub(super) served: Duration,
@@ -38,7 +40,7 @@ pub(super) struct DeadClient {
 }
 
 impl Clients {
-    /// Opens a session, pings once, and falls silent.
+    /// Opens a session, pings once, and falls silent. With `closes`, it also closes its connection.
     pub(super) async fn die(&self, member: u64, timeout: Duration, closes: bool) -> DeadClient {
         let (mut connection, response) = self.connect(member, &new_session(timeout), timeout).await.unwrap();
         sleep(Duration::from_millis(500)).await;

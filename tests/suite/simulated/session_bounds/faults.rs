@@ -16,22 +16,28 @@ pub(super) enum Kind {
     None,
     /// A gap in the service: no member reaches any other.
     Gap,
+    /// The leader reaches no other member.
     LeaderIsolation,
+    /// The leader is frozen.
     LeaderPause,
     /// One member after another is frozen.
     RollingPauses,
     /// All members are frozen together, as if they shared a host.
     CommonPause,
+    /// The leader crashes, and starts again when the fault ends.
     LeaderRestart,
 }
 
+/// A fault that lasts for `length`, and returns after each `interval`.
 pub(super) struct RecurringFault {
     pub(super) kind: Kind,
+    /// How long each fsync takes during the whole run.
     pub(super) fsync_millis: u64,
     pub(super) length: Duration,
     interval: Duration,
     count: Cell<u32>,
     is_active: Cell<bool>,
+    /// The members that it has crashed so far.
     restarted: RefCell<Vec<u64>>,
 }
 

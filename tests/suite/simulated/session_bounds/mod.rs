@@ -7,6 +7,9 @@
 //!   if its member died with it. After a fault of half the timeout, that time may double.
 //! * No needless harm: a connection survives faults that are short compared with its timeout, and a
 //!   leader stays while nothing fails.
+//!
+//! A *dead* client has fallen silent for good. *Time of service* is time in which no fault is
+//! active, there is a leader, and a majority of the voters serves clients.
 
 mod clients;
 mod faults;
@@ -159,19 +162,8 @@ async fn check_ends(
         let is_served = !fault.is_active() && controls.leader().is_some() && 2 * serving > controls.voters();
 
         dead.retain_mut(|client| {
-            let DeadClient { session, timeout, heard_at, .. } = *client;
-            if let Some(end) = clients.workload.applied.session_end(session) {
-                if end < heard_at + timeout {
-                    sim.report_violation(&format!("too early: a session of {timeout:?} ended after {:?}", end - heard_at));
-                }
-
-                // Time without service does not count, because the client might have tried to
-                // reconnect during it.
-                let is_total = matches!(fault.kind, Kind::Gap | Kind::CommonPause);
-                if is_total && client.served + (fault.count() + 1) * tick * 3 / 4 < timeout {
-                    let served = client.served;
-                    sim.report_violation(&format!("too early: {served:?} of {timeout:?} served, with {fault}"));
-                }
+            if let Some(end) = clients.workload.applied.session_end(client.session) {
+                check_not_early(sim, fault, client, end, tick);
                 sim.record("dead sessions ended", &[client.member]);
                 return false;
             }
@@ -183,15 +175,51 @@ async fn check_ends(
                 client.served = Duration::ZERO;
             }
             client.served += if is_served { STEP } else { Duration::ZERO };
-            let timeouts = if fault.is_short_for(timeout) { 1 } else { 2 };
-            // A fault can delay the last report of the session, and the expiry needs a commit.
-            let delays = fault.count().min(1) * fault.length + 2 * Duration::from_millis(fault.fsync_millis);
-            let delays = delays + 4 * controls.round_trip(client.member);
-            if client.served > timeouts * timeout + tick + fault.count() * tick / 2 + delays {
-                let served = client.served;
-                sim.report_violation(&format!("too late: a silent session of {timeout:?} lives after {served:?} of service, with {fault}"));
-            }
+            check_not_late(sim, controls, fault, client, tick);
             true
         });
+    }
+}
+
+/// Checks a dead client's session that has ended at `end`.
+fn check_not_early(
+    sim: &SimContext,
+    fault: &RecurringFault,
+    client: &DeadClient,
+    end: Instant,
+    tick: Duration,
+) {
+    let DeadClient { timeout, heard_at, served, .. } = *client;
+    if end < heard_at + timeout {
+        let silence = end - heard_at;
+        sim.report_violation(&format!("too early: a session of {timeout:?} ended after {silence:?}"));
+    }
+
+    // Time without service does not count, because the client might have tried to reconnect during
+    // it.
+    let is_total = matches!(fault.kind, Kind::Gap | Kind::CommonPause);
+    if is_total && served + (fault.count() + 1) * tick * 3 / 4 < timeout {
+        sim.report_violation(&format!("too early: {served:?} of {timeout:?} served, with {fault}"));
+    }
+}
+
+/// Checks a dead client's session that still lives.
+fn check_not_late(
+    sim: &SimContext,
+    controls: &Controls,
+    fault: &RecurringFault,
+    client: &DeadClient,
+    tick: Duration,
+) {
+    let DeadClient { timeout, served, .. } = *client;
+    let timeouts = if fault.is_short_for(timeout) { 1 } else { 2 };
+    // A fault can delay the last report of the session, and the expiry needs a commit.
+    let delays = fault.count().min(1) * fault.length + 2 * Duration::from_millis(fault.fsync_millis);
+    let delays = delays + 4 * controls.round_trip(client.member);
+
+    if served > timeouts * timeout + tick + fault.count() * tick / 2 + delays {
+        sim.report_violation(&format!(
+            "too late: a silent session of {timeout:?} lives after {served:?} of service, with {fault}"
+        ));
     }
 }

@@ -1,8 +1,8 @@
 //! Configures the measured ensembles, and reads their addresses, processes and fsyncs.
 //!
 //! Each scenario has new members with empty disks, so that no result depends on an earlier
-//! scenario. Only ZooKeeper's members are kept from one turn to the next, because their JVMs need
-//! a long warm-up.
+//! scenario. Only ZooKeeper's members are kept from one repetition of a scenario to the next,
+//! because their JVMs need a long warm-up.
 
 use std::net::SocketAddr;
 use std::time::Duration;

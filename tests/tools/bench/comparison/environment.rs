@@ -37,9 +37,12 @@ pub(crate) struct Environment {
     /// Version of etcd. Empty until it has run.
     #[serde(default)]
     pub(crate) etcd: String,
+    /// How often each scenario is measured.
     pub(crate) turns: u32,
+    /// Duration of one measurement, and of the warm-up before it, in seconds.
     pub(crate) seconds: f64,
     pub(crate) warmup: f64,
+    /// Whether the sizes were reduced, so that the figures mean nothing.
     pub(crate) small: bool,
     /// Whether the members use TLS between each other.
     #[serde(default)]

@@ -22,6 +22,7 @@ pub(crate) const THREADS: u32 = 2;
 pub(crate) struct LoadOptions {
     pub(crate) workload: &'static str,
     pub(crate) connections: u32,
+    /// Requests in flight on each connection.
     pub(crate) depth: u32,
     pub(crate) znodes: u32,
     pub(crate) warmup: Duration,

@@ -1,6 +1,8 @@
 //! Compares Corral with Apache ZooKeeper and etcd under the same loads.
 //!
-//! It also measures the [`floor`], which shows the lowest cost that the machine allows.
+//! It also measures the [`floor`], a mock ensemble that shows the lowest cost that the machine
+//! allows. A *row* is one load, a *side* one of the compared servers, and a *turn* one measurement
+//! of a row with a side.
 //!
 //! `comparison --turns 3` measures every scenario with each server in turn, and repeats that. It
 //! prints medians and ratios. With `--store`, it also [stores](store) the results from which

@@ -1,4 +1,8 @@
 //! Tests that the manual and the README have the stored figures. `make bless` writes them.
+//!
+//! `make compare ARGS=--store` saves its results as JSON files in the repository. These tests
+//! format them as tables, and compare those with the marked blocks of the pages. A *row* is one
+//! load, and `takes` has all single measurements.
 
 use std::fmt::Write as _;
 use std::path::Path;

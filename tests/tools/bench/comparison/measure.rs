@@ -1,6 +1,8 @@
 //! Measures the turns of one scenario.
 //!
-//! A turn is one measurement with one server.
+//! A turn is one measurement with one server, or *side*. Corral and ZooKeeper run as ensembles of
+//! the test harness. etcd and the [floor], a mock ensemble, start their own members and run only
+//! some scenarios.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,8 +27,10 @@ const NATIVE_WARMUP_MAX: Duration = Duration::from_secs(3);
 /// Duration and size of the measurements.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scale {
+    /// Duration of a measurement.
     pub(crate) seconds: Duration,
     pub(crate) warmup: Duration,
+    /// Whether all sizes are reduced, for tests.
     pub(crate) small: bool,
 }
 

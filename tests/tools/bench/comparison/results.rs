@@ -1,4 +1,7 @@
 //! Defines the results of the comparison, and reads and writes them as JSON files.
+//!
+//! A *row* is one load, a *side* one of the compared servers, and a *turn* one measurement of a row
+//! with a side.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,8 +18,9 @@ use crate::scenarios::Figure;
 /// The results of the scenarios, or of the loads of applications.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Results<T = Run> {
+    /// The machine, the builds and the options.
     pub(crate) about: Environment,
-    /// In the order of measurement.
+    /// All turns, in the order of measurement.
     pub(crate) takes: Vec<T>,
     /// Measurements that failed, with the errors.
     pub(crate) failures: Vec<String>,

@@ -25,6 +25,7 @@ pub(crate) enum Workload {
     Bench {
         workload: &'static str,
         connections: u32,
+        /// Requests in flight on each connection.
         depth: u32,
         /// Operation whose latency and rate are reported, as the results of `corral bench` name it.
         reported: &'static str,
@@ -83,6 +84,7 @@ const TREE_ZNODES: u32 = 1_460_000;
 const SPEED: &[Figure] = &[Figure::Rate, Figure::P50Us, Figure::P99Us];
 const FAILOVER: &[Figure] = &[Figure::Expired, Figure::ReconnectMs, Figure::Resident];
 
+/// A workload of `corral bench` whose CPU time is divided by the reported operation.
 const fn bench_workload(
     workload: &'static str,
     connections: u32,
@@ -92,6 +94,8 @@ const fn bench_workload(
     Workload::Bench { workload, connections, depth, reported, cpu_operation: reported }
 }
 
+/// One change sent to many watchers. In the results of `corral bench`, `told` is the event of one
+/// watcher, and `last told` that of the last one.
 const fn fanout_workload(connections: u32) -> Workload {
     Workload::Bench {
         workload: "fanout",

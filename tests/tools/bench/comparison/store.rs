@@ -1,4 +1,8 @@
 //! Saves results, and decides which of them are good enough for the manual.
+//!
+//! A *row* is one load, and a *turn* one measurement of it with one server. The manual accepts only
+//! rows with enough turns from a quiet machine, all with the same build. Any other run is a
+//! *trial*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -20,6 +20,7 @@ class Session:
     """A client that connects to the first member, and then tries all of them in turn."""
 
     def __init__(self, members: list[Member], timeout: int = SESSION_TIMEOUT) -> None:
+        # The member to which it connects first.
         self.home = members[0]
         hosts = ",".join(f"{member.host.address}:{CLIENT_PORT}" for member in members)
         retry = KazooRetry(max_tries=-1, delay=0.1, backoff=1, max_jitter=0)
@@ -56,6 +57,7 @@ class Writer(Session):
         self.parent = f"/writes/{name}"
         # The time of each acknowledged write, by the name of its znode.
         self.acknowledged: dict[str, float] = {}
+        # The names of the locks that it has taken while their holders still trusted them.
         self.locks_held_twice: set[str] = set()
         self._holders = holders
         self._stop = threading.Event()

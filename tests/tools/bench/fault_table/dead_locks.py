@@ -22,9 +22,12 @@ def take_lock_and_die(member: Member) -> None:
     def sized(data: bytes) -> bytes:
         return struct.pack(">i", len(data)) + data
 
+    # A connect request: protocol version, last zxid, timeout, session id and password.
     connect = struct.pack(">iqiq", 0, 0, SESSION_TIMEOUT * 1000, 0) + sized(bytes(16))
     path = sized(f"/dead/{member.host.address}".encode())
+    # One entry with all permissions.
     acl = struct.pack(">ii", 1, 31) + sized(b"world") + sized(b"anyone")
+    # The xid, the opcode of create, the path, empty data, the ACL and the flag for ephemeral.
     create_ephemeral = struct.pack(">ii", 1, 1) + path + sized(b"") + acl + struct.pack(">i", 1)
 
     with socket.create_connection((member.host.address, CLIENT_PORT)) as connection:
@@ -40,6 +43,7 @@ class DeadLocks:
     """The locks of the dead clients, and the sessions that wait for them."""
 
     def __init__(self, orders: list[list[Member]]) -> None:
+        # `orders` has a list of all members for each session, beginning with the session's own member.
         self.sessions = [Session(order, LONG_TIMEOUT) for order in orders]
         self.sessions[0].client.create("/dead")
         for session in self.sessions:
@@ -47,6 +51,7 @@ class DeadLocks:
 
         self._died_at = time.monotonic()
         self._freed_at: dict[Member, float] = {}
+        # The times at which a member answered that it leads.
         self._led_at: list[float] = []
 
         for session in self.sessions:

@@ -12,7 +12,8 @@ from members import CLIENT_PORT, PEER_PORTS, Member
 # Starts a fault on a victim. The second argument has the other members, the leader last.
 Injection = Callable[[Member, list[Member]], None]
 
-# The targets of a fault. `+kill` also kills the leader. That needs a fault with which the other two
+# The targets of a fault: which members it hits. A row is named `FAULT.TARGET`, such as
+# `fsync-2s.leader`. `+kill` also kills the leader. That needs a fault with which the other two
 # members are still a majority that can work.
 ONE = ("leader", "follower")
 ANY = (*ONE, "all", "all+kill")

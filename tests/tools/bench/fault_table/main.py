@@ -4,6 +4,9 @@ Exits with 1 if Corral is worse in any row, beyond what its design costs. The lo
 each trial stay in the output directory, so `--resume` can continue an interrupted table.
 """
 
+# A row is one fault with the members that it hits (faults.py). A trial runs one row against one
+# server with one session timeout, in a process of its own (trial.py).
+
 import argparse
 import json
 import re

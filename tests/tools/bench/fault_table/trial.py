@@ -30,17 +30,22 @@ log = logging.getLogger("trial")
 class Result:
     """What the clients have seen. Pauses are in seconds."""
 
-    # Among the writers whose members were not hit. If all were hit, those whose members were not killed.
+    # The longest time without an acknowledged write. "Others" are the writers whose members were not
+    # hit. If all were hit, they are those whose members were not killed.
     pause_of_others: float
     pause_of_all: float
-    # Until the locks of dead clients were free: those of the same members, and all.
+    # Until the locks of dead clients were free: those at the same members, and all.
     dead_lock_of_others: float
     dead_lock_of_all: float
+    # How long no member said that it leads.
     leaderless: float
     # Among the clients of the same members.
     disconnects: int
+    # Sessions of living clients that have expired.
     expired: int
+    # Locks that a writer took while their holder still trusted them.
     second_holders: int
+    # Acknowledged writes that a member lacks.
     lost: int
 
 
@@ -75,6 +80,7 @@ def count_lost(member: Member, writers: list[Writer]) -> int:
 def measure(row: str, timeout: int, members: list[Member]) -> Result:
     """Starts a writer, a living and a dead lock holder at each member, and runs the fault."""
     members = wait_for_roles(members, RECOVERY_SECONDS_MAX)
+    # For each member, the list of all members that begins with it.
     orders = [members[first:] + members[:first] for first in range(len(members))]
     holders = [LockHolder(order, timeout, str(number)) for number, order in enumerate(orders)]
     writers = [Writer(order, timeout, str(number), holders) for number, order in enumerate(orders)]

@@ -1,9 +1,10 @@
 //! Measures the loads of typical applications, on Corral and ZooKeeper.
 //!
-//! The other scenarios get new members for each run. These rows share one ensemble of each server,
-//! because their trees and the warm-up of the JVMs take longer than their measurements. The servers
-//! take turns, and each turn begins when the members are idle. Every figure is a cost, so Corral is
-//! behind where its ratio is above 1.
+//! Each load is one *row* of the table. The other scenarios get new members for each run, but these
+//! rows share one ensemble of each server, because their trees and the warm-up of the JVMs take
+//! longer than their measurements. The servers alternate: a *turn* measures one row with one
+//! server, and begins when the members are idle. Every figure is a cost, so Corral is behind where
+//! its ratio is above 1.
 //!
 //! `rows` defines the loads, `testbed` measures one of them on one ensemble, `probe_client`
 //! measures how long another client waits meanwhile, and `section` writes the table.

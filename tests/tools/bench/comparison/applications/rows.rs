@@ -1,4 +1,8 @@
 //! Defines the application loads, each of which is one row of the table.
+//!
+//! A load is a function that prepares its znodes on the shared ensemble, the [`Testbed`], and then
+//! has it measure a closure that returns its number of operations. A *turn* is one such run. Some
+//! loads have *probe clients*, which measure how long other requests wait meanwhile.
 
 use std::collections::VecDeque;
 use std::iter::{repeat, repeat_with};
@@ -24,6 +28,7 @@ pub(crate) struct Row {
     pub(crate) id: &'static str,
     /// Describes one operation. The costs are reported per operation.
     pub(super) description: &'static str,
+    /// The costs that the table shows.
     pub(super) costs: &'static [Cost],
     pub(super) load: fn(&mut Testbed) -> Result<Costs>,
 }

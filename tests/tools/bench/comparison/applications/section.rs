@@ -1,4 +1,7 @@
 //! Writes the results of the application loads as a Markdown table.
+//!
+//! Each load is measured in several numbered *turns* with each server. A cell has the median over
+//! the turns, and their range. A ratio is taken between the two turns with the same number.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,7 @@
 //! Keeps the ensemble that all rows share, and measures a load on it.
+//!
+//! A *row* is one application load. While it runs, *probe clients* may measure how long the
+//! requests of other clients wait. A *small run* has reduced sizes, and its figures mean nothing.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -35,6 +38,7 @@ const WARM_UP_DIVISOR: usize = 5;
 pub(super) struct Testbed {
     ensemble: Ensemble,
     pub(super) scale: Scale,
+    /// Whether the current run of a load does not count.
     pub(super) is_warming_up: bool,
     /// The paths of the leaves, by the root of their tree.
     trees: BTreeMap<String, Rc<[String]>>,

@@ -1,4 +1,7 @@
 //! Answers the clients of one member of the [floor](super), with replies that are all zeros.
+//!
+//! The floor is a mock ensemble that does only the I/O of a replicated store. A read is answered as
+//! soon as the requests before it are. Any other request waits until it is committed.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::io;
@@ -34,6 +37,7 @@ pub(super) struct Clients {
     clients: HashMap<u64, Client>,
     /// The next write fires all watches, because the loads watch a single znode.
     watchers: Vec<u64>,
+    /// The connections that may have output to send.
     unsent: BTreeSet<u64>,
 }
 
@@ -53,7 +57,8 @@ impl Clients {
         }
 
         while let Some(request) = client.socket.next_frame() {
-            if !std::mem::replace(&mut client.has_session, true) {
+            if !client.has_session {
+                client.has_session = true;
                 client.waiting.push_back(Request::Connect);
                 propose(&request);
                 continue;
@@ -64,6 +69,7 @@ impl Clients {
             let op = OpCode::from_wire(header.get_i32());
             if matches!(op, Some(OpCode::GetData | OpCode::Ping)) {
                 client.waiting.push_back(Request::Read { xid });
+                // The last byte of a read is its watch flag.
                 if op == Some(OpCode::GetData) && request.ends_with(&[1]) {
                     self.watchers.push(number);
                 }

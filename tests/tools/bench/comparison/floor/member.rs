@@ -1,5 +1,14 @@
 //! Replicates and fsyncs the writes of the [floor](super), on one thread for each member.
 //!
+//! The floor is a mock ensemble that does only the I/O of a replicated store. A write takes these
+//! steps:
+//!
+//! 1. A follower sends it to the leader ([`FORWARD`]).
+//! 2. The leader sends all waiting writes as one [`ENTRY`], and fsyncs it.
+//! 3. Each follower fsyncs the entry, and replies with an [`ACK`].
+//! 4. At the first of these, the leader sends a [`COMMIT`]. Each member then answers its own
+//!    clients.
+//!
 //! The leader has one entry in flight. An entry is a sequence of frames, each with the member and
 //! the connection of a request, and the request itself.
 
@@ -27,7 +36,8 @@ const ENTRY: u8 = 1;
 const ACK: u8 = 2;
 const COMMIT: u8 = 3;
 
-/// Sources of events. The peers have lower numbers than the listener, and clients higher ones.
+/// The number of the listener in epoll events. The peers have lower numbers, and clients higher
+/// ones.
 const LISTENER: u64 = 2;
 
 /// A blocking socket with its buffers.
@@ -76,12 +86,14 @@ pub(super) struct Member {
     listener: TcpListener,
     peers: Vec<Socket>,
     clients: Clients,
+    /// The number of the newest client connection.
     last_client: u64,
     /// Requests that are neither forwarded nor in an entry.
     proposals: BytesMut,
     uncommitted: VecDeque<Bytes>,
     /// Number of entries so far.
     entries: u64,
+    /// Entries that are not yet written to the log.
     unsynced: Vec<u8>,
     log: File,
     log_position: usize,

@@ -1,4 +1,7 @@
 //! Writes the table of growth, and flags the factors that are too large.
+//!
+//! Each load runs at two sizes, the second with ten times the work. A *factor* is the cost at the
+//! larger size divided by that at the smaller one.
 
 use std::fmt::Write as _;
 
@@ -43,7 +46,7 @@ pub(crate) fn section(results: &GrowthResults) -> String {
         let description = dimension.description;
         let sizes = dimension.sizes(results.about.small).map(|size| thousands(size as f64)).join(" → ");
         for (side, usage) in used {
-            let zookeeper = used.get(&Side::ZooKeeper).filter(|_| *side == Side::Corral);
+            let zookeeper = if *side == Side::Corral { used.get(&Side::ZooKeeper) } else { None };
             let ratios = zookeeper.map_or_else(|| "– | –".into(), |other| format_ratios(usage[1], other[1]));
             let server = side.name();
             let cells = cells(*usage).join(" | ");

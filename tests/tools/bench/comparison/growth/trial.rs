@@ -22,6 +22,7 @@ pub(super) struct Trial<'a> {
     pub(super) root: &'a str,
     /// A session at a follower.
     pub(super) client: Client,
+    /// The counters and the time at which the measured part began.
     started: (Counters, Instant),
 }
 
