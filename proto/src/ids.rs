@@ -49,6 +49,11 @@ impl fmt::Display for Zxid {
 }
 
 /// Session id: positive unless it was imported from ZooKeeper.
+///
+/// | kind of session | top 8 bits | low 56 bits |
+/// |---|---|---|
+/// | replicated | the member, 1 to 127 | `(time << 14) + zxid` at its opening |
+/// | read-only | 0 | 24 bits for the period of read-only mode, and 32 for a counter |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(i64);
 
@@ -81,6 +86,7 @@ impl SessionId {
     /// Whether the session was opened after the transaction with this zxid and time. It is
     /// meaningless for a session from ZooKeeper.
     pub fn is_opened_after(self, zxid: Zxid, time: i64) -> bool {
+        // Only an id with a time reaches this bit. The others have just their zxid.
         let has_time = self.opening_order() >= 1 << 52;
         self.opening_order()
             > Self::opened_at(MemberId::new(1), zxid, if has_time { time } else { 0 }).opening_order()

@@ -1,4 +1,6 @@
 //! Encodes client requests, for the command line, the load generator and tests.
+//!
+//! Each constructor of [`Op`] encodes one request, and [`Op::put`] frames it with an xid.
 
 use bytes::{Bytes, BytesMut};
 
@@ -114,6 +116,8 @@ impl Op {
             (Lifetime::Ephemeral, false) => (OpCode::Create, flags::EPHEMERAL),
             (Lifetime::Ephemeral, true) => (OpCode::Create, flags::EPHEMERAL_SEQUENTIAL),
             (Lifetime::Container, false) => (OpCode::CreateContainer, flags::CONTAINER),
+            // No flag means "sequential container". The opcode alone makes the znode a container,
+            // so the flags need only ask for the sequence number (see `Create::mode`).
             (Lifetime::Container, true) => (OpCode::CreateContainer, flags::SEQUENTIAL),
             (Lifetime::Ttl(_), false) => (OpCode::CreateTtl, flags::TTL),
             (Lifetime::Ttl(_), true) => (OpCode::CreateTtl, flags::TTL_SEQUENTIAL),
@@ -187,7 +191,8 @@ impl Op {
             out.int(permissions);
             out.text(scheme);
             out.text(id);
-            out.int(-1);
+            let any_version = -1;
+            out.int(any_version);
         })
     }
 
@@ -239,6 +244,7 @@ impl Op {
     /// `auth`. Clients send it with the xid -4.
     pub fn auth(scheme: &str, credentials: &[u8]) -> Self {
         Self::new(OpCode::Auth, |out| {
+            // The `type` field, which servers ignore.
             out.int(0);
             out.text(scheme);
             out.buffer(Some(credentials));
@@ -306,6 +312,7 @@ impl Op {
                 multi_header(out, operation.opcode, false);
                 out.extend_from_slice(&operation.body);
             }
+            // The end marker.
             multi_header(out, -1, true);
         })
     }
@@ -314,7 +321,8 @@ impl Op {
 /// Appends a connect request as a frame.
 pub fn put_connect_request(out: &mut BytesMut, request: &ConnectRequest) {
     frame::put(out, |out| {
-        out.int(0);
+        let protocol_version = 0;
+        out.int(protocol_version);
         out.long(request.last_zxid.to_wire());
         out.int(request.timeout_ms);
         out.long(request.session.to_wire());
@@ -359,5 +367,6 @@ fn set_watches_record(out: &mut BytesMut, relative_zxid: i64, lists: &[&[&str]])
 fn multi_header(out: &mut BytesMut, op: i32, done: bool) {
     out.int(op);
     out.boolean(done);
+    // The error field, which has no meaning in a request.
     out.int(-1);
 }

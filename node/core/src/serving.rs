@@ -1,8 +1,9 @@
 //! Decides whether this member serves clients.
 //!
 //! It serves while it knows a leader, keeps up with the leader's commit index, gets its writes
-//! committed and is not stalled. A leader change is only a pause for connected clients: each
-//! connection closes when its session lease ends.
+//! committed and is not stalled. [`Status::obstacle`] names the first of these that fails. A leader
+//! change is only a pause for connected clients: each connection closes when its *session lease*
+//! ends, the time for which it may answer without a confirmation from a leader.
 //!
 //! If the operator allows read-only mode, a member without a leader serves reads of its own state
 //! to clients that accept it.
@@ -57,9 +58,10 @@ impl ServingMonitor {
         raft_blocked_for: impl Fn() -> Duration,
     ) {
         let (sender, checked) = watch_channel::channel(Status::default());
-        tokio::join!(age_status(status, raft_blocked_for, sender), self.follow(checked));
+        tokio::join!(mark_stalled_status(status, raft_blocked_for, sender), self.follow(checked));
     }
 
+    /// Alternates between serving and not serving, as the status changes.
     async fn follow(&self, mut status: watch_channel::Receiver<Status>) {
         let mut since = Instant::now();
         while self.wait_until_serving(&mut status).await.is_ok() {
@@ -156,7 +158,7 @@ impl ServingMonitor {
 }
 
 /// Passes the status on, and marks it as stalled while the thread that publishes it is blocked.
-async fn age_status(
+async fn mark_stalled_status(
     mut status: watch_channel::Receiver<Status>,
     raft_blocked_for: impl Fn() -> Duration,
     checked: watch_channel::Sender<Status>,

@@ -2,6 +2,10 @@
 //!
 //! A thousand clients may read one value at once, and a reply in Keeper's dialect can have a
 //! gigabyte of data. Copies of them would not fit in memory.
+//!
+//! A *chunk* is a piece of the frame. It is either *shared*, and then only refers to a value or to
+//! encoded names of children, or a copy of the small fields in between. So the reply to a large
+//! `getData` has four chunks: the header, the value's length, the shared value, and the stat.
 
 use std::collections::VecDeque;
 
@@ -35,6 +39,7 @@ pub fn encode(xid: Xid, zxid: Zxid, reply: &Reply) -> ChunkedFrame {
     frame
 }
 
+/// Encodes a reply without its header.
 pub(super) fn body(reply: &Reply) -> ChunkedFrame {
     let mut writer = ChunkWriter::default();
     writer.reply(reply);
@@ -44,7 +49,9 @@ pub(super) fn body(reply: &Reply) -> ChunkedFrame {
 
 #[derive(Default)]
 struct ChunkWriter {
+    /// The finished chunks.
     done: ChunkedFrame,
+    /// The chunk into which small fields are being copied.
     open: BytesMut,
 }
 
@@ -70,6 +77,7 @@ impl ChunkWriter {
                         Err(code) => multi::error_result(&mut self.open, code.to_wire()),
                     }
                 }
+                // The end marker.
                 multi::header(&mut self.open, -1, true, -1);
             }
             Reply::Listing(listing) => self.listing(listing),
@@ -83,6 +91,7 @@ impl ChunkWriter {
                         self.reply(reply);
                     }
                 }
+                // The end marker.
                 multi::header(&mut self.open, -1, true, -1);
             }
             _ => reply::write_body(&mut self.open, reply),
@@ -123,6 +132,7 @@ impl ChunkWriter {
         }
     }
 
+    /// Adds a chunk that refers to these bytes.
     fn share(&mut self, bytes: Bytes) {
         self.end_chunk();
         self.done.shared.push(bytes.clone());

@@ -39,7 +39,8 @@ pub fn write_connect_response(
     read_only: Option<bool>,
 ) {
     frame::put(out, |out| {
-        out.int(0);
+        let protocol_version = 0;
+        out.int(protocol_version);
         out.int(timeout_ms);
         out.long(session.to_wire());
         out.buffer(Some(password));

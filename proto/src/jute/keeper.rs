@@ -1,4 +1,7 @@
 //! Decodes requests in ClickHouse Keeper's dialect (`proto/protocol.md`, "Keeper's extensions").
+//!
+//! Keeper extends ZooKeeper's protocol with further operations. A client learns which of them a
+//! server has by reading two paths that are no znodes, and whose answer is a `Request::Fact`.
 
 use bytes::Bytes;
 
@@ -58,6 +61,7 @@ impl Dialect {
 fn read_list(op: OpCode, r: &mut Reader) -> Result<Read, Malformed> {
     let path = r.text()?;
     let watch = r.boolean()?;
+    // The filter byte: 0 lists all children, 1 the persistent ones, and 2 the ephemeral ones.
     let ephemeral = *[None, Some(false), Some(true)].get(usize::from(r.byte()?)).ok_or(Malformed)?;
     let details = match op {
         OpCode::ListWithDetails => Some(Details { stats: r.boolean()?, data: r.boolean()? }),

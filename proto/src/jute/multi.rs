@@ -1,4 +1,12 @@
 //! Encodes and decodes multi requests (`proto/protocol.md`, "multi and multiRead").
+//!
+//! Each operation and each result follows a header of three fields:
+//!
+//! | header of | opcode | `done` | error |
+//! |---|---|---|---|
+//! | an operation or its result | its own | false | ignored in a request, 0 in a reply |
+//! | an error result | -1 | false | the code, which follows again as the body |
+//! | the end marker | -1 | true | -1 |
 
 use bytes::BytesMut;
 
@@ -52,7 +60,8 @@ pub(super) fn read_write(kind: i32, reader: &mut Reader) -> Result<Write, Malfor
 }
 
 /// Applies the rules for creates in a multi, where ZooKeeper checks the flags a second time
-/// (`proto/protocol.md`, "multi and multiRead").
+/// (`proto/protocol.md`, "multi and multiRead"). The flags 0 to 3 are persistent or ephemeral, each
+/// with or without a sequence number. 4 is a container, and 5 and 6 have a time to live.
 fn apply_multi_rules(op: OpCode, create: Create) -> Result<Create, Malformed> {
     match (op, create.flags) {
         (OpCode::CreateTtl, 5 | 6) => Ok(create),
@@ -98,7 +107,7 @@ pub(super) fn write_results(out: &mut BytesMut, results: &[(OpCode, Result<Reply
 }
 
 /// Writes the results of a multi that failed: 0 for the operations before the failed one, its own
-/// code, and -2 for those after it.
+/// code, and `RuntimeInconsistency` (-2) for those after it.
 pub(super) fn write_failure(out: &mut BytesMut, operations: usize, failed_index: usize, code: Code) {
     for index in 0..operations {
         error_result(

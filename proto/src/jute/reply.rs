@@ -132,6 +132,7 @@ pub fn read_zxid(frame: &[u8]) -> Option<Zxid> {
 
 /// Reads the kind and the path of an event, without copying. `frame` is without its length.
 pub fn read_event(frame: &[u8]) -> Option<(EventKind, &str)> {
+    // After the header of 16 bytes come the kind, the state, the length of the path, and the path.
     let int = |at: usize| Some(i32::from_be_bytes(*frame.get(at..)?.first_chunk()?));
     let path = frame.get(28..)?.get(..usize::try_from(int(24)?).ok()?)?;
     Some((EventKind::from_wire(int(16)?)?, str::from_utf8(path).ok()?))
@@ -188,6 +189,7 @@ pub fn read_multi_failure(body: Bytes) -> Result<Option<(usize, i32)>, Malformed
     let mut reader = Reader::new(body);
     let mut index = 0;
     // All results of a failed multi are errors, which have the code 0 before the failed operation.
+    // The header of an error result has the opcode -1, and is not `done`.
     while let (-1, false, _) = (reader.int()?, reader.boolean()?, reader.int()?) {
         match reader.int()? {
             0 => index += 1,

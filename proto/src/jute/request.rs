@@ -150,10 +150,11 @@ pub fn read_write(op: OpCode, body: Bytes) -> Result<Write, Malformed> {
             let path = reader.nullable_text()?;
             let is_null = path.is_none();
             let write = read_write_record(op, path.unwrap_or_default(), &mut reader)?;
+            let ttl_enabled = true;
             match &write {
                 // ZooKeeper checks the flags before the path, so invalid flags decide the error
                 // code.
-                Write::Create(create) if create.mode(true).is_err() => Ok(write),
+                Write::Create(create) if create.mode(ttl_enabled).is_err() => Ok(write),
                 _ if is_null => Err(Malformed),
                 _ => Ok(write),
             }

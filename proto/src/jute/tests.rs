@@ -1,4 +1,8 @@
 //! Checks the encoding of each record of `proto/protocol.md`, "Records", byte for byte.
+//!
+//! The expected bytes use the protocol's bare numbers. In `multi_header(4, 0, -1)` they
+//! are the opcode (4 is `getData`), the `done` flag and the error. `multi_header(-1, 1, -1)` is the
+//! end marker.
 
 use bytes::{Bytes, BytesMut};
 

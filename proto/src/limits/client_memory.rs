@@ -1,4 +1,9 @@
 //! Defines the memory that the requests, replies and events of client connections may take.
+//!
+//! A *pool* is a memory limit that all connections of a member share. There is one for replies, one
+//! for requests, and one for *uploads*: large requests that arrive slowly. A connection's *equal
+//! share* is half of a pool, divided among the connections that use it. The *event queues* hold the
+//! events of persistent watches. See `docs/internals/memory.md`.
 
 use std::time::Duration;
 

@@ -1,4 +1,10 @@
 //! Defines the limits of the recorder, of explanations and of the console.
+//!
+//! * The *recorder* keeps a member's recent past in memory, as *records*.
+//! * The *archive* keeps the rare records on disk too. They belong to *groups*, by kind and by
+//!   path, and a full archive drops records from the groups that hold the most.
+//! * An *explanation* is an *answer* to a *question* of `corral explain`, or of the *console*, the
+//!   member's web interface.
 
 use std::time::Duration;
 

@@ -1,4 +1,9 @@
 //! Defines the limits for log and state on disk.
+//!
+//! The log is a sequence of *segment* files, and each write to it is a *frame*. The state is stored
+//! in RocksDB. Each disk should keep a *reserve* of free space, and is *low* with less. A *unit* is
+//! a fixed part of that reserve, by which RocksDB's writes are sized. *Ballast* is a file that
+//! reserves space, so that deletes succeed on a full disk.
 
 use std::time::Duration;
 

@@ -117,9 +117,10 @@ pub const INTERLEAVED_REPLY_BYTES_MAX: usize = 4 << 20;
 /// At the limit: the server closes the connection.
 pub const MULTI_READ_BYTES_MAX: usize = 32 << 20;
 
-/// Bytes of a multiRead on Keeper's port, unless `jute.maxbuffer` is larger. There ClickHouse joins
-/// up to 65,409 reads that it sends one by one to ZooKeeper. All other requests are refused above
-/// `jute.maxbuffer`. At the limit: ClickHouse refuses the request itself.
+/// Bytes of a multiRead on the port for ClickHouse Keeper's protocol, unless `jute.maxbuffer` is
+/// larger. There ClickHouse joins up to 65,409 reads that it sends one by one to ZooKeeper. All
+/// other requests are refused above `jute.maxbuffer`. At the limit: ClickHouse refuses the request
+/// itself.
 pub const KEEPER_REQUEST_BYTES_MAX: usize = 16 << 20;
 
 /// Estimated bytes of the reply to such a multiRead, or to a list, without the data of znodes. Each

@@ -1,4 +1,8 @@
 //! Limits what one client can take from the others.
+//!
+//! A *pool* is a limit that all connections of a member share, and a connection's *equal share* is
+//! the part of it that it may take without waiting.
+
 use std::time::Duration;
 
 /// The time slice for which a connection works through its backlog.

@@ -1,4 +1,8 @@
 //! Defines the limits of watches, and of the events that reconnected clients have missed.
+//!
+//! A *watch update* is a log entry that replicates a client's new and removed watches. A *list* is
+//! the `setWatches` requests in which a client names its watches after a reconnect. The *history*
+//! has the recent changes, from which missed events are computed. See `docs/internals/watches.md`.
 
 use std::time::Duration;
 

@@ -44,6 +44,7 @@ pub enum OpCode {
     AddWatch = 106,
     WhoAmI = 107,
     CloseSession = -11,
+    // 500 to 506 are the extensions of ClickHouse Keeper.
     FilteredList = 500,
     CheckNotExists = 501,
     CreateIfNotExists = 502,
@@ -321,6 +322,8 @@ impl Create {
     /// In this order: [`Code::BadArguments`] for unknown flags, [`Code::Unimplemented`] for TTL
     /// flags if `ttl_enabled` is false, [`Code::BadArguments`] for an invalid time to live.
     pub const fn mode(&self, ttl_enabled: bool) -> Result<CreateMode, Code> {
+        // The flags: 0 persistent, 1 ephemeral, 2 sequential, 3 ephemeral and sequential,
+        // 4 container, 5 with a time to live, 6 with a time to live and sequential.
         let (lifetime, sequential) = match (self.flags, self.ttl) {
             (5 | 6, _) if !ttl_enabled => return Err(Code::Unimplemented),
             (5 | 6, Some(ttl @ 1..=TTL_MAX_MS)) => (Lifetime::Ttl(ttl), self.flags == 6),

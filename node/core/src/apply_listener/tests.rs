@@ -119,7 +119,8 @@ fn take(mailbox: &Mailbox) -> (Vec<Delivery>, Option<CloseReason>) {
     (taken.into(), reason)
 }
 
-/// Returns the zxid, type and path of each event.
+/// Returns the zxid, type and path of each event. The zxid is -1 if it is unknown, and the types
+/// are those of the protocol: 1 created, 2 deleted, 3 data changed, 4 children changed.
 fn events(machine: &Machine, delivery: &Delivery) -> Vec<(i64, i32, String)> {
     let Delivery::MissedEvents(events) = delivery else { panic!("expected missed events, got {delivery:?}") };
     let mut found = Vec::new();

@@ -1,4 +1,13 @@
 //! Turns a new stream into a connection with a session.
+//!
+//! 1. Read the connect request, and check that the member accepts it ([`admit`]).
+//! 2. Register the connection with its *mailbox*, the queue in which apply leaves its replies.
+//! 3. Propose to open a new session, or to *attach* an existing one: to move it to this connection.
+//! 4. Wait until this member has applied that entry. If the log is slow, a reconnecting client gets
+//!    an *early* connect response meanwhile ([`AttachWait`]).
+//! 5. Hand the client over to the connection's loop, which sends the connect response if that is
+//!    still due.
+
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
@@ -80,7 +89,9 @@ async fn connect(
     // The connection is registered before it proposes, because apply looks up its mailbox there.
     let limit_error = limit_error::of_port(dialect, context.config.limit_error);
     let mailbox = Arc::new(Mailbox::new(&context.budget, limit_error));
-    let slot = context.registry.add_connection(mailbox.clone(), request.read_only == Some(true));
+    let accepts_read_only = request.read_only == Some(true);
+    let slot = context.registry.add_connection(mailbox.clone(), accepts_read_only);
+    // Deliveries that the handshake takes out of the mailbox together with its own outcome.
     let mut taken = VecDeque::new();
 
     let attaching =
@@ -168,6 +179,7 @@ async fn session_or_reject(
     let outcome = outcome.and_then(|session| session.ok_or(ConnectionEnd::SessionRejected));
 
     match (outcome, early) {
+        // A newer connection has attached the session since the early response.
         (Ok(session), Some(client)) if client.is_overtaken(&session) => {
             wait.context.consensus.disconnected(session.session, session.attachment);
             wait.finish_sasl(client).await?;

@@ -1,18 +1,23 @@
 //! Serves a client from its connect request until the log has opened or attached its session.
 //!
-//! That normally takes a few milliseconds, in which the client hears nothing. But if the disks are
-//! slow, a reconnecting client gets an early connect response from [`revalidation`]. ZooKeeper
-//! needs no disk for a reconnect, so libraries expect it to complete at once. The member therefore
-//! answers the requests that do not need the log:
+//! To *attach* a session is to move it to a new connection, by a log entry. That normally takes a
+//! few milliseconds, in which the client hears nothing. But if the disks are slow, a reconnecting
+//! client gets an early connect response from [`revalidation`]. It rests on a *renewal*: the
+//! leader's promise, which needs no disk, not to expire the session within its timeout.
+//!
+//! ZooKeeper needs no disk for a reconnect, so libraries expect it to complete at once. The member
+//! therefore answers the requests that do not need the log:
 //!
 //! * **Logins**, in their order. kazoo mistakes a close during its SASL exchange for a wrong
 //!   password, and never connects again.
-//! * **Lists of watches**, in their order. The crate `zookeeper-client` counts as connected only
-//!   after that reply. The list itself is kept, and its missed events follow the attach.
+//! * **Lists of watches** (`setWatches`), in their order. The crate `zookeeper-client` counts as
+//!   connected only after that reply. The list itself is kept, and its missed events follow the
+//!   attach.
 //! * **Pings**, even behind other requests. Each renews the session at the leader.
 //!
 //! These replies have the zxid 0, because the present zxid would promise events that are not sent
-//! yet. All other requests stay in the inbox until the attach has fenced the older connections.
+//! yet. All other requests stay in the *inbox*, the connection's receive buffer, until the attach
+//! has *fenced* the older connections, so that the log ignores their writes.
 //!
 //! [`revalidation`]: super::revalidation
 
@@ -56,8 +61,9 @@ pub(super) struct AttachWait<'a, S> {
 /// A client that has received its connect response before the attach.
 pub(super) struct EarlyClient {
     pub(super) state: ClientState,
-    /// A reply that waits for a renewal.
+    /// A reply that is encoded, and may be sent only after the next renewal.
     pub(super) unsent: BytesMut,
+    /// The lists of watches that were answered. The connection sends their missed events later.
     pub(super) answered_lists: Vec<AnsweredList>,
     /// The newest renewal of its session.
     renewal: EarlyResponse,
@@ -94,11 +100,13 @@ impl<S: ClientStream> AttachWait<'_, S> {
             let renewal_due = OptionFuture::from(renew_at.map(sleep_until));
             let lease_end = OptionFuture::from(renewal.map(|renewal| sleep_until(renewal.valid_until)));
 
+            // Only the last arm goes on below. All others return, or begin the next iteration.
+            let returns_after_read = !must_renew;
             let renewal = tokio::select! {
                 biased;
                 // First, because the handshake may wait for the leader before it proposes. A return
                 // would restart the renewal, so it happens only while none is under way.
-                read = read_ahead(self.stream, self.inbox, !must_renew) => {
+                read = read_ahead(self.stream, self.inbox, returns_after_read) => {
                     read?;
                     continue;
                 }
@@ -109,6 +117,7 @@ impl<S: ClientStream> AttachWait<'_, S> {
                 Some(renewal) = revalidate(context, request, renewal), if must_renew => renewal,
             };
 
+            // The first renewal allows the connect response, and each later one the next reply.
             match early {
                 None => self.send_response(early.insert(self.early_client(renewal))).await?,
                 Some(client) => {
@@ -127,7 +136,11 @@ impl<S: ClientStream> AttachWait<'_, S> {
                 return Ok(());
             }
 
-            let read = timeout_at(client.renewal.answers_until, read_ahead(self.stream, self.inbox, true));
+            let returns_after_read = true;
+            let read = timeout_at(
+                client.renewal.answers_until,
+                read_ahead(self.stream, self.inbox, returns_after_read),
+            );
             let Ok(read) = read.await else { return Ok(()) };
             read?;
         }
@@ -279,7 +292,8 @@ impl EarlyClient {
     }
 }
 
-/// Keeps in `inbox` what the client sends before its session is attached.
+/// Keeps in `inbox` what the client sends before its session is attached. Unless it
+/// `returns_after_read`, it returns only with an error.
 ///
 /// # Errors
 /// The client has disconnected.

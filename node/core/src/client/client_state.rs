@@ -1,4 +1,10 @@
 //! Holds the identities and the watches of a connected client.
+//!
+//! A watch is kept in two places. The *watch table* of this member fires it ([`Watcher`]), and the
+//! replicated state lets any member restore it after a reconnect ([`WatchReplicator`]). A read
+//! first notes its watch with [`ClientState::add_watch`]. [`ClientState::register_watches`] then
+//! passes the watches of a whole batch of reads on to both places.
+
 use std::sync::Arc;
 
 use consensus::LogLimiter;
@@ -37,15 +43,18 @@ pub(super) struct ClientState {
     pub(super) catch_up: CatchUpState,
     /// The metrics of this member.
     pub(super) metrics: Arc<Metrics>,
+    /// Records what happens to this client, for `corral explain`.
     pub(super) recorder: Arc<Recorder>,
     /// The error for a watch beyond the memory limit.
     limit_error: Code,
+    /// Limits the log lines about each limit that clients reach.
     limit_log: LogLimiter<&'static str>,
     /// The watches of the replies that are being prepared: see [`Self::register_watches`].
     new_watches: Vec<(Text, WatchKind)>,
     /// Whether the memory limit for watches was reached when the client last set some. If so, the
     /// next watch checks the limit again.
     watch_limit_reached: bool,
+    /// Whether the recorder knows that the memory limit has rejected a watch of this client.
     has_rejected_watch: bool,
 }
 
@@ -72,6 +81,7 @@ impl ClientState {
         // A read-only session has no replicated watches, so there is nothing to catch up with.
         let has_reconnected = request.session != SessionId::NONE && !session.read_only;
         if has_reconnected {
+            // The member that the client has left may replicate its last watches only now.
             watcher.expect_late_watches(true);
         }
         let opened_at =
@@ -125,7 +135,7 @@ impl ClientState {
         }
     }
 
-    /// Logs that a read on Keeper's port was refused for its size.
+    /// Logs that a read on the port for ClickHouse Keeper's protocol was refused for its size.
     pub(super) fn report_large_read(&self) {
         if self.limit_log.allows(&"reads") {
             tracing::warn!(
@@ -136,7 +146,7 @@ impl ClientState {
         }
     }
 
-    /// Logs that a request on Keeper's port was refused for its size.
+    /// Logs that a request on the port for ClickHouse Keeper's protocol was refused for its size.
     pub(super) fn report_large_request(&self, bytes: usize) {
         if self.limit_log.allows(&"requests") {
             tracing::warn!(
@@ -185,10 +195,12 @@ impl ClientState {
             let kinds = if self.catch_up.has_reconnected() {
                 kinds_of(*watcher_type).to_vec()
             } else {
-                self.watcher.find(path, *watcher_type, false)
+                let remove = false;
+                self.watcher.find(path, *watcher_type, remove)
             };
             for kind in kinds {
-                self.watch_replicator.record(path, kind, zxid, false);
+                let is_set = false;
+                self.watch_replicator.record(path, kind, zxid, is_set);
             }
         }
     }
@@ -202,7 +214,8 @@ impl ClientState {
             // since they were replicated.
             self.watch_limit_reached = !self.watcher.register(&mut self.new_watches);
             for (path, kind) in self.new_watches.drain(..) {
-                self.watch_replicator.record(&path, kind, machine.last_zxid(), true);
+                let is_set = true;
+                self.watch_replicator.record(&path, kind, machine.last_zxid(), is_set);
             }
         }
     }

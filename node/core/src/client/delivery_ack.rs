@@ -12,6 +12,13 @@
 //! while the server does not read. But if the previous read emptied the socket, the client sent the
 //! next data after that read.
 //!
+//! An event is confirmed in three steps:
+//!
+//! 1. A reply follows it, and the socket accepts both. That sets a *checkpoint*: the zxid of the
+//!    reply, and the time one timeout after the data is due at the client.
+//! 2. A read at or after that time empties the socket.
+//! 3. The next such read confirms the zxid, because its data was sent after the checkpoint's time.
+//!
 //! The inference is pure: the caller passes in the time.
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

@@ -1,4 +1,14 @@
 //! Opens or attaches the session that a connect request names.
+//!
+//! To *attach* a session is to move it to this connection. The steps are:
+//!
+//! 1. In read-only mode, open a session that exists on this member only, and stop here.
+//! 2. Check that this member has applied every transaction that the client has seen.
+//! 3. Propose an `Open` if the request names no session, and an `Attach` otherwise.
+//! 4. Wait until apply leaves the outcome in the *mailbox*, the connection's queue of replies.
+//!
+//! See `docs/internals/sessions.md`.
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +85,7 @@ pub(super) async fn open_or_attach(
     handshake.check_zxid().await?;
 
     // The member that held a read-only session has forgotten it.
-    if is_read_only(context, request.session) {
+    if is_read_only_session(context, request.session) {
         return Ok(None);
     }
     if request.session == SessionId::NONE { handshake.open().await } else { handshake.attach().await }
@@ -259,8 +269,9 @@ async fn propose(
     }
 }
 
-/// Sessions that were imported from a ZooKeeper with the id 0 only look like read-only ones.
-fn is_read_only(context: &ServerContext, session: SessionId) -> bool {
+/// Whether the id belongs to a session of read-only mode. Sessions that were imported from a
+/// ZooKeeper with the server id 0 have ids of the same form, but are in the replicated state.
+fn is_read_only_session(context: &ServerContext, session: SessionId) -> bool {
     session.is_read_only() && context.consensus.read(|machine| machine.session(session).is_none())
 }
 
@@ -307,7 +318,7 @@ fn open_read_only(
     }
     // This member may not have applied the session's creation yet, and only a leader knows whether
     // the session has ended.
-    if request.session != SessionId::NONE && !is_read_only(context, request.session) {
+    if request.session != SessionId::NONE && !is_read_only_session(context, request.session) {
         return Err(ConnectError::NeedsLeader);
     }
 
@@ -395,6 +406,7 @@ mod tests {
             let mut out = BytesMut::new();
             write_response(&mut out, &request, response);
             assert_eq!(out.len(), 4 + bytes);
+            // The timeout: 4,000 ms in big-endian bytes, or 0 in a rejection.
             let timeout = if response.is_some() { [0, 0, 15, 160] } else { [0; 4] };
             assert_eq!(out[8..12], timeout);
         }

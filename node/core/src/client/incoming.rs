@@ -11,7 +11,7 @@ pub(super) struct IncomingConnection {
     pub(super) peer: SocketAddr,
     /// Whether the stream is TLS.
     pub(super) uses_tls: bool,
-    /// Whether it has come to Keeper's port.
+    /// Whether it has come to the port for ClickHouse Keeper's protocol.
     pub(super) is_keeper: bool,
     /// The identities that the stream itself proves, by a TLS certificate.
     pub(super) identities: Vec<Id>,

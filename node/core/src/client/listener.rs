@@ -49,6 +49,7 @@ pub trait WordHandler: Send + Sync {
 pub struct ClientListener {
     listener: consensus::ListeningSockets,
     mode: ListenMode,
+    /// Whether its clients speak the dialect of ClickHouse Keeper.
     is_keeper: bool,
 }
 

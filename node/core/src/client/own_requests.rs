@@ -1,4 +1,8 @@
 //! Recognizes the requests that only Corral's own commands send.
+//!
+//! There are two: the write `RaiseCounters`, and a `getData` of the path [`SERVER_FACTS`], which is
+//! no znode. The reply to that is a [`ServerFacts`] in JSON.
+
 use bytes::Bytes;
 use machine::{EntryFlags, Machine};
 use proto::request::{Dialect, Read, Request, SERVER_FACTS, ServerFacts};

@@ -1,7 +1,8 @@
 //! Answers the requests that need no log, from the local replica.
 //!
 //! A read, its watch and its reply share one read lock on the replica, so no event is lost between
-//! them.
+//! them. The reply goes into the *mailbox*, the connection's queue of replies. After a reconnect,
+//! the *catch-up* first puts the events there that the client has missed.
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -183,6 +184,7 @@ fn find_watches(
     Ok(Reply::Empty)
 }
 
+/// The reply to a `getData` of the server's facts, which are in no znode.
 fn fact(data: &[u8]) -> Reply {
     let stat = Stat { data_length: i32::try_from(data.len()).unwrap_or_default(), ..Stat::default() };
     Reply::Data(Some(data.into()), stat)
@@ -192,6 +194,7 @@ const fn persistent_kind(recursive: bool) -> WatchKind {
     if recursive { WatchKind::Recursive } else { WatchKind::Persistent }
 }
 
+/// Reads the replica, counts the read in the statistics, and notes its watch.
 fn query(
     machine: &Machine,
     client: &mut ClientState,

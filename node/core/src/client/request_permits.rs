@@ -1,4 +1,12 @@
 //! Holds one connection's permits of the server-wide request limits.
+//!
+//! The operator may set two of ZooKeeper's limits, which [`RequestThrottle`] counts for the member:
+//!
+//! * **Requests in flight.** Each write, `sync` or removal of watches takes a permit. At the limit
+//!   the connection is *stalled*: it starts nothing, and asks again after a fixed time.
+//! * **Bytes of large requests.** They count from when the length of a frame arrives. A connection
+//!   that exceeds the limit is closed.
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -15,7 +23,9 @@ use node_telemetry::stats::RequestInfo;
 #[derive(Debug)]
 pub(super) struct RequestPermits {
     throttle: Arc<RequestThrottle>,
+    /// Its permits for requests in flight.
     in_flight: usize,
+    /// The bytes of its large requests.
     large_bytes: usize,
     /// Size of a large request that is announced and has not arrived completely. 0 if there is
     /// none.

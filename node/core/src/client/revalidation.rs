@@ -1,10 +1,12 @@
 //! Confirms that a session is alive before the attach of its new connection is applied.
 //!
-//! A client waits only `session timeout / number of servers` for its connect response. If a commit
-//! takes longer, the client leaves each member before that one can answer, and never returns to its
-//! session. So the member asks the leader for a renewal, which needs no disk, and responds within
-//! the same [`lease`] as for any reply. [`attach_wait`](super::attach_wait) serves the client
-//! from then on.
+//! The *attach* is the log entry that moves a session to a new connection. A client waits only
+//! `session timeout / number of servers` for its connect response. If a commit takes longer, the
+//! client leaves each member before that one can answer, and never returns to its session.
+//!
+//! So the member asks the leader for a *renewal*: the promise not to expire the session within its
+//! timeout, which needs no disk. It then responds within the same [`lease`] as for any reply.
+//! [`attach_wait`](super::attach_wait) serves the client from then on.
 
 use std::time::Duration;
 
@@ -23,7 +25,7 @@ const REQUESTS_PER_TIMEOUT: u32 = 128;
 /// A connect response that may be sent before the connection's own attach is applied.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EarlyResponse {
-    /// Has the attachment that the leader has renewed first.
+    /// Its attachment, the session's count of connections, is that of the first renewal.
     pub(super) response: ConnectResponse,
     /// Until when the renewal allows the member to send.
     pub(super) answers_until: Instant,
@@ -50,11 +52,13 @@ pub(super) async fn revalidate(
         let Some(session) = acceptable_session(context, request) else { continue };
         let Some(renewal) = context.consensus.renew_session(request.session).await else { continue };
 
-        // The log has moved on. If this member does not follow, its client is better off elsewhere.
-        // If it does, the client must stay: the attach of each further attempt would wait behind
-        // this one, and none would ever be answered in time.
+        // A new attachment shows that the log has moved on. If this member does not follow, its
+        // client is better off elsewhere. If it does, the client must stay: the attach of each
+        // further attempt would wait behind this one, and none would ever be answered in time.
         let attachment = previous.map_or(renewal.attachment, |previous| previous.response.attachment);
-        if attachment != renewal.attachment && session.attachment < renewal.attachment {
+        let has_log_moved_on = attachment != renewal.attachment;
+        let is_member_behind = session.attachment < renewal.attachment;
+        if has_log_moved_on && is_member_behind {
             continue;
         }
 

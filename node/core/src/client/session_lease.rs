@@ -6,8 +6,14 @@
 //! anything on the way to the quorum is blocked or cut off, the lease simply runs out.
 //!
 //! The leader ends a connected session only when its member has reported a whole timeout of
-//! silence, or has itself been silent for as long. So each confirmation is a renewal in the sense
-//! of [`lease`], which defines the fractions of the timeout.
+//! silence, or has itself been silent for as long. So each confirmation is a *renewal*: a time from
+//! which no leader ends the session within its timeout. [`lease`] divides that timeout:
+//!
+//! | time since the last confirmation | lease | the connection |
+//! |---|---|---|
+//! | up to a third of the timeout | `Valid` | answers |
+//! | up to half of it | `InDoubt` | holds its replies back |
+//! | longer | `Lost` | closes |
 //!
 //! A client with a long timeout must not wait for half of it while other members serve. So the
 //! lease ends after about `syncLimit` at the latest, as a connection to ZooKeeper does.
@@ -35,6 +41,7 @@ pub(super) enum Lease {
 /// The right to answer for one session.
 #[derive(Debug)]
 pub(super) struct SessionLease {
+    /// The session timeout.
     timeout: Duration,
     /// The time that the fractions divide: the timeout, or less if that is long.
     period: Duration,

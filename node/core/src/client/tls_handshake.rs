@@ -11,7 +11,8 @@ use super::close::ConnectionEnd;
 use crate::context::ServerContext;
 use node_security::tls::{Acceptor, ClientTls};
 
-/// Commands send these words in plain text first, and learn from the alert that the port needs TLS.
+/// Corral's own commands first send these four-letter words in plain text, and learn from the TLS
+/// alert that the port needs TLS. That does not count as a failed handshake.
 const DISCOVERY_WORDS: [&[u8; 4]; 2] = [b"admn", b"adid"];
 
 /// Waits for a handshake permit, and performs the handshake. The client's first message must arrive

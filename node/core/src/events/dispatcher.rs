@@ -1,5 +1,12 @@
 //! Tells idle readers which of their queues have new events, and wakes them a few at a time.
 //!
+//! A *reader* is a connection with persistent watches, each of which has a queue of events. It is
+//! *idle* in a queue that it has read to the end, and a [`Cursor`] tells it to read there again.
+//!
+//! 1. Apply adds an event to a queue, and hands all its idle readers over in one step.
+//! 2. The dispatcher gives each of them a cursor, outside of apply.
+//! 3. It wakes them in small batches, and yields in between.
+//!
 //! If one write woke 10,000 tasks together, its writer would wait behind all of them. Here it waits
 //! for a few. A reader that is woken later finds more events, and sends them in one system call.
 
@@ -33,6 +40,7 @@ pub(super) struct Cursor {
 #[derive(Debug)]
 pub(super) struct NewCursors {
     pub(super) cursors: Mutex<Vec<Cursor>>,
+    /// Wakes the task of its connection.
     waker: Waker,
 }
 
@@ -45,13 +53,16 @@ pub(super) struct Dispatcher {
     undistributed: AtomicUsize,
     /// Apply never takes this lock.
     readers: Mutex<Readers>,
+    /// Wakes [`Self::run`] after a hand-over.
     has_work: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Readers {
+    /// Indexed by [`ReaderId`]; `None` for an id that is free.
     by_id: Vec<Option<Arc<NewCursors>>>,
     free_ids: Vec<ReaderId>,
+    /// The readers that have received cursors, oldest first.
     to_wake: VecDeque<Arc<NewCursors>>,
 }
 

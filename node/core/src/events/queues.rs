@@ -1,4 +1,10 @@
 //! Stores the events of each path with persistent watches, until its readers have sent them.
+//!
+//! A queue is a list of *chunks*, each with some consecutive events. A *reader* is a connection
+//! that has subscribed to the queue, and it is *idle* there once it has read all events. A *place*
+//! is a position in the order of all events, given as an [`EventId`]. A queue is emptied when all
+//! its readers are idle, and drops its oldest chunks if all queues together exceed their memory
+//! limit. [`crate::events`] has the overview.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -41,7 +47,7 @@ pub(crate) struct EventQueues {
 /// * `oldest` has an entry for each queue with events, and `bytes` is the size of all chunks.
 #[derive(Debug)]
 struct State {
-    /// The queues of persistent watches, and those of recursive ones.
+    /// The queues of persistent watches at index 0, and those of recursive ones at index 1.
     queues: [IncrementalMap<Arc<str>, Queue, Hashing>; 2],
     /// The first event of each queue.
     oldest: BTreeSet<Cursor>,
@@ -55,7 +61,9 @@ struct Queue {
     chunks: VecDeque<Arc<Chunk>>,
     /// The newest event that the memory limit has dropped.
     dropped: Option<EventId>,
+    /// The number of watches of this path and mode.
     subscribers: usize,
+    /// The readers that have read all events, and need a new cursor at the next one.
     idle: WatcherSet,
 }
 
@@ -112,12 +120,14 @@ impl EventQueues {
     /// A reader may send the event at once. So all earlier deliveries must be in their mailboxes.
     pub(crate) fn append(&self, kind: EventKind, path: &str, mut event: impl FnMut() -> Arc<Event>) -> usize {
         let state = &mut *self.state.lock();
-        let mut watches = self.append_to(state, path, false, &mut event);
+        let is_recursive = false;
+        let mut watches = self.append_to(state, path, is_recursive, &mut event);
 
         let has_recursive = !state.queues[1].is_empty();
         if has_recursive && kind != EventKind::ChildrenChanged {
             for root in std::iter::once(path).chain(ancestors(path)) {
-                watches += self.append_to(state, root, true, &mut event);
+                let is_recursive = true;
+                watches += self.append_to(state, root, is_recursive, &mut event);
             }
         }
 
@@ -127,6 +137,7 @@ impl EventQueues {
         watches
     }
 
+    /// Adds the event to one queue, if that exists. Returns the number of its subscribers.
     fn append_to(
         &self,
         state: &mut State,

@@ -1,4 +1,11 @@
 //! Merges the queues of one connection's persistent watches into one order, without duplicates.
+//!
+//! A *place* is a position in the order of all events, given as an [`EventId`]. The reader keeps
+//! its own place, and a heap with a *cursor* for each queue that may have unread events. It takes
+//! the earliest cursor, and reads that queue up to where the next cursor begins. At the end of a
+//! queue it gives up the cursor and is *idle* there, until the dispatcher returns one for a new
+//! event. If a queue has dropped the next events, the reader finds them in the history.
+//! [`crate::events`] has the overview.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -80,10 +87,13 @@ pub(crate) struct EventReader {
 
 #[derive(Debug)]
 struct PersistentWatches {
+    /// The reader's id at the dispatcher.
     id: ReaderId,
-    /// Those of persistent watches, and those of recursive ones.
+    /// Those of persistent watches at index 0, and those of recursive ones at index 1.
     subscriptions: [HashMap<Arc<str>, Subscription, Hashing>; 2],
+    /// The queues that may have unread events, the earliest first.
     cursors: BinaryHeap<Reverse<Cursor>>,
+    /// Where the dispatcher leaves further cursors.
     new_cursors: Arc<NewCursors>,
 }
 

@@ -1,4 +1,8 @@
 //! Tests that readers get exactly their events at any pace, and what that costs.
+//!
+//! A [`Member`] applies random writes and appends their events to the queues. Each [`Client`]
+//! computes from its own watches which events it must get, and compares them with what its reader
+//! returns. Small queues drop events, so that slow readers must continue in the history.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -101,9 +105,12 @@ impl Wake for WakeCount {
 /// A connection, and what its client should receive.
 struct Client {
     reader: EventReader,
+    /// Changes of its watches that the reader has not applied, each with the zxid that it follows.
     mailbox: VecDeque<(Zxid, ReaderUpdate)>,
     watches: BTreeSet<WatchedPath>,
+    /// The events that it must still receive, in order.
     expected: VecDeque<EventId>,
+    /// How often it has read from the history instead of the queues.
     history_steps: usize,
 }
 
@@ -152,6 +159,7 @@ impl Client {
             }
             QueuedEvents::Dropped => {
                 self.history_steps += 1;
+                // The step is limited in bytes, and an event takes about 40.
                 self.reader.read_history(&member.machine, end, count * 40, |event| receive(event.id))?;
             }
             QueuedEvents::None => {

@@ -1,5 +1,7 @@
 //! Decides which clients a draining member accepts.
 //!
+//! An operator *drains* a member to move its clients to the others, for example before a restart.
+//!
 //! A member cannot know whether a client has other addresses. If it refused a session forever, a
 //! client with one address would lose it. So it turns each session away for a moment, in which a
 //! client library tries all its other addresses. A client that still comes back has *returned*,
@@ -36,7 +38,8 @@ struct State {
     turned_away: HashMap<SessionId, TurnedAway, Hashing>,
 }
 
-/// When a session was turned away, and its attachment at that time.
+/// When a session was turned away, and its attachment at that time. The attachment increases with
+/// each new connection of the session, so it shows whether the client has reconnected since.
 #[derive(Clone, Copy)]
 struct TurnedAway {
     at: Instant,

@@ -1,4 +1,10 @@
 //! Tracks the client connections of this member, and the sessions attached to them.
+//!
+//! Apply calls the registry with each outcome. If the session's connection is on this member, the
+//! registry passes the outcome on to its *mailbox*, the connection's queue of replies. A session's
+//! *attachment* increases with each new connection, so an outcome with an older one belongs to a
+//! connection that the client has left.
+
 use std::sync::{Arc, Weak};
 
 use consensus::random::{Hashing, secret};
@@ -20,13 +26,16 @@ use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox, W
 #[derive(Debug)]
 pub struct Registry {
     member: MemberId,
+    /// Distinguishes this run of the member from earlier ones.
     boot: u64,
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
+    /// The number of the newest connection.
     last_connection: u64,
+    /// The connections, by their numbers.
     connections: HashMap<u64, Connection, Hashing>,
     sessions: HashMap<SessionId, AttachedSession, Hashing>,
     /// The present period of read-only mode.
@@ -57,6 +66,7 @@ pub(crate) enum ReadOnlyConnect {
 #[derive(Debug)]
 struct AttachedSession {
     attachment: Attachment,
+    /// The number of its connection.
     connection: u64,
     mailbox: Arc<Mailbox>,
 }

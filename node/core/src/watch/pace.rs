@@ -1,10 +1,13 @@
 //! Decides when a connection proposes its next watch update.
 //!
+//! A *watch update* is a log entry that replicates the watches which a client has set and removed.
 //! Each update costs an fsync on all members, and a client that fills a cache would cause one with
 //! every read. But if the member is killed while an update waits, a client that does not list its
 //! watches again loses them. So the first few updates are proposed promptly, and only a sustained
 //! stream is delayed, whether it comes from one connection or from many. Delayed updates of all
-//! connections are due at the same moments, so that they share log entries.
+//! connections are due at the same moments, so that they share log entries: at the end of each
+//! *round* of [`WATCH_UPDATE_DELAY_MAX`].
+
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -14,17 +17,18 @@ use tokio::time::Instant;
 /// The pace of the watch updates of one connection, or of all together.
 #[derive(Debug)]
 pub(crate) struct UpdatePace {
-    /// When the allowance of prompt updates is full again, as in a token bucket.
-    rested_at: Instant,
+    /// When the token bucket of prompt updates is full again. Each prompt update postpones that.
+    full_at: Instant,
 }
 
 impl UpdatePace {
     /// Creates a pace that may propose all its prompt updates.
     pub(crate) const fn new(now: Instant) -> Self {
-        Self { rested_at: now }
+        Self { full_at: now }
     }
 
-    /// Returns when to propose an update that is ready `now`. Rounds count from `started`.
+    /// Returns when to propose an update that is ready `now`. `all` is the pace of all connections
+    /// together, and rounds count from `started`.
     pub(crate) fn schedule(&mut self, all: &Mutex<Self>, now: Instant, started: Instant) -> Instant {
         if self.take_prompt(now, PROMPT_WATCH_UPDATE_INTERVAL)
             && all.lock().take_prompt(now, WATCH_UPDATE_DELAY_MAX)
@@ -39,10 +43,10 @@ impl UpdatePace {
 
     /// Takes a prompt update if one is left. One more is earned in each `interval`.
     fn take_prompt(&mut self, now: Instant, interval: Duration) -> bool {
-        let rested_at = self.rested_at.max(now) + interval;
-        let is_left = rested_at - now <= interval * PROMPT_WATCH_UPDATES_MAX;
+        let full_at = self.full_at.max(now) + interval;
+        let is_left = full_at - now <= interval * PROMPT_WATCH_UPDATES_MAX;
         if is_left {
-            self.rested_at = rested_at;
+            self.full_at = full_at;
         }
         is_left
     }

@@ -1,8 +1,9 @@
 //! Remembers the first events of a connection, so that a late watch does not repeat them.
 //!
 //! The member that a client has left may replicate the client's last watches long after the
-//! reconnect. Their events are then computed from the history. Meanwhile the connection may have
-//! received the same events live: for another watch, or because the client has set the watch again.
+//! reconnect. The events of such a *late watch* are then computed from the history. Meanwhile the
+//! connection may have received the same events live: for another watch, or because the client has
+//! set the watch again.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use machine::EventId;
 use proto::limits::SENT_EVENTS_REMEMBERED_MAX;
 
-/// The memory of the records of all connections.
+/// The memory of the records of all connections. A *record* is one [`SentEvents`].
 #[derive(Debug)]
 pub(super) struct SentEventsMemory {
     /// The memory that is allocated at present.

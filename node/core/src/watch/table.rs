@@ -271,6 +271,8 @@ impl Table {
         let fired = std::mem::take(node.watchers_mut(kind));
 
         for id in fired.iter() {
+            // ZooKeeper's count includes a connection once for each of its two tables. A persistent
+            // watch keeps it in both, and a recursive one in the table for data.
             let is_still_in_table =
                 node.has(id, Kind::Persistent) || (kind == Kind::Data && node.has(id, Kind::Recursive));
             self.entries -= usize::from(!is_still_in_table);

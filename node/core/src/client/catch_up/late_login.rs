@@ -1,8 +1,9 @@
 //! Keeps a client's list of watches, in case its login follows the list.
 //!
-//! The events of a list are due before its reply, and ACLs may withhold some of them. A library
-//! that logs in only after the list must not lose these, so the search runs again with its new
-//! identities.
+//! A reconnected client lists its watches in `setWatches` requests. The events that they have
+//! missed are sent before the reply, but only if the client may read their znodes. A library that
+//! logs in only after the list must not lose the others, so the search of the history runs again
+//! with its new identities.
 
 use std::sync::Arc;
 
@@ -26,6 +27,7 @@ impl LateLogin {
         Self { requests: Vec::new(), identities, bytes: 0 }
     }
 
+    /// Keeps a request, whose persistent watches had their events up to the zxid `received`.
     pub(super) fn keep(&mut self, request: &SetWatches, received: Zxid) {
         let paths = WatchKind::lists(request).into_iter().flat_map(|(_, paths)| paths);
         self.bytes +=
@@ -33,7 +35,8 @@ impl LateLogin {
         self.requests.push((request.clone(), received));
     }
 
-    /// Returns the events, missed or live, that only the client's new identities may see.
+    /// Returns the events, missed or live, that only the client's new identities may see; `None` if
+    /// the login has added no identity. A list with a zxid below `current_from` is stale.
     pub(super) fn replay(
         &mut self,
         machine: &Machine,

@@ -1,6 +1,11 @@
 //! Admits requests to the log pool and the reply pool of the [budget](crate::overload::budget).
 //!
-//! Each function estimates the cost of the next request, and asks its pool for room.
+//! A *pool* is a limit that all connections of the member share. The log pool limits the writes
+//! in flight, and the reply pool the memory of unsent replies. Each function estimates the cost of
+//! the next request in bytes, and asks its pool for room. A request without room waits.
+//!
+//! The first request after a reconnect also pays for the *catch-up*: the search for the events
+//! that the client's watches have missed.
 
 use std::task::Waker;
 
@@ -25,7 +30,7 @@ const CATCH_UP_WATCH_BYTES: usize = 128;
 
 impl Connection<'_> {
     /// Returns the cost of the next request in the log pool, or `None` if it must wait for room
-    /// there.
+    /// there. Anything but a write costs 0.
     pub(super) fn admit_to_log(&mut self) -> Option<usize> {
         let session = self.client.session;
         let Some((op, body_bytes)) = self.pipeline.first_write() else { return Some(0) };
@@ -94,6 +99,7 @@ pub(super) fn admit_reply(
 
     let bytes = match request {
         Some(LocalRequest::Read(read)) => match machine.estimate_reply(read, client.session) {
+            // The reply will only refer to the value in the tree, so it needs no memory now.
             bytes
                 if matches!(read, Read::GetData { .. })
                     && bytes >= pinned_bytes_min

@@ -1,4 +1,7 @@
 //! Tracks the asynchronous work of a connection's requests: read indexes and SASL token checks.
+//!
+//! A `sync` waits for a read index, and a login for the check of its token. The connection itself
+//! never waits, so it keeps these futures here, and polls them in each *pass* of its loop.
 
 use std::task::{Context, Poll};
 
@@ -13,6 +16,7 @@ use node_security::auth::SaslExchange;
 /// The unfinished calls of one connection. Writes are not among them, because apply answers those.
 #[derive(Default)]
 pub(super) struct Calls<'a> {
+    /// Completes when this member has applied everything that was committed at the call.
     read_index: Option<BoxFuture<'a, ()>>,
     /// The check of a SASL token. It holds the client's exchange meanwhile.
     token_check: Option<BoxFuture<'a, (SaslExchange, SaslOutcome)>>,

@@ -1,6 +1,11 @@
 //! Defines all deadlines of a connection, and the action at each of them.
 //!
-//! Each pass compares all deadlines with its own clock. The driver's timer only causes a pass.
+//! Each *pass*, one iteration of the connection's loop, compares all deadlines with its own clock.
+//! The driver's timer only causes a pass. `due_at` says when each deadline is due, and `expire`
+//! what happens then.
+//!
+//! The *lease* is the time for which the member may answer its client without a new confirmation
+//! from the leader. To *touch* a session is to report it to the leader as active.
 
 use proto::{Reply, Xid, Zxid};
 use tokio::time::Instant;
@@ -21,7 +26,7 @@ enum Deadline {
     Silence,
     /// The client has stopped within a message, and others may need its memory.
     Stall,
-    /// The member holds the client back, and must keep its session alive.
+    /// The member has stopped reading the client's socket, and must keep its session alive.
     Touch,
     /// The client has waited for a write for half of its timeout, and sends no pings meanwhile.
     SlowWrite,
@@ -29,7 +34,7 @@ enum Deadline {
     KeepAlive,
     /// New watches have waited long enough to share an fsync.
     WatchUpdate,
-    /// The bytes of a write in flight stop counting.
+    /// The bytes of a write in flight stop counting against the connection's share of the log.
     WriteHold,
     /// A request asks again for a permit of `request_throttle_max_requests`.
     Throttle,
@@ -87,7 +92,8 @@ impl Connection<'_> {
             (Deadline::SlowWrite, _) => self.liveness.slow_write_at(),
             (Deadline::Throttle, _) => self.permits.retry_at().map(Instant::from_std),
             (Deadline::KeepAlive, _) => {
-                self.keep_alive.due_at().filter(|_| self.lease.is_valid() && self.outbox.is_all_sent())
+                let may_send = || self.lease.is_valid() && self.outbox.is_all_sent();
+                self.keep_alive.due_at().filter(|_| may_send())
             }
         }
     }
@@ -145,7 +151,7 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// Answers a ping out of order, with the zxid 0. The present one would promise events that are
+    /// Answers a ping out of order, with the zxid 0. The present zxid would promise events that are
     /// not sent yet, and that of the last reply may be older than an event that the client has
     /// received.
     fn send_early_ping_reply(&mut self) {

@@ -1,4 +1,15 @@
 //! Encodes the deliveries of the mailbox, and applies the notices among them.
+//!
+//! The *mailbox* is the connection's queue of [`Delivery`]s, in the order of the log. A delivery is
+//! either a message for the client, such as a reply, or a notice for the connection itself. The
+//! connection moves them to `taken`, and encodes them one by one into the *outbox*, its buffer of
+//! unsent bytes. For each delivery it:
+//!
+//! 1. encodes the events of persistent watches that precede it, which wait in
+//!    [queues](crate::events) of their own;
+//! 2. stops if the delivery must wait, for example until the client's watches are replicated;
+//! 3. encodes or applies the delivery. Missed events are read from the history, in several steps.
+
 use std::sync::Arc;
 
 use proto::request::Dialect;
@@ -63,7 +74,8 @@ impl Connection<'_> {
             return Ok(EncodeStep::Blocked);
         }
 
-        // Missed events leave the history only as fast as the client reads them.
+        // Missed events leave the history only as fast as the client reads them. An elastic outbox
+        // takes more, because its client may be blocked in a write.
         if is_replaying && !self.outbox.is_all_sent() && !self.outbox.is_elastic() {
             return Ok(EncodeStep::Blocked);
         }
@@ -106,7 +118,7 @@ impl Connection<'_> {
         Ok(if self.reader.has_cursors() { EncodeStep::Advanced } else { EncodeStep::Blocked })
     }
 
-    /// Answers the next list of watches ahead of its missed events, which wait for a time slice.
+    /// Answers the next `setWatches` ahead of its missed events, which wait for a time slice.
     /// Some libraries send no request before this reply, and only a request shows that their client
     /// is waiting. The reply has no zxid, so it promises no event.
     pub(super) fn answer_list_early(&mut self) {
@@ -136,6 +148,7 @@ impl Connection<'_> {
             }
             Delivery::Reply { xid: Xid::PING, result: Ok(Reply::Empty), .. } => self.encode_ping_reply(),
             Delivery::Reply { xid, zxid, result, pin } => self.encode_reply(xid, zxid, &result, pin),
+            // This list was answered early.
             Delivery::ListReply { .. } if self.answered_lists > 0 => self.answered_lists -= 1,
             Delivery::ListReply { xid, zxid } => {
                 self.push_reply(xid, self.client.catch_up.zxid_of_list_reply(zxid), &Ok(Reply::Empty), None);

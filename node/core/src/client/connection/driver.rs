@@ -1,6 +1,8 @@
 //! Performs the I/O of a [`Connection`], and waits when a pass can make no more progress.
 //!
-//! Every wake-up runs a whole pass, so the driver need not know what has woken the task.
+//! A *pass* tries one read, advances the connection, and tries one write. Every wake-up runs a
+//! whole pass, so the driver need not know what has woken the task. A connection that has used up
+//! its *time slice* only reads and meets its deadlines, until it is granted the next slice.
 
 use std::future::poll_fn;
 use std::io;
@@ -32,7 +34,8 @@ pub(in crate::client) async fn serve(
     // Polling a token takes its lock, so use a child token instead of sharing that lock.
     let shutdown = connection.context.shutdown.child_token();
 
-    // After a slow attach, the response waits until this is confirmed.
+    // Report the session as active. After a slow attach, the connect response waits until the
+    // leader has confirmed this.
     connection.touch();
     connection.context.consensus.connected(connection.client.session, connection.session.attachment);
 
@@ -65,19 +68,25 @@ pub(in crate::client) async fn serve(
 /// The connection was granted a time slice, and must let the other tasks run first.
 struct SliceGranted;
 
+/// A connection with its stream, and the events that wake it.
 struct Driver<'a, 'context, S> {
     connection: &'a mut Connection<'context>,
     stream: &'a mut S,
+    /// Fires at the connection's next deadline, or earlier.
     timer: Pin<&'a mut Sleep>,
     shutdown: Pin<&'a mut WaitForCancellationFutureOwned>,
+    /// Whether the kernel may enlarge the socket's receive buffer.
     receive_window: ReceiveWindow<'context>,
+    /// Used only if the stream is TLS.
     records: RecordWriter,
+    /// Whether the socket still limits its unsent bytes (`TCP_NOTSENT_LOWAT`).
     has_unsent_limit: bool,
     /// When the last pass began, unless the connection has waited since.
     last_pass_at: Option<Instant>,
 }
 
 impl<S: ClientStream> Driver<'_, '_, S> {
+    /// Runs passes until the connection must wait, must yield, or ends.
     fn poll_passes(&mut self, cx: &mut Context<'_>) -> Poll<Result<SliceGranted, ConnectionEnd>> {
         self.connection.mailbox.register(cx.waker());
         if self.shutdown.as_mut().poll(cx).is_ready() || self.connection.mailbox.is_asked_to_leave() {
@@ -124,6 +133,7 @@ impl<S: ClientStream> Driver<'_, '_, S> {
         if !connection.liveness.is_reading() {
             return Ok(false);
         }
+        // Only in a simulation, which injects this bug.
         if stream.write_starves_read()
             && !connection.taken.is_empty()
             && !connection.liveness.is_write_blocked()
@@ -200,6 +210,7 @@ async fn finish(connection: &mut Connection<'_>, stream: &mut impl ClientStream,
     }
     connection.propose_rest(end);
 
+    // A client that answers our close with its own has read all events. Tell all members so.
     if let Some(zxid) = connection.confirmable_zxid()
         && close_with_confirmation(stream).await
     {

@@ -1,10 +1,16 @@
 //! Buffers what a client sends, and counts its requests in the budget until they are answered.
 //!
-//! A large frame is first received into spare memory of the request pool, and its buffer grows as
-//! the bytes arrive. If that memory runs out, or the client is slow, the frame queues for the
-//! upload pool, where it gets room for all its bytes. So a client that has begun a frame can always
-//! finish it, and a fast client does not wait for slow ones. Once complete, the frame queues for
-//! the request pool.
+//! The [budget](crate::overload::budget) has two *pools* of memory for this, which all connections
+//! share: one for requests, and one for slow uploads. Each connection also has a small *allowance*,
+//! which no pool counts. A large frame goes through these steps:
+//!
+//! 1. It is received into spare memory of the request pool, and its buffer grows as the bytes
+//!    arrive.
+//! 2. If that memory runs out, or the client is slow, the frame queues for the upload pool, where
+//!    it gets room for all its bytes. So a client that has begun a frame can always finish it, and
+//!    a fast client does not wait for slow ones.
+//! 3. Once complete, the frame queues for the request pool, and counts there until it is answered.
+
 use std::collections::VecDeque;
 use std::task::Waker;
 
@@ -57,10 +63,11 @@ pub(in crate::client) enum Next {
 pub(in crate::client) struct Inbox {
     /// The socket may be read into it after [`Self::make_room`].
     pub(in crate::client) buffer: BytesMut,
+    /// Whether the last read has filled the buffer.
     was_filled: bool,
-    /// Counts the buffer and the unanswered requests.
+    /// Counts the buffer and the unanswered requests in the request pool.
     pub(super) account: Account,
-    /// Counts the buffer instead, while that is reserved for one frame.
+    /// Counts the buffer in the upload pool instead, while it is reserved for one frame.
     pub(super) upload: Account,
     /// Size of the buffer's allocation, as far as it counts in `account`.
     allocated: usize,
@@ -78,6 +85,7 @@ pub(in crate::client) struct Inbox {
 
 #[derive(Clone, Copy, Debug)]
 struct ArrivingFrame {
+    /// Its whole size, with its length prefix.
     bytes: usize,
     began: Instant,
 }
@@ -109,7 +117,8 @@ impl Inbox {
         self.next_frame(bytes_max, self.costs.is_empty().then_some(waker), now)
     }
 
-    /// Takes the connect request, or another request before the attach. It never queues.
+    /// Takes the connect request, or another request before the session is attached. It never
+    /// queues.
     pub(in crate::client) fn handshake_request(&mut self, bytes_max: usize) -> Result<Next, InvalidLength> {
         self.next_frame(bytes_max, None, Instant::now())
     }
@@ -199,6 +208,7 @@ impl Inbox {
             return true;
         }
 
+        // Reserve room for the whole frame, and count it in the upload pool.
         let is_small = self.cost + frame.bytes <= CONNECTION_ALLOWANCE_BYTES;
         if !is_small && !waker.is_some_and(|waker| self.upload.admit(frame.bytes, waker)) {
             return false;
@@ -219,8 +229,9 @@ impl Inbox {
     /// [`Next::Incomplete`].
     pub(in crate::client) fn make_room(&mut self) -> bool {
         let len = self.buffer.len();
-        let has_own_rules = self.is_within_frame() || self.upload.held() > 0;
-        if has_own_rules || self.buffer.capacity() - len >= SPARE_BYTES_MIN {
+        // `make_room_for` sizes the buffer of an incomplete frame.
+        let is_sized_for_frame = self.is_within_frame() || self.upload.held() > 0;
+        if is_sized_for_frame || self.buffer.capacity() - len >= SPARE_BYTES_MIN {
             return self.buffer.capacity() > len;
         }
 
@@ -248,7 +259,8 @@ impl Inbox {
         self.was_filled = false;
     }
 
-    /// Records a read of the socket.
+    /// Records a read of the socket. The next buffer is four times as large if this read has filled
+    /// its own, and small again if the read was short.
     pub(super) fn record_read(&mut self, bytes: usize) {
         self.was_filled = self.buffer.len() == self.buffer.capacity();
         if self.was_filled {
@@ -259,7 +271,7 @@ impl Inbox {
     }
 
     /// Releases the memory of all but the newest `unanswered` requests. Returns whether there were
-    /// any.
+    /// any. `watch_bytes` is the memory of the client's watches that are not replicated yet.
     pub(in crate::client) fn release_answered(&mut self, unanswered: usize, watch_bytes: usize) -> bool {
         let answered = self.costs.len().saturating_sub(unanswered);
         self.cost -= self.costs.drain(..answered).sum::<usize>();

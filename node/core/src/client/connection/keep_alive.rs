@@ -1,10 +1,15 @@
 //! Answers a ping out of order, so that a waiting client does not time out.
 //!
 //! A ping is normally answered in order, so a client leaves a member at which its write is stuck.
-//! But some waits would be no shorter at another member: for a time slice or memory, for a long
-//! apply, for a search that finds no events, for a membership change, or for the attach after an
-//! early connect response. A ping that waits behind one of these is answered early, and its
-//! ordinary reply is dropped.
+//! But some waits would be no shorter at another member:
+//!
+//! * for CPU time or memory, which all connections share;
+//! * for the apply of a long transaction;
+//! * for a search of the history that finds no missed events;
+//! * for a membership change;
+//! * for the log entry that attaches the session, if the connect response was sent before it.
+//!
+//! A ping that waits behind one of these is answered early, and its ordinary reply is dropped.
 //!
 //! The member never sends a reply without a ping, because libraries mistake it for the reply to
 //! another request, or fail the connection.
@@ -17,8 +22,12 @@ use tokio::time::Instant;
 /// The pings of one connection.
 #[derive(Debug)]
 pub(super) struct KeepAlive {
+    /// The session timeout.
     timeout: Duration,
+    /// The number of pings that have had no reply.
     unanswered: u32,
+    /// The number of pings that were answered early, and whose ordinary reply is still to be
+    /// dropped.
     answered_early: u32,
     /// When the socket last took data.
     sent_at: Instant,

@@ -1,7 +1,9 @@
 //! Sends the events that happen while the client is connected, each once and in order.
 //!
-//! Events of one-shot watches come from the mailbox. Those of persistent watches come from the
-//! [event queues](crate::events), or from the history if the client has fallen behind them.
+//! Events of one-shot watches come from the *mailbox*, the connection's queue of replies. Those of
+//! persistent watches come from the [event queues](crate::events), or from the history if the
+//! client has fallen behind them. The connection's [`EventReader`] knows how far it has come in the
+//! order of all events. An event is *withheld* if the client may not read its znode.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -117,7 +119,9 @@ struct EventSender<'a> {
     traffic: &'a mut ConnectionTraffic,
     /// The identities that the client had when the events happened.
     identities: Arc<[Id]>,
+    /// The results of permission checks, so that events with the same ACL need only one.
     acl_checks: AclCheckCache<()>,
+    /// The newest zxid that the client has seen. Each event must be newer.
     last_reply: Zxid,
     counts: EventCounts,
 }

@@ -1,8 +1,10 @@
 //! Decides whether a client is alive, from the traffic on its socket.
 //!
-//! A client counts as silent only while the member is waiting for it. When the member holds a
-//! client back, its pings wait behind its other requests, so it counts as alive unless it stops
-//! reading.
+//! While it is, the member *touches* its session: it reports the session to the leader as active.
+//!
+//! A client counts as silent only while the member is waiting for it. When the member *holds a
+//! client back*, by not reading its socket, its pings wait behind its other requests. It then
+//! counts as alive unless it stops reading.
 //!
 //! | the member reads | its write is blocked | sign of life |
 //! |---|---|---|
@@ -29,7 +31,7 @@ use crate::overload::budget::Progress;
 /// How often the session of a client that is held back is touched, in each timeout.
 const TOUCHES_PER_TIMEOUT: u32 = 8;
 
-/// The time in which the server fills a window that has opened once.
+/// The time in which the server fills a TCP window that has opened once.
 const BURST_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// Bytes that pass after a shorter wait may only fill or empty the buffers of a stopped client.
@@ -38,15 +40,19 @@ const SLOW_WAIT_MIN: Duration = Duration::from_millis(100);
 /// The signs of life of one client.
 #[derive(Debug)]
 pub(super) struct Liveness {
+    /// The session timeout.
     timeout: Duration,
     /// When the client last counted as alive.
     touched_at: Instant,
     /// Whether a slow write has counted as a sign of life since the client last sent anything.
     has_counted_slow_write: bool,
+    /// Whether the member reads the socket.
     is_reading: bool,
+    /// Whether the socket has refused the last write.
     is_write_blocked: bool,
     /// Present while the member waits for the client to read, or to finish a request.
     transfer: Option<Progress>,
+    /// When the connection last checked whether a stalled transfer holds memory that others need.
     stall_checked_at: Instant,
     /// From when a write shows that the client reads steadily.
     steady_from: Instant,

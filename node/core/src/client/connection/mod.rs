@@ -9,6 +9,10 @@
 //!      read     decode      start                        encode     write
 //! ```
 //!
+//! The *inbox* and the *outbox* hold bytes. The *pipeline* holds the unanswered requests, and the
+//! *mailbox* their replies, in the order of the log. A *pool* is a limit that all connections
+//! share.
+//!
 //! * [`phase`] says how far the connection is from its end.
 //! * [`deadlines`] has all timeouts and timers.
 //! * [`inbox`] buffers the received bytes, and admits them to the pools for requests and uploads.
@@ -81,6 +85,7 @@ pub(super) struct ConnectedClient {
     pub(super) arrived: Instant,
     /// Whether the connect response was sent before the attach.
     pub(super) is_response_early: bool,
+    /// The `setWatches` requests that were answered before the attach.
     pub(super) answered_lists: Vec<AnsweredList>,
     pub(super) client: ClientState,
     pub(super) mailbox: Arc<Mailbox>,
@@ -88,13 +93,16 @@ pub(super) struct ConnectedClient {
     pub(super) taken: VecDeque<Delivery>,
     /// Holds the connect response or an early reply, unless that is sent already.
     pub(super) outbox: BytesMut,
+    /// Its statistics.
     pub(super) traffic: ConnectionTraffic,
+    /// Its entry in the registry of connections.
     pub(super) slot: ConnectionSlot,
 }
 
 /// A list of watches that was answered before the attach. Its missed events are still due.
 pub(super) struct AnsweredList {
     pub(super) xid: Xid,
+    /// Its opcode, as on the wire.
     pub(super) op: i32,
     /// The size of its frame.
     pub(super) bytes: usize,
@@ -104,6 +112,7 @@ pub(super) struct AnsweredList {
 /// A connection with a session.
 pub(super) struct Connection<'a> {
     context: &'a ServerContext,
+    /// The protocol of its port: ZooKeeper's, or ClickHouse Keeper's.
     dialect: Dialect,
     session: ConnectResponse,
     client: ClientState,
@@ -132,8 +141,11 @@ pub(super) struct Connection<'a> {
     end_of_events: Option<EventId>,
 
     // Resources shared with other connections.
+    /// Its CPU time.
     time_slice: TimeSlice,
+    /// Its writes in flight, as part of those of all connections.
     log_share: LogShare,
+    /// Its part of the limits that the operator has set for requests.
     permits: RequestPermits,
     /// Whether this pass has skipped a step because of a long apply.
     waits_for_replica: bool,
@@ -141,13 +153,20 @@ pub(super) struct Connection<'a> {
     waker: Waker,
 
     // Liveness, leases and replicated progress.
+    /// Whether the client is alive.
     liveness: Liveness,
+    /// Whether the member may still answer for the session.
     lease: SessionLease,
+    /// Which pings are answered out of order.
     keep_alive: KeepAlive,
+    /// Which events the client has evidently received.
     delivery_ack: DeliveryAck,
+    /// When its new and removed watches are proposed.
     watch_updates: WatchUpdates,
 
+    /// Its statistics.
     traffic: ConnectionTraffic,
+    /// Removes the connection from the registry when it is dropped.
     _slot: ConnectionSlot,
 }
 
@@ -232,7 +251,8 @@ impl<'a> Connection<'a> {
         let priority = if self.awaited_replies > 0 { Priority::Reply } else { Priority::Events };
         if self.time_slice.begin_pass(priority, &self.waker) == Slice::Running {
             let is_held_back = matches!(intake, Intake::PipelineFull | Intake::NeedsMemory);
-            self.outbox.begin_pass(is_held_back && self.liveness.is_write_blocked());
+            let may_client_be_blocked = is_held_back && self.liveness.is_write_blocked();
+            self.outbox.begin_pass(may_client_be_blocked);
             has_more_work |= !waited_for_watches && self.start_requests(now)?;
             has_more_work |= self.encode(now)?;
         } else {
@@ -305,7 +325,7 @@ impl<'a> Connection<'a> {
         !self.waits_for_replica
     }
 
-    /// Keeps the session alive.
+    /// Keeps the session alive, by reporting it to the leader as active.
     fn touch(&mut self) {
         if !self.session.read_only {
             self.context.consensus.touch(self.client.session);

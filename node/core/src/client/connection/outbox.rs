@@ -1,7 +1,9 @@
 //! Holds encoded messages until the socket takes them.
 //!
 //! Small messages are copied into one buffer, so that many share a system call. A large message
-//! stays in chunks that refer to the tree. Normally nothing is added behind it until it is sent.
+//! stays in *chunks*: pieces of its frame, of which the large ones only refer to data in the tree.
+//! Normally nothing is added behind it until it is sent. All of this counts in the *pool* for
+//! replies, the memory limit that all connections share ([budget](crate::overload::budget)).
 //!
 //! But a client with one thread, such as kazoo, reads only after its own write has ended. If the
 //! member waited for it to read, both would wait forever. So while such a client may be blocked,
@@ -34,11 +36,13 @@ const PINNED_BYTES_MIN: usize = 1 << 10;
 /// The unsent bytes of one connection.
 #[derive(Debug)]
 pub(in crate::client) struct Outbox {
+    /// Counts its memory in the pool for replies.
     pub(super) account: Account,
     /// Large messages, which precede the buffer, oldest first.
     large: VecDeque<LargeMessage>,
     /// Their sums.
     large_bytes: MessageBytes,
+    /// The small messages.
     buffer: BytesMut,
     /// The bytes of the buffer that the socket has taken.
     sent: usize,
@@ -53,8 +57,11 @@ pub(in crate::client) struct Outbox {
 /// A large message, behind the small ones that were unsent when it was added.
 #[derive(Debug)]
 struct LargeMessage {
+    /// The unsent pieces, in order.
     chunks: VecDeque<Bytes>,
+    /// The memory that only this message holds.
     own_bytes: usize,
+    /// The memory that it shares with the tree or with other messages.
     shared_bytes: usize,
     shared: SharedData,
 }
@@ -62,14 +69,20 @@ struct LargeMessage {
 /// Counts what a large message shares with the tree or with other messages.
 #[derive(Debug)]
 enum SharedData {
+    /// The value of one znode. It counts only after a write has replaced it in the tree.
     Pinned(Arc<PinnedValue>),
+    /// Any other data. It counts at once, but only once for all messages that refer to it.
     Counted { _charge: SharedCharge },
 }
 
+/// Sums over all large messages.
 #[derive(Debug, Default)]
 struct MessageBytes {
+    /// The bytes that the socket has not taken.
     unsent: usize,
+    /// The sum of `own_bytes`.
     own: usize,
+    /// The sum of `shared_bytes`.
     shared: usize,
 }
 
@@ -109,7 +122,7 @@ impl Outbox {
         self.large.iter().any(|large| matches!(&large.shared, SharedData::Pinned(pin) if pin.is_replaced()))
     }
 
-    /// The size from which the value of a reply should be pinned, and not copied.
+    /// The size from which the value of a reply should be *pinned*: referred to, and not copied.
     pub(super) const fn pinned_bytes_min(&self) -> usize {
         if self.is_elastic() { PINNED_BYTES_MIN } else { self.bytes_max / 2 }
     }
@@ -193,6 +206,7 @@ impl Outbox {
         self.elastic_bytes = self.elastic_bytes.saturating_sub(self.buffer.len() + counted_bytes);
         self.large_bytes.unsent += self.buffer.len() - self.sent + frame_bytes;
 
+        // The unsent small messages must go first, so they become its first chunk.
         if self.sent < self.buffer.len() {
             own_bytes += self.buffer.capacity();
             let small = std::mem::take(&mut self.buffer).freeze();

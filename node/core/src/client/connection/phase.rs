@@ -1,8 +1,15 @@
 //! Moves a connection through its phases, from serving to closed.
 //!
+//! ```text
+//! Serving ─▶ Leaving ─▶ Closing ─▶ end     the member stops, or an operator drains it
+//! Serving ────────────▶ Closing ─▶ end     any other close by the member
+//! ```
+//!
+//! The *mailbox* is the connection's queue of replies and events. Once closed, it takes no more.
 //! A member that stops or is drained closes the mailbox at a known zxid, sends what is left, and
 //! closes its side of the stream. A client that closes its own side in answer has read everything.
-//! The member then replicates that zxid, and the client's next member begins after it.
+//! The member then replicates that zxid, and the client's next member sends only the events after
+//! it.
 //!
 //! But a proxy such as nginx closes both sides at once, whatever its client has read. No member can
 //! tell it from a client, so the close counts only with `corral.closeConfirmsDelivery`.
@@ -132,6 +139,7 @@ impl Connection<'_> {
         self.taken.is_empty() && self.outbox.is_all_sent()
     }
 
+    /// Closes the mailbox under the replica's lock, so that it has all events up to a known zxid.
     fn close_between_transactions(&mut self, now: Instant) {
         let reason =
             if self.mailbox.is_asked_to_leave() { CloseReason::Drained } else { CloseReason::Shutdown };

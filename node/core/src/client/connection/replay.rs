@@ -1,4 +1,8 @@
 //! Streams missed events from the history, as fast as the client reads them.
+//!
+//! A *replay* is a cursor into the history, which stands in for the events that a client has
+//! missed. The connection reads it in *steps* of a limited number of bytes, each under one read
+//! lock on the replica. After a step that leaves events over, it lets other connections run.
 
 use machine::{Machine, MissedEvent};
 use proto::Zxid;
@@ -87,14 +91,16 @@ impl Connection<'_> {
         Ok(())
     }
 
+    /// Reports that the history lacks changes between these zxids, so that events may be lost.
     fn report_possible_loss(&self, machine: &Machine, since: Zxid, until: Zxid) {
         let session = self.client.session;
         self.context.metrics.watches.incomplete_catch_ups.inc();
         self.context.recorder.notice(session, NoticeKind::IncompleteCatchUp { since, until });
 
-        // No warning for zxids of an earlier epoch: the history never covers ZooKeeper's
-        // transactions.
-        if since.get() >> 32 == machine.last_zxid().get() >> 32 {
+        // No warning for zxids of an earlier epoch, the upper half of ZooKeeper's zxids: the
+        // history never covers ZooKeeper's transactions.
+        let is_same_epoch = since.get() >> 32 == machine.last_zxid().get() >> 32;
+        if is_same_epoch {
             tracing::warn!(
                 %session, %since,
                 "history does not cover all missed events: persistent watches receive only those visible in the tree"

@@ -1,4 +1,16 @@
 //! Starts the client's requests: proposes writes, and answers reads.
+//!
+//! Each pass of the connection's loop has two steps here:
+//!
+//! 1. `decode_requests` moves whole frames from the *inbox*, the receive buffer, into the
+//!    *pipeline*, which keeps the unanswered requests in order.
+//! 2. `start_requests` takes the next [`Step`] of the pipeline for as long as the limits allow. A
+//!    write is proposed to the log. A *local* request, such as a read, is answered from this
+//!    member's replica. A read between two writes is *interleaved*: it is handed over to apply,
+//!    which answers it right after the first write.
+//!
+//! All replies enter the connection's *mailbox*, from which a later step encodes them.
+
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -89,7 +101,7 @@ impl Connection<'_> {
             }
             self.pipeline.push(xid, request, bytes, stats::RequestInfo { arrived: now.into_std(), op });
 
-            // Only Keeper's port reads such a frame.
+            // Only the port for ClickHouse Keeper's protocol accepts a frame of this size.
             if bytes > bytes_max && op != OpCode::MultiRead.to_wire() {
                 self.client.report_large_request(bytes);
                 self.pipeline.reject_last(xid, |op, body| {
@@ -145,6 +157,7 @@ impl Connection<'_> {
                     self.permits.acquire();
                     let is_sampled = seq.get() % WRITES_PER_SAMPLE == 1;
                     if is_sampled && let Some(first) = first {
+                        // `first.arrived` holds the time of arrival and the opcode.
                         let waited = now.into_std() - first.arrived.arrived;
                         self.context.recorder.stages.add(WriteStage::Connection, waited);
                     }
@@ -263,6 +276,7 @@ impl Connection<'_> {
         };
         let mut may_continue = true;
         let mut reply_bytes = 0;
+        // The number of replies that `reply_bytes` includes.
         let mut measured = 0;
         let first_read = traffic.mark_reads();
         context.consensus.read(|machine| {
@@ -270,8 +284,8 @@ impl Connection<'_> {
                 if client.must_authenticate {
                     pipeline.reject_unauthenticated(Code::SessionClosedRequireSaslAuth);
                 }
-                // A long list takes several locks. Their number has a limit, because writes in
-                // between undo some of the work.
+                // A long list of children takes several locks. Their number has a limit, because
+                // writes in between undo some of the work.
                 if let Some(read) = pipeline.first_read()
                     && let Some(children) = machine.prepare_read(read, client.as_identities())
                     && calls.preparing_passes < children / CHILDREN_PER_LOCK_MAX

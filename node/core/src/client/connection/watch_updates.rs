@@ -1,4 +1,11 @@
 //! Proposes the watches that the client sets and removes, so that all members know them.
+//!
+//! The connection collects these changes, and proposes them in one log entry, a *watch update*. An
+//! update normally waits for its time ([`UpdatePace`]), so that many share an fsync. But all
+//! changes are proposed at once before a write, for a removal, and when the connection ends. An
+//! update also carries the zxid up to which the client has received its events. See
+//! `docs/internals/watches.md`.
+
 use consensus::Proposal;
 use tokio::time::Instant;
 
@@ -55,6 +62,8 @@ impl Connection<'_> {
         // A ping waits for no apply. The next one tries again.
         let session = self.client.session;
         let zxid = self.delivery_ack.last_reply();
+        // The feature level if a confirmation is due. The outer `None` means that apply has the
+        // lock.
         let due_at_level = self.context.consensus.try_read(|machine| {
             let due_at = machine.confirmation_due_at().min(zxid);
             let is_due = machine.session(session).is_some_and(|session| session.received < due_at);
@@ -69,19 +78,22 @@ impl Connection<'_> {
         }
     }
 
-    /// Applies the notices of the mailbox. Returns whether a removal has waited for them.
+    /// Applies what apply reports about this connection's watches. Returns whether a request that
+    /// removes a watch has waited for that.
     pub(super) fn on_watch_notices(&mut self, notices: Vec<WatchNotice>) -> bool {
         let replicator = &mut self.client.watch_replicator;
         let mut has_changes = false;
         for notice in notices {
             match notice {
                 WatchNotice::Set(path, kind, zxid) => {
-                    replicator.record(&path, kind, zxid, true);
+                    let is_set = true;
+                    replicator.record(&path, kind, zxid, is_set);
                     self.client.catch_up.watch_added();
                     has_changes = true;
                 }
                 WatchNotice::Removed(path, kind, zxid) => {
-                    replicator.record(&path, kind, zxid, false);
+                    let is_set = false;
+                    replicator.record(&path, kind, zxid, is_set);
                     has_changes = true;
                 }
                 WatchNotice::PersistentEnded => self.client.catch_up.persistent_watch_removed(),

@@ -5,6 +5,10 @@
 //! fsync of its own. But the protocol orders only the effects. An *interleaved* read is answered
 //! right after the write before it, under the same lock, so it cannot see the writes after it.
 //! Here a *read* is any request that changes no znode and no identity, such as a ping or a `sync`.
+//!
+//! For example, a client sends `setData`, `getData`, `setData`. Both writes enter the log at once,
+//! and apply answers the `getData` between them.
+
 use proto::Seq;
 use proto::limits::{INTERLEAVED_READS_MAX, INTERLEAVED_REPLY_BYTES_MAX};
 use proto::request::Read;
@@ -16,7 +20,9 @@ use super::{LocalRequest, Pipeline, Progress, QueuedRequest, RequestInfo, Reques
 pub(super) struct InterleavedRead<N> {
     info: RequestInfo<N>,
     request: LocalRequest,
+    /// The size of the request.
     bytes: usize,
+    /// The estimated size of its reply.
     reply_bytes: usize,
 }
 

@@ -55,12 +55,12 @@ pub(crate) enum Step {
     AnswerLocal,
 }
 
-/// Identifies a request. `N` is the caller's type for the arrival time.
+/// Identifies a request. `N` is what the caller notes at its arrival, such as the time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RequestInfo<N> {
     /// The client's number of the request.
     pub(crate) xid: Xid,
-    /// When the request arrived.
+    /// The caller's note.
     pub(crate) arrived: N,
 }
 
@@ -80,16 +80,22 @@ struct WriteInFlight<N> {
 /// * no request is accepted after a `closeSession` or a forbidden operation.
 #[derive(Debug)]
 pub(crate) struct Pipeline<N> {
+    /// The writes that are proposed and not answered, oldest first.
     in_flight: VecDeque<WriteInFlight<N>>,
+    /// The reads between those writes, which apply answers.
     interleaved: VecDeque<InterleavedRead<N>>,
     /// Estimated bytes of the replies to the interleaved reads.
     interleaved_reply_bytes: usize,
+    /// The requests behind both, in the order of their arrival.
     queued: VecDeque<QueuedRequest<N>>,
+    /// The size of all unanswered requests.
     bytes: usize,
     /// Bytes of requests that are larger than `large_threshold`.
     large_bytes: usize,
     large_threshold: usize,
+    /// The sequence number of the next write.
     next_seq: Seq,
+    /// Whether a `sync` is waiting for its read index.
     read_index_in_flight: bool,
     /// A write in flight that blocks all later requests: a `reconfig`, whose reply would come after
     /// those of later writes, or a write that may walk a subtree.
@@ -98,6 +104,7 @@ pub(crate) struct Pipeline<N> {
     reconfig_started: bool,
     /// Whether removed watches are being replicated.
     removals_in_flight: bool,
+    /// Whether it accepts no further request.
     closing: bool,
     /// Whether requests that need a leader are rejected.
     read_only: bool,

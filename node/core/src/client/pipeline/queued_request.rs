@@ -5,9 +5,11 @@ use proto::{OpCode, Text};
 
 use super::{LocalRequest, RequestInfo};
 
+/// A request in the queue. `N` is what the caller has noted at its arrival.
 #[derive(Debug)]
 pub(super) struct QueuedRequest<N> {
     pub(super) info: RequestInfo<N>,
+    /// The size of its frame.
     pub(super) bytes: usize,
     pub(super) kind: RequestKind,
 }
@@ -18,15 +20,19 @@ impl<N> QueuedRequest<N> {
     }
 }
 
+/// What a request needs before it can be answered.
 #[derive(Clone, Debug)]
 pub(super) enum RequestKind {
+    /// A write with its unparsed body. It needs the log.
     Write(OpCode, Bytes),
+    /// A `sync` with its path. It needs a read index.
     Sync(Option<Text>, Progress),
     /// Removes a watch. The client relies on the removal on every member, so it is replicated
     /// before the reply.
     Removal(Text, WatcherType, Progress),
     /// A SASL token; `None` while it is checked.
     Token(Option<Bytes>),
+    /// A request that needs only this member's state.
     Local(LocalRequest),
 }
 
@@ -39,7 +45,8 @@ impl RequestKind {
             Self::Local(request) => {
                 !matches!(request, Auth(_) | Sasl(_) | SetWatches(_) | Close | Forbidden(_))
             }
-            _ => matches!(self, Self::Sync(_, Progress::Done) | Self::Removal(_, _, Progress::Needed)),
+            Self::Sync(_, Progress::Done) | Self::Removal(_, _, Progress::Needed) => true,
+            _ => false,
         }
     }
 
@@ -61,7 +68,10 @@ impl RequestKind {
 /// The progress of the replicated step that precedes a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
+    /// It has not started.
     Needed,
+    /// The read index is requested, or the removal is proposed.
     InFlight,
+    /// Only the reply is left.
     Done,
 }

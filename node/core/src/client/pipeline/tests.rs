@@ -15,7 +15,10 @@ use super::*;
 /// These words are completions: `+N` of write N, `.` of an interleaved read, `|` of the read index,
 /// `:` of the replicated removals, `~` of the checks of the `reconfig`.
 ///
-/// The result has one line for each word, with the steps that it allowed.
+/// The result has one line for each word, with the steps that it allowed. `answer N` and
+/// `answered N` name a request, and `propose N` a write, each by its own count. `2 after 1` hands
+/// two reads over to the apply of write 1. A rejection ends with its error code: `MarshallingError`
+/// (-5), `Unimplemented` (-6) or `NotReadOnly` (-119).
 fn run(script: &str) -> String {
     run_on(Pipeline::new(usize::MAX), script)
 }
@@ -230,6 +233,7 @@ fn writes_wait_for_an_earlier_quota_write() {
          +3: answered 3
          +4: answered 4",
     );
+    // The last four bytes are the opcode of `RemoveRecursive` (503).
     assert!(may_walk_a_subtree(OpCode::KeeperMulti, b"whatever stands before\0\0\x01\xf7"));
     assert!(may_walk_a_subtree(OpCode::Multi, b"whatever stands before/zookeeper/quota/a"));
     assert!(!may_walk_a_subtree(OpCode::SetData, b"\0\0\0\x01/and its data/zookeeper/quota/a"));

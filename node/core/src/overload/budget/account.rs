@@ -1,4 +1,9 @@
 //! Charges one buffer of a connection to a pool, and decides whether the buffer may grow.
+//!
+//! A *pool* is a memory limit that all connections share. An account may hold a small *allowance*
+//! without being charged, and is a *holder* above that. Its *share* is an equal part of half of the
+//! limit ([`Pool::share`]). The pool is *exhausted* when it has reached its limit. See
+//! [the overview](super).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,8 +19,11 @@ const STEP_BYTES: usize = 2 << 10;
 /// The memory of one buffer. Only what exceeds the pool's allowance counts there.
 #[derive(Debug)]
 pub(crate) struct Account {
+    /// What the pool counts for this buffer.
     charge: Charge,
+    /// See [`Self::held`].
     held: usize,
+    /// Its place in the pool's queue.
     waiter: Waiter,
 }
 
@@ -84,7 +92,8 @@ impl Account {
         self.waiter.end_pass();
     }
 
-    /// Records that these bytes of the buffer have passed a slow link.
+    /// Records that these bytes of the buffer have passed a slow link. They add to the progress of
+    /// the pool's average holder, if the buffer exceeds its share.
     pub(crate) fn transferred_slowly(&self, bytes: usize, now: Instant) {
         let pool = self.pool();
         if !pool.is_within_share(self.held) {

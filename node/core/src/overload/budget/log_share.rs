@@ -2,6 +2,11 @@
 //!
 //! The log keeps the order of its writes, so each write in flight delays the next write of every
 //! other session. A write beyond the connection's share therefore waits before it enters the log.
+//!
+//! The *pool* limits the writes in flight of all connections, in bytes, and a connection's *share*
+//! is its equal part of that ([overview](super)). A write counts with its size for at most
+//! [`LARGE_WRITE_HOLD_MAX`], so that a slow commit lets more bytes in. Until it is answered, it
+//! also counts with a minimum cost, which limits the number of small writes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,9 +28,11 @@ pub(crate) struct LogShare {
     account: Account,
     /// The minimum cost of each write after the first.
     write_bytes_min: usize,
+    /// The number of writes in flight.
     writes: usize,
     /// The writes whose bytes still count, oldest first.
     recent: VecDeque<RecentWrite>,
+    /// The sum of their bytes.
     recent_bytes: usize,
 }
 

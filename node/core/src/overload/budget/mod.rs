@@ -8,20 +8,29 @@
 //! |---|---|---|
 //! | connect | `throttle`: connections per second | the connection is closed |
 //! | receive | `throttle`: bytes of large requests | the connection is closed |
-//! | receive slowly | pool `uploads` (`inbox.rs`) | the rest of the frame stays in the kernel |
-//! | decode | pool `requests` (`inbox.rs`), and the pipeline's length | the socket is not read |
-//! | work | pool `threads` (`mod.rs`) | the connection waits for a time slice |
+//! | receive slowly | pool `uploads` | the rest of the frame stays in the kernel |
+//! | decode | pool `requests`, and the pipeline's length | the socket is not read |
+//! | work | pool `threads` | the connection waits for a time slice |
 //! | start | `throttle`: requests in flight, and full disks | the request waits, or fails |
-//! | propose | pool `log` (`admission.rs`) | the write waits |
-//! | answer | pool `replies` (`admission.rs`), and the size of the outbox | the read waits |
+//! | propose | pool `log` | the write waits |
+//! | answer | pool `replies`, and the size of the outbox | the read waits |
 //!
-//! Each pool is enforced by the file in parentheses, which is in `client/connection`.
+//! The pools are the fields of [`ClientBudget`]. This module only counts, and each connection
+//! enforces them itself:
+//!
+//! * `client/connection/inbox.rs` enforces `uploads` and `requests`;
+//! * `Connection::advance` in `client/connection/mod.rs` enforces `threads`;
+//! * `client/connection/admission.rs` enforces `log` and `replies`.
 //!
 //! A limit per connection would not be enough, because there may be thousands. A fixed share
 //! for each would be too small for a value of one megabyte. So each resource is a [`Pool`], and
 //! there is one way to wait for a pool: a [`Waiter`] in its queue.
 //!
 //! # Memory
+//!
+//! Each buffer of a connection has a small *allowance*, which no pool counts. Its *equal share* is
+//! half of a pool's limit, divided among the buffers that exceed their allowance. A pool is
+//! *exhausted* when it has reached its limit.
 //!
 //! **A message within its connection's equal share never waits.** A larger message queues while the
 //! pool is exhausted. Memory that only adds speed, such as a deep pipeline, never exhausts a pool,

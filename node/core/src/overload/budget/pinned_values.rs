@@ -1,7 +1,9 @@
 //! Counts the value of an unsent reply only after a write has replaced it in the tree.
 //!
-//! Until then the reply shares the tree's memory. If it counted earlier, a few slow downloads
-//! would exhaust the pool, and every large read would wait for them.
+//! A large reply to `getData` *pins* the znode's value: it refers to the tree's memory instead of
+//! copying it. That costs nothing until the tree drops the value. Only then does it count in the
+//! *pool*, the memory limit for the replies of all connections. If it counted earlier, a few slow
+//! downloads would exhaust the pool, and every large read would wait for them.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -18,6 +20,7 @@ use super::Pool;
 #[derive(Debug, Default)]
 pub(crate) struct PinnedValues {
     pool: Arc<Pool>,
+    /// The pinned values that no write has replaced yet.
     by_path: Mutex<HashMap<Text, Weak<PinnedValue>, RandomState>>,
     /// The size of `by_path`. Apply checks this first, and so rarely takes the lock.
     len: AtomicUsize,

@@ -1,4 +1,7 @@
 //! Counts how much of one resource all connections hold, and queues those that must wait for it.
+//!
+//! The unit is bytes, except in the pool of threads. Each buffer of a connection has an *account*
+//! in a pool. See [the overview](super).
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -20,11 +23,12 @@ pub struct Pool {
     /// The amount that each account may hold without being charged.
     pub(super) allowance: usize,
     used: AtomicUsize,
-    /// The accounts that hold more than the allowance.
+    /// The number of *holders*: accounts that hold more than the allowance.
     pub(super) holders: AtomicUsize,
     pub(super) queue: WaitQueue,
-    /// The transfer of the average holder.
+    /// How fast the average holder's bytes pass its socket, to tell a stall from a slow link.
     pub(super) progress: Mutex<Progress>,
+    /// The data that several replies refer to, and that counts only once.
     pub(super) shared: SharedChunks,
 }
 
@@ -61,8 +65,9 @@ impl Pool {
         self.used() >= self.limit
     }
 
-    /// Whether a reply may pin a value without queueing. That needs no memory until the value is
-    /// replaced. But such values must not keep the pool exhausted for a message that waits.
+    /// Whether a reply may pin a value without queueing: refer to it in the tree, instead of
+    /// copying it. That needs no memory until the value is replaced. But such values must not keep
+    /// the pool exhausted for a message that waits.
     pub(crate) fn admits_pinned_value(&self) -> bool {
         !self.queue.has_waiters() && self.used() < 2 * self.limit
     }

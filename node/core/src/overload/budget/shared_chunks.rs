@@ -1,7 +1,12 @@
 //! Counts a list or a value once, however many unsent replies refer to it.
 //!
-//! The chunk is charged even if the tree holds it too, because nothing signals when the tree drops
-//! it. The reply to a `getData` can do better: see [`pinned_values`](super::pinned_values).
+//! A large reply or event does not copy its data. Its frame consists of *chunks*: byte slices, some
+//! of which refer to a znode's value or to its encoded list of children in the tree, or to an event
+//! that other connections send too. Such a shared chunk counts in the *pool*, the memory limit for
+//! the replies of all connections, from its first message until its last one is sent.
+//!
+//! A chunk counts even if the tree holds it too, because nothing signals when the tree drops it.
+//! The reply to a `getData` can do better: see [`pinned_values`](super::pinned_values).
 
 use std::sync::Arc;
 
@@ -21,12 +26,16 @@ pub(super) struct SharedChunks(Mutex<HashMap<(usize, usize), usize, RandomState>
 #[derive(Debug)]
 pub(crate) struct SharedCharge {
     pool: Arc<Pool>,
-    /// They are kept, so that no other chunk gets their addresses.
+    /// The counted chunks. They are kept, so that no other chunk gets their addresses.
     chunks: Vec<Bytes>,
 }
 
 impl SharedCharge {
     /// Counts the chunks that no other message has, until [`Pool::shared_bytes_max`] is reached.
+    ///
+    /// The remaining chunks are sent, but not counted. They are normally memory that the tree holds
+    /// anyway. If they counted, one reply with all the tree's data would exhaust the pool, and
+    /// stop all other large replies until it is sent.
     pub(crate) fn new(pool: &Arc<Pool>, mut chunks: Vec<Bytes>) -> Self {
         let mut references = pool.shared.0.lock();
         let mut added = 0;
@@ -61,6 +70,7 @@ impl Drop for SharedCharge {
     }
 }
 
+/// Identifies a chunk by its address and length, so that its bytes are never compared.
 fn key(chunk: &Bytes) -> (usize, usize) {
     (chunk.as_ptr().addr(), chunk.len())
 }

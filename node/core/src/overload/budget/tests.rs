@@ -1,4 +1,7 @@
 //! Tests who gets the memory and the time of a member.
+//!
+//! The pool of most tests has 16 MiB. A *holder* is an account above its free allowance, and the
+//! *share* of each is 8 MiB / (holders + 1). See [the overview](super).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Wake, Waker};
@@ -39,6 +42,7 @@ fn fill(pool: &Arc<Pool>, bytes: usize) -> Vec<Account> {
         .collect()
 }
 
+/// An account that waits in the pool's queue for 1 MiB, and the flag that its waker sets.
 fn waiting_account(pool: &Arc<Pool>) -> (Account, Arc<WakeFlag>) {
     let mut account = Account::new(pool);
     let flag = Arc::new(WakeFlag::default());
@@ -54,6 +58,7 @@ fn message_within_its_share_waits_for_no_larger_one() {
     let _large = fill(&pool, MIB);
     let _waiting: Vec<_> = (0..1_000).map(|_| waiting_account(&pool)).collect();
 
+    // There are 17 holders, so the share is about 466,000 bytes.
     assert!(Account::new(&pool).admit(400_000, Waker::noop()));
     assert!(!Account::new(&pool).admit(500_000, Waker::noop()));
 }

@@ -2,7 +2,12 @@
 //!
 //! The runtime polls its tasks in order. If a thousand of them are always ready, a client with one
 //! small request waits for a thousand passes, however short each is. So busy connections wait in
-//! the queue of a pool, where the runtime does not see them.
+//! the queue of a pool, where the runtime does not see them. That pool has one unit for each
+//! thread.
+//!
+//! A *pass* is one iteration of a connection's loop. A connection is `Running` until its passes
+//! have used up a slice without clearing its backlog. It is then `Queued` until a thread is free,
+//! `Granted` for one pass in which it yields, and `Running` again.
 
 use std::sync::Arc;
 use std::task::Waker;

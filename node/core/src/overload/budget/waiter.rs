@@ -1,6 +1,10 @@
 //! Queues the connections that wait for an exhausted pool, in the order of their arrival.
 //!
-//! Each [`Priority`] has its own order, and the two alternate, so neither can starve the other.
+//! A *pool* is a resource that all connections share, and is *exhausted* at its limit. Each
+//! [`Priority`] has its own order, and the two alternate, so neither can starve the other. For
+//! that, a waiter draws a *ticket* for the next *round* that is free for its priority, and the
+//! queue is sorted by round. If 100 connections wait with events in rounds 1 to 100, one that
+//! arrives with a reply gets round 2.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +40,9 @@ struct Ticket {
 #[derive(Debug)]
 pub(super) struct Waiter {
     pool: Arc<Pool>,
+    /// Its place in the order, until it has taken from the pool.
     ticket: Option<Ticket>,
+    /// Whether the ticket is in the queue.
     is_waiting: bool,
     /// Whether [`Self::take`] has failed since the last [`Self::end_pass`].
     has_asked: bool,
@@ -50,7 +56,9 @@ impl Waiter {
     /// Returns whether the connection may take from the pool now. If not, `waker` is woken when it
     /// is worth asking again.
     pub(super) fn take(&mut self, priority: Priority, waker: &Waker) -> bool {
-        if self.ticket.is_some_and(|ticket| priority < ticket.priority) {
+        // A client has begun to wait for a reply, so its connection draws a better ticket.
+        let is_more_urgent = self.ticket.is_some_and(|ticket| priority < ticket.priority);
+        if is_more_urgent {
             self.leave_queue();
             self.ticket = None;
         }

@@ -5,7 +5,9 @@
 //! fill the last free bytes with rejected writes, and the member could never free them again.
 //!
 //! Therefore a member that has just applied such a rejection rejects further writes itself. The
-//! leader's entries say when that ends, so the member proposes a small entry from time to time.
+//! leader's entries say when that ends, so the member proposes a *probe* from time to time: a small
+//! entry, whose flags show whether the disks are still full.
+
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use machine::{Applied, Command, EntryFlags, Machine, Outcome, ZNODE_BYTES};
@@ -23,7 +25,9 @@ pub(crate) struct FullDisks {
     state_bytes_max: Option<u64>,
     /// Whether a write was rejected, and no entry since has allowed new data.
     is_rejecting: AtomicBool,
+    /// When the last entry was applied that showed full disks, while writes were rejected.
     last_entry: Mutex<Option<Instant>>,
+    /// When this member last proposed a probe.
     last_probe: Mutex<Option<Instant>>,
 }
 
@@ -79,7 +83,8 @@ pub(crate) fn adds_data(machine: &Machine, write: &Write) -> bool {
 fn growth(machine: &Machine, write: &Write) -> i64 {
     let length = |data: &Option<bytes::Bytes>| data.as_ref().map_or(0, |data| data.len() as i64);
     let znode = |path: &str| ZNODE_BYTES as i64 + path.len() as i64;
-    let is_sequential = |create: &Create| create.mode(true).is_ok_and(|mode| mode.sequential);
+    let ttl_enabled = true;
+    let is_sequential = |create: &Create| create.mode(ttl_enabled).is_ok_and(|mode| mode.sequential);
 
     match write {
         Write::Create(create) | Write::Keeper(KeeperWrite::CreateIfNotExists(create))

@@ -1,4 +1,9 @@
 //! Defines what a mailbox carries to its connection.
+//!
+//! The *mailbox* is the connection's queue of replies and events, in the order of the log. An
+//! *interleaved* read stands between two writes of its client, and apply answers it right after the
+//! first. A *list* of watches is a `setWatches` request of a client that has reconnected.
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -137,13 +142,12 @@ pub(crate) type WatcherId = u32;
 /// A request that changes no znode and no identity, so that later writes need not wait for it.
 #[derive(Clone, Debug)]
 pub(crate) enum Interleaved {
+    /// A read of znodes.
     Read(Read),
+    /// Adds a persistent watch at this path.
     AddWatch(Text, WatchKind),
-    FindWatches {
-        path: Text,
-        kind: WatcherType,
-        remove: bool,
-    },
+    /// Checks for a watch, or removes it.
+    FindWatches { path: Text, kind: WatcherType, remove: bool },
     /// Its result is known, and it needs only its place among the replies.
     Known(Result<Reply, Code>),
 }

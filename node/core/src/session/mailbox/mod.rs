@@ -38,7 +38,9 @@ const MAILBOX_CAPACITY_KEPT: usize = 32;
 #[derive(Debug)]
 pub struct Mailbox {
     state: Mutex<State>,
+    /// Wakes the connection's task.
     wakeup: Arc<Wakeup>,
+    /// Whether a drain has asked the connection to close.
     is_asked_to_leave: AtomicBool,
     /// The error that this connection's port has for a request beyond a limit.
     pub(crate) limit_error: Code,
@@ -51,9 +53,13 @@ struct State {
     queued_bytes: usize,
     /// Those of the replies that the connection took last.
     taken_bytes: usize,
+    /// Counts both in the pool for replies.
     replies: Account,
+    /// Why the connection closes after the queue; `None` while the mailbox is open.
     closed: Option<CloseReason>,
+    /// Notices about the replication of watches. They bypass the queue.
     notices: Vec<WatchNotice>,
+    /// Reads that apply answers right after the write that they follow, oldest first.
     waiting_reads: VecDeque<WaitingReads>,
     /// The last write that was answered.
     last_write: Option<Seq>,

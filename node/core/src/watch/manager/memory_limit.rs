@@ -1,8 +1,18 @@
 //! Decides which watches a member rejects for lack of memory.
 //!
 //! A rejection does lasting harm: kazoo's `DataWatch` and Curator's `LeaderLatch` never try again.
-//! So the limit stops only the growth of the clients that have the most. It exempts a watch that
-//! replaces one which has fired, and the watches of a client that has moved here.
+//! So the limit stops only the growth of the clients that have the most. A connection may set a
+//! watch if one of these holds:
+//!
+//! 1. Its watches take less than [`CONNECTION_WATCH_BYTES_MIN`].
+//! 2. All watches are within the limit, and its own are within their part of it.
+//! 3. They are within the *overdraft*, a multiple of both limits, and the watch replaces one that
+//!    has fired, or the connection has less than an *equal share*: the limit divided by the number
+//!    of connections.
+//!
+//! A client that has moved here may use the overdraft too, for the watches that it *lists* in its
+//! `setWatches` requests.
+
 use machine::WatchKind;
 use proto::limits::{
     CONNECTION_WATCH_BYTES_MIN, CONNECTION_WATCHES_DIVISOR, WATCH_OVERDRAFT_FACTOR, WATCH_REJECTION_REPORTED,
@@ -29,7 +39,8 @@ impl WatchManager {
     /// Returns whether a connection may set a further watch.
     pub(super) fn has_room(&self, state: &State, id: WatcherId) -> bool {
         let own = state.table.bytes_of(id);
-        if own < CONNECTION_WATCH_BYTES_MIN || self.is_within_limit(state, id, 1) {
+        let without_overdraft = 1;
+        if own < CONNECTION_WATCH_BYTES_MIN || self.is_within_limit(state, id, without_overdraft) {
             return true;
         }
 
@@ -69,7 +80,8 @@ impl Watcher {
         lists_fit && self.manager.is_within_limit(&state, self.id, WATCH_OVERDRAFT_FACTOR)
     }
 
-    /// Counts the `bytes` that a catch-up keeps, as far as they exceed those of the watches.
+    /// Counts the `bytes` that a reconnected client's connection keeps of its lists, as far as they
+    /// exceed those of the watches.
     pub(crate) fn set_list_bytes(&mut self, bytes: u64) {
         let mut state = self.manager.state.lock();
         let watch_bytes = state.table.bytes_of(self.id);

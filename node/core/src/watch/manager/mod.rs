@@ -1,4 +1,13 @@
 //! Registers the watches of all connections, within their memory limit.
+//!
+//! The [`WatchManager`] owns this member's watch table, behind one lock. Each connection has a
+//! [`Watcher`], its handle for that table. A change to a persistent watch also goes through the
+//! connection's *mailbox*, its queue of replies, to its *reader* of the
+//! [event queues](crate::events). So the change takes effect at the right place among the events.
+//!
+//! A *late watch* was set over an earlier connection, and is replicated only after the client has
+//! reconnected. [`crate::watch`] has the overview.
+
 mod in_apply;
 mod memory_limit;
 mod replays;
@@ -73,7 +82,8 @@ pub(crate) struct Watcher {
     manager: Arc<WatchManager>,
     /// The connection's index in the table.
     id: WatcherId,
-    /// What a catch-up keeps of the client's lists, beyond the size of its watches.
+    /// The memory that the connection keeps of the client's `setWatches` requests after a
+    /// reconnect, beyond the size of its watches.
     list_bytes: u64,
     /// The first events that the connection has sent, while late watches may arrive.
     sent: SentEvents,
@@ -217,7 +227,12 @@ impl Watcher {
     pub(crate) fn register_all(&self, waiting: &SetWatches, mut new: impl FnMut(&str, WatchKind)) {
         self.edit(|watches| {
             for (kind, paths) in WatchKind::lists(waiting) {
-                paths.iter().filter(|path| watches.add(path, kind)).for_each(|path| new(path, kind));
+                for path in paths {
+                    let is_new = watches.add(path, kind);
+                    if is_new {
+                        new(path, kind);
+                    }
+                }
             }
         });
     }

@@ -1,4 +1,12 @@
 //! Joins the replays of missed events with the table of live watches.
+//!
+//! A *replay* reads from the history the events that a client has missed. Here that happens after a
+//! snapshot, which skips transactions while clients stay connected. For each connection:
+//!
+//! 1. List its watches as they were in the old state.
+//! 2. Search the new state for their events.
+//! 3. Keep only the watches that still wait.
+//! 4. Put the replay into the *mailbox*, the connection's queue of replies.
 
 use std::sync::Arc;
 

@@ -1,5 +1,18 @@
 //! Tests which connections receive which events, with scripts (`proto/protocol.md`, "Transactions
 //! and events" and "Resulting behaviour").
+//!
+//! A script has one command on each line, and its expected output after `->`:
+//!
+//! * `a data /x`: connection `a` sets a watch. The other kinds are `child`, `persistent` and
+//!   `recursive`.
+//! * `a find data /x` and `a remove data /x` print whether `a` had that watch. `a leaves` ends it.
+//! * `create /x`, `set /x` and `delete /x` are transactions. A third word is the only identity that
+//!   may read the znode.
+//! * `count` prints the number of watches, as ZooKeeper counts them.
+//!
+//! `a!created(/x)@0x1` is an event for `a` with the zxid 1. `+acl` marks an event that carries an
+//! ACL, because not everybody may read its znode.
+
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 
@@ -128,6 +141,8 @@ fn watcher_type(name: &str) -> WatcherType {
     }
 }
 
+/// Decodes the frame of an event. It has the xid at byte 4, the zxid at 8, the error at 16, the
+/// kind at 20, the state at 24, and the path from 32 on.
 fn describe(frame: &[u8]) -> String {
     let int = |at: usize| i32::from_be_bytes(frame[at..at + 4].try_into().unwrap());
     assert_eq!((int(4), int(16), int(24)), (-1, 0, 3), "xid, err and state of every notification");
