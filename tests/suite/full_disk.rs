@@ -23,7 +23,7 @@ const TIMEOUT_MS: i32 = 20_000;
 /// Size of each member's disk.
 const DISK_BYTES: u64 = 128 << 20;
 
-/// Free space that each disk should keep.
+/// Free space that each disk should keep. A disk with less is *low*.
 const RESERVE_BYTES: u64 = 32 << 20;
 
 /// Set in the process that runs in the namespace.
@@ -33,10 +33,12 @@ fn main() -> ExitCode {
     let arguments = Arguments::from_args();
     let is_in_namespace = std::env::var_os(IN_NAMESPACE).is_some();
     // The test list must show the skip too, because nextest treats any normal exit as a pass.
-    let skipped = match ServerKind::under_test().is_apache() {
-        true => Some("it tests a limit of Corral".to_owned()),
-        false if is_in_namespace => None,
-        false => check_namespaces().err(),
+    let skipped = if ServerKind::under_test().is_apache() {
+        Some("it tests a limit of Corral".to_owned())
+    } else if is_in_namespace {
+        None
+    } else {
+        check_namespaces().err()
     };
 
     // Run this binary again inside the namespace.

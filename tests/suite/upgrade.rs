@@ -1,4 +1,8 @@
 //! Tests upgrades from the preview builds, and downgrades until the feature level is raised.
+//!
+//! The *previews* are five earlier releases, which `deploy/build/released.sh` builds from their
+//! commits. The *feature level* selects the rules that all members apply. As long as it is not
+//! raised, a member may return to its old build. A binary of `None` stands for this build.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 use std::fs;

@@ -4,6 +4,9 @@
 
 main.py starts it in its own network and PID namespaces, so that the server ends with the script.
 SERVER is `corral` or `zookeeper`. The tests expect a single server, so it runs standalone on loopback.
+
+main.py runs the script once for each server. It also imports this module, and passes both lists of
+results to `compare`, which requires Corral to pass every test that ZooKeeper passes.
 """
 
 import os
@@ -74,7 +77,8 @@ def start_server(server: str, directory: Path, certificates: Certificates) -> No
 
     command = [os.environ["CORRAL_BIN"], "serve"]
     if server == "zookeeper":
-        # Unlike in the trials, Java keeps its optimizing compiler, because the times are compared.
+        # The fault tests of the applications (trial.py) turn off Java's optimizing compiler. Here it
+        # stays on, because the times are compared.
         command = ["java", "-Xmx512m", f"-Dlog4j2.configurationFile={DRIVERS}/log4j2.properties"]
         command += ["-cp", os.environ["ZOOKEEPER_JARS"] + "/*"]
         command += ["org.apache.zookeeper.server.ZooKeeperServerMain"]

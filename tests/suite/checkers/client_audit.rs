@@ -1,4 +1,7 @@
-//! Runs the audit of real client libraries with one round of most faults.
+//! Checks that applications on real client libraries miss no change, with one round of most faults.
+//!
+//! A round injects one fault while writers change the znodes, and then compares each application's
+//! cache and events with those changes. `checkers::client_audit` describes the applications.
 
 use checkers::client_audit::{Audit, Fault};
 use harness::{Ensemble, test_seed};

@@ -1,4 +1,7 @@
 //! Checks all replies for consistency while members are killed, frozen, partitioned and slowed.
+//!
+//! Clients record their requests and replies in a *history*, which the checker then verifies. The
+//! *reference observer* is an extra non-voting member that keeps the whole log.
 
 use std::time::Duration;
 
@@ -8,7 +11,8 @@ use fastrand::Rng;
 use harness::faults::{FaultKind, inject_faults};
 use harness::{Ensemble, EnsembleOptions, ServerKind, test_seed};
 
-/// Runs clients under faults of these kinds and checks their history.
+/// Runs clients for `seconds` under faults of these kinds, and checks their history. `test` is the
+/// caller's name, for the command that repeats a failure.
 #[track_caller]
 fn check(test: &str, members: usize, kinds: &[FaultKind], seconds: u64) {
     if ServerKind::under_test().is_apache() {

@@ -1,21 +1,31 @@
 //! Checks the verdicts of `corral explain` on 10,000 questions whose true answers are known.
 //!
-//! Each round causes incidents while all members are healthy, and injects a fault: a failure, a
-//! restart, or enough load to overwrite the recorder's ring buffers or the history. It then changes
-//! some of the answers through a member that still serves, and asks random members about all
-//! incidents so far. A verdict may be `unknown`, but never false.
+//! An *incident* is something that an operator might ask about, such as an expired session or a
+//! missing event. The test causes each one itself, so it knows the true answer. Each round:
+//!
+//! 1. Causes one incident of each kind, while all members are healthy.
+//! 2. Injects a [`Fault`] into one member, the victim.
+//! 3. Changes some of the true answers through another member.
+//! 4. Asks random members about all incidents so far. A verdict may be `unknown`, but never false.
+//! 5. Ends the fault.
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use fastrand::Rng;
 use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, EPHEMERAL_SEQUENTIAL, PERSISTENT};
+use harness::watches::{ANY_WATCHER_TYPE, Watch};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, test_seed, wait};
 use serde_json::Value;
 
 const QUESTIONS: usize = 10_000;
+
+/// Timeouts of the sessions that must outlive the test, and of those that must expire.
 const LONG_MS: i32 = 3_600_000;
 const EXPIRING_MS: i32 = 6_000;
+
+const ALL_PERMISSIONS: i32 = 31;
 
 /// The number of questions in a normal round, and in a round in which each question waits for a
 /// paused member.
@@ -29,10 +39,13 @@ const ASKERS: usize = 7;
 enum Fault {
     None,
     Kill,
+    /// The victim is disconnected from the other members.
     CutOff,
     Pause,
     RollingRestart,
+    /// Load overwrites the ring buffers in which the victim's flight recorder keeps its records.
     WrapRings,
+    /// Writes displace all earlier changes from the history that watches replay.
     WrapHistory,
 }
 
@@ -40,7 +53,8 @@ enum Fault {
 #[derive(Clone, Debug)]
 struct Truth {
     verdicts: &'static [&'static str],
-    names: String,
+    /// The session id, or empty if the answer may name any session.
+    session: String,
 }
 
 #[derive(Default)]
@@ -74,6 +88,7 @@ fn no_verdict_is_false_under_faults_restarts_and_wrapped_rings() {
     ];
     random.shuffle(&mut faults);
     let mut asked = 0;
+    // The numbers of `unknown` verdicts and of all verdicts: by fault, by route, and in total.
     let mut counts = BTreeMap::<String, [usize; 2]>::new();
 
     for (round, fault) in [Fault::None].into_iter().chain(faults.into_iter().cycle()).enumerate() {
@@ -159,8 +174,9 @@ fn inject(ensemble: &mut Ensemble, fault: Fault, victim: usize) -> usize {
 }
 
 impl Incidents {
-    fn know(&mut self, question: String, verdicts: &'static [&'static str], names: &str) {
-        self.truths.insert(question, Truth { verdicts, names: names.to_owned() });
+    /// Records the true answer to a question, in place of any earlier one.
+    fn set_truth(&mut self, question: String, verdicts: &'static [&'static str], session: &str) {
+        self.truths.insert(question, Truth { verdicts, session: session.to_owned() });
     }
 
     /// Causes one incident of each kind.
@@ -177,8 +193,9 @@ impl Incidents {
         let (mut watcher, id) = open(LONG_MS);
         let (mut closing, closed) = open(LONG_MS);
         run(&mut closing, &[Op::close_session()]);
-        self.know(format!("explain/session/{closed}"), &["closed"], "");
+        self.set_truth(format!("explain/session/{closed}"), &["closed"], "");
 
+        // For each verdict about an event, the requests that lead to it.
         let data = |path: &str| Op::get_data(path, true);
         type Steps<'a> = &'a dyn Fn(&str) -> Vec<Op>;
         let events: [(&'static [&'static str], Steps<'_>); 6] = [
@@ -186,7 +203,11 @@ impl Incidents {
             (&["watch_used_up"], &|path| vec![data(path), set(path), set(path)]),
             (&["watch_too_late"], &|path| vec![set(path), data(path)]),
             (&["watch_removed"], &|path| {
-                vec![Op::add_watch(path, 0), Op::remove_watches(path, 3), set(path)]
+                vec![
+                    Watch::Persistent.set_request(path),
+                    Op::remove_watches(path, ANY_WATCHER_TYPE),
+                    set(path),
+                ]
             }),
             (&["wrong_watch"], &|path| vec![Op::get_children(path, true), set(path)]),
             (&["no_watch"], &|path| vec![set(path)]),
@@ -194,21 +215,23 @@ impl Incidents {
         for (verdicts, steps) in events {
             let path = format!("/{}-{round}", verdicts[0]);
             run(&mut watcher, &[vec![create(&path)], steps(&path)].concat());
-            self.know(format!("explain/event?path={path}&session={id}"), verdicts, "");
+            self.set_truth(format!("explain/event?path={path}&session={id}"), verdicts, "");
         }
 
+        // One znode each is deleted, created again, written, and given a new ACL.
         let [deleted, again, written, guarded] =
             ["deleted", "again", "written", "guarded"].map(|name| format!("/{name}-{round}"));
         run(&mut watcher, &[&deleted, &again, &written, &guarded].map(|path| create(path)));
         run(&mut watcher, &[Op::delete(&deleted), Op::delete(&again), create(&again), set(&written)]);
-        run(&mut watcher, &[Op::set_acl(&guarded, 31, "world", "anyone")]);
+        run(&mut watcher, &[Op::set_acl(&guarded, ALL_PERMISSIONS, "world", "anyone")]);
         for (path, verdicts) in
             [(deleted, &["deleted"]), (again, &["created"]), (written, &["changed"]), (guarded, &["changed"])]
         {
-            self.know(format!("explain/znode?path={path}"), verdicts, &id);
+            self.set_truth(format!("explain/znode?path={path}"), verdicts, &id);
         }
-        self.know(format!("explain/session/{id}"), &["connected", "disconnected"], "");
+        self.set_truth(format!("explain/session/{id}"), &["connected", "disconnected"], "");
 
+        // Wait for the two expiries.
         for id in [&silent, &gone] {
             let question = format!("explain/session/{id}");
             let answer = || ask(ensemble.admin_address(1).unwrap(), &question);
@@ -217,7 +240,11 @@ impl Incidents {
             });
             // A stall of the whole machine is also a valid cause.
             let cause: &[_] = if *id == silent { &["silent"] } else { &["never_returned"] };
-            self.know(question, if text.contains("was paused") { &["member_failed"] } else { cause }, "");
+            self.set_truth(
+                question,
+                if text.contains("was paused") { &["member_failed"] } else { cause },
+                "",
+            );
         }
         self.clients.extend([watcher, paused]);
     }
@@ -233,16 +260,16 @@ impl Incidents {
 
         run(&mut client, &[self.holder.take().map_or_else(|| create("/lock"), |held| Op::delete(&held))]);
         self.holder = Some(client.call(&Op::create("/lock/lock-", b"", EPHEMERAL_SEQUENTIAL)).path());
-        self.know("explain/lock?path=/lock".to_owned(), &["held"], &id);
+        self.set_truth("explain/lock?path=/lock".to_owned(), &["held"], &id);
 
         let (toggle, verdict, state): (_, &[_], &[_]) = match round % 2 {
             0 => (Op::create("/leader", b"", EPHEMERAL), &["created"], &["held"]),
             _ => (Op::delete("/leader"), &["deleted"], &["free"]),
         };
         run(&mut client, &[toggle]);
-        self.know("explain/znode?path=/leader".to_owned(), verdict, &id);
-        self.know("explain/lock?path=/leader".to_owned(), state, &id);
-        self.know("ensemble?".to_owned(), &["healthy", "degraded"], "");
+        self.set_truth("explain/znode?path=/leader".to_owned(), verdict, &id);
+        self.set_truth("explain/lock?path=/leader".to_owned(), state, &id);
+        self.set_truth("ensemble?".to_owned(), &["healthy", "degraded"], "");
         self.clients.push(client);
     }
 }
@@ -255,9 +282,11 @@ fn ask_all(questions: &[(SocketAddr, (&String, &Truth))], context: &str) -> Vec<
         let verdict = answer["verdict"].as_str().unwrap_or("none");
 
         let text = answer["text"].to_string();
-        let has_right_name = !text.contains("ession 0x") || text.contains(&truth.names);
+        // Matches both `Session` and `session`.
+        let has_right_name = !text.contains("ession 0x") || text.contains(&truth.session);
         let is_true = verdict == "unknown" || truth.verdicts.contains(&verdict) && has_right_name;
         assert!(is_true, "{context}: {question} at {member} should be {truth:?}: {answer:#}");
+        // The route ends before the query, or before a session id such as `0x1a`.
         (question.split(['?', '0']).next().unwrap().to_owned(), verdict.to_owned())
     };
 

@@ -1,4 +1,9 @@
 //! Compares the verdicts of `corral explain event` with what the watch checker's clients received.
+//!
+//! The watch checker runs watchers and writers under faults, and records every change and every
+//! received event. The test then asks about a sample of both. Unless a verdict is inconclusive, it
+//! must be `sent` exactly if the client has received the event.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

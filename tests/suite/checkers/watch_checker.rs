@@ -43,8 +43,8 @@ fn no_watch_event_is_lost_while_members_fail() {
         return; // ZooKeeper loses events; the program `watch-checker` counts them.
     }
 
-    // Clients that do not send their watches sometimes receive an event twice, after their old home
-    // member was frozen or partitioned: docs/develop/guarantees.md, "Limits".
+    // Clients that do not send their watches sometimes receive an event twice, after the member
+    // that they have left was frozen or partitioned: docs/develop/guarantees.md, "Limits".
     // `make check-watches` runs all combinations.
     for (behaviors, faults) in [
         (ReconnectBehavior::ALL.to_vec(), vec![FaultKind::Kill, FaultKind::KillAndWait]),
@@ -90,6 +90,7 @@ fn checker_finds_every_injected_bug() {
         let mut settings = settings(seed, 4);
         settings.reconnect_behaviors = vec![ReconnectBehavior::SetWatches2];
         settings.faults.clear();
+        // The bug affects one in ten events of the first watcher.
         settings.injected_bug = Some((bug, 10));
 
         let outcome = run(&mut ensemble, &settings);

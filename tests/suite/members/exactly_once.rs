@@ -1,6 +1,10 @@
 //! Tests that requests in flight during a leader change are applied once and in order.
 //!
-//! Their clients must not have to reconnect.
+//! Their clients must not have to reconnect. Each client is a [`Pipeline`] that keeps many requests
+//! in flight. Its writes raise the version of its own znode, the *counter*, and each names the
+//! version that it expects. So a lost, repeated or reordered write fails. A [`Fault`] begins after
+//! a quarter of the requests, and ends when the clients of the other members have done three
+//! quarters.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -185,6 +189,7 @@ fn counter_changes(requests: usize) -> usize {
 /// A client with many requests in flight.
 struct Pipeline {
     replies: Arc<AtomicUsize>,
+    /// Returns the paths that the client has created, and its longest wait for a reply.
     thread: JoinHandle<(Vec<String>, Duration)>,
 }
 

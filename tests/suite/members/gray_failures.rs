@@ -44,6 +44,7 @@ fn wait_for_text(ensemble: &Ensemble, id: usize, command: &[&str], text: &str) {
     assert!(found.is_some(), "{command:?} never said `{text}`: {last}");
 }
 
+/// Waits until `corral health` mentions the disk, and succeeds or fails as `passes` says.
 #[track_caller]
 fn wait_until_health_names_the_disk(ensemble: &Ensemble, id: usize, passes: bool) {
     wait::until("the health check named the disk", || {

@@ -1,16 +1,32 @@
 //! Tests the port with the extensions of ClickHouse Keeper, byte by byte.
+//!
+//! On this port a member speaks Keeper's *dialect* of the protocol: it has more operations, and
+//! another format for errors in a multi. A client discovers the operations by reading a bitmap of
+//! feature flags. "Keeper's extensions" in `proto/protocol.md` defines all of them.
 
 use bytes::{BufMut, BytesMut};
+use harness::codes::{
+    BAD_ARGUMENTS, CHILDREN_CHANGED, CREATED, DELETED, MALFORMED, NO_NODE, NODE_EXISTS, SYSTEM_ERROR,
+    UNIMPLEMENTED,
+};
 use harness::connection::ConnectRequest;
-use harness::op::flags::{EPHEMERAL, PERSISTENT};
+use harness::op::flags::{EPHEMERAL, PERSISTENT, SEQUENTIAL};
+use harness::watches::Watch;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, output_text, run_corral, wait};
 use proto::jute::write::Writer;
 
+use crate::opcode;
+
 const TIMEOUT_MS: i32 = 60_000;
 const FLAGS: &str = "/keeper/feature_flags";
-const CREATED: i32 = 1;
-const DELETED: i32 = 2;
-const CHILDREN_CHANGED: i32 = 4;
+
+/// The feature flags with all extensions, and before the feature level allows Keeper's writes.
+const ALL_FLAGS: [u8; 2] = [0xfa, 0x22];
+const FLAGS_WITHOUT_WRITES: [u8; 2] = [0xc0, 0x22];
+
+/// The error codes that `harness::codes` lacks.
+const RUNTIME_INCONSISTENCY: i32 = -2;
+const OPERATION_TIMEOUT: i32 = -7;
 
 fn options(members: usize) -> EnsembleOptions {
     EnsembleOptions { has_keeper_port: true, ..EnsembleOptions::members(members).with_admin() }
@@ -20,6 +36,7 @@ fn open_keeper(ensemble: &Ensemble, id: usize) -> Connection {
     Connection::open(ensemble.keeper_address(id), TIMEOUT_MS).0
 }
 
+/// A request whose record is a path, followed by these bytes.
 fn with_path(opcode: i32, path: &str, rest: &[u8]) -> Op {
     Op::raw(opcode, |out| {
         out.text(path);
@@ -28,15 +45,15 @@ fn with_path(opcode: i32, path: &str, rest: &[u8]) -> Op {
 }
 
 fn create_if_not_exists(path: &str) -> Op {
-    Op { opcode: 502, ..Op::create(path, b"", PERSISTENT) }
+    Op { opcode: opcode::CREATE_IF_NOT_EXISTS, ..Op::create(path, b"", PERSISTENT) }
 }
 
 fn remove_recursive(path: &str) -> Op {
-    with_path(503, path, &u32::MAX.to_be_bytes())
+    with_path(opcode::REMOVE_RECURSIVE, path, &u32::MAX.to_be_bytes())
 }
 
 fn multi_read(reads: &[Op]) -> Op {
-    Op { opcode: 22, ..Op::multi(reads) }
+    Op { opcode: opcode::MULTI_READ, ..Op::multi(reads) }
 }
 
 /// The body of a reply to a multi, from the opcode, the error and the record of each part.
@@ -60,10 +77,10 @@ fn first_client_of_a_new_ensemble_finds_all_flags_and_they_are_no_znodes() {
     let ensemble = Ensemble::start(&options(3).with_config_line("jute.maxbuffer=20000000"));
     let mut keeper = open_keeper(&ensemble, 1);
 
-    assert_eq!(flags(&mut keeper), [0xfa, 0x22]);
+    assert_eq!(flags(&mut keeper), ALL_FLAGS);
     assert_eq!(keeper.call(&Op::get_data("/keeper/max_request_size", false)).data().0.unwrap(), "20000000");
     assert_eq!(keeper.call(&Op::get_children("/", false)).children(), ["zookeeper"]);
-    assert_eq!(ensemble.open(1).call(&Op::get_data(FLAGS, false)).err, -101);
+    assert_eq!(ensemble.open(1).call(&Op::get_data(FLAGS, false)).err, NO_NODE);
 }
 
 #[test]
@@ -73,15 +90,16 @@ fn writes_are_announced_and_accepted_only_once_their_level_is_in_force() {
 
     let mut early = open_keeper(&ensemble, 1);
     let mut refused = open_keeper(&ensemble, 1);
-    assert_eq!(flags(&mut early), [0xc0, 0x22]);
-    assert_eq!(early.call(&Op::multi(&[create_if_not_exists("/a")])).err, -5);
-    assert_eq!(refused.call(&create_if_not_exists("/a")).err, -6);
+    assert_eq!(flags(&mut early), FLAGS_WITHOUT_WRITES);
+    assert_eq!(early.call(&Op::multi(&[create_if_not_exists("/a")])).err, MALFORMED);
+    assert_eq!(refused.call(&create_if_not_exists("/a")).err, UNIMPLEMENTED);
     ensemble.wait_for_line(1, &["WARN", "corral level raise"]);
 
     let raised = run_corral(&["level", "raise", "--server", &ensemble.connect_string()]);
     assert!(raised.status.success(), "{}", output_text(&raised));
     let mut late = open_keeper(&ensemble, 1);
-    assert_eq!((flags(&mut early), flags(&mut late)), (vec![0xc0, 0x22], vec![0xfa, 0x22]));
+    assert_eq!(flags(&mut early), FLAGS_WITHOUT_WRITES);
+    assert_eq!(flags(&mut late), ALL_FLAGS);
     assert_eq!(late.call(&create_if_not_exists("/a")).path(), "/a");
 }
 
@@ -91,34 +109,52 @@ fn port_selects_the_dialect() {
     let mut keeper = open_keeper(&ensemble, 1);
     let mut plain = ensemble.open(1);
     let missing = multi_read(&[Op::get_data("/none", false)]);
-    assert_eq!(keeper.call(&missing).body, results(&[(4, -101, b"")]));
-    assert_eq!(plain.call(&missing).body, results(&[(-1, -101, &(-101_i32).to_be_bytes())]));
+    assert_eq!(keeper.call(&missing).body, results(&[(opcode::GET_DATA, NO_NODE, b"")]));
+    // In ZooKeeper's dialect, a failed part has the opcode -1, and repeats its error as its record.
+    assert_eq!(plain.call(&missing).body, results(&[(-1, NO_NODE, &NO_NODE.to_be_bytes())]));
 
+    // A version and a stat whose fields are all -1, which matches any value.
     let any = [0xff; 72];
     let writes = Op::multi(&[
-        with_path(501, "/a", &any[..4]),
+        with_path(opcode::CHECK_NOT_EXISTS, "/a", &any[..4]),
         create_if_not_exists("/a"),
-        with_path(504, "/a", &any),
+        with_path(opcode::CHECK_STAT, "/a", &any),
         remove_recursive("/a"),
     ]);
     assert_eq!(
         keeper.call(&writes).body,
-        results(&[(501, 0, b""), (502, 0, b"\0\0\0\x02/a"), (504, 0, b""), (503, 0, b"")])
+        results(&[
+            (opcode::CHECK_NOT_EXISTS, 0, b""),
+            (opcode::CREATE_IF_NOT_EXISTS, 0, b"\0\0\0\x02/a"),
+            (opcode::CHECK_STAT, 0, b""),
+            (opcode::REMOVE_RECURSIVE, 0, b"")
+        ])
     );
     assert_eq!(
         keeper
-            .call(&Op::multi(&[create_if_not_exists("/a"), with_path(501, "/a", &any[..4])]))
+            .call(&Op::multi(&[
+                create_if_not_exists("/a"),
+                with_path(opcode::CHECK_NOT_EXISTS, "/a", &any[..4])
+            ]))
             .multi_errors(),
-        [0, -110]
+        [0, NODE_EXISTS]
     );
 
-    assert_eq!(keeper.call(&multi_read(&[Op::exists("/", true)])).err, -5, "watches are not announced");
-    assert_eq!(plain.call(&writes).err, -5);
-    assert_eq!(plain.call(&multi_read(&[Op::exists("/", false)])).err, -5);
+    assert_eq!(
+        keeper.call(&multi_read(&[Op::exists("/", true)])).err,
+        MALFORMED,
+        "watches are not announced"
+    );
+    assert_eq!(plain.call(&writes).err, MALFORMED);
+    assert_eq!(plain.call(&multi_read(&[Op::exists("/", false)])).err, MALFORMED);
 
-    // The ordinary port does not know Keeper's operations.
+    // The ordinary port knows neither Keeper's operations nor -14, their multi's opcode in the log.
     for opcode in [500, 501, 502, 503, 504, 506, -14] {
-        assert_eq!(ensemble.open(1).call(&with_path(opcode, "/", &any)).err, -6, "opcode {opcode}");
+        assert_eq!(
+            ensemble.open(1).call(&with_path(opcode, "/", &any)).err,
+            UNIMPLEMENTED,
+            "opcode {opcode}"
+        );
     }
 }
 
@@ -130,17 +166,28 @@ fn lists_have_keepers_format_and_set_a_child_watch() {
         assert_eq!(keeper.call(&Op::create(path, b"x", flags)).err, 0);
     }
 
+    // After the path come the watch flag and a filter: 0 for all children, 1 for those that are not
+    // ephemeral, 2 for the ephemeral ones. A list with details adds flags for stats and for data.
     let [parent, child] = ["/a", "/a/e"].map(|path| keeper.call(&Op::exists(path, false)).body);
     let filtered = [&b"\0\0\0\x01\0\0\0\x01e"[..], &parent].concat();
     let detailed = [&filtered, &b"\0\0\0\x01"[..], &child, b"\0\0\0\x01\0\0\0\x01x"].concat();
-    let lists = multi_read(&[with_path(500, "/a", &[0, 2]), with_path(506, "/a", &[0, 2, 1, 1])]);
-    assert_eq!(keeper.call(&lists).body, results(&[(12, 0, &filtered), (506, 0, &detailed)]));
-    assert_eq!(keeper.call(&with_path(500, "/a", &[0, 3])).err, -5);
+    let lists = multi_read(&[
+        with_path(opcode::FILTERED_LIST, "/a", &[0, 2]),
+        with_path(opcode::LIST_WITH_DETAILS, "/a", &[0, 2, 1, 1]),
+    ]);
+    assert_eq!(
+        keeper.call(&lists).body,
+        results(&[(opcode::GET_CHILDREN2, 0, &filtered), (opcode::LIST_WITH_DETAILS, 0, &detailed)])
+    );
+    assert_eq!(keeper.call(&with_path(opcode::FILTERED_LIST, "/a", &[0, 3])).err, MALFORMED);
 
-    for (number, list) in
-        [with_path(500, "/a", &[1, 0]), with_path(500, "/a", &[1, 1]), with_path(506, "/a", &[1, 0, 0, 1])]
-            .iter()
-            .enumerate()
+    for (number, list) in [
+        with_path(opcode::FILTERED_LIST, "/a", &[1, 0]),
+        with_path(opcode::FILTERED_LIST, "/a", &[1, 1]),
+        with_path(opcode::LIST_WITH_DETAILS, "/a", &[1, 0, 0, 1]),
+    ]
+    .iter()
+    .enumerate()
     {
         assert_eq!(keeper.call(list).err, 0);
         let (events, _) = keeper.call_with_events(&create_if_not_exists(&format!("/a/{number}")));
@@ -160,13 +207,15 @@ fn only_a_multi_read_may_exceed_the_limits_of_the_client_port() {
     let missing = vec![Op::get_data("/a/row/that/is/missing", false); 65_409];
     keeper.send(&multi_read(&[vec![Op::get_data("/large", false); 40], missing].concat())).unwrap();
     keeper.send(&Op::set_data("/large", b"", -1)).unwrap();
-    let expected = [vec![(4, 0, &large[..]); 40], vec![(4, -101, &[][..]); 65_409]].concat();
+    let expected =
+        [vec![(opcode::GET_DATA, 0, &large[..]); 40], vec![(opcode::GET_DATA, NO_NODE, &[][..]); 65_409]]
+            .concat();
     assert!(keeper.expect_reply().body == results(&expected));
     assert_eq!(keeper.expect_reply().stat().version, 1);
 
     let creates = ["/a", "/b"].map(|path| Op::create(path, &data, PERSISTENT));
-    assert_eq!(keeper.call(&Op::multi(&creates)).multi_errors(), [-8, -2]);
-    assert_eq!(keeper.call(&Op::set_data("/large", &[0; 1 << 20], -1)).err, -8);
+    assert_eq!(keeper.call(&Op::multi(&creates)).multi_errors(), [BAD_ARGUMENTS, RUNTIME_INCONSISTENCY]);
+    assert_eq!(keeper.call(&Op::set_data("/large", &[0; 1 << 20], -1)).err, BAD_ARGUMENTS);
     assert_eq!(keeper.call(&Op::get_children("/", false)).children(), ["large", "zookeeper"]);
     ensemble.wait_for_line(1, &["WARN", "exceeds `jute.maxbuffer`"]);
 }
@@ -177,7 +226,7 @@ fn keepers_writes_survive_a_kill_and_their_missed_events_reach_a_client_of_the_o
     let leader = ensemble.wait_for_leader();
     let follower = ensemble.follower();
     let (mut watcher, session) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
-    assert_eq!(watcher.call(&Op::add_watch("/a", 1)).err, 0);
+    assert_eq!(watcher.call(&Watch::Recursive.set_request("/a")).err, 0);
     let seen = watcher.call(&Op::create("/replicates-the-watch", b"", PERSISTENT)).zxid;
 
     let mut keeper = open_keeper(&ensemble, follower);
@@ -224,7 +273,10 @@ fn audit_log_and_explanations_name_keepers_writes() {
 fn each_port_has_its_own_error_at_the_memory_limit() {
     let ensemble = Ensemble::start(&options(1).with_config_line("corral.memoryMaxMiB=16"));
     let mut plain = ensemble.open(1);
-    let large = Op::create("/n", &vec![0; 500_000], harness::op::flags::SEQUENTIAL);
-    assert_eq!(wait::until("a write failed", || Some(plain.call(&large).err).filter(|code| *code != 0)), -1);
-    assert_eq!(open_keeper(&ensemble, 1).call(&large).err, -7);
+    let large = Op::create("/n", &vec![0; 500_000], SEQUENTIAL);
+    assert_eq!(
+        wait::until("a write failed", || Some(plain.call(&large).err).filter(|code| *code != 0)),
+        SYSTEM_ERROR
+    );
+    assert_eq!(open_keeper(&ensemble, 1).call(&large).err, OPERATION_TIMEOUT);
 }

@@ -51,7 +51,7 @@ fn receives_snapshot_after_downtime(options: &EnsembleOptions, is_long: bool) ->
     let staying = Watcher::start(&[ensemble.address(leader)], TIMEOUT_MS, "/", ReconnectBehavior::Nothing);
     let load = Load::start(&ensemble.addresses(), SESSIONS);
     load.wait_for_progress(WRITES_PER_PHASE);
-    let elections = elections(&ensemble, &others);
+    let elections_before = elections(&ensemble, &others);
 
     ensemble.kill(stopped);
     load.wait_for_progress(WRITES_PER_PHASE);
@@ -71,7 +71,7 @@ fn receives_snapshot_after_downtime(options: &EnsembleOptions, is_long: bool) ->
 
     let records = load.pause();
     assert_eq!(ensemble.wait_for_leader(), leader, "the leader changed");
-    assert_eq!(self::elections(&ensemble, &others), elections, "there was an election");
+    assert_eq!(elections(&ensemble, &others), elections_before, "there was an election");
     check_load(&ensemble.addresses(), &records);
     for record in &records {
         assert_eq!(record.violations, Vec::<String>::new(), "session {}", record.number);

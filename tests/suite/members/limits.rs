@@ -292,7 +292,8 @@ fn total_size_of_large_requests_is_limited() {
     let mut other = ensemble.open(1);
     let large = || Op::set_data("/", &[7; 2_000], -1);
     let are_two_in_flight = || (ensemble.metric(1, "outstanding_requests") >= 2).then_some(());
-    // The first two are in flight for only one sync. A stalled test misses that and tries again.
+    // The first two are in flight for only one fsync. A stalled test misses that and tries again.
+    // The result is the error with which the third client's connection ends.
     let end = wait::until("a third large request was rejected", || {
         send_at_once(&mut one, &[large(), large()]);
         let third = wait::within(Duration::from_secs(5), are_two_in_flight).map(|()| {

@@ -22,6 +22,7 @@ mod lagging_members;
 mod limits;
 mod memory_limit;
 mod neighbours;
+mod opcode;
 mod operators;
 mod protocol;
 mod read_only;
@@ -34,3 +35,10 @@ mod ttl_and_quotas;
 mod watch_limit;
 mod watched_znode;
 mod znode_commands;
+
+/// The permissions of an ACL entry that allows everything: read, write, create, delete and admin.
+const ALL_PERMISSIONS: i32 = 31;
+/// The permission only to read.
+const READ_PERMISSION: i32 = 1;
+/// The permission only to write.
+const WRITE_PERMISSION: i32 = 2;

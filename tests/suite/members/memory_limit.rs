@@ -1,4 +1,7 @@
 //! Tests members at their memory limit, which reject only the writes that add data.
+//!
+//! `corral.memoryMaxMiB` limits the estimated size of the replicated state, which the metric
+//! `corral_world_bytes` shows. A rejected write gets `SystemError` (-1) by default.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -37,6 +40,7 @@ const BELOW_LIMIT: &str = "memory usage below 80 % of the limit again";
 /// A session that creates and deletes znodes, and the outcomes that it knows.
 struct Writer {
     session: Session,
+    /// The number of the writer, and of its next znode. Together they name that znode.
     number: usize,
     next: usize,
     /// Znodes that exist, according to the replies.
@@ -373,6 +377,7 @@ fn operator_chooses_the_error_at_a_limit() {
         let multi = client.call(&Op::multi(&[Op::check("/0", -1), create(100), create(101)]));
         match code {
             THROTTLED => assert_eq!(multi.err, code),
+            // The operation after the failed one reports `RuntimeInconsistency` (-2).
             _ => assert_eq!(multi.multi_errors(), [0, code, -2]),
         }
 

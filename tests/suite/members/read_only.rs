@@ -1,11 +1,18 @@
 //! Tests the read-only mode of a member without a quorum.
+//!
+//! Such a member opens *local* sessions for clients that accept the mode. They can only read, and
+//! end when the quorum returns. Ordinary, replicated sessions are called *global*. The four-letter
+//! word `isro` answers `rw`, `ro`, or `null` if the member does not serve.
 
 use std::io::ErrorKind;
 
-use harness::codes::{CREATED, NOT_READ_ONLY};
+use harness::codes::{CREATED, NO_NODE, NOT_READ_ONLY};
 use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
+use harness::watches::Watch;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind, wait};
+
+use crate::{READ_PERMISSION, opcode};
 
 /// Long enough that no member without a leader disconnects its clients during a test.
 const TIMEOUT_MS: i32 = 60_000;
@@ -104,11 +111,11 @@ fn member_without_quorum_serves_reads_until_there_is_a_leader() {
         Op::create_ttl("/b", b"", 1_000),
         Op::delete("/a"),
         Op::set_data("/a", b"z", -1),
-        Op::set_acl("/a", 1, "world", "anyone"),
+        Op::set_acl("/a", READ_PERMISSION, "world", "anyone"),
         multi,
         Op::sync("/a"),
-        Op::raw(16, |out| out.extend_from_slice(&[0xff; 20])),
-        Op::raw(1, |_| {}),
+        Op::raw(opcode::RECONFIG, |out| out.extend_from_slice(&[0xff; 20])),
+        Op::raw(opcode::CREATE, |_| {}),
     ] {
         let reply = local_client.call(&write);
         assert_eq!((reply.err, reply.zxid), (NOT_READ_ONLY, seen), "operation {}", write.opcode);
@@ -118,8 +125,8 @@ fn member_without_quorum_serves_reads_until_there_is_a_leader() {
     let reply = local_client.call(&Op::get_data("/a", true));
     assert_eq!((reply.zxid, reply.data().0.unwrap()), (seen, "x".into()));
     assert_eq!(local_client.call(&Op::get_children("/", true)).children(), ["a", "zookeeper"]);
-    assert_eq!(local_client.call(&Op::exists("/b", true)).err, -101);
-    assert_eq!(local_client.call(&Op::add_watch("/a", 1)).err, 0);
+    assert_eq!(local_client.call(&Op::exists("/b", true)).err, NO_NODE);
+    assert_eq!(local_client.call(&Watch::Recursive.set_request("/a")).err, 0);
     assert_eq!(local_client.call(&Op::set_watches(seen, [&["/a"], &["/b"], &["/"]])).err, 0);
     assert_eq!(local_client.call(&Op::ping()).err, 0);
     assert_eq!(local_client.call(&Op::auth("digest", b"joe:secret")).err, 0);
@@ -190,7 +197,7 @@ fn watch_of_a_read_only_client_fires_at_most_once_before_it_is_disconnected() {
     isolate(&mut ensemble, id);
     writer.send(&Op::create("/a", b"", PERSISTENT)).unwrap();
     let (mut reader, _) = Connection::connect(ensemble.address(id), &read_only_request());
-    assert_eq!(reader.call(&Op::exists("/a", true)).err, -101);
+    assert_eq!(reader.call(&Op::exists("/a", true)).err, NO_NODE);
 
     let restarted = ensemble.ids().find(|other| *other != id).unwrap();
     ensemble.start_member(restarted);

@@ -2,7 +2,8 @@
 
 use bytes::BufMut;
 use harness::codes::{
-    BAD_ARGUMENTS, BAD_VERSION, NEW_CONFIG_NO_QUORUM, NO_AUTH, RECONFIG_DISABLED, UNIMPLEMENTED,
+    BAD_ARGUMENTS, BAD_VERSION, DATA_CHANGED, MALFORMED, NEW_CONFIG_NO_QUORUM, NO_AUTH, RECONFIG_DISABLED,
+    UNIMPLEMENTED,
 };
 use harness::faults::replace_member;
 use harness::load_check::check_load;
@@ -11,7 +12,8 @@ use harness::ports::PortRange;
 use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, ServerKind, corral_command, output_text};
 use proto::jute::write::Writer;
 
-const RECONFIG: i32 = 16;
+use crate::opcode;
+
 const TIMEOUT_MS: i32 = 30_000;
 
 /// Fields of a `reconfig` request: joining servers, ids of leaving ones, the complete new list, and
@@ -26,7 +28,7 @@ struct Reconfig<'a> {
 
 impl Reconfig<'_> {
     fn to_op(self) -> Op {
-        Op::raw(RECONFIG, |out| {
+        Op::raw(opcode::RECONFIG, |out| {
             for list in [self.joining, self.leaving, self.members] {
                 match list {
                     Some(list) => out.text(list),
@@ -50,6 +52,7 @@ fn replace_all(lines: &str) -> Reconfig<'_> {
     Reconfig { members: Some(lines), ..Reconfig::default() }
 }
 
+/// The member list that the ensemble publishes.
 #[track_caller]
 fn config(client: &mut Connection) -> String {
     let (data, _) = client.call(&Op::get_data("/zookeeper/config", false)).data();
@@ -102,7 +105,7 @@ fn invalid_reconfig_is_rejected_without_effect() {
 
     // Corral reports an invalid id as bad arguments. ZooKeeper reports a malformed request.
     let err = client.call(&leave("three").to_op()).err;
-    assert_eq!(err, if ServerKind::under_test().is_apache() { -5 } else { BAD_ARGUMENTS });
+    assert_eq!(err, if ServerKind::under_test().is_apache() { MALFORMED } else { BAD_ARGUMENTS });
     assert_eq!(config(&mut client), before);
     assert_eq!(client.call(&Op::ping()).err, 0);
 }
@@ -391,7 +394,7 @@ fn observer_is_added_and_promoted_and_two_other_members_are_removed() {
     harness::wait::until("the added member was an observer", || {
         ensemble.four_letter(4, "srvr").ok().filter(|answer| answer.contains("Mode: observer")).map(drop)
     });
-    assert_eq!(client.expect_event(), (3, "/zookeeper/config".to_owned()));
+    assert_eq!(client.expect_event(), (DATA_CHANGED, "/zookeeper/config".to_owned()));
 
     run_member_command(&ensemble, 4, &["promote", "4"]);
     load.wait_for_progress(WRITES_PER_PHASE);

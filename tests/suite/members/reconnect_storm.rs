@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use harness::codes::DELETED;
+use harness::codes::{CHILDREN_CHANGED, DELETED};
 use harness::load_check::check_load;
 use harness::op::flags::PERSISTENT;
 use harness::watches::ReconnectBehavior;
@@ -177,7 +177,7 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
     for _ in 0..=watched.len() {
         match client.expect_event() {
             (DELETED, path) => assert!(deleted.insert(path), "a one-shot watch fired twice"),
-            (4, path) if path == PARENT => children += 1,
+            (CHILDREN_CHANGED, path) if path == PARENT => children += 1,
             event => panic!("unexpected event {event:?}"),
         }
     }
@@ -193,7 +193,9 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
 /// Measures the longest pause between acknowledged writes of a load.
 struct WriteGaps {
     start: Instant,
+    /// The number of acknowledged writes at the start.
     acknowledged: u64,
+    /// When that number last grew, and to what.
     last: (Instant, u64),
     longest_gap: Duration,
 }

@@ -1,8 +1,12 @@
 //! Tests the memory limit for the watches of a member's clients.
+//!
+//! The tests watch missing znodes with long paths. So `NoNode` (-101) means that the watch was set,
+//! and `SystemError` (-1) that the limit has rejected it.
 
 use harness::codes::{NO_NODE, SYSTEM_ERROR};
 use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
+use harness::watches::Watch;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind};
 
 const TIMEOUT_MS: i32 = 30_000;
@@ -23,7 +27,7 @@ fn watch_memory_is_limited_but_reconnecting_clients_keep_their_watches() {
         .find(|n| set(&mut greedy, *n) == SYSTEM_ERROR)
         .expect("the watches of one connection are limited");
     assert!((100..130).contains(&count), "{count} watches of 9 kB were accepted");
-    assert_eq!(greedy.call(&Op::add_watch("/y", 1)).err, SYSTEM_ERROR);
+    assert_eq!(greedy.call(&Watch::Recursive.set_request("/y")).err, SYSTEM_ERROR);
     assert_eq!(greedy.call(&Op::exists("/y", false)).err, NO_NODE, "a read without a watch must be answered");
     ensemble.wait_for_metric_in(1, "corral_watches_refused", 2..);
     ensemble.wait_for_line(1, &["memory limit for watches reached", "corral.memoryMaxMiB"]);

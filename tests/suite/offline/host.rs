@@ -1,4 +1,6 @@
 //! Runs one member on real files, with one client that only proposes log entries.
+//!
+//! The member is only the crate `consensus`, inside the test's process and without a client port.
 
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -173,11 +175,12 @@ fn create_body(path: &str) -> Vec<u8> {
     let mut body = bytes::BytesMut::new();
     body.text(path);
     body.text("some data");
+    // One ACL entry, with all permissions.
     body.put_i32(1);
     body.put_i32(31);
     body.text("world");
     body.text("anyone");
-    body.put_i32(0);
+    body.put_i32(proto::op::flags::PERSISTENT);
     body.into()
 }
 

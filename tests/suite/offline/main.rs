@@ -124,7 +124,9 @@ fn append_unknown_change(dir: &Path) {
     let newest = files.filter(|path| path.to_string_lossy().contains("/journal-")).max().unwrap();
     let mut bytes = fs::read(&newest).unwrap();
 
-    // Find the end of the last frame, and its number.
+    // Find the end of the last frame, and its number. The file's header has 16 bytes, with the salt
+    // of the checksums at offset 8. A frame has a number, a length and two checksums (24 bytes),
+    // followed by its changes, and is padded to a multiple of 8 bytes.
     let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap());
     let salt = u32::from_le_bytes(bytes[8..12].try_into().unwrap());
     let mut at = 16;

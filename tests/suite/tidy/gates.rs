@@ -1,6 +1,8 @@
 //! Checks that the release checklist runs each test that the guarantees cite.
 //!
-//! Also checks that nextest's filters match existing tests.
+//! The guarantees are in `tests/guarantees.md`. A *gate* is a `make` target that the checklist,
+//! `deploy/build/checklist.sh`, runs as one of its steps. The last test checks that nextest's
+//! filters match existing tests.
 
 use std::fs;
 
@@ -44,6 +46,7 @@ fn all_tests() -> Vec<Test> {
 /// Whether a step of this checklist runs the test.
 fn is_selected(test: &Test, checklist: &str) -> bool {
     let makefile = read("Makefile");
+    // `REST` is the Makefile's list of the suites that `make test` leaves out.
     let rest = makefile.lines().find(|line| line.starts_with("REST =")).unwrap();
     let steps: Vec<_> =
         checklist.lines().filter_map(|line| line.strip_prefix("step ")?.split(' ').next()).collect();
@@ -51,6 +54,7 @@ fn is_selected(test: &Test, checklist: &str) -> bool {
         steps.iter().filter_map(|step| makefile.split_once(&format!("\n{step}:"))?.1.split("\n\n").next());
     let mut commands = recipes.flat_map(str::lines).map(|line| line.replace("$(REST)", rest));
 
+    // Plain `cargo test` skips a suite with `test = false`.
     let manifest = read("tests/Cargo.toml");
     let is_opt_in = |suite: &String| {
         let mut targets = manifest.split("\n\n");

@@ -1,4 +1,7 @@
 //! Checks that modules import only from lower layers, and crates only from allowed crates.
+//!
+//! "Layers" in `ARCHITECTURE.md` lists the top-level modules of each crate, lowest layer first. The
+//! checks search the source text for paths such as `crate::module`, without parsing it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -123,16 +126,16 @@ fn first_names(code: &str, prefix: &str) -> BTreeSet<String> {
             None => drop(names.insert(identifier(rest))),
             Some(group) => {
                 let mut depth = 0;
-                let mut expecting = true;
+                let mut is_at_item_start = true;
                 for (index, c) in group.char_indices() {
                     match c {
                         '{' => depth += 1,
                         '}' if depth == 0 => break,
                         '}' => depth -= 1,
-                        ',' if depth == 0 => expecting = true,
-                        c if expecting && depth == 0 && !c.is_whitespace() => {
+                        ',' if depth == 0 => is_at_item_start = true,
+                        c if is_at_item_start && depth == 0 && !c.is_whitespace() => {
                             names.insert(identifier(&group[index..]));
-                            expecting = false;
+                            is_at_item_start = false;
                         }
                         _ => {}
                     }

@@ -177,6 +177,7 @@ impl Client {
         self.accept(packet.ok_or("the member sent nothing")?)
     }
 
+    /// Records an event, or returns a reply.
     fn accept(&mut self, packet: Packet) -> Fallible<Option<Reply>> {
         match packet {
             Packet::Event { zxid, kind, path } => {

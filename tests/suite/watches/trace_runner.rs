@@ -1,4 +1,7 @@
 //! Runs a golden trace with real members and clients, and prints what the clients received.
+//!
+//! A trace is a script of commands, such as `ann get /a watch` or `kill home`, each followed by its
+//! expected output. `home` names the member of most clients. `main.rs` lists all commands.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
@@ -27,6 +30,8 @@ pub(crate) struct TraceRunner {
     /// Zxid of the last write before a member was disconnected.
     disconnect_zxid: i64,
 }
+
+const ALL_PERMISSIONS: i32 = 31;
 
 /// Upper bound on a script's log entries that are not client writes.
 const OTHER_ENTRIES_MAX: i64 = 100;
@@ -165,6 +170,7 @@ impl TraceRunner {
         Ok(actors)
     }
 
+    /// Runs one command of one client. `words` has its arguments.
     fn run_client(&mut self, name: &str, verb: &str, words: &mut Words) -> Fallible<()> {
         if verb == "reads" {
             return self.reads_while_another_sets(name, words);
@@ -245,7 +251,7 @@ impl TraceRunner {
             }
             "shuts" | "frees" => {
                 let (scheme, id) = if verb == "shuts" { ("auth", "") } else { ("world", "anyone") };
-                let reply = client.call(&Op::set_acl(&words.next()?, 31, scheme, id))?;
+                let reply = client.call(&Op::set_acl(&words.next()?, ALL_PERMISSIONS, scheme, id))?;
                 client.record_write(&reply, describe(verb, &reply));
             }
             "proves" => {

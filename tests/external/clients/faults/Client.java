@@ -49,6 +49,8 @@ public class Client {
 
     private static void reportState(WatchedEvent event) {
         switch (event.getState()) {
+            // This client always logs in with SASL, on each connection. SyncConnected precedes that
+            // login, so reporting only SaslAuthenticated shows that both have succeeded.
             case SaslAuthenticated -> System.out.println("connected");
             case SyncConnected, Disconnected -> {}
             default -> System.out.println("failed session: " + event.getState());

@@ -1,4 +1,8 @@
 //! Starts the images with the mounts of existing compose files, and checks users and ownership.
+//!
+//! The plain image, `CORRAL_IMAGE`, runs as user 1000. The *drop-in* image, `CORRAL_DROP_IN_IMAGE`,
+//! also accepts volumes that belong to root: it starts as root, changes the owner of its data
+//! directories, and then switches to user 1000.
 
 use std::process::Command;
 
@@ -10,6 +14,7 @@ use crate::prepared;
 
 const DIRECTORIES_OF_ROOT: [&str; 2] = ["--tmpfs=/data:mode=755", "--tmpfs=/datalog:mode=755"];
 
+/// Starts a container. `image` is the environment variable that names its image.
 fn run(options: &[&str], image: &str, command: &[&str]) -> Container {
     Container::run(&[&["--network=none"], options, &[&prepared(image)], command].concat())
 }
@@ -22,6 +27,7 @@ fn log_of_failure(container: &Container) -> String {
 
 #[test]
 fn neither_the_server_nor_a_command_runs_as_root() {
+    // The image, the options of `docker run`, and the user that the server and a command must have.
     let rows: [(_, &[&str], _); 5] = [
         ("CORRAL_DROP_IN_IMAGE", &[], "1000"),
         ("CORRAL_DROP_IN_IMAGE", &["--entrypoint=/corral", "--read-only"], "1000"),
@@ -55,6 +61,8 @@ fn user_of_a_pause_process_in_a_shared_namespace_is_not_taken() {
 
 #[test]
 fn only_the_own_directories_change_their_owner() {
+    // Links lead from `/own` to `/other`, whose files must keep their owner. So must ZooKeeper's
+    // `version-2`.
     let script = "mkdir -p /own/version-2 /own/inner /other && touch /other/a /other/b /own/inner/c && \
                   ln -s /other /own/directory && ln -s /other/a /own/file && ln /other/b /own/hard && \
                   ZOO_DATA_DIR=/own/directory corral serve; ZOO_DATA_DIR=/own exec corral serve";

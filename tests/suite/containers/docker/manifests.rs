@@ -9,6 +9,8 @@ fn image_runs_the_scripts_of_existing_manifests() {
     let image = prepared("CORRAL_IMAGE");
     let stateful_set =
         "export ZOO_MY_ID=$((${HOSTNAME##*-} + 1)); exec /docker-entrypoint.sh zkServer.sh start-foreground";
+    // The options of `docker run`, the container's command, and a probe that must pass. The rows
+    // imitate manifests for the official image (two), for Bitnami's and for Confluent's.
     let rows: [(&[&str], &[&str], &str); 4] = [
         (
             &[],

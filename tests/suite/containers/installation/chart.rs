@@ -31,6 +31,7 @@ pub(super) fn render(values: &str) -> Value {
     serde_json::from_str(&run_successfully(&mut renderer(values))).unwrap()
 }
 
+/// The `command` of a container, a probe or a hook.
 pub(super) fn command(owner: &Value) -> Vec<&str> {
     owner["command"].as_array().unwrap().iter().map(|word| word.as_str().unwrap()).collect()
 }
@@ -105,9 +106,13 @@ fn each_value_has_an_effect() {
 
     // Every value in the schema is among the changes above. The suite `tidy` checks the manual.
     for (name, value) in schema["properties"].as_object().unwrap() {
-        let below = value["properties"].as_object().filter(|_| !["affinity", "resources"].contains(&&**name));
-        let paths =
-            below.map_or(vec![name.clone()], |all| all.keys().map(|key| format!("{name}.{key}")).collect());
+        // The keys of `affinity` and `resources` are those of Kubernetes, so one change covers
+        // each.
+        let is_passed_through = ["affinity", "resources"].contains(&name.as_str());
+        let paths = match value["properties"].as_object() {
+            Some(nested) if !is_passed_through => nested.keys().map(|key| format!("{name}.{key}")).collect(),
+            _ => vec![name.clone()],
+        };
         for path in paths {
             // A parent chart sets the first two, and the test above covers the third.
             let is_exempt = ["global", "enabled", "storage.persistent"].contains(&&*path);
@@ -188,10 +193,20 @@ fn rollout_under_load_loses_no_write() {
     let addresses = pods.each_ref().map(Container::client_address);
     let load = Load::start(&addresses, 3);
     // Only the probes pace the rollout. In the second rollout, each pod gets an empty volume.
-    for between in ["true", "rm -r /data/*"] {
+    for while_stopped in ["true", "rm -r /data/*"] {
         for pod in pods.iter().rev() {
             docker(&["stop", &pod.0]);
-            docker(&["run", "--rm", "--network=none", "--volumes-from", &pod.0, image, "sh", "-c", between]);
+            docker(&[
+                "run",
+                "--rm",
+                "--network=none",
+                "--volumes-from",
+                &pod.0,
+                image,
+                "sh",
+                "-c",
+                while_stopped,
+            ]);
             load.wait_for_progress(100);
             docker(&["start", &pod.0]);
             wait_until_ready(pod);
@@ -218,8 +233,9 @@ fn rollout_under_load_loses_no_write() {
     pods[0].wait_for(&["corral", "health", "--in-sync=all"]);
     check_load(&addresses, &load.pause());
 
-    let job = &chart["CronJob/zk-corral-backup"]["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"]
-        [0];
+    // The backup job works against these pods.
+    let job_template = &chart["CronJob/zk-corral-backup"]["spec"]["jobTemplate"];
+    let job = &job_template["spec"]["template"]["spec"]["containers"][0];
     let printed = docker(
         &[&["run", "--rm", "--network", &network.0], &RESTRICTED[..], &[image], &command(job)].concat(),
     );

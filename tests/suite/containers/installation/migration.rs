@@ -1,4 +1,8 @@
 //! Migrates an ensemble of Debian's ZooKeeper package, and removes that package.
+//!
+//! Each host is a container with systemd. The migration has three steps: Corral *follows* ZooKeeper
+//! and copies its writes, `corral migrate --switch` stops ZooKeeper and lets Corral serve, and
+//! `corral migrate --finish` makes Corral independent of ZooKeeper's files.
 
 use std::fs;
 
@@ -49,7 +53,8 @@ fn switch(hosts: &[Container]) {
     let [stop, start] = ["--stop", "--start"].map(documented);
     let options = ["--members", "zoo1,zoo2,zoo3", "--via", &via, "--stop", &stop, "--start", &start];
 
-    // ZooKeeper's leader may step down before the proof, and then serves again.
+    // ZooKeeper's leader may step down before the members are sure that they have all its commits.
+    // The switch then rolls back, and can be repeated.
     wait::until("the switch succeeded", || {
         let output = run_corral(&[&["migrate", "--switch"], &options[..]].concat());
         let text = output_text(&output);

@@ -1,4 +1,7 @@
 //! Installs, upgrades and removes the packages on bare Debian hosts with systemd, in containers.
+//!
+//! `/packages` has each package in two revisions of the same build, so that one can upgrade the
+//! other.
 
 use std::process::Command;
 
@@ -21,6 +24,7 @@ const PREVIEW_PACKAGE: &str = "0.1.0-1";
 
 const IN_SYNC: [&str; 3] = ["corral", "health", "--in-sync"];
 
+/// Turns the sample configuration into that of an ensemble. The host `zoo2` gets the id 2.
 const CONFIGURE: &str = "sed -i '/^clientPortAddress/d; s/^#server/server/' /etc/corral/zoo.cfg; \
                          hostname | tr -d a-z >/var/lib/corral/myid";
 
@@ -140,6 +144,7 @@ fn deb_of_the_previous_release_is_upgraded_and_restored_under_load() {
     }
     hosts.iter().for_each(|host| host.wait_for(&IN_SYNC));
 
+    // This watcher stays disconnected through the upgrades, and must receive its events afterwards.
     let watcher = AbsentWatcher::after_full_history(addresses[0]);
 
     let load = Load::start(&addresses, 3);

@@ -8,6 +8,7 @@ use harness::containers::root;
 use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, EnsembleOptions, Op};
 
+/// Splits a text into names. `*` and `…` stay in a name, where they mark it as a pattern.
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_ascii_alphanumeric() && !"_*…".contains(c))
 }
@@ -49,11 +50,12 @@ fn each_documented_metric_exists() {
         // Skip the section about logs, which names log fields.
         let text = text.split("\n## Logs\n").next().unwrap();
         let paragraphs = text.split("\n\n").filter(|paragraph| !paragraph.starts_with("Missing:"));
+        // Every second piece stands between backticks.
         let code = paragraphs.flat_map(|paragraph| paragraph.split('`').skip(1).step_by(2));
 
-        for word in code.flat_map(words).filter(|word| {
-            word.trim_matches('_') == *word && word.contains('_') && !word.contains(['*', '…'])
-        }) {
+        let is_snake_case_name =
+            |word: &&str| word.trim_matches('_') == *word && word.contains('_') && !word.contains(['*', '…']);
+        for word in code.flat_map(words).filter(is_snake_case_name) {
             let is_in_mntr = |name: &str| mntr.contains(&*format!("zk_{name}"));
             let exists = match word.split_once('_').unwrap().0 {
                 // Not a metric, but a prefix that the documents pass to `grep`.

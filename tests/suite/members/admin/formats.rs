@@ -3,12 +3,14 @@
 //! The formats must match, because tools parse them.
 //!
 //! The expected output, `forms.txt`, is generated: `make apache` records it from members of Apache
-//! ZooKeeper 3.9. Review the diff afterwards. Numbers, ids, addresses and dates are left out.
+//! ZooKeeper 3.9. Review the diff afterwards. It has the *form* of each answer: the text without
+//! its numbers, ids, addresses and dates, or the keys of a JSON answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
 
+use harness::codes::NO_NODE;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{Connection, EnsembleOptions, Op, ServerKind, wait};
 use serde_json::Value;
@@ -171,7 +173,7 @@ fn clients(cluster: &AdminEnsemble, id: usize) -> [Connection; 2] {
     assert_eq!(one.call(&Op::create(&format!("/held-{id}"), b"", EPHEMERAL)).err, 0);
     assert_eq!(one.call(&Op::sync("/made")).err, 0);
     assert_eq!(one.call(&Op::get_data("/made", true)).err, 0);
-    assert_eq!(two.call(&Op::exists("/missing", true)).err, -101);
+    assert_eq!(two.call(&Op::exists("/missing", true)).err, NO_NODE);
 
     // Corral lists a watch once it is replicated, and the reply does not wait for that.
     wait::until("the watches were listed", || {

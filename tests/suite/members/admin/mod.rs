@@ -1,12 +1,16 @@
 //! Tests four-letter words, the AdminServer and the metrics of real members.
+//!
+//! Corral replicates watches, so every member lists all of them. A session's *home member* is the
+//! one to which it last connected. The metrics call a watch *armed* when a client sets it.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 
-use harness::codes::{CREATED, DATA_CHANGED};
-use harness::connection::ConnectRequest;
+use harness::codes::{CREATED, DATA_CHANGED, DELETED, NO_NODE};
+use harness::connection::{ConnectRequest, PING_XID};
 use harness::op::flags::PERSISTENT;
 use harness::ports::PortRange;
+use harness::watches::Watch;
 use harness::{ConnectResponse, Connection, Ensemble, EnsembleOptions, Op, is_apache, wait};
 use serde_json::{Value, json};
 
@@ -16,11 +20,15 @@ mod metrics_reference;
 
 const TIMEOUT_MS: i32 = 30_000;
 
+/// The xid with which client libraries send their watches after a reconnect.
+const SET_WATCHES_XID: i32 = -8;
+
 const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 
 /// An ensemble whose members serve HTTP on two ports each: the AdminServer's and the metrics port.
 struct AdminEnsemble {
     ensemble: Ensemble,
+    /// For each member, the addresses of its AdminServer and of its metrics port.
     ports: Vec<[SocketAddr; 2]>,
     _ports: PortRange,
 }
@@ -126,8 +134,8 @@ fn every_member_lists_all_watches_and_their_home_members() {
     let (mut two, second) = cluster.client(2);
     assert_eq!(one.call(&Op::create("/made", b"", PERSISTENT)).err, 0);
     assert_eq!(one.call(&Op::get_data("/made", true)).err, 0);
-    assert_eq!(one.call(&Op::exists("/missing", true)).err, -101);
-    assert_eq!(one.call(&Op::add_watch("/tree", 1)).err, 0);
+    assert_eq!(one.call(&Op::exists("/missing", true)).err, NO_NODE);
+    assert_eq!(one.call(&Watch::Recursive.set_request("/tree")).err, 0);
     assert_eq!(two.call(&Op::sync("/made")).err, 0);
     assert_eq!(two.call(&Op::get_children("/", true)).err, 0);
     assert_eq!(two.call(&Op::exists("/made", true)).err, 0);
@@ -202,7 +210,7 @@ fn every_member_lists_all_watches_and_their_home_members() {
     assert_eq!(response.session, a);
     one.send(&Op::ping()).unwrap();
     assert_eq!(one.expect_event(), (DATA_CHANGED, "/made".to_owned()));
-    assert_eq!(one.expect_reply().xid, -2);
+    assert_eq!(one.expect_reply().xid, PING_XID);
     cluster.wait_for_word(
         "wchs",
         "2 connections watching 3 paths\nTotal watches:3\n\
@@ -227,7 +235,7 @@ fn metrics_count_armed_fired_and_replayed_watches() {
     assert_eq!(writer.call(&Op::create("/made", b"", PERSISTENT)).err, 0);
     assert_eq!(client.call(&Op::sync("/made")).err, 0);
     assert_eq!(client.call(&Op::get_data("/made", true)).err, 0);
-    assert_eq!(client.call(&Op::exists("/missing", true)).err, -101);
+    assert_eq!(client.call(&Op::exists("/missing", true)).err, NO_NODE);
 
     let armed =
         |id, kind: &str| cluster.metric(id, &format!("corral_watches_armed_total{{kind=\"{kind}\"}}"));
@@ -239,6 +247,7 @@ fn metrics_count_armed_fired_and_replayed_watches() {
         cluster.wait_for(id, "corral_known_watches", 2.0);
     }
 
+    // A note is a new or removed watch, and a report is the log command that replicates notes.
     cluster.wait_for(1, "corral_watch_notes_total", 2.0);
     cluster.wait_for(1, "corral_watch_notes_waiting", 0.0);
     assert!((1.0..=2.0).contains(&cluster.metric(1, "corral_watch_reports_total")));
@@ -275,8 +284,8 @@ fn metrics_count_armed_fired_and_replayed_watches() {
     assert_eq!(deleted.err, 0);
     let resume = ConnectRequest::resume(&response, deleted.zxid - 1);
     let (mut client, _) = Connection::connect(cluster.ensemble.address(1), &resume);
-    client.send_as(-8, &Op::set_watches(deleted.zxid - 1, [&["/made"], &[], &[]])).unwrap();
-    assert_eq!(client.expect_event(), (2, "/made".to_owned()));
+    client.send_as(SET_WATCHES_XID, &Op::set_watches(deleted.zxid - 1, [&["/made"], &[], &[]])).unwrap();
+    assert_eq!(client.expect_event(), (DELETED, "/made".to_owned()));
     assert_eq!(replayed(1, "set_watches"), 1.0);
 
     // `mntr`, `monitor` and the AdminServer's metrics have the same values.

@@ -1,4 +1,7 @@
 //! Tests a member's memory when many clients send too fast, stop reading, or stall mid-request.
+//!
+//! The buffers of all connections share one budget. When it is used up, the member *makes room* by
+//! closing slow clients.
 
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};
@@ -8,11 +11,12 @@ use std::time::Duration;
 use harness::connection::{ConnectRequest, encode_request};
 use harness::idle_sessions::take_all_file_descriptors;
 use harness::op::flags::EPHEMERAL;
+use harness::watches::Watch;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
 
 use super::{chart_members, create, open, write_all};
 
-const CLOSED: &str = "corral_slow_clients_closed";
+const SLOW_CLIENTS_CLOSED: &str = "corral_slow_clients_closed";
 
 /// The bound for all buffers of a thousand connections.
 const GROWTH_MIB_MAX: u64 = 160;
@@ -112,7 +116,7 @@ fn thousand_readers_of_one_large_value_all_get_it() {
     }
 
     fixture.check(GROWTH_MIB_MAX);
-    fixture.ensemble.wait_for_metric(1, CLOSED, 0);
+    fixture.ensemble.wait_for_metric(1, SLOW_CLIENTS_CLOSED, 0);
 }
 
 #[test]
@@ -127,7 +131,7 @@ fn paused_readers_of_replaced_values_make_room() {
     }
 
     fixture.check(GROWTH_MIB_MAX);
-    fixture.ensemble.wait_for_metric_in(1, CLOSED, 1..);
+    fixture.ensemble.wait_for_metric_in(1, SLOW_CLIENTS_CLOSED, 1..);
 }
 
 #[test]
@@ -137,8 +141,7 @@ fn clients_that_stop_within_a_request_make_room() {
     let pause = |writer| send_and_pause(writer, &write[..write.len() - 1]);
     let paused: Vec<_> = fixture.open_clients(300).into_iter().map(pause).collect();
 
-    // This write queues behind all of them, so the member must close a whole pool of them at a
-    // time.
+    // This write queues behind all of them, so the member must close many of them at a time.
     assert_eq!(fixture.probe_client.call(&Op::set_data("/large", &large(2), -1)).err, 0);
     fixture.check(GROWTH_MIB_MAX);
     fixture.ensemble.wait_for_line(1, &["Closing a slow client"]);
@@ -179,7 +182,7 @@ fn paused_watchers_share_one_budget_and_lose_no_event() {
 
     let add_watcher = |_| {
         let (mut watcher, session) = Connection::open(fixture.ensemble.address(1), i32::MAX);
-        let zxid = watcher.call(&Op::add_watch("/small", 1)).zxid;
+        let zxid = watcher.call(&Watch::Recursive.set_request("/small")).zxid;
         (watcher, ConnectRequest::resume(&session, zxid))
     };
     let mut watchers: Vec<_> = (0..300).map(add_watcher).collect();

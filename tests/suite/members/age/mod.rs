@@ -7,7 +7,7 @@ mod state;
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op};
 
-/// Members with the memory limit that results from the chart's 1 GiB.
+/// Members with the memory limit that they would have in a pod of the Helm chart, which has 1 GiB.
 fn chart_members(members: usize) -> EnsembleOptions {
     EnsembleOptions::members(members)
         .with_config_line("corral.memoryMaxMiB=204")
@@ -30,6 +30,7 @@ fn write_all(client: &mut Connection, writes: impl Iterator<Item = Op>) {
     let mut writes = writes.peekable();
     while writes.peek().is_some() {
         let reply = client.call(&Op::multi(&writes.by_ref().take(1_000).collect::<Vec<_>>()));
+        // A failed multi has no error in its header, but its body begins with the type -1.
         assert!(reply.err == 0 && !reply.body.starts_with(&[0xff; 4]), "{:?}", reply.multi_errors());
     }
 }

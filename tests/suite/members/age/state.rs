@@ -1,4 +1,6 @@
 //! Tests the state's memory use after quiet hours, snapshots, deletions and a long downtime.
+//!
+//! The *history* is the part of the state that keeps recent changes for clients that missed events.
 
 use std::time::Duration;
 
@@ -25,6 +27,7 @@ fn quiet_hours_with_a_full_history_take_no_memory() {
     write_all(&mut client, std::iter::repeat_n(write.clone(), HISTORY_CHANGES_MAX - 2 * BATCHES as usize));
 
     let before = ensemble.peak_memory_mib(1);
+    // Each step jumps over the longest time for which a change may wait for its write to disk.
     for step in 1..=2 * BATCHES {
         ensemble.set_clocks_ahead(step * PERSIST_DELAY_MAX);
         assert_eq!(client.call(&write).err, 0);

@@ -1,12 +1,16 @@
 //! Tests what ACLs allow to authenticated clients, and what they hide from others.
 
-use harness::codes::{AUTH_FAILED, CHILDREN_CHANGED, DATA_CHANGED, INVALID_ACL, NO_AUTH};
+use harness::codes::{
+    AUTH_FAILED, CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED, INVALID_ACL, NO_AUTH, NO_NODE,
+};
 use harness::connection::{ConnectRequest, create_with_acl_entries};
 use harness::op::flags::PERSISTENT;
+use harness::watches::Watch;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind};
 
 use super::digest_md5::authenticate;
 use super::{ALL, READ, TIMEOUT_MS, options_with_users, with_property};
+use crate::opcode;
 
 #[test]
 fn sasl_acls_apply_on_every_member() {
@@ -24,6 +28,7 @@ fn sasl_acls_apply_on_every_member() {
     assert_eq!(bob.call(&Op::create_with_acl("/digest", ALL, "digest", "bob:hash")).err, 0);
     assert_eq!(bob.call(&Op::create_with_acl("/no", ALL, "sasl", "a@b@c")).err, INVALID_ACL);
 
+    // The user and password, and the error codes for `/mine`, `/everybodys`, `/eves` and `/digest`.
     let rows = [
         (None, [NO_AUTH, NO_AUTH, NO_AUTH, NO_AUTH]),
         (Some(("plain", "plainsecret")), [NO_AUTH, 0, NO_AUTH, NO_AUTH]),
@@ -166,7 +171,7 @@ fn unreadable_znode_is_hidden_from_every_operation() {
         Op::get_data("/hidden", false),
         Op::get_children("/hidden", false),
         Op::get_acl("/hidden"),
-        Op::raw(104, |out| proto::jute::write::Writer::text(out, "/hidden")),
+        Op::raw(opcode::GET_ALL_CHILDREN_NUMBER, |out| proto::jute::write::Writer::text(out, "/hidden")),
         Op::set_data("/hidden", b"", -1),
         Op::set_acl("/hidden", ALL, "world", "anyone"),
         Op::create("/hidden/child", b"", PERSISTENT),
@@ -175,7 +180,7 @@ fn unreadable_znode_is_hidden_from_every_operation() {
     }
 
     // `exists` of a missing znode needs no permission.
-    assert_eq!(anonymous.call(&Op::exists("/hidden/no", false)).err, -101);
+    assert_eq!(anonymous.call(&Op::exists("/hidden/no", false)).err, NO_NODE);
 
     // Clients with READ but not ADMIN see the ACL without digests. Those with ADMIN see all of it.
     let acl = [(ALL, "auth", ""), (READ, "world", "anyone")];
@@ -202,9 +207,9 @@ fn watch_events_are_filtered_by_acl() {
         anonymous.call(&Op::sync("/"));
         assert_eq!(anonymous.call(&Op::get_data("/data", true)).err, 0);
         assert_eq!(anonymous.call(&Op::get_children("/children", true)).err, 0);
-        assert_eq!(anonymous.call(&Op::exists("/created", true)).err, -101);
+        assert_eq!(anonymous.call(&Op::exists("/created", true)).err, NO_NODE);
         assert_eq!(anonymous.call(&Op::exists("/deleted", true)).err, 0);
-        assert_eq!(anonymous.call(&Op::add_watch("/tree", 1)).err, 0);
+        assert_eq!(anonymous.call(&Watch::Recursive.set_request("/tree")).err, 0);
         assert_eq!(anonymous.call(&Op::create("/mark", b"", PERSISTENT)).err, 0);
 
         for path in ["/data", "/children", "/deleted"] {
@@ -236,7 +241,7 @@ fn watch_events_are_filtered_by_acl() {
         }
         assert_eq!(
             events,
-            [(1, "/tree/shown".to_owned()), (2, "/tree/shown".to_owned())],
+            [(CREATED, "/tree/shown".to_owned()), (DELETED, "/tree/shown".to_owned())],
             "from member {id}"
         );
         assert_eq!(anna.call(&Op::create("/deleted", b"", PERSISTENT)).err, 0);

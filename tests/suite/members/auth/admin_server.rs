@@ -10,9 +10,11 @@ use harness::{Ensemble, EnsembleOptions, Op, corral_binary};
 
 use super::ALL;
 
+/// The super users: `super` with the password `secret`, and the certificate of `operator`.
 const SUPER_USERS: &str = "DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n\
                            X509AuthenticationProvider.superUser=CN=operator";
 
+/// The routes for health checks and monitoring, which need no login.
 const PROBES: [&str; 3] = ["/commands/ruok", "/commands/monitor", "/metrics"];
 
 struct AdminServer {
@@ -142,6 +144,7 @@ fn certificate_opens_the_console_only_for_its_own_pages() {
 fn idle_and_slow_connections_block_no_request() {
     let server = AdminServer::start("admin.portUnification=true");
     let address = server.ensemble.admin_address(1).unwrap();
+    // The connections send nothing, the start of a request, or the start of a TLS handshake.
     for start in [&b""[..], b"GET /commands/ruok HTTP/1.1\r\nHost: loc", &[0x16, 3, 1]] {
         let open = |_| {
             let mut connection = TcpStream::connect(address).unwrap();

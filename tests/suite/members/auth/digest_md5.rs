@@ -1,4 +1,7 @@
 //! Authenticates as a DIGEST-MD5 client, by the formulas of RFC 2831, section 2.1.2.1.
+//!
+//! The client sends an empty token, and receives a challenge with a nonce. It sends a [`Response`]
+//! with a hash of its password and that nonce, and the server answers with a hash of its own.
 
 use bytes::Bytes;
 use harness::connection::Reply;
@@ -14,8 +17,11 @@ pub(crate) struct Response {
     pub(crate) realm: String,
     pub(crate) nonce: String,
     pub(crate) uri: String,
+    /// How often the client has used this nonce (`nc`).
     pub(crate) count: String,
+    /// The quality of protection.
     pub(crate) qop: String,
+    /// The authorization id: the user as whom the client wants to act.
     pub(crate) authzid: Option<String>,
     /// Directives to leave out.
     pub(crate) omitted: Vec<&'static str>,
@@ -23,6 +29,7 @@ pub(crate) struct Response {
     pub(crate) suffix: String,
 }
 
+/// The client's nonce.
 const CNONCE: &str = "0123456789abcdef";
 
 impl Response {
@@ -71,6 +78,7 @@ impl Response {
         format!("rspauth={}", self.value(":"))
     }
 
+    /// Computes the hash of the password. Client and server differ only in the prefix of A2.
     fn value(&self, a2_prefix: &str) -> String {
         let Self { user, password, realm, nonce, uri, count, qop, .. } = self;
         let mut a1 = Md5::digest(format!("{user}:{realm}:{password}")).to_vec();
@@ -79,13 +87,13 @@ impl Response {
             a1.extend(format!(":{authzid}").bytes());
         }
 
-        let a1 = hex(&a1);
-        let a2 = hex(format!("{a2_prefix}{uri}").as_bytes());
-        hex(format!("{a1}:{nonce}:{count}:{CNONCE}:{qop}:{a2}").as_bytes())
+        let a1 = md5_hex(&a1);
+        let a2 = md5_hex(format!("{a2_prefix}{uri}").as_bytes());
+        md5_hex(format!("{a1}:{nonce}:{count}:{CNONCE}:{qop}:{a2}").as_bytes())
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+fn md5_hex(bytes: &[u8]) -> String {
     Md5::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

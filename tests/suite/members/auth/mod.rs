@@ -26,6 +26,7 @@ use tempfile::NamedTempFile;
 /// A long session timeout, because clients send no pings while others write or wait.
 const TIMEOUT_MS: i32 = 60_000;
 
+/// Permissions of an ACL entry.
 const ALL: i32 = 31;
 const READ: i32 = 1;
 

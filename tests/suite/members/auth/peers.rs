@@ -1,4 +1,7 @@
 //! Tests how members authenticate each other and encrypt their traffic.
+//!
+//! Members prove their identity with TLS certificates or with a shared secret. A member that its
+//! peers reject does not serve, so it answers the four-letter word `isro` with `null`.
 
 use std::fs;
 use std::io::Read as _;

@@ -1,6 +1,6 @@
 //! Tests members that require authentication.
 
-use harness::codes::AUTH_REQUIRED;
+use harness::codes::{AUTH_REQUIRED, DATA_CHANGED};
 use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind};
@@ -8,6 +8,7 @@ use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind};
 use super::digest_md5::{authenticate, log_in, token};
 use super::{SASL_CLASS, TIMEOUT_MS, options_with_users};
 
+/// One request of each kind that must be rejected before a login.
 fn requests() -> Vec<Op> {
     vec![
         Op::ping(),
@@ -51,7 +52,8 @@ fn unauthenticated_client_is_disconnected_after_any_request() {
 
     let mut connection = ensemble.open(1);
     assert_eq!(connection.call(&Op::auth("digest", b"anna:secret")).err, 0);
-    for op in requests().into_iter().filter(|op| op.opcode != 101) {
+    let set_watches = Op::set_watches(0, [&[], &[], &[]]).opcode;
+    for op in requests().into_iter().filter(|op| op.opcode != set_watches) {
         assert_eq!(connection.call(&op).err, 0, "operation {}", op.opcode);
     }
 }
@@ -110,7 +112,7 @@ fn missed_events_are_sent_only_after_authentication() {
     );
 
     authenticate(&mut reconnected, "bob", "bobsecret");
-    assert_eq!(reconnected.call_with_events(&Op::ping()).0, [(3, "/a".to_owned())]);
+    assert_eq!(reconnected.call_with_events(&Op::ping()).0, [(DATA_CHANGED, "/a".to_owned())]);
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! Tests the SASL exchange token by token.
 
-use harness::codes::{AUTH_FAILED, AUTH_REQUIRED};
+use harness::codes::{AUTH_FAILED, AUTH_REQUIRED, MALFORMED};
 use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, EnsembleOptions, Op, ServerKind};
 
 use super::digest_md5::{Response, authenticate, challenge, log_in, token};
-use super::options_with_users;
+use super::{ALL, options_with_users};
+use crate::opcode;
 
 #[test]
 fn users_of_the_jaas_file_can_authenticate() {
@@ -46,6 +47,7 @@ fn invalid_response_is_rejected_and_disconnects() {
     let ensemble = Ensemble::start(&options);
 
     type Change = fn(&mut Response);
+    // What differs from the correct response, how to change it, and whether it is still accepted.
     let rows: [(&str, Change, bool); 24] = [
         ("unchanged", |_| {}, true),
         ("an authorization id", |r| r.authzid = Some("eve".into()), true),
@@ -169,7 +171,7 @@ fn tokens_are_answered_in_request_order() {
     // The authentication applies to the requests sent after the token.
     let response = Response::new("bob", "bobsecret", &challenge);
     connection.send(&Op::sasl(response.token().as_bytes())).unwrap();
-    connection.send(&Op::create_with_acl("/mine", 31, "auth", "")).unwrap();
+    connection.send(&Op::create_with_acl("/mine", ALL, "auth", "")).unwrap();
     assert_eq!(token(&connection.expect_reply()).unwrap(), response.server_proof().as_bytes());
     assert_eq!(connection.expect_reply().path(), "/mine");
     assert_eq!(connection.call(&Op::get_acl("/mine")).acl(), ["31 sasl:bob"]);
@@ -187,7 +189,8 @@ fn malformed_token_is_rejected_without_affecting_other_clients() {
     authenticate(&mut bob, "bob", "bobsecret");
 
     let mut connection = ensemble.open(1);
-    assert_eq!(connection.call(&Op::raw(102, |_| {})).err, -5);
+    // A `sasl` request without a token, and one whose token is too long.
+    assert_eq!(connection.call(&Op::raw(opcode::SASL, |_| {})).err, MALFORMED);
     let reply = connection.call(&Op::sasl(&[b'x'; 4_097]));
     assert_eq!((reply.zxid, reply.err, token(&reply)), (0, AUTH_FAILED, None));
     connection.expect_disconnect();

@@ -1,10 +1,14 @@
 //! Tests that the missed events of a reconnected client wait for all its logins, however slow.
+//!
+//! A client receives events only for znodes that it may read, and it must log in again on each
+//! connection. So the member holds the events back until the first request that is not a login.
 
 use std::time::Duration;
 
 use harness::codes::CREATED;
 use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
+use harness::watches::Watch;
 use harness::{Connection, Ensemble, Op, is_apache};
 
 use super::digest_md5::{Response, challenge};
@@ -16,6 +20,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// A login, and the path, scheme and id of a znode that only this identity may read.
 #[derive(Clone, Copy, Debug)]
 struct Login {
+    /// The credentials of the `digest` scheme, or `None` for the SASL login of `bob`.
     digest: Option<&'static str>,
     znode: [&'static str; 3],
 }
@@ -34,6 +39,7 @@ fn missed_events_wait_for_the_first_request_that_is_no_login() {
 
     let (options, _jaas) = options_with_users(1);
     let ensemble = Ensemble::start(&options.with_config_line(SASL_CLASS));
+    // For each client: its logins after the reconnect, and the request that follows them.
     let rows: [(&[Login], Op); 6] = [
         (&[], Op::ping()),
         (&[ANNA], Op::ping()),
@@ -45,7 +51,7 @@ fn missed_events_wait_for_the_first_request_that_is_no_login() {
 
     let sessions = rows.each_ref().map(|_| {
         let (mut client, response) = Connection::open(ensemble.address(1), 10_000);
-        assert_eq!(client.call(&Op::add_watch("/", 1)).err, 0);
+        assert_eq!(client.call(&Watch::Recursive.set_request("/")).err, 0);
         client.disconnect();
         response
     });

@@ -1,4 +1,8 @@
 //! Tests that a reconnecting client can log in and send its watch lists while the disk stalls.
+//!
+//! A reconnect *attaches* the session to its new connection through a log entry, which needs the
+//! disk. If that takes long, the member sends the connect response early, and answers logins and
+//! watch lists without waiting for the entry.
 
 use harness::codes::{AUTH_FAILED, CREATED};
 use harness::connection::ConnectRequest;

@@ -1,11 +1,14 @@
 //! Tests TLS connections and authentication by certificate.
+//!
+//! The test client has no TLS, so it connects through a local [`Tunnel`] that presents the
+//! certificate.
 
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use harness::certificates::{Certificates, PASSWORD};
-use harness::codes::{AUTH_REQUIRED, INVALID_ACL, NO_AUTH};
+use harness::codes::{AUTH_REQUIRED, DATA_CHANGED, INVALID_ACL, NO_AUTH};
 use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
 use harness::ports::PortRange;
@@ -189,6 +192,7 @@ fn secure_port_accepts_only_tls() {
     let mut plain = Connection::dial(secure).unwrap();
     assert!(plain.handshake(&ConnectRequest::new(TIMEOUT_MS)).is_err());
 
+    // Whether the health check passes, and whether its output mentions TLS.
     let health = |options: &[&str]| {
         let output = corral_command(&["health", &secure.to_string()]).args(options).output().unwrap();
         (output.status.success(), output_text(&output).contains("TLS"))
@@ -200,6 +204,7 @@ fn secure_port_accepts_only_tls() {
     assert_eq!(ensemble.open(1).call(&Op::ping()).err, AUTH_REQUIRED);
 }
 
+/// The keeper port is the additional client port for ClickHouse.
 #[test]
 fn keeper_port_accepts_what_the_client_ports_accept_at_its_address() {
     let certificates = Certificates::new();
@@ -257,7 +262,7 @@ fn large_replies_and_single_events_arrive_over_tls() {
     for round in 0..20 {
         assert_eq!(reader.call(&Op::get_data("/large", true)).err, 0);
         assert_eq!(writer.call(&Op::set_data("/large", round.to_string().as_bytes(), -1)).err, 0);
-        assert_eq!(reader.expect_event(), (3, "/large".to_owned()));
+        assert_eq!(reader.expect_event(), (DATA_CHANGED, "/large".to_owned()));
     }
     reader.disconnect();
 }

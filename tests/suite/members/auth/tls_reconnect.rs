@@ -1,10 +1,12 @@
 //! Tests many TLS clients that return at the same moment, after a restart of their server.
 //!
-//! `CORRAL_STORM_SESSIONS=10000 cargo test --test members tls_reconnect -- --nocapture` runs the
-//! test with the documented number of clients, which abandon a slow connection as ZooKeeper's
-//! clients do. By default there are fewer clients, and they wait indefinitely, so only the member
-//! can cause a second handshake. It is right to do so if this process gets too little CPU time to
+//! Each client must need only one handshake. By default the clients wait indefinitely, so only the
+//! member can cause a second one. It may rightly do so if this process gets too little CPU time to
 //! answer within the member's connect timeout.
+//!
+//! For a *measured run*, use
+//! `CORRAL_STORM_SESSIONS=10000 cargo test --test members tls_reconnect -- --nocapture`. It has the
+//! documented number of clients, which abandon a slow connection as ZooKeeper's clients do.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use harness::certificates::Certificates;
 use harness::connection::{
-    ConnectRequest, FrameStream, decode_connect_response, encode_connect_request, encode_request,
+    ConnectRequest, FrameStream, PING_XID, decode_connect_response, encode_connect_request, encode_request,
 };
 use harness::idle_sessions::take_all_file_descriptors;
 use harness::{ConnectResponse, Ensemble, Op, ServerKind, wait};
@@ -69,24 +71,24 @@ fn clients_that_return_together_shake_hands_once() {
         let client = Client { connector: config.clone().into(), counts: counts.clone(), session: None };
         runtime.spawn(client.run(ensemble.address(1), connect_timeout));
     }
-    let connected = |expected: usize| {
+    let wait_for_connected = |expected: usize| {
         wait::until("all clients were connected, or none", || {
             assert!(!counts.has_expiry.load(Ordering::SeqCst), "the handshakes have outlasted a session");
             (counts.connected.load(Ordering::SeqCst) == expected).then_some(())
         });
     };
-    connected(count);
+    wait_for_connected(count);
 
     counts.is_restarting.store(true, Ordering::SeqCst);
     ensemble.kill(1);
-    connected(0);
+    wait_for_connected(0);
     counts.handshakes.store(0, Ordering::SeqCst);
 
     let start = Instant::now();
     ensemble.start_member(1);
     ensemble.wait_until_serving();
     counts.is_restarting.store(false, Ordering::SeqCst);
-    connected(count);
+    wait_for_connected(count);
 
     let handshakes = counts.handshakes.load(Ordering::SeqCst);
     eprintln!("{count} clients returned within {:?}, with {handshakes} handshakes", start.elapsed());
@@ -139,7 +141,7 @@ async fn send_pings(connection: &mut FrameStream<TlsStream<TcpStream>>) -> io::R
         tokio::select! {
             frame = connection.read_frame() => drop(frame?),
             () = sleep(CONNECT_TIMEOUT) => {
-                connection.write(&encode_request(-2, &Op::ping())).await?;
+                connection.write(&encode_request(PING_XID, &Op::ping())).await?;
             }
         }
     }

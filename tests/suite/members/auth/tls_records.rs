@@ -1,4 +1,7 @@
 //! Tests that no TLS record holds bytes of two packets.
+//!
+//! This is one of the rules of the wire in `proto/protocol.md`. The client's requests pass through
+//! a tunnel, which adds TLS, and a relay, which inspects the records of the member.
 
 use harness::certificates::Certificates;
 use harness::op::flags::PERSISTENT;

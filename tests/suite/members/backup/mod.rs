@@ -1,4 +1,7 @@
 //! Tests backups and the ensembles that are restored from them.
+//!
+//! `corral backup` downloads the state from a member's AdminServer into a file. `corral restore`
+//! writes that file into the data directory of a stopped member.
 
 mod zxids;
 
@@ -9,6 +12,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use harness::codes::NO_NODE;
 use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{
@@ -16,9 +20,12 @@ use harness::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::ALL_PERMISSIONS;
+
 /// Longer than any fault of these tests.
 const TIMEOUT_MS: i32 = 30_000;
 
+/// The login of the super user, and the configuration line that defines this user.
 const SUPER: &str = "digest:super:secret";
 const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
@@ -32,6 +39,7 @@ fn value_after(output: &Output, word: &str) -> String {
 /// An ensemble whose members have AdminServers. It is not started yet.
 struct AdminEnsemble {
     ensemble: Ensemble,
+    /// The address of each member's AdminServer.
     admin: Vec<String>,
 }
 
@@ -77,7 +85,8 @@ fn create(client: &mut Connection, path: &str, flags: i32) {
     assert_eq!(client.call(&Op::create(path, b"data", flags)).err, 0, "{path}");
 }
 
-/// Also checks that a restored server publishes no member of the old ensemble.
+/// A restored ensemble has exactly the writes before the backup, and neither the sessions nor the
+/// member addresses of the old ensemble.
 #[test]
 fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
     if ServerKind::under_test().is_apache() {
@@ -102,7 +111,7 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
 
     // This write is not in the backup.
     create(&mut client, "/later", PERSISTENT);
-    let last = client.call(&Op::get_data("/later", false)).zxid;
+    let last_old_zxid = client.call(&Op::get_data("/later", false)).zxid;
     let repeated = old.backup(2, &file, &[]);
     assert!(output_text(&repeated).contains("already exists"), "{}", output_text(&repeated));
 
@@ -113,6 +122,7 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
     old.ensemble.stop_all();
     drop(old);
 
+    // Restore the backup into a new ensemble, whose data directories must then be identical.
     let mut new = AdminEnsemble::prepare(&EnsembleOptions::members(3));
     let digest = new.restore_all(&file, &[]);
     let dirs: Vec<String> = new.data_dirs().iter().map(|directory| directory.display().to_string()).collect();
@@ -137,7 +147,7 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
         for path_not_in_backup in ["/later", "/goes"] {
             assert_eq!(
                 client.call(&Op::get_data(path_not_in_backup, false)).err,
-                -101,
+                NO_NODE,
                 "{path_not_in_backup}"
             );
         }
@@ -146,11 +156,12 @@ fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
         // rejected.
         let path = format!("/new-{id}");
         create(&mut client, &path, PERSISTENT);
-        assert!(client.call(&Op::get_data(&path, false)).zxid > last);
+        assert!(client.call(&Op::get_data(&path, false)).zxid > last_old_zxid);
     }
 
     // Sessions of the old ensemble have expired on every member.
-    let (_, refused) = Connection::connect(new.ensemble.address(3), &ConnectRequest::resume(&response, last));
+    let (_, refused) =
+        Connection::connect(new.ensemble.address(3), &ConnectRequest::resume(&response, last_old_zxid));
     assert_eq!(refused.timeout_ms, 0, "{refused:?}");
 
     let comparison = run_corral(&["digest", "--server", &new.admin[0]]);
@@ -191,6 +202,7 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     cluster.ensemble.stop(1);
     let before = file_names(&cluster.data_dirs()[0]);
 
+    // Each kind of damage is reported, and leaves the data directory as it was.
     let backup = fs::read(&file).unwrap();
     let flipped = |at: usize| {
         let mut bytes = backup.clone();
@@ -221,13 +233,13 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     // A second restore would reuse zxids that clients have seen after the first one.
     cluster.restore_all(&file, &["--replace"]);
     cluster.ensemble.start_all();
-    let older = {
-        cluster.ensemble.stop(1);
-        cluster.restore(1, &file, &["--replace"])
-    };
-    assert_eq!(older.status.code(), Some(1), "{}", output_text(&older));
-    assert!(output_text(&older).contains("add --zxids-above 0x1"), "{}", output_text(&older));
+    cluster.ensemble.stop(1);
+    let second_restore = cluster.restore(1, &file, &["--replace"]);
+    let text = output_text(&second_restore);
+    assert_eq!(second_restore.status.code(), Some(1), "{text}");
+    assert!(text.contains("add --zxids-above 0x1"), "{text}");
 
+    // With that option, the zxids continue in the next epoch, which is their upper 32 bits.
     cluster.restore_all(&file, &["--replace", "--zxids-above", "0x100000007"]);
     cluster.ensemble.start_all();
     let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
@@ -257,7 +269,8 @@ fn backup_format_1_is_restored() {
         let data = client.call(&Op::get_data(&format!("/filled-{number}"), false)).data().0.unwrap();
         assert_eq!(data.len(), if number == 3 { 3 } else { 300 }, "/filled-{number}");
     }
-    for (path, err) in [("/container", 0), ("/ttl", 0), ("/ephemeral", -101), ("/filled-0/gone", -101)] {
+    for (path, err) in [("/container", 0), ("/ttl", 0), ("/ephemeral", NO_NODE), ("/filled-0/gone", NO_NODE)]
+    {
         assert_eq!(client.call(&Op::exists(path, false)).err, err, "{path}");
     }
     create(&mut client, "/goes-on", PERSISTENT);
@@ -369,7 +382,7 @@ fn backup_needs_all_permissions_on_the_root() {
     let mut cluster = AdminEnsemble::prepare(&options);
     cluster.ensemble.start_all();
     let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
-    assert_eq!(client.call(&Op::set_acl("/", 31, "digest", "bob:x")).err, 0);
+    assert_eq!(client.call(&Op::set_acl("/", ALL_PERMISSIONS, "digest", "bob:x")).err, 0);
 
     for (flags, expected) in
         [(&[][..], "403"), (&["--auth", "digest:eve:guess"], "403"), (&["--auth", "unknown:eve"], "401")]

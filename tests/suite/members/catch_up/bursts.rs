@@ -1,4 +1,8 @@
 //! Tests that persistent watchers receive all events of a burst without delaying other clients.
+//!
+//! Live events wait in a bounded *event queue*. A watcher that falls behind its queue continues
+//! from the *history*, the longer record of recent changes. Beyond that, it is disconnected.
+//! `churn(.., n)` makes n × 1,000 changes.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -10,10 +14,11 @@ use harness::tree::pipeline;
 use harness::watches::Watch;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind, wait};
 
-use super::{Client, churn, create, list, start};
+use super::{Client, churn, create, start, watch_list};
+use crate::ALL_PERMISSIONS;
 
 const TIMEOUT_MS: i32 = 600_000;
-const CLOSED: &str = "corral_slow_clients_closed";
+const SLOW_CLIENTS_CLOSED: &str = "corral_slow_clients_closed";
 const BUSY: [(Watch, &str); 1] = [(Watch::Recursive, "/busy")];
 
 /// A member whose event queues hold 16 MiB.
@@ -63,6 +68,7 @@ fn pings_are_answered_while_a_read_waits_for_the_end_of_a_large_session() {
         (0..200_000).map(|number| Op::create(&format!("/{number}"), b"", EPHEMERAL)).collect();
     assert!(creates.chunks(2_000).all(|batch| owner.call(&Op::multi(batch)).multi_errors()[0] == 0));
 
+    // Count the pings that are answered during the read which finds the ephemerals gone.
     let pings = AtomicUsize::new(0);
     let is_done = AtomicBool::new(false);
     let pings_beside_last_read = std::thread::scope(|scope| {
@@ -95,7 +101,7 @@ fn paused_watcher_continues_from_the_history_and_then_from_its_queue() {
     client.connection.send(&Op::exists("/busy", false)).unwrap();
     assert_eq!(events_before_reply(&mut client.connection), 300_000);
     ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", ..100_000);
-    ensemble.wait_for_metric(1, CLOSED, 0);
+    ensemble.wait_for_metric(1, SLOW_CLIENTS_CLOSED, 0);
 }
 
 #[test]
@@ -110,7 +116,7 @@ fn paused_watcher_is_disconnected_and_counted_beyond_the_history() {
     }
     assert!(zxids.windows(2).all(|pair| pair[1] - pair[0] <= 1), "an event was skipped");
     assert!((1..400_000).contains(&zxids.len()), "{} events", zxids.len());
-    ensemble.wait_for_metric(1, CLOSED, 1);
+    ensemble.wait_for_metric(1, SLOW_CLIENTS_CLOSED, 1);
     ensemble.wait_for_line(1, &["fallen too far behind"]);
 }
 
@@ -125,9 +131,9 @@ fn late_event_follows_the_acl_and_the_identities_of_its_own_moment() {
         churn(&ensemble, "/busy", thousands);
 
         owner.call(&Op::create("/busy/open", b"", PERSISTENT));
-        assert_eq!(owner.call(&Op::set_acl("/busy/open", 31, "auth", "")).err, 0);
+        assert_eq!(owner.call(&Op::set_acl("/busy/open", ALL_PERMISSIONS, "auth", "")).err, 0);
         assert_eq!(owner.call(&Op::set_data("/busy/open", b"", -1)).err, 0);
-        assert_eq!(owner.call(&Op::set_acl("/busy/open", 31, "world", "anyone")).err, 0);
+        assert_eq!(owner.call(&Op::set_acl("/busy/open", ALL_PERMISSIONS, "world", "anyone")).err, 0);
         churn(&ensemble, "/busy", thousands);
 
         // The login comes too late for the change of the data, so only the creation is reported.
@@ -146,9 +152,9 @@ fn login_and_write_take_effect_behind_unread_events() {
     let mut owner = ensemble.open(1);
     let login = Op::auth("digest", b"alice:secret");
     owner.call(&login);
-    assert_eq!(owner.call(&Op::set_acl("/busy", 31, "auth", "")).err, 0);
+    assert_eq!(owner.call(&Op::set_acl("/busy", ALL_PERMISSIONS, "auth", "")).err, 0);
     create(&ensemble, &["/open"]);
-    client.call(&Op::add_watch("/open", 1));
+    client.call(&Watch::Recursive.set_request("/open"));
     churn(&ensemble, "/open", 50);
 
     for request in [Op::ping(), login, Op::delete("/lock")] {
@@ -165,6 +171,8 @@ fn login_and_write_take_effect_behind_unread_events() {
 fn returning_client_that_reads_passes_those_that_only_watch() {
     const OTHERS: usize = 40;
     const THOUSANDS: usize = 20;
+    /// The size of the frame of an event for `/busy`.
+    const EVENT_BYTES: u64 = 37;
     let ensemble = start_small();
     let mut clients: Vec<_> = (0..=OTHERS).map(|_| Client::watching(&ensemble, TIMEOUT_MS, &BUSY)).collect();
     clients.iter_mut().for_each(|client| client.reconnect(&ensemble));
@@ -174,14 +182,14 @@ fn returning_client_that_reads_passes_those_that_only_watch() {
 
     let sent = std::thread::scope(|scope| {
         for mut client in clients {
-            client.connection.send(&list(&client, &BUSY)).unwrap();
-            let bytes = THOUSANDS as u64 * 1_000 * 37;
+            client.connection.send(&watch_list(&client, &BUSY)).unwrap();
+            let bytes = THOUSANDS as u64 * 1_000 * EVENT_BYTES;
             let stream = client.connection.into_stream();
             scope.spawn(move || std::io::copy(&mut std::io::Read::take(stream, bytes), &mut std::io::sink()));
         }
 
         // Like some libraries, this client sends its request only after the reply to its list.
-        holder.connection.send(&list(&holder, &BUSY)).unwrap();
+        holder.connection.send(&watch_list(&holder, &BUSY)).unwrap();
         let early = events_before_reply(&mut holder.connection);
         holder.connection.send(&Op::exists("/busy", false)).unwrap();
         assert_eq!(early + events_before_reply(&mut holder.connection), THOUSANDS * 1_000);

@@ -1,4 +1,12 @@
 //! Tests what a member takes as evidence that a client has received its events.
+//!
+//! The protocol has no acknowledgement, so after a reconnect a member repeats every event that is
+//! not *confirmed*. Three things confirm an event:
+//!
+//! * The client presents a zxid that covers it.
+//! * The client still sends requests one session timeout after the event was due. This is the
+//!   inference that `corral.inferDelivery` enables.
+//! * With `corral.closeConfirmsDelivery`, the client closes in answer to a stopping member.
 
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
@@ -100,7 +108,7 @@ fn last_event_of_a_client_that_only_pings_is_confirmed() {
         (updates() > updates_before).then_some(())
     });
 
-    // The attach follows that update in the log.
+    // The log entry for the reconnect follows that update.
     client.reconnect(&ensemble);
     create(&ensemble, &["/after"]);
     assert_eq!(client.ping(), ["/after"]);
@@ -113,7 +121,8 @@ fn client_that_pings_and_does_not_read_loses_no_event() {
     let mut clients =
         [&one_shot, &RECURSIVE].map(|watches| Client::watching(&ensemble, SHORT_TIMEOUT_MS, watches));
 
-    // The slowest path needs ten seconds for ten of these events, and no time for `/one`.
+    // The member assumes a very slow network, on which ten of these events take ten seconds. The
+    // short event for `/one` is due at once.
     let long: Vec<String> = (0..30).map(|number| format!("/{number:0>1000}")).collect();
     let paths: Vec<&str> = ["/one"].into_iter().chain(long.iter().map(String::as_str)).collect();
 

@@ -1,5 +1,13 @@
 //! Tests which watches and events survive a reconnect, with clients that behave like Java's.
 //!
+//! A *catch-up* sends a reconnected client the events that it has missed. The member computes them
+//! from the session's replicated watches and from the *history*, a bounded record of recent
+//! changes. Most clients also send their own *list* of watches after a reconnect, in a `setWatches`
+//! or `setWatches2` request. `docs/internals/watches.md` explains the design.
+//!
+//! The catch-up begins with the first request of the new connection. So a test makes a client miss
+//! events by reconnecting it, and then keeping it silent.
+//!
 //! ZooKeeper sends no missed events to persistent watches, so these tests always run Corral.
 
 mod beyond_history;
@@ -38,7 +46,7 @@ fn churn(ensemble: &Ensemble, path: &str, thousands: usize) {
 }
 
 /// A `setWatches2` request with these watches.
-fn list(client: &Client, watches: &[(Watch, &str)]) -> Op {
+fn watch_list(client: &Client, watches: &[(Watch, &str)]) -> Op {
     ReconnectBehavior::SetWatches2.request(client.last_zxid, watches.iter().copied()).unwrap()
 }
 

@@ -3,7 +3,8 @@
 use harness::watches::Watch;
 use harness::{Ensemble, Op};
 
-use super::{Client, create, list, start};
+use super::{Client, create, start, watch_list};
+use crate::ALL_PERMISSIONS;
 
 const PATHS: [&str; 3] = ["/data", "/persistent", "/open"];
 const WATCHES: [(Watch, &str); 4] = [
@@ -29,7 +30,10 @@ fn start_with_absent() -> (Ensemble, Client) {
     let mut client = Client::watching(&ensemble, 30_000, &WATCHES);
     client.reconnect(&ensemble);
 
-    as_owner(&ensemble, &["/data", "/persistent", "/live"].map(|path| Op::set_acl(path, 31, "auth", "")));
+    as_owner(
+        &ensemble,
+        &["/data", "/persistent", "/live"].map(|path| Op::set_acl(path, ALL_PERMISSIONS, "auth", "")),
+    );
     as_owner(&ensemble, &PATHS.map(|path| Op::set_data(path, b"", -1)));
     (ensemble, client)
 }
@@ -38,7 +42,7 @@ fn start_with_absent() -> (Ensemble, Client) {
 fn missed_events_follow_the_acl() {
     for sends_list in [false, true] {
         let (_ensemble, mut client) = start_with_absent();
-        let first = if sends_list { list(&client, &WATCHES) } else { Op::ping() };
+        let first = if sends_list { watch_list(&client, &WATCHES) } else { Op::ping() };
         assert_eq!([client.call(&first), client.ping()].concat(), ["/open"]);
     }
 }
@@ -46,7 +50,7 @@ fn missed_events_follow_the_acl() {
 #[test]
 fn login_after_the_list_loses_no_event() {
     let (ensemble, mut client) = start_with_absent();
-    assert_eq!(client.call(&list(&client, &WATCHES)), ["/open"]);
+    assert_eq!(client.call(&watch_list(&client, &WATCHES)), ["/open"]);
     as_owner(&ensemble, &[Op::set_data("/live", b"", -1)]);
 
     let requests = [Op::auth("digest", b"other:x"), login(), login(), Op::ping()];
@@ -56,9 +60,9 @@ fn login_after_the_list_loses_no_event() {
 #[test]
 fn disconnect_between_list_and_login_loses_no_event() {
     let (ensemble, mut client) = start_with_absent();
-    client.call(&list(&client, &WATCHES));
+    client.call(&watch_list(&client, &WATCHES));
 
     client.reconnect(&ensemble);
     client.call(&login());
-    assert_eq!(client.call(&list(&client, &WATCHES[..2])), ["/data", "/persistent"]);
+    assert_eq!(client.call(&watch_list(&client, &WATCHES[..2])), ["/data", "/persistent"]);
 }

@@ -1,4 +1,8 @@
 //! Tests that a `setWatches` list causes only true events, whatever zxid it carries.
+//!
+//! After a reconnect, a client lists its watches with the last zxid that it has seen, and the
+//! member sends the events since then. Some clients send 0 or an outdated zxid, which must not
+//! cause events for changes from before the watch was set.
 
 use harness::codes::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED};
 use harness::op::flags::PERSISTENT;
@@ -18,12 +22,23 @@ enum Lister {
     NewSession,
 }
 
+/// The zxid that the list carries.
+#[derive(Clone, Copy, Debug)]
+enum ListedZxid {
+    Zero,
+    /// A zxid from before the session began.
+    BeforeSession,
+    /// A zxid that another session saw before the watched znodes existed.
+    OfOtherSession,
+}
+
 /// The znodes below `root` whose data and children are watched.
 const WATCHED: [&str; 4] = ["untouched", "written", "parent", "deleted"];
 
 /// The missing znodes whose creation is watched. `gone` existed before the session began.
 const AWAITED: [&str; 2] = ["gone", "created"];
 
+/// Performs the writes in a session of their own, and returns the zxid of the last one.
 fn write(ensemble: &Ensemble, ops: &[Op]) -> i64 {
     let mut writer = ensemble.open(1);
     let replies = ops.iter().map(|op| writer.call(op)).inspect(|reply| assert_eq!(reply.err, 0));
@@ -31,9 +46,13 @@ fn write(ensemble: &Ensemble, ops: &[Op]) -> i64 {
 }
 
 /// Watches znodes below `root`, changes some while the client is away, and returns the events that
-/// its list causes. `zxid_of` selects the list's zxid: 0, one from before the session, or one that
-/// another session saw before the watched znodes existed.
-fn events_of_list(ensemble: &Ensemble, root: &str, lister: Lister, zxid_of: usize) -> Vec<(i32, String)> {
+/// its list causes.
+fn events_of_list(
+    ensemble: &Ensemble,
+    root: &str,
+    lister: Lister,
+    listed_zxid: ListedZxid,
+) -> Vec<(i32, String)> {
     let path = |name: &str| format!("{root}/{name}");
     let new = |name: &str| Op::create(&path(name), b"", PERSISTENT);
     let before_session = write(ensemble, &[Op::create(root, b"", PERSISTENT)]);
@@ -68,14 +87,18 @@ fn events_of_list(ensemble: &Ensemble, root: &str, lister: Lister, zxid_of: usiz
 
     let watched = watched.each_ref().map(String::as_str);
     let awaited = awaited.each_ref().map(String::as_str);
-    let list =
-        Op::set_watches([0, before_session, of_other_session][zxid_of], [&watched, &awaited, &watched]);
+    let zxid = match listed_zxid {
+        ListedZxid::Zero => 0,
+        ListedZxid::BeforeSession => before_session,
+        ListedZxid::OfOtherSession => of_other_session,
+    };
+    let list = Op::set_watches(zxid, [&watched, &awaited, &watched]);
     let (mut events, _) = client.connection.call_with_events(&list);
     events.sort();
 
     // Check for the opposite error: watches that have not fired must still be set.
     write(ensemble, &[new("gone"), Op::set_data(&path("untouched"), b"", -1)]);
-    assert_eq!(client.ping(), [path("gone"), path("untouched")], "{lister:?}, zxid {zxid_of}");
+    assert_eq!(client.ping(), [path("gone"), path("untouched")], "{lister:?}, {listed_zxid:?}");
     events
 }
 
@@ -83,8 +106,8 @@ fn events_of_list(ensemble: &Ensemble, root: &str, lister: Lister, zxid_of: usiz
 fn list_with_a_stale_zxid_reports_exactly_the_true_changes() {
     let ensemble = start("");
     for lister in [Lister::SameSession, Lister::SameSessionWithoutZxid, Lister::NewSession] {
-        for zxid_of in 0..3 {
-            let root = format!("/{lister:?}-{zxid_of}");
+        for listed_zxid in [ListedZxid::Zero, ListedZxid::BeforeSession, ListedZxid::OfOtherSession] {
+            let root = format!("/{lister:?}-{}", listed_zxid as usize);
             let expected = [
                 (CREATED, "created"),
                 (DELETED, "deleted"),
@@ -93,7 +116,7 @@ fn list_with_a_stale_zxid_reports_exactly_the_true_changes() {
             ];
             let expected = expected.map(|(kind, name)| (kind, format!("{root}/{name}")));
 
-            assert_eq!(events_of_list(&ensemble, &root, lister, zxid_of), expected);
+            assert_eq!(events_of_list(&ensemble, &root, lister, listed_zxid), expected);
         }
     }
 }
@@ -130,12 +153,16 @@ fn persistent_watch_that_is_listed_with_0_receives_no_event_from_before_its_sess
     create(&ensemble, &["/a", "/a/old"]);
     let list = Op::set_watches2(0, [&[], &[], &[], &[], &["/a"]]);
 
+    // The list has the zxid 0. The member knows what the client has missed only if the watch is
+    // replicated, or if the connect request names a zxid.
     for (is_replicated, names_zxid, missed) in
         [(true, true, "/a/1"), (true, false, "/a/2"), (false, true, "/a/3"), (false, false, "/a/4")]
     {
         let watches = is_replicated.then_some((Watch::Recursive, "/a"));
         let mut client = Client::watching(&ensemble, TIMEOUT_MS, watches.as_slice());
-        client.last_zxid *= i64::from(names_zxid);
+        if !names_zxid {
+            client.last_zxid = 0;
+        }
         client.reconnect(&ensemble);
         create(&ensemble, &[missed]);
 

@@ -1,11 +1,14 @@
 //! Tests that long catch-ups are complete, and do not buffer their events in memory.
+//!
+//! A catch-up sends a reconnected client the events that it has missed. Here it begins when the
+//! client sends its list of watches. `churn(.., n)` makes n transactions of 1,000 changes each.
 
 use std::time::Duration;
 
 use harness::watches::Watch;
 use harness::{Ensemble, Op, Packet};
 
-use super::{Client, churn, create, list, start};
+use super::{Client, churn, create, start, watch_list};
 
 const TIMEOUT_MS: i32 = 600_000;
 const BUSY: [(Watch, &str); 1] = [(Watch::Recursive, "/busy")];
@@ -36,7 +39,7 @@ fn expect_thousands(client: &mut Client, thousands: usize) {
 }
 
 fn send_list(client: &mut Client) {
-    client.connection.send(&list(client, &BUSY)).unwrap();
+    client.connection.send(&watch_list(client, &BUSY)).unwrap();
 }
 
 #[test]

@@ -1,18 +1,25 @@
 //! Tests that the complete watch list of a reconnected client replaces its replicated watches.
+//!
+//! After a reconnect, a client lists its watches in `setWatches` or `setWatches2`. A replicated
+//! watch that the list omits was given up, and must send no more events. But libraries split a long
+//! list into several requests, so the member must not drop a watch that a later request may name.
+//!
+//! `Client::call` and `Client::ping` return the paths of the events that precede the reply.
 
 use harness::watches::Watch;
 use harness::{Ensemble, Op};
 
-use super::{Client, create, list, start};
+use super::{Client, create, start, watch_list};
 
 const TIMEOUT_MS: i32 = 30_000;
-const NONE: [&str; 0] = [];
+const NO_EVENTS: [&str; 0] = [];
 
 /// The paths of as many watches as libraries put into one request.
 fn full_request(name: &str) -> Vec<String> {
     (0..132).map(|number| format!("/{name}{number:0>1000}")).collect()
 }
 
+/// Watches for the creation of these znodes.
 fn awaited(paths: &[String]) -> Vec<(Watch, &str)> {
     paths.iter().map(|path| (Watch::Exists, path.as_str())).collect()
 }
@@ -34,7 +41,7 @@ fn unlisted_watches_of_all_kinds_send_no_events_and_do_not_return() {
     client.reconnect(&ensemble);
     set_data(&ensemble, &["/kept", "/data", "/persistent"]);
 
-    assert_eq!(client.call(&list(&client, &[kept])), ["/kept"]);
+    assert_eq!(client.call(&watch_list(&client, &[kept])), ["/kept"]);
     create(&ensemble, &["/exists", "/recursive/a", "/kept/a"]);
     assert_eq!(client.ping(), ["/kept/a"]);
     client.replicate_watches();
@@ -56,7 +63,7 @@ fn reply_has_a_newer_zxid_only_if_the_list_has_all_replicated_watches() {
         let seen = client.last_zxid;
         set_data(&ensemble, &["/"]);
 
-        assert_eq!(client.call(&list(&client, listed)), NONE);
+        assert_eq!(client.call(&watch_list(&client, listed)), NO_EVENTS);
         assert_eq!(client.last_zxid > seen, is_newer, "{listed:?}");
     }
 }
@@ -70,7 +77,7 @@ fn list_of_one_shot_watches_leaves_persistent_watches() {
     create(&ensemble, &["/tree"]);
 
     assert_eq!(client.call(&Op::set_watches(client.last_zxid, [&[], &["/kept"], &[]])), ["/tree"]);
-    assert_eq!(client.ping(), NONE);
+    assert_eq!(client.ping(), NO_EVENTS);
 
     create(&ensemble, &["/given-up", "/kept", "/tree/a"]);
     assert_eq!(client.ping(), ["/kept", "/tree/a"]);
@@ -85,8 +92,8 @@ fn one_shot_event_that_the_client_has_received_is_not_repeated() {
     assert_eq!(client.ping(), ["/fired"]);
 
     client.reconnect(&ensemble);
-    assert_eq!(client.call(&list(&client, &watches[..1])), NONE);
-    assert_eq!(client.ping(), NONE);
+    assert_eq!(client.call(&watch_list(&client, &watches[..1])), NO_EVENTS);
+    assert_eq!(client.ping(), NO_EVENTS);
 }
 
 #[test]
@@ -98,8 +105,10 @@ fn list_in_several_requests_replaces_the_watches_as_a_whole() {
         let short = vec![(Watch::Recursive, first.as_str()), (Watch::Recursive, last.as_str())];
         let all = [short.clone(), awaited(&many), vec![(Watch::Recursive, given_up.as_str())]].concat();
         let mut client = Client::watching(&ensemble, TIMEOUT_MS, &all);
-        let mut requests = [list(&client, &awaited(&many)), list(&client, &short)];
-        requests.rotate_left(usize::from(is_short_first));
+        let mut requests = [watch_list(&client, &awaited(&many)), watch_list(&client, &short)];
+        if is_short_first {
+            requests.reverse();
+        }
 
         client.reconnect(&ensemble);
         let missed = [first.as_str(), &many[0], &last];
@@ -108,8 +117,8 @@ fn list_in_several_requests_replaces_the_watches_as_a_whole() {
 
         assert_eq!(client.call(&requests[0]), missed, "{library}: all events have one order");
         assert_eq!(client.last_zxid, zxid, "{library}: the list is not complete");
-        assert_eq!(client.call(&requests[1]), NONE, "{library}");
-        assert_eq!(client.ping(), NONE, "{library}");
+        assert_eq!(client.call(&requests[1]), NO_EVENTS, "{library}");
+        assert_eq!(client.ping(), NO_EVENTS, "{library}");
 
         let below = format!("{last}/a");
         create(&ensemble, &[&given_up, &many[1], &below]);
@@ -126,16 +135,16 @@ fn rest_of_a_list_does_not_fire_a_watch_that_was_set_again() {
     let many = full_request("never");
     let short = [(Watch::Data, "/missed"), (Watch::Data, "/live")];
     let mut client = Client::watching(&ensemble, TIMEOUT_MS, &[&awaited(&many), &short[..]].concat());
-    let requests = [list(&client, &awaited(&many)), list(&client, &short)];
+    let requests = [watch_list(&client, &awaited(&many)), watch_list(&client, &short)];
 
     client.reconnect(&ensemble);
     set_data(&ensemble, &["/missed"]);
     assert_eq!(client.call(&requests[0]), ["/missed"]);
     set_data(&ensemble, &["/live"]);
     assert_eq!(client.call(&Op::get_data("/missed", true)), ["/live"]);
-    assert_eq!(client.call(&Op::get_data("/live", true)), NONE);
+    assert_eq!(client.call(&Op::get_data("/live", true)), NO_EVENTS);
 
-    assert_eq!(client.call(&requests[1]), NONE);
+    assert_eq!(client.call(&requests[1]), NO_EVENTS);
     set_data(&ensemble, &["/missed", "/live"]);
     assert_eq!(client.ping(), ["/missed", "/live"]);
 }
@@ -151,7 +160,7 @@ fn list_that_is_incomplete_or_late_removes_nothing() {
             client.ping();
         }
 
-        client.call(&list(&client, &awaited(if is_late { &many[..1] } else { &many })));
+        client.call(&watch_list(&client, &awaited(if is_late { &many[..1] } else { &many })));
         client.ping();
 
         create(&ensemble, &[path]);
@@ -171,9 +180,9 @@ fn watch_that_only_a_later_list_names_loses_no_event() {
         client.reconnect(&ensemble);
         create(&ensemble, &[&missed]);
 
-        let mut events = client.call(&list(&client, &[(Watch::Exists, "/other")]));
+        let mut events = client.call(&watch_list(&client, &[(Watch::Exists, "/other")]));
         events.extend(client.ping());
-        events.extend(client.call(&list(&client, &later)));
+        events.extend(client.call(&watch_list(&client, &later)));
         create(&ensemble, &[&awaited_path]);
         events.extend(client.ping());
 

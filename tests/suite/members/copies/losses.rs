@@ -1,4 +1,7 @@
 //! Tests the loss of a majority's disks, and the loss of a host's data.
+//!
+//! In both cases the members must refuse to serve, and tell the operator what to do. An installed
+//! member records its data directory in the file `last-data-dir`, so that it notices the loss.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -62,6 +65,7 @@ fn start_installed(host: &Path) -> Output {
 #[test]
 #[ignore = "needs a user namespace: run `make test-all`"]
 fn host_that_has_had_data_does_not_begin_with_an_empty_tree() {
+    // `used` has the host's real configuration, and `sample` the one that the package installs.
     let [used, sample] = [(); 2].map(|()| Ensemble::prepare(&EnsembleOptions::members(1)));
     let host = tempfile::tempdir().unwrap();
     let etc = host.path().join("etc");

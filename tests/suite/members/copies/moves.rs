@@ -33,6 +33,7 @@ fn change_members(ensemble: &Ensemble, arguments: &[&str]) {
     assert!(output.status.success(), "{}", output_text(&output));
 }
 
+/// The server lines that the ensemble publishes to its clients.
 fn published(ensemble: &Ensemble) -> String {
     let (data, _) = ensemble.open(1).call(&Op::get_data("/zookeeper/config", false)).data();
     String::from_utf8(data.unwrap().to_vec()).unwrap()

@@ -1,4 +1,14 @@
 //! Restores and clones members at random. `CORRAL_RESTORES` sets the number of runs.
+//!
+//! A run writes to three members, and takes a snapshot of each disk at a different time. Then, once
+//! or twice, it:
+//!
+//! 1. Kills all members, and restores some of them from their snapshots.
+//! 2. May start a *clone*: a second process with a member's id and snapshot. It must never serve.
+//! 3. Starts the members in a random order.
+//! 4. Does what their logs advise an operator to do, if they do not all serve.
+//!
+//! At every step, all members that serve must have the same znodes.
 
 use std::collections::BTreeSet;
 use std::thread::sleep;
@@ -15,6 +25,7 @@ const BOOT_GAP_MAX_MS: u64 = 2_500;
 struct Run {
     ensemble: Ensemble,
     rng: Rng,
+    /// The number of znodes created so far, which also names the next one.
     written: usize,
 }
 
@@ -45,6 +56,7 @@ impl Run {
     }
 
     /// Follows the advice in the logs until all members serve. Returns a label for the outcome.
+    /// `log_starts` has the offset in each member's log output from which advice counts.
     fn follow_advice(&mut self, log_starts: &[usize]) -> &'static str {
         let advises = |ensemble: &Ensemble, text: &str| {
             ensemble.ids().find(|id| ensemble.log(*id)[log_starts[id - 1]..].contains(text))
@@ -97,6 +109,7 @@ fn start_clone(original: &Ensemble, id: usize, snapshot: &std::path::Path) -> En
     clone
 }
 
+/// Performs one run. Returns the outcome of each restore.
 fn restore_at_random(seed: u64) -> Vec<&'static str> {
     let mut rng = Rng::with_seed(seed);
     let log = if rng.bool() { "snapCount=10\ncorral.logKeep=2" } else { "" };
@@ -114,7 +127,7 @@ fn restore_at_random(seed: u64) -> Vec<&'static str> {
     });
 
     // A second restore from the same snapshots repeats the terms of the first.
-    let mut ends = Vec::new();
+    let mut outcomes = Vec::new();
     for _ in 0..run.rng.usize(1..=2) {
         run.write_and_compare();
         if run.rng.bool() {
@@ -137,7 +150,7 @@ fn restore_at_random(seed: u64) -> Vec<&'static str> {
             run.write_and_compare();
         }
 
-        ends.push(run.follow_advice(&log_starts));
+        outcomes.push(run.follow_advice(&log_starts));
         run.ensemble.ids().for_each(|id| wait_until_served(&run.ensemble, id));
         run.ensemble.wait_until_recovered();
         run.write_and_compare();
@@ -147,11 +160,11 @@ fn restore_at_random(seed: u64) -> Vec<&'static str> {
             "the clone has served"
         );
 
-        if ends.last() == Some(&"forced as advised") {
+        if outcomes.last() == Some(&"forced as advised") {
             break;
         }
     }
-    ends
+    outcomes
 }
 
 #[test]

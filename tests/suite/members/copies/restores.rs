@@ -1,4 +1,9 @@
 //! Tests members that are restored from snapshots of their disks.
+//!
+//! A restored member has lost its latest writes. If a majority is restored and continues, its log
+//! *diverges* from that of the remaining member. That member must move its data aside, into a
+//! directory `diverged-…`, and follow the majority. `corral_histories_aside` counts such
+//! directories.
 
 use std::fs;
 use std::path::PathBuf;
@@ -172,6 +177,7 @@ fn last_write_of_an_idle_ensemble_is_kept_aside_and_can_be_served_again() {
     reader.start_all();
 
     assert_eq!(tree(&reader, 1), ["only"]);
+    // The epoch, which is the upper half of a zxid, is the next one after that of `--zxids-above`.
     assert_eq!(create(&reader, 1, "/next") >> 32, 8);
 }
 

@@ -1,14 +1,20 @@
 //! Tests that data directories written by older releases still open.
+//!
+//! Each fixture in `tests/data/fixtures` is the data directory of one member. It must still have
+//! the zxid and the digest (the checksum of the state) that it had when it was written. The state
+//! and the log have format numbers of their own, which differ from the number in a fixture's name.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
+use harness::watches::Watch;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, output_text, run_corral};
 use proto::request::ZnodeCounters;
 
 use super::large_values::large_value;
 use super::znode_data;
+use crate::ALL_PERMISSIONS;
 
 /// Zxid and digest of a state of format 1, beside a log of format 2.
 const DATA_FORMAT_1: (&str, &str) = ("0x14", "59da99eb161de997");
@@ -115,11 +121,11 @@ fn write(fixture: &Path) {
     client.call(&Op::create("/large", &large_value(0, 10_000), PERSISTENT));
     client.call(&Op::create_container("/container"));
     client.call(&Op::create_ttl("/ttl", b"", 3_600_000));
-    client.call(&Op::create_with_acl("/acl", 31, "digest", "ann:x"));
+    client.call(&Op::create_with_acl("/acl", ALL_PERMISSIONS, "digest", "ann:x"));
     let counters = ZnodeCounters { path: "/filled-4".into(), version: 7, aversion: 8, sequence: 9 };
     client.call(&Op::raise_counters(&counters));
     client.call(&Op::get_data("/filled-1", true));
-    client.call(&Op::add_watch("/filled-2", 1));
+    client.call(&Watch::Recursive.set_request("/filled-2"));
     client.call(&Op::set_data("/filled-3", b"new", -1));
 
     if let Ok(file) = std::env::var("CORRAL_WRITE_BACKUP") {

@@ -1,4 +1,7 @@
 //! Tests members whose files are deleted, as by a cleanup job.
+//!
+//! A data directory has the *state*, a RocksDB database with the znodes, and the Raft log, whose
+//! files are called *segments*.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

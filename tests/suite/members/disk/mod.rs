@@ -1,4 +1,8 @@
 //! Tests members whose disks are damaged, fail or are lost.
+//!
+//! A member keeps its Raft log in `data/log`, and its *state*, a RocksDB database with the znodes,
+//! in `data/state`. `corral recover` moves damaged data aside, so that the member can fetch the
+//! state from the others.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -119,7 +123,9 @@ fn flip_bit(dir: &Path, ending: &str, needle: &[u8]) {
 
             let mut bytes = fs::read(&path).unwrap();
             let at = bytes.windows(needle.len()).position(|window| window == needle);
-            if let Some(at) = at.filter(|_| path.to_string_lossy().ends_with(ending)) {
+            if let Some(at) = at
+                && path.to_string_lossy().ends_with(ending)
+            {
                 bytes[at] ^= 1;
                 fs::write(&path, bytes).unwrap();
                 return;

@@ -1,9 +1,12 @@
 //! Tests who may read and change what through the routes of the console.
 
+use harness::watches::Watch;
 use harness::{Ensemble, Op, wait};
 
 use super::{TIMEOUT_MS, create, open, start, succeed};
+use crate::{ALL_PERMISSIONS, READ_PERMISSION};
 
+/// The header of a caller who has no identity other than its IP address.
 pub(super) const IP: &str = "Authorization: ip";
 
 /// Status and body of `METHOD path`.
@@ -20,7 +23,7 @@ fn other_sites_anonymous_callers_and_writers_are_refused_by_default() {
         &mut client,
         &[
             Op::auth("digest", b"alice:secret"),
-            Op::create_with_acl("/private", 31, "auth", ""),
+            Op::create_with_acl("/private", ALL_PERMISSIONS, "auth", ""),
             create("/private/name"),
         ],
     );
@@ -42,7 +45,7 @@ fn other_sites_anonymous_callers_and_writers_are_refused_by_default() {
         assert_eq!(call(&ensemble, request, headers, "").0, status, "{request} {headers:?}");
     }
 
-    succeed(&mut client, &[Op::set_acl("/", 31, "auth", "")]);
+    succeed(&mut client, &[Op::set_acl("/", ALL_PERMISSIONS, "auth", "")]);
     let statuses = [IP, login].map(|who| {
         ["GET /api/v1/ensemble", "GET /api/v1/sessions"].map(|request| call(&ensemble, request, &[who], "").0)
     });
@@ -95,8 +98,8 @@ fn writer_changes_znodes_under_their_acls_and_ends_a_session() {
     succeed(
         &mut client,
         &[
-            Op::create_with_acl("/fixed", 1, "world", "anyone"),
-            Op::add_watch("/a", 0),
+            Op::create_with_acl("/fixed", READ_PERMISSION, "world", "anyone"),
+            Watch::Persistent.set_request("/a"),
             create("/replicates-the-watch"),
         ],
     );

@@ -1,8 +1,14 @@
 //! Tests that the commands judge a client across its sessions, and agree with each other.
+//!
+//! A client is *stale* if it missed a change because its session expired, and its next session, the
+//! *successor*, sets no watch. A member recognizes the successor by its address, session timeout
+//! and login. See "Stale clients" in `docs/reference/verdicts.md`.
+
 use std::time::Duration;
 
 use harness::op::flags::EPHEMERAL;
 use harness::tree::pipeline;
+use harness::watches::Watch;
 use harness::{Op, wait};
 
 use super::{SHORT_MS, TIMEOUT_MS, assert_says, create, open, set, start, succeed};
@@ -33,13 +39,14 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
         ("/moved", "moved", 30_000),
     ];
 
-    let of_curator = || Op::get_data("/zookeeper/config", true);
+    // Curator sets this watch in every session, so it does not show that the application watches.
+    let curator_watch = || Op::get_data("/zookeeper/config", true);
     let login = |user: &str| Op::auth("digest", format!("{user}:secret").as_bytes());
     let ids = clients.map(|(path, ..)| {
         let (mut client, id, _) = open(&ensemble, 1, 30_000);
         succeed(
             &mut client,
-            &[login(&path[1..]), of_curator(), create(path), Op::get_data(path, true), set("/")],
+            &[login(&path[1..]), curator_watch(), create(path), Op::get_data(path, true), set("/")],
         );
         client.disconnect();
         ensemble.wait_for_verdict(1, &["explain", "session", &id], "disconnected");
@@ -56,7 +63,7 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
     // Each client returns with a new session. Only the last one sets a data watch again.
     let mut successors = clients.map(|(_, user, timeout_ms)| {
         let (mut client, ..) = open(&ensemble, 1, timeout_ms);
-        succeed(&mut client, &[login(user), of_curator()]);
+        succeed(&mut client, &[login(user), curator_watch()]);
         client
     });
     succeed(&mut successors[4], &[Op::get_data("/", true)]);
@@ -66,6 +73,7 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
         (ensemble.metric(1, "corral_stale_clients") == 5).then_some(())
     });
 
+    // For each of the five clients, whether it is reported as stale. Both commands must agree.
     let reported = || {
         let status = ensemble.ask(1, &["status"]).to_string();
         ids.each_ref().map(|id| {
@@ -95,7 +103,7 @@ fn address_names_the_expiry_until_its_client_watches_again() {
     let watches = [
         Op::auth("digest", b"alice:secret"),
         Op::get_data("/once", true),
-        Op::add_watch("/always", 0),
+        Watch::Persistent.set_request("/always"),
         set("/"),
     ];
     succeed(&mut writer, &["/once", "/always"].map(create));

@@ -6,6 +6,7 @@ use harness::certificates::Certificates;
 use harness::{Ensemble, EnsembleOptions, Op, corral_command, output_text, run_corral, wait};
 
 use super::{create, set, start, succeed};
+use crate::ALL_PERMISSIONS;
 
 const X509: &str = "authProvider.x509=org.apache.zookeeper.server.auth.X509AuthenticationProvider";
 
@@ -14,7 +15,10 @@ fn commands_read_and_change_znodes() {
     let ensemble = start(1, &[]);
     let server = format!("127.0.0.1:1,{}/app", ensemble.address(1));
     let mut client = ensemble.open(1);
-    succeed(&mut client, &[create("/app"), Op::create_with_acl("/app/secret", 31, "ip", "10.0.0.1")]);
+    succeed(
+        &mut client,
+        &[create("/app"), Op::create_with_acl("/app/secret", ALL_PERMISSIONS, "ip", "10.0.0.1")],
+    );
 
     for (command, code, text) in [
         ("create -p /a/b data", 0, "/a/b\n"),
@@ -86,7 +90,7 @@ fn commands_use_tls_with_the_stores_of_the_environment() {
     let lines = certificates.config_lines(&certificates.file("server.pem")).join("\n");
     let ensemble = start(1, &[&lines, "client.portUnification=true", X509]);
     let server = ensemble.connect_string();
-    succeed(&mut ensemble.open(1), &[Op::create_with_acl("/hers", 31, "x509", "CN=alice")]);
+    succeed(&mut ensemble.open(1), &[Op::create_with_acl("/hers", ALL_PERMISSIONS, "x509", "CN=alice")]);
 
     let run = |arguments: &[&str]| {
         let mut command = corral_command(arguments);
@@ -108,7 +112,10 @@ fn every_client_command_logs_in_by_its_certificate() {
 
     let mut client = ensemble.open(1);
     succeed(&mut client, &[create("/a"), create("/b")]);
-    succeed(&mut client, &["/a/x", "/b/x"].map(|path| Op::create_with_acl(path, 31, "x509", "CN=other")));
+    succeed(
+        &mut client,
+        &["/a/x", "/b/x"].map(|path| Op::create_with_acl(path, ALL_PERMISSIONS, "x509", "CN=other")),
+    );
     let server = ensemble.address(1).to_string();
     let observer = "server.4=127.0.0.1:1:2:observer;3";
     let [a, b] = ["a", "b"].map(|chroot| format!("{server}/{chroot}"));

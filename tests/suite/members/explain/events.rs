@@ -1,9 +1,16 @@
-//! Tests `corral explain event`.
+//! Tests `corral explain event`, which says why a session did or did not receive an event.
+//!
+//! The reply to a write waits until the session's watches are replicated. That is the purpose of
+//! the creates of `/replicates-the-watch`.
+
 use harness::connection::ConnectRequest;
+use harness::watches::{ANY_WATCHER_TYPE, Watch};
 use harness::{Connection, Ensemble, Op};
 
 use super::{TIMEOUT_MS, assert_says, create, open, outrun_history, set, start, succeed};
+use crate::WRITE_PERMISSION;
 
+/// Waits until the last change of `path` has this verdict for a session, given by id or address.
 #[track_caller]
 fn expect(ensemble: &Ensemble, path: &str, session: &str, verdict: &str) -> serde_json::Value {
     ensemble.wait_for_verdict(1, &["explain", "event", path, "--session", session], verdict)
@@ -15,7 +22,7 @@ fn each_mistake_with_a_watch_has_its_verdict() {
     let (mut watcher, id, _) = open(&ensemble, 2, TIMEOUT_MS);
     let data = |path| Op::get_data(path, true);
     let children = |path| Op::get_children(path, true);
-    let hide = |path| Op::set_acl(path, 2, "world", "anyone");
+    let hide = |path| Op::set_acl(path, WRITE_PERMISSION, "world", "anyone");
 
     for (path, steps, verdict) in [
         ("/sent", vec![data("/sent"), set("/sent")], "sent"),
@@ -23,13 +30,17 @@ fn each_mistake_with_a_watch_has_its_verdict() {
         ("/late", vec![set("/late"), data("/late")], "watch_too_late"),
         (
             "/gone",
-            vec![Op::add_watch("/gone", 0), Op::remove_watches("/gone", 3), set("/gone")],
+            vec![
+                Watch::Persistent.set_request("/gone"),
+                Op::remove_watches("/gone", ANY_WATCHER_TYPE),
+                set("/gone"),
+            ],
             "watch_removed",
         ),
         ("/data", vec![data("/data"), create("/data/child")], "wrong_watch"),
         ("/list", vec![children("/list"), set("/list")], "wrong_watch"),
         ("/deep", vec![create("/deep/a"), children("/deep"), create("/deep/a/b")], "wrong_watch"),
-        ("/tree", vec![Op::add_watch("/tree", 1), create("/tree/a")], "wrong_watch"),
+        ("/tree", vec![Watch::Recursive.set_request("/tree"), create("/tree/a")], "wrong_watch"),
         ("/acl", vec![data("/acl"), hide("/acl"), set("/acl")], "withheld"),
         ("/none", vec![set("/none")], "no_watch"),
     ] {
@@ -55,7 +66,7 @@ fn event_waits_for_its_client_and_is_lost_with_its_session() {
     let ensemble = start(3, &[]);
     let (mut watcher, id, response) = open(&ensemble, 2, TIMEOUT_MS);
     let mut writer = ensemble.open(1);
-    succeed(&mut watcher, &[Op::add_watch("/a", 0), create("/replicates-the-watch")]);
+    succeed(&mut watcher, &[Watch::Persistent.set_request("/a"), create("/replicates-the-watch")]);
 
     watcher.disconnect();
     ensemble.wait_for_verdict(1, &["explain", "session", &id], "disconnected");
@@ -79,7 +90,7 @@ fn event_waits_for_its_client_and_is_lost_with_its_session() {
 fn event_beyond_the_history_is_possibly_lost_or_unknown() {
     let ensemble = start(1, &[]);
     let (mut watcher, id, response) = open(&ensemble, 1, 600_000);
-    succeed(&mut watcher, &[Op::add_watch("/a", 0), create("/replicates-the-watch")]);
+    succeed(&mut watcher, &[Watch::Persistent.set_request("/a"), create("/replicates-the-watch")]);
     watcher.disconnect();
     ensemble.wait_for_verdict(1, &["explain", "session", &id], "disconnected");
 
@@ -133,7 +144,10 @@ fn watch_that_the_member_has_rejected_is_not_blamed_on_the_application() {
     succeed(&mut client, &[create("/a")]);
 
     let long = "x".repeat(10_000);
-    assert!((0..10_000).any(|number| client.call(&Op::add_watch(&format!("/{long}{number}"), 0)).err != 0));
+    assert!(
+        (0..10_000)
+            .any(|number| client.call(&Watch::Persistent.set_request(&format!("/{long}{number}"))).err != 0)
+    );
     assert_ne!(client.call(&Op::get_data("/a", true)).err, 0);
     succeed(&mut client, &[set("/a")]);
 

@@ -32,6 +32,7 @@ fn repeat_until(ensemble: &Ensemble, id: usize, verdict: &str, mut load: impl Fn
 #[test]
 fn status_and_its_exit_code_follow_the_failures_of_members() {
     let mut ensemble = start(3, &[]);
+    // Waits until `corral status` has this exit code and prints this text.
     let expect = |ensemble: &Ensemble, code, text: &str| {
         wait::until(text, || {
             let output = run_corral(&["status", "--server", &ensemble.connect_string()]);

@@ -1,4 +1,8 @@
 //! Provokes each verdict with a client, and checks that an operator's commands report it.
+//!
+//! A *verdict* is the short conclusion in an answer of `corral explain` or `corral status`, such as
+//! `watch_used_up`. `docs/reference/verdicts.md` lists them. `Ensemble::ask` runs such a command
+//! and returns its JSON, and `Ensemble::wait_for_verdict` repeats it until the verdict appears.
 
 mod access;
 mod clients;

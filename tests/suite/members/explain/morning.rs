@@ -1,7 +1,9 @@
 //! Tests explanations long after an incident.
 //!
-//! By then, the recorder's ring buffers and the history have wrapped, and the members have
-//! restarted.
+//! A member explains from the records of its flight recorder, which are in ring buffers in memory,
+//! and from the history of recent changes. Load overwrites both, and a restart empties the rings.
+//! So rare records, such as expiries and deletions, also go into the *archive*, a file on disk.
+
 use std::path::PathBuf;
 
 use harness::connection::ConnectRequest;
@@ -10,6 +12,7 @@ use harness::op::flags::EPHEMERAL;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
 
 use super::{SHORT_MS, TIMEOUT_MS, assert_says, create, open, outrun_history, set, start, succeed};
+use crate::ALL_PERMISSIONS;
 
 /// Overwrites the ring buffers: sets and fires many watches, deletes many znodes, and ends many
 /// sessions.
@@ -48,7 +51,7 @@ fn wait_until_archived(ensemble: &Ensemble, id: usize, text: &str) {
 fn rare_events_outlast_load_and_a_rolling_restart() {
     let mut ensemble = start(3, &["corral.recorderMiB=1"]);
     let (mut operator, author, _) = open(&ensemble, 1, TIMEOUT_MS);
-    let acl = Op::set_acl("/kept", 31, "world", "anyone");
+    let acl = Op::set_acl("/kept", ALL_PERMISSIONS, "world", "anyone");
     succeed(
         &mut operator,
         &[create("/app"), create("/app/config"), Op::delete("/app/config"), create("/kept"), acl],
@@ -107,6 +110,7 @@ fn verdicts_do_not_turn_false_when_records_run_out() {
         (&event("/gone"), "sent"),
         (&event("/used"), "watch_used_up"),
     ];
+    // Each verdict must be the true one. Unless the check is strict, `unknown` is allowed too.
     let check = |is_strict: bool| {
         for (question, verdict) in questions {
             let answer = ensemble.ask(1, question);
@@ -120,8 +124,8 @@ fn verdicts_do_not_turn_false_when_records_run_out() {
     ensemble.wait_for_verdict(1, &event("/used"), "watch_used_up");
     check(true);
 
-    // A client that keeps sending for a whole timeout has received its event, so the table forgets
-    // the watch.
+    // A client that keeps sending for a whole timeout has received its event, so the replicated
+    // table of watches drops the one that has fired.
     wait::until("the table had forgotten the watch", || {
         client.call(&Op::sync("/"));
         let watches = ensemble.ask(1, &["explain", "session", &id])["watches"].to_string();

@@ -1,4 +1,4 @@
-//! Checks the totals of the overview, the plots of a dead member, and the lists of the console.
+//! Checks the totals of `corral status`, the plots of a dead member, and the lists of the console.
 
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{Ensemble, EnsembleOptions, Op, corral_command, http, run_corral, wait};

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::access::{IP, call};
 use super::{create, start, succeed};
+use crate::ALL_PERMISSIONS;
 
 const ALICE: &str = "Authorization: digest alice:secret";
 
@@ -15,7 +16,7 @@ fn start_with_secret() -> (Ensemble, harness::Connection) {
     let mut client = ensemble.open(1);
     succeed(
         &mut client,
-        &[Op::auth("digest", b"alice:secret"), Op::create_with_acl("/private", 31, "auth", "")],
+        &[Op::auth("digest", b"alice:secret"), Op::create_with_acl("/private", ALL_PERMISSIONS, "auth", "")],
     );
     succeed(
         &mut client,

@@ -1,4 +1,5 @@
-//! Tests `corral explain session` and `corral sessions`.
+//! Tests `corral explain session` and `corral sessions`, which say how and why a session ended.
+
 use std::io::Write;
 
 use harness::connection::{ConnectRequest, encode_request};
@@ -23,6 +24,7 @@ fn each_end_of_a_session_has_its_verdict() {
     succeed(&mut closing, &[Op::close_session()]);
     expect(&closed, "closed");
 
+    // Three sessions expire: one client falls silent, one disconnects, and one fails to log in.
     let (mut paused, silent, _) = open(&ensemble, 2, SHORT_MS);
     succeed(&mut paused, &[Op::create("/owned", b"", EPHEMERAL)]);
     let (leaving, late, response) = open(&ensemble, 3, SHORT_MS);

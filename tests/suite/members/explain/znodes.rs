@@ -3,12 +3,13 @@ use harness::op::flags::{EPHEMERAL, EPHEMERAL_SEQUENTIAL};
 use harness::{Op, wait};
 
 use super::{TIMEOUT_MS, assert_says, create, open, set, start, succeed};
+use crate::ALL_PERMISSIONS;
 
 #[test]
 fn author_of_a_deletion_is_known_on_a_member_that_has_restarted() {
     let mut ensemble = start(3, &[]);
     let (mut client, id, _) = open(&ensemble, 1, TIMEOUT_MS);
-    let acl = Op::set_acl("/a", 31, "world", "anyone");
+    let acl = Op::set_acl("/a", ALL_PERMISSIONS, "world", "anyone");
     succeed(
         &mut client,
         &[create("/a"), Op::auth("digest", b"bob:secret"), set("/a"), acl, Op::delete("/a")],
@@ -92,6 +93,8 @@ fn list_of_locks_tells_services_barriers_and_cycles_apart_and_counts_what_it_omi
     let mut clients = [(); 2].map(|()| open(&ensemble, 1, TIMEOUT_MS).0);
     succeed(&mut clients[0], &["/services", "/barrier", "/a", "/b", "/own", "/secret"].map(create));
 
+    // Adds a client to the queue of a lock: it creates its znode, and watches the parent's
+    // children.
     let mut join = |client: usize, prefix: &str| {
         succeed(
             &mut clients[client],
@@ -118,7 +121,10 @@ fn list_of_locks_tells_services_barriers_and_cycles_apart_and_counts_what_it_omi
     }
     let [at_barrier, alone] = [format!("/barrier/{}", "f".repeat(32)), "/alone".to_owned()]
         .map(|path| Op::create(&path, b"", EPHEMERAL));
-    succeed(&mut clients[0], &[at_barrier, alone, Op::set_acl("/secret", 31, "digest", "ann:hash")]);
+    succeed(
+        &mut clients[0],
+        &[at_barrier, alone, Op::set_acl("/secret", ALL_PERMISSIONS, "digest", "ann:hash")],
+    );
 
     let listed = ensemble.ask(1, &["locks"]);
     assert_says(&listed, &["3 locks", "ACLs hide 1 more", "omits 1 single ephemeral znode"]);

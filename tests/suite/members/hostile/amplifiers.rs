@@ -1,23 +1,29 @@
 //! Tests small requests that would cause very large replies, state or work.
+//!
+//! After each attack, [`Target`] checks that the member still serves another session, and usually
+//! that its memory has stayed bounded.
 
 use std::io::{Read, Write};
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
-use harness::codes::{INVALID_ACL, SYSTEM_ERROR};
+use harness::codes::{INVALID_ACL, NO_NODE, NO_WATCHER, SYSTEM_ERROR};
 use harness::connection::{ConnectRequest, Reply, create_with_acl_entries};
 use harness::op::flags::{PERSISTENT, SEQUENTIAL};
+use harness::watches::{ANY_WATCHER_TYPE, Watch};
 use harness::{Connection, EnsembleOptions, Op, Packet, is_apache, wait};
 use proto::jute::write::Writer;
 
 use super::target::{GROWTH_MAX, Target, error_code, framed};
+use crate::{ALL_PERMISSIONS, WRITE_PERMISSION, opcode};
 
 /// Bytes that RocksDB may buffer: four write buffers of 64 MiB.
 const WRITE_BUFFERS_MAX: u64 = 256 << 20;
 
+/// A `multiRead` that repeats one `getData` or `getChildren` this many times.
 fn multi_read(opcode: i32, path: &str, times: usize) -> Op {
     let read = Op { opcode, ..Op::get_data(path, false) };
-    Op { opcode: 22, ..Op::multi(&vec![read; times]) }
+    Op { opcode: opcode::MULTI_READ, ..Op::multi(&vec![read; times]) }
 }
 
 /// Checks that a multi succeeded. The body of a failed one begins with an error, whatever its
@@ -41,7 +47,7 @@ fn multi_read_with_a_huge_reply_ends_the_connection() {
         (0..1_000).map(|n| Op::create(&format!("/p/{n:0100}"), b"", PERSISTENT)).collect();
     assert_eq!(attacker.call(&Op::multi(&children)).err, 0);
 
-    for (opcode, path) in [(4, "/l"), (8, "/p")] {
+    for (opcode, path) in [(opcode::GET_DATA, "/l"), (opcode::GET_CHILDREN, "/p")] {
         for _ in 0..5 {
             // Pulsar splits its batch only after a lost connection.
             attacker.send(&multi_read(opcode, path, 50_000)).unwrap();
@@ -66,12 +72,12 @@ fn repeated_checks_of_a_long_acl_do_not_block_the_member() {
     }
 
     let mut attacker = target.open_session();
-    let create = Op::raw(1, |out| {
+    let create = Op::raw(opcode::CREATE, |out| {
         out.text("/l");
         out.buffer(Some(b""));
         out.count(40_001);
         for entry in 0..40_001 {
-            out.int(31);
+            out.int(ALL_PERMISSIONS);
             out.text("ip");
             // Only the last entry of the ACL matches the attacker.
             out.text(&if entry < 40_000 {
@@ -80,11 +86,11 @@ fn repeated_checks_of_a_long_acl_do_not_block_the_member() {
                 "127.0.0.1".into()
             });
         }
-        out.int(0);
+        out.int(PERSISTENT);
     });
     assert_eq!(attacker.call(&create).err, 0);
 
-    let reply = attacker.call(&multi_read(4, "/l", 50_000));
+    let reply = attacker.call(&multi_read(opcode::GET_DATA, "/l", 50_000));
     assert_eq!(reply.err, 0);
     assert!(reply.body.len() > 50_000 * 60, "{}", reply.body.len());
     let checks: Vec<Op> = (0..50_000).map(|_| Op::check("/l", 0)).collect();
@@ -150,7 +156,7 @@ fn credentials_of_a_connection_are_limited() {
     assert_eq!(attacker.call(&Op::create("/open", b"", PERSISTENT)).err, 0);
     let long = |n: usize| [format!("{n}").into_bytes(), vec![b'u'; 900_000], b":password".to_vec()].concat();
     let digests = |client: &mut Connection| {
-        let identities = client.call(&Op { opcode: 107, ..Op::ping() }).identities();
+        let identities = client.call(&Op { opcode: opcode::WHO_AM_I, ..Op::ping() }).identities();
         identities.iter().filter(|identity| identity.starts_with("digest")).count()
     };
     if is_apache() {
@@ -181,7 +187,11 @@ fn acl_that_expands_to_millions_of_entries_is_rejected() {
 
     // Each `auth` entry stands for all identities of the client: four million entries.
     let create = |path: &str, entries: i32| {
-        create_with_acl_entries(path, PERSISTENT, (0..entries).map(|entry| (31, "auth", entry.to_string())))
+        create_with_acl_entries(
+            path,
+            PERSISTENT,
+            (0..entries).map(|entry| (ALL_PERMISSIONS, "auth", entry.to_string())),
+        )
     };
 
     assert_eq!(attacker.call(&create("/few", 10)).err, 0);
@@ -232,7 +242,13 @@ fn changes_of_a_znode_with_a_long_acl_use_bounded_memory() {
 
     let mut attacker = target.open_session();
     // Every client may write this znode, but not read it.
-    let entry = |n| if n == 0 { (2, "world", "anyone".into()) } else { (2, "digest", format!("user{n}:x")) };
+    let entry = |n| {
+        if n == 0 {
+            (WRITE_PERMISSION, "world", "anyone".into())
+        } else {
+            (WRITE_PERMISSION, "digest", format!("user{n}:x"))
+        }
+    };
     let create = create_with_acl_entries("/x", PERSISTENT, (0..10_000).map(entry));
     assert_eq!(attacker.call(&create).err, 0);
 
@@ -344,15 +360,15 @@ fn watches_do_not_retain_their_request_frames() {
         body.resize(1_000_000, 0);
         Op { opcode: op.opcode, body: body.freeze() }
     };
-    let remove = |path: &str| padded(&Op::remove_watches(path, 3));
+    let remove = |path: &str| padded(&Op::remove_watches(path, ANY_WATCHER_TYPE));
     if is_apache() {
         return; // ZooKeeper needs minutes.
     }
 
     for n in 0..250 {
         let path = format!("/absent-{n}");
-        assert_eq!(attacker.call(&padded(&Op::exists(&path, true))).err, -101);
-        assert_eq!(attacker.call(&padded(&Op::add_watch(&path, 1))).err, 0);
+        assert_eq!(attacker.call(&padded(&Op::exists(&path, true))).err, NO_NODE);
+        assert_eq!(attacker.call(&padded(&Watch::Recursive.set_request(&path))).err, 0);
     }
     target.check_with_memory("watches from large frames");
 
@@ -360,7 +376,7 @@ fn watches_do_not_retain_their_request_frames() {
     let (mut resumed, _) = Connection::connect(target.address(), &ConnectRequest::resume(&response, 0));
     for n in 0..250 {
         let err = resumed.call(&remove(&format!("/absent-{n}"))).err;
-        assert!([0, -121].contains(&err), "{err}");
+        assert!([0, NO_WATCHER].contains(&err), "{err}");
     }
     target.check_with_memory("removal of watches by large frames");
 

@@ -1,9 +1,15 @@
 //! Tests connect requests that no client library sends.
+//!
+//! A connect request has these fields, in this order: protocol version, last zxid, session timeout,
+//! session id, password, and an optional read-only flag. It has 44 bytes without the flag. The
+//! response has 36 bytes, and one more if the request had the flag.
 
 use std::io::Write;
 
 use bytes::{BufMut, BytesMut};
+use harness::codes::{DELETED, UNIMPLEMENTED};
 use harness::connection::ConnectRequest;
+use harness::op::flags::EPHEMERAL;
 use harness::{ConnectResponse, Connection, EnsembleOptions, Op, is_apache};
 use proto::jute::write::Writer;
 
@@ -147,7 +153,7 @@ fn second_connect_request_is_an_unknown_operation() {
 
     attacker.write(&frame_record(&second)).unwrap();
     let reply = attacker.expect_reply();
-    assert_eq!((reply.xid, reply.err), (0, -6));
+    assert_eq!((reply.xid, reply.err), (0, UNIMPLEMENTED));
     target.check("a second connect request");
 }
 
@@ -159,7 +165,7 @@ fn session_id_without_password_does_not_affect_the_owner() {
     }
 
     let (mut owner, session) = Connection::open(target.address(), 30_000);
-    assert_eq!(owner.call(&Op::create("/owned", b"", 1)).err, 0);
+    assert_eq!(owner.call(&Op::create("/owned", b"", EPHEMERAL)).err, 0);
     assert_eq!(owner.call(&Op::get_data("/owned", true)).err, 0);
 
     for round in 0..200_u8 {
@@ -173,5 +179,5 @@ fn session_id_without_password_does_not_affect_the_owner() {
     // The session still has its watch and its ephemeral.
     let mut other = target.open_session();
     assert_eq!(other.call(&Op::delete("/owned")).err, 0);
-    assert_eq!(owner.expect_event(), (2, "/owned".to_owned()));
+    assert_eq!(owner.expect_event(), (DELETED, "/owned".to_owned()));
 }

@@ -5,8 +5,9 @@ use std::net::Shutdown;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use harness::codes::CREATED;
 use harness::connection::ConnectRequest;
-use harness::op::flags::PERSISTENT;
+use harness::op::flags::{EPHEMERAL_SEQUENTIAL, PERSISTENT, SEQUENTIAL};
 use harness::{Connection, Op, Packet, wait};
 use proto::jute::write::Writer;
 
@@ -55,7 +56,7 @@ fn large_batch_of_pipelined_requests_is_answered_in_order() {
         let op = match number % 4 {
             0 => Op::set_data("/many", b"x", -1),
             1 => Op::get_data("/many", false),
-            2 => Op::create("/many/child", b"", 2),
+            2 => Op::create("/many/child", b"", SEQUENTIAL),
             _ => Op::sync("/"),
         };
         all.extend_from_slice(&framed(number, &op));
@@ -71,6 +72,7 @@ fn large_batch_of_pipelined_requests_is_answered_in_order() {
         reading.read_exact(&mut prefix).unwrap();
         let mut frame = vec![0; u32::from_be_bytes(prefix) as usize];
         reading.read_exact(&mut frame).unwrap();
+        // A reply begins with the xid, the zxid and the error code.
         assert_eq!(i32::from_be_bytes(frame[..4].try_into().unwrap()), expected);
         assert_eq!(frame[12..16], [0; 4], "reply {expected}");
         // Other clients are served meanwhile.
@@ -122,6 +124,7 @@ fn abrupt_disconnects_release_sessions_and_connections() {
 
     for number in 0..2_000 {
         let mut client = target.dial();
+        // The client leaves at once, within or after its connect request, or after more requests.
         match number % 5 {
             0 => {}
             1 => client.write_all(&connect_request[..number % connect_request.len()]).unwrap(),
@@ -130,7 +133,9 @@ fn abrupt_disconnects_release_sessions_and_connections() {
                 // The client leaves replies unread, which resets the connection.
                 client.write_all(&connect_request).unwrap();
                 for xid in 0..10 {
-                    client.write_all(&framed(xid, &Op::create("/vanished-", &[7; 100], 3))).unwrap();
+                    client
+                        .write_all(&framed(xid, &Op::create("/vanished-", &[7; 100], EPHEMERAL_SEQUENTIAL)))
+                        .unwrap();
                 }
             }
             _ => {
@@ -155,6 +160,7 @@ fn abrupt_disconnects_release_sessions_and_connections() {
         (!left.iter().any(|name| name.starts_with("vanished-"))).then_some(())
     });
 
+    // The witness is the unrelated session with which `Target` checks the member.
     wait::until("only the witness was connected", || {
         let answer = target
             .ensemble
@@ -187,7 +193,7 @@ fn huge_watch_lists_are_accepted_and_freed() {
         events.push((kind, path));
     }
     // A one-shot, a persistent and a recursive watch of one client cause a single event.
-    assert_eq!(events, [(1, "/absent/77".to_owned())]);
+    assert_eq!(events, [(CREATED, "/absent/77".to_owned())]);
 
     // Watches in a `setWatches` list fire at once for a znode that was created since, once for each
     // repetition.
@@ -195,7 +201,7 @@ fn huge_watch_lists_are_accepted_and_freed() {
     let xid = attacker.send(&Op::set_watches(0, [&[], &existing, &[]])).unwrap();
     loop {
         match attacker.receive().unwrap() {
-            Packet::Event { kind, path, .. } => assert_eq!((kind, path.as_str()), (1, "/absent/77")),
+            Packet::Event { kind, path, .. } => assert_eq!((kind, path.as_str()), (CREATED, "/absent/77")),
             Packet::Reply(reply) => {
                 assert_eq!((reply.xid, reply.err), (xid, 0));
                 break;
@@ -218,7 +224,7 @@ fn repeated_watch_is_stored_once() {
     }
 
     attacker.send(&Op::create("/same", b"", PERSISTENT)).unwrap();
-    assert_eq!(attacker.expect_event(), (1, "/same".to_owned()));
+    assert_eq!(attacker.expect_event(), (CREATED, "/same".to_owned()));
     assert_eq!(attacker.expect_reply().err, 0);
     target.check_with_memory("the same watch 100,000 times");
 }

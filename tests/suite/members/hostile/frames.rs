@@ -1,12 +1,18 @@
 //! Tests invalid, incomplete and oversized frames.
+//!
+//! A frame is a length of four bytes, followed by that many bytes. In a request, they begin with
+//! the xid and the opcode.
 
 use std::io::Write;
 
 use bytes::{BufMut, BytesMut};
-use harness::connection::ConnectRequest;
+use harness::codes::NO_NODE;
+use harness::connection::{ConnectRequest, PING_XID};
+use harness::op::flags::PERSISTENT;
 use harness::{EnsembleOptions, Op, is_apache};
 
 use super::target::{Target, encode_connect_request, framed, read_to_end};
+use crate::opcode;
 
 /// The largest frame, by default: `jute.maxbuffer`.
 const FRAME_BYTES_MAX: usize = 0xf_ffff;
@@ -55,7 +61,7 @@ fn session_sent_byte_by_byte_is_served() {
     let mut slow = harness::Connection::dial(target.address()).unwrap();
 
     let mut bytes = encode_connect_request(&ConnectRequest::new(30_000));
-    bytes.put_slice(&framed(1, &Op::create("/slow", b"byte by byte", 0)));
+    bytes.put_slice(&framed(1, &Op::create("/slow", b"byte by byte", PERSISTENT)));
     bytes.put_slice(&framed(2, &Op::get_data("/slow", true)));
     bytes.put_slice(&framed(3, &Op::close_session()));
 
@@ -75,7 +81,7 @@ fn session_sent_byte_by_byte_is_served() {
 fn incomplete_frames_do_not_affect_other_clients() {
     let mut target = Target::standalone();
     let connect_request = encode_connect_request(&ConnectRequest::new(30_000));
-    let request = framed(1, &Op::create("/never", &[7; 100], 0));
+    let request = framed(1, &Op::create("/never", &[7; 100], PERSISTENT));
     let mut connections = Vec::new();
 
     // Stop at every byte of a connect request and of another request, and keep all connections
@@ -95,7 +101,7 @@ fn incomplete_frames_do_not_affect_other_clients() {
 
     drop(connections);
     let mut other = target.open_session();
-    assert_eq!(other.call(&Op::exists("/never", false)).err, -101);
+    assert_eq!(other.call(&Op::exists("/never", false)).err, NO_NODE);
     target.check("disconnects after incomplete frames");
 }
 
@@ -128,15 +134,16 @@ fn default_jute_maxbuffer_is_exact() {
         let mut frame = BytesMut::new();
         frame.put_u32(u32::try_from(bytes).unwrap());
         // A ping with many bytes after its last field.
-        frame.put_i32(-2);
-        frame.put_i32(11);
+        frame.put_i32(PING_XID);
+        frame.put_i32(opcode::PING);
         frame.resize(4 + bytes, 7);
 
         // The member may close the connection before it has received everything.
         let _ = attacker.write(&frame);
-        match passes {
-            true => assert_eq!(attacker.expect_reply().xid, -2),
-            false => attacker.expect_disconnect(),
+        if passes {
+            assert_eq!(attacker.expect_reply().xid, PING_XID);
+        } else {
+            attacker.expect_disconnect();
         }
         target.check("a frame at the limit");
     }
@@ -152,10 +159,11 @@ fn configured_jute_maxbuffer_is_enforced() {
     for (data, passes) in [(4_000, true), (4_096, false)] {
         let mut attacker = target.open_session();
         let path = format!("/data-{data}");
-        let _ = attacker.write(&framed(1, &Op::create(&path, &vec![7; data], 0)));
-        match passes {
-            true => assert_eq!(attacker.expect_reply().err, 0),
-            false => attacker.expect_disconnect(),
+        let _ = attacker.write(&framed(1, &Op::create(&path, &vec![7; data], PERSISTENT)));
+        if passes {
+            assert_eq!(attacker.expect_reply().err, 0);
+        } else {
+            attacker.expect_disconnect();
         }
         target.check("a frame at the configured limit");
     }

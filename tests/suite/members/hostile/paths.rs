@@ -3,10 +3,12 @@
 use bytes::BytesMut;
 use harness::codes::{BAD_ARGUMENTS, MALFORMED, NO_NODE, NO_WATCHER};
 use harness::op::flags::{PERSISTENT, SEQUENTIAL};
+use harness::watches::ANY_WATCHER_TYPE;
 use harness::{Op, Packet, is_apache};
 use proto::jute::write::Writer;
 
 use super::target::{Target, error_code};
+use crate::{ALL_PERMISSIONS, opcode};
 
 /// Description, path, and the error codes of create, delete and exists.
 const PATHS: [(&str, &[u8], [i32; 3]); 32] = [
@@ -62,6 +64,7 @@ fn create(path: Option<&[u8]>, flags: i32) -> Op {
     with_path(path, &Op::create("", b"", flags))
 }
 
+/// A `delete` or a `check` of any version.
 fn with_version(opcode: i32, path: Option<&[u8]>) -> Op {
     request(opcode, path, |out| out.int(-1))
 }
@@ -71,7 +74,7 @@ fn set_data(path: Option<&[u8]>) -> Op {
 }
 
 fn set_acl(path: Option<&[u8]>) -> Op {
-    with_path(path, &Op::set_acl("", 31, "world", "anyone"))
+    with_path(path, &Op::set_acl("", ALL_PERMISSIONS, "world", "anyone"))
 }
 
 #[test]
@@ -91,20 +94,24 @@ fn invalid_path_is_rejected_with_the_code_of_each_operation() {
 
         let path = Some(path);
         check("create", &create(path, PERSISTENT), created);
-        check("delete", &with_version(2, path), deleted);
+        check("delete", &with_version(opcode::DELETE, path), deleted);
         check("setData", &set_data(path), BAD_ARGUMENTS);
         check("setACL", &set_acl(path), BAD_ARGUMENTS);
-        check("exists", &request(3, path, |out| out.boolean(false)), exists);
-        check("getData", &request(4, path, |out| out.boolean(false)), NO_NODE);
-        check("getACL", &request(6, path, |_| {}), NO_NODE);
-        check("getChildren", &request(8, path, |out| out.boolean(false)), NO_NODE);
-        check("getChildren2", &request(12, path, |out| out.boolean(false)), NO_NODE);
-        check("getAllChildrenNumber", &request(104, path, |_| {}), NO_NODE);
-        check("removeWatches", &request(18, path, |out| out.int(3)), NO_WATCHER);
+        check("exists", &request(opcode::EXISTS, path, |out| out.boolean(false)), exists);
+        check("getData", &request(opcode::GET_DATA, path, |out| out.boolean(false)), NO_NODE);
+        check("getACL", &request(opcode::GET_ACL, path, |_| {}), NO_NODE);
+        check("getChildren", &request(opcode::GET_CHILDREN, path, |out| out.boolean(false)), NO_NODE);
+        check("getChildren2", &request(opcode::GET_CHILDREN2, path, |out| out.boolean(false)), NO_NODE);
+        check("getAllChildrenNumber", &request(opcode::GET_ALL_CHILDREN_NUMBER, path, |_| {}), NO_NODE);
+        check(
+            "removeWatches",
+            &request(opcode::REMOVE_WATCHES, path, |out| out.int(ANY_WATCHER_TYPE)),
+            NO_WATCHER,
+        );
 
         // These operations do not validate the path.
-        check("sync", &request(9, path, |_| {}), 0);
-        check("getEphemerals", &request(103, path, |_| {}), 0);
+        check("sync", &request(opcode::SYNC, path, |_| {}), 0);
+        check("getEphemerals", &request(opcode::GET_EPHEMERALS, path, |_| {}), 0);
     }
 
     target.check("invalid paths");
@@ -144,9 +151,9 @@ fn invalid_path_is_rejected_in_a_multi() {
         let path = Some(path);
         for (op, expected) in [
             (create(path, PERSISTENT), created),
-            (with_version(2, path), deleted),
+            (with_version(opcode::DELETE, path), deleted),
             (set_data(path), BAD_ARGUMENTS),
-            (with_version(13, path), BAD_ARGUMENTS),
+            (with_version(opcode::CHECK, path), BAD_ARGUMENTS),
         ] {
             let reply = attacker.call(&Op::multi(&[set_data(Some(b"/x")), op.clone()]));
             assert_eq!(reply.multi_errors(), [0, expected], "operation {} with {what}: {path:?}", op.opcode);
@@ -160,17 +167,17 @@ fn invalid_path_is_rejected_in_a_multi() {
 fn null_path_is_malformed() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
-    let boolean = |opcode| request(opcode, None, |out| out.boolean(false));
+    let read = |opcode| request(opcode, None, |out| out.boolean(false));
 
     for op in [
         create(None, PERSISTENT),
-        with_version(2, None),
-        boolean(3),
-        boolean(4),
-        request(6, None, |_| {}),
-        boolean(8),
-        boolean(12),
-        request(104, None, |_| {}),
+        with_version(opcode::DELETE, None),
+        read(opcode::EXISTS),
+        read(opcode::GET_DATA),
+        request(opcode::GET_ACL, None, |_| {}),
+        read(opcode::GET_CHILDREN),
+        read(opcode::GET_CHILDREN2),
+        request(opcode::GET_ALL_CHILDREN_NUMBER, None, |_| {}),
     ] {
         assert_eq!(error_code(&attacker.call(&op)), MALFORMED, "operation {}", op.opcode);
     }
@@ -180,7 +187,12 @@ fn null_path_is_malformed() {
         assert_eq!(error_code(&attacker.call(&op)), BAD_ARGUMENTS, "operation {}", op.opcode);
     }
 
-    for op in [create(None, PERSISTENT), with_version(2, None), set_data(None), with_version(13, None)] {
+    for op in [
+        create(None, PERSISTENT),
+        with_version(opcode::DELETE, None),
+        set_data(None),
+        with_version(opcode::CHECK, None),
+    ] {
         assert_eq!(error_code(&attacker.call(&Op::multi(&[op]))), MALFORMED);
     }
 
@@ -194,7 +206,7 @@ fn empty_path_is_rejected_in_writes() {
 
     for (op, expected) in [
         (create(Some(b""), PERSISTENT), BAD_ARGUMENTS),
-        (with_version(2, Some(b"")), BAD_ARGUMENTS),
+        (with_version(opcode::DELETE, Some(b"")), BAD_ARGUMENTS),
         (set_data(Some(b"")), BAD_ARGUMENTS),
         (set_acl(Some(b"")), BAD_ARGUMENTS),
     ] {
@@ -210,13 +222,14 @@ fn watch_on_an_invalid_path_is_accepted() {
     let mut attacker = target.open_session();
 
     for (what, path, [.., exists]) in PATHS {
-        let reply = attacker.call(&request(3, Some(path), |out| out.boolean(true)));
+        let reply = attacker.call(&request(opcode::EXISTS, Some(path), |out| out.boolean(true)));
         assert_eq!(error_code(&reply), exists, "exists of a path with {what}");
         for mode in [0, 1] {
-            let reply = attacker.call(&request(106, Some(path), |out| out.int(mode)));
+            let reply = attacker.call(&request(opcode::ADD_WATCH, Some(path), |out| out.int(mode)));
             assert_eq!(error_code(&reply), 0, "addWatch of a path with {what}");
         }
-        let reply = attacker.call(&request(18, Some(path), |out| out.int(3)));
+        let reply =
+            attacker.call(&request(opcode::REMOVE_WATCHES, Some(path), |out| out.int(ANY_WATCHER_TYPE)));
         assert_eq!(error_code(&reply), 0, "removeWatches of a path with {what}");
     }
 
@@ -251,13 +264,13 @@ fn paths_of_a_megabyte_use_bounded_memory() {
     let deep = b"/x".repeat(500_000);
 
     assert_eq!(attacker.call(&create(Some(&long), PERSISTENT)).err, 0);
-    assert_eq!(attacker.call(&request(3, Some(&long), |out| out.boolean(true))).err, 0);
+    assert_eq!(attacker.call(&request(opcode::EXISTS, Some(&long), |out| out.boolean(true))).err, 0);
 
     for _ in 0..20 {
         for (path, missing) in [(&deep, true), (&long, false)] {
-            let err = attacker.call(&request(3, Some(path), |out| out.boolean(true))).err;
+            let err = attacker.call(&request(opcode::EXISTS, Some(path), |out| out.boolean(true))).err;
             assert_eq!(err == NO_NODE, missing);
-            assert_eq!(attacker.call(&request(106, Some(path), |out| out.int(1))).err, 0);
+            assert_eq!(attacker.call(&request(opcode::ADD_WATCH, Some(path), |out| out.int(1))).err, 0);
         }
         assert_eq!(attacker.call(&create(Some(&deep), PERSISTENT)).err, NO_NODE);
     }
@@ -265,8 +278,8 @@ fn paths_of_a_megabyte_use_bounded_memory() {
     // Each change is compared with the watches, including those with paths of a megabyte.
     target.check_with_memory("paths of a megabyte");
 
-    attacker.send(&with_version(2, Some(&long))).unwrap();
+    attacker.send(&with_version(opcode::DELETE, Some(&long))).unwrap();
     while matches!(attacker.receive().unwrap(), Packet::Event { .. }) {}
-    assert_eq!(attacker.call(&request(3, Some(&long), |out| out.boolean(false))).err, NO_NODE);
+    assert_eq!(attacker.call(&request(opcode::EXISTS, Some(&long), |out| out.boolean(false))).err, NO_NODE);
     target.check("the removal of paths of a megabyte");
 }

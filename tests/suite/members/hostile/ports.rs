@@ -4,31 +4,41 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
+use harness::connection::ConnectRequest;
 use harness::ports::PortRange;
 use harness::{Ensemble, EnsembleOptions, is_apache};
 
-use super::target::Target;
+use super::target::{Target, encode_connect_request};
 
 /// Connection preface of HTTP/2.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// Types of HTTP/2 frames.
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
+const SETTINGS: u8 = 4;
+const PING: u8 = 6;
+const WINDOW_UPDATE: u8 = 8;
+const CONTINUATION: u8 = 9;
 
 /// Returns the inputs for each port, with descriptions.
 fn invalid_inputs() -> Vec<(&'static str, Vec<u8>)> {
     let mut random = fastrand::Rng::with_seed(20_261_122);
     let mut noise = |bytes: usize| (0..bytes).map(|_| random.u8(..)).collect::<Vec<u8>>();
 
-    // An HTTP/2 frame: length, type, flags, stream and payload.
+    // An HTTP/2 frame with this type, flags, stream, announced length and payload.
     let frame = |kind: u8, flags: u8, stream: u32, length: u32, payload: &[u8]| {
         [&length.to_be_bytes()[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
     };
     let http2 = |frames: &[Vec<u8>]| [PREFACE, &frames.concat()].concat();
-    let settings = frame(4, 0, 0, 0, &[]);
+    let settings = frame(SETTINGS, 0, 0, 0, &[]);
 
     vec![
         ("nothing", Vec::new()),
         ("one byte", vec![0]),
         ("noise", noise(100_000)),
-        ("a ZooKeeper connect request", super::target::encode_connect_request(&harness::connection::ConnectRequest::new(1_000)).to_vec()),
+        ("a ZooKeeper connect request", encode_connect_request(&ConnectRequest::new(1_000)).to_vec()),
         ("a four-letter word", b"ruok".to_vec()),
         ("a TLS hello", vec![0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03]),
         ("the first message of a ZooKeeper peer", [&(-65_536_i64).to_be_bytes()[..], &noise(100)].concat()),
@@ -37,29 +47,43 @@ fn invalid_inputs() -> Vec<(&'static str, Vec<u8>)> {
         ("an endless request line", [b"GET /", &[b'x'; 1 << 20][..]].concat()),
         ("an endless header", [b"GET / HTTP/1.1\r\nX: ", &[b'x'; 1 << 20][..]].concat()),
         ("very many headers", [&b"GET / HTTP/1.1\r\n"[..], &b"X: y\r\n".repeat(20_000), b"\r\n"].concat()),
-        ("an incomplete body", b"POST /commands/restore HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999\r\n\r\nxx".to_vec()),
+        (
+            "an incomplete body",
+            b"POST /commands/restore HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999\r\n\r\nxx".to_vec(),
+        ),
         ("a negative length", b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: -1\r\n\r\n".to_vec()),
-        ("contradictory lengths", b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffffff\r\n".to_vec()),
-        ("a path outside of the directory", b"GET /commands/../../../../etc/passwd HTTP/1.1\r\nHost: x\r\n\r\n".to_vec()),
+        (
+            "contradictory lengths",
+            b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\
+              Transfer-Encoding: chunked\r\n\r\nffffffffffffffffff\r\n"
+                .to_vec(),
+        ),
+        (
+            "a path outside of the directory",
+            b"GET /commands/../../../../etc/passwd HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(),
+        ),
         ("invalid escapes", b"GET /commands/%zz%00%ff?a=%&%%% HTTP/1.1\r\nHost: x\r\n\r\n".to_vec()),
         ("an unknown method", b"FROB /commands/stats HTTP/1.1\r\nHost: x\r\n\r\n".to_vec()),
         ("an unknown version", b"GET / HTTP/9.9\r\n\r\n".to_vec()),
         ("only an HTTP/2 preface", PREFACE.to_vec()),
         ("HTTP/2 and noise", [PREFACE, &noise(100_000)].concat()),
-        ("an HTTP/2 frame of 16 MiB", http2(&[settings.clone(), frame(0, 0, 1, 0xff_ffff, &[0; 100])])),
-        ("settings of an invalid length", http2(&[frame(4, 0, 0, 7, &[0; 7])])),
-        ("a window update of zero", http2(&[settings.clone(), frame(8, 0, 0, 4, &[0; 4])])),
-        ("invalid headers", http2(&[settings.clone(), frame(1, 4, 1, 64, &[0xff; 64])])),
+        ("an HTTP/2 frame of 16 MiB", http2(&[settings.clone(), frame(DATA, 0, 1, 0xff_ffff, &[0; 100])])),
+        ("settings of an invalid length", http2(&[frame(SETTINGS, 0, 0, 7, &[0; 7])])),
+        ("a window update of zero", http2(&[settings.clone(), frame(WINDOW_UPDATE, 0, 0, 4, &[0; 4])])),
+        ("invalid headers", http2(&[settings.clone(), frame(HEADERS, 4, 1, 64, &[0xff; 64])])),
         ("endless headers", {
-            let first = frame(1, 0, 1, 16_384, &[0x40; 16_384]);
-            let more = frame(9, 0, 1, 16_384, &[0x40; 16_384]);
+            let first = frame(HEADERS, 0, 1, 16_384, &[0x40; 16_384]);
+            let more = frame(CONTINUATION, 0, 1, 16_384, &[0x40; 16_384]);
             http2(&[vec![settings.clone(), first], vec![more; 100]].concat())
         }),
         ("very many resets", {
-            let reset = (0..5_000_u32).map(|n| frame(3, 0, 2 * n + 1, 4, &[0, 0, 0, 8]));
+            let reset = (0..5_000_u32).map(|n| frame(RST_STREAM, 0, 2 * n + 1, 4, &[0, 0, 0, 8]));
             http2(&[vec![settings.clone()], reset.collect()].concat())
         }),
-        ("very many pings", http2(&[vec![settings.clone()], vec![frame(6, 0, 0, 8, &[0; 8]); 20_000]].concat())),
+        (
+            "very many pings",
+            http2(&[vec![settings.clone()], vec![frame(PING, 0, 0, 8, &[0; 8]); 20_000]].concat()),
+        ),
         ("very many settings", http2(&vec![settings; 20_000])),
     ]
 }

@@ -1,20 +1,28 @@
 //! Tests unknown operations and malformed records.
+//!
+//! A request is an opcode and a *record*, which has the fields of that operation. `Op::raw` builds
+//! one field by field, in the layout of `proto/protocol.md`. After each attack, [`Target`] checks
+//! that the member still serves another session.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use harness::codes::{INVALID_ACL, MALFORMED, UNIMPLEMENTED};
+use harness::codes::{
+    BAD_ARGUMENTS, BAD_VERSION, INVALID_ACL, MALFORMED, NO_AUTH, NO_NODE, NO_WATCHER, UNIMPLEMENTED,
+};
 use harness::connection::create_with_acl_entries;
-use harness::op::flags::PERSISTENT;
+use harness::op::flags::{PERSISTENT, SEQUENTIAL};
+use harness::watches::ANY_WATCHER_TYPE;
 use harness::{Connection, EnsembleOptions, Op, is_apache};
 use proto::jute::write::Writer;
 
 use super::target::{Target, error_code};
+use crate::{ALL_PERMISSIONS, opcode};
 
 /// Returns a valid request for every operation with a record, with paths that exist.
 fn valid_requests() -> Vec<(&'static str, Op)> {
     let write_acl = |out: &mut BytesMut| {
         out.count(2);
         for (scheme, id) in [("world", "anyone"), ("ip", "10.0.0.0/8")] {
-            out.int(31);
+            out.int(ALL_PERMISSIONS);
             out.text(scheme);
             out.text(id);
         }
@@ -33,43 +41,50 @@ fn valid_requests() -> Vec<(&'static str, Op)> {
             out.text("/x/n");
             out.buffer(Some(b"data"));
             write_acl(out);
-            out.int(2);
+            out.int(SEQUENTIAL);
         })
     };
 
     vec![
-        ("create", create(1)),
-        ("delete", with_path(2, &|out| out.int(7))),
-        ("exists", with_path(3, &|out| out.boolean(true))),
-        ("getData", with_path(4, &|out| out.boolean(true))),
+        ("create", create(opcode::CREATE)),
+        ("delete", with_path(opcode::DELETE, &|out| out.int(7))),
+        ("exists", with_path(opcode::EXISTS, &|out| out.boolean(true))),
+        ("getData", with_path(opcode::GET_DATA, &|out| out.boolean(true))),
         ("setData", Op::set_data("/x", b"data", -1)),
-        ("getACL", with_path(6, &|_| {})),
+        ("getACL", with_path(opcode::GET_ACL, &|_| {})),
         (
             "setACL",
-            with_path(7, &|out| {
+            with_path(opcode::SET_ACL, &|out| {
                 write_acl(out);
                 out.int(-1);
             }),
         ),
-        ("getChildren", with_path(8, &|out| out.boolean(true))),
-        ("sync", with_path(9, &|_| {})),
-        ("getChildren2", with_path(12, &|out| out.boolean(true))),
-        ("multi", Op::multi(&[create(1), create(15), Op::set_data("/x", b"more", -1)])),
-        ("create2", create(15)),
+        ("getChildren", with_path(opcode::GET_CHILDREN, &|out| out.boolean(true))),
+        ("sync", with_path(opcode::SYNC, &|_| {})),
+        ("getChildren2", with_path(opcode::GET_CHILDREN2, &|out| out.boolean(true))),
+        (
+            "multi",
+            Op::multi(&[create(opcode::CREATE), create(opcode::CREATE2), Op::set_data("/x", b"more", -1)]),
+        ),
+        ("create2", create(opcode::CREATE2)),
         (
             "multiRead",
-            Op { opcode: 22, ..Op::multi(&[Op::get_data("/x", true), Op::get_children("/x", true)]) },
+            Op {
+                opcode: opcode::MULTI_READ,
+                ..Op::multi(&[Op::get_data("/x", true), Op::get_children("/x", true)])
+            },
         ),
         ("setWatches", Op::set_watches(0, [watched; 3])),
-        ("getEphemerals", with_path(103, &|_| {})),
-        ("getAllChildrenNumber", with_path(104, &|_| {})),
+        ("getEphemerals", with_path(opcode::GET_EPHEMERALS, &|_| {})),
+        ("getAllChildrenNumber", with_path(opcode::GET_ALL_CHILDREN_NUMBER, &|_| {})),
         ("setWatches2", Op::set_watches2(0, [watched; 5])),
-        ("addWatch", with_path(106, &|out| out.int(1))),
-        ("checkWatches", with_path(17, &|out| out.int(3))),
-        ("removeWatches", with_path(18, &|out| out.int(3))),
+        ("addWatch", with_path(opcode::ADD_WATCH, &|out| out.int(1))),
+        ("checkWatches", with_path(opcode::CHECK_WATCHES, &|out| out.int(ANY_WATCHER_TYPE))),
+        ("removeWatches", with_path(opcode::REMOVE_WATCHES, &|out| out.int(ANY_WATCHER_TYPE))),
     ]
 }
 
+/// Writes the header that precedes each operation of a multi. A header with `done` ends the multi.
 fn multi_header(out: &mut BytesMut, opcode: i32, done: bool) {
     out.int(opcode);
     out.boolean(done);
@@ -91,6 +106,7 @@ fn reply_to(connection: &mut Connection, op: &Op, what: &str) -> harness::connec
     }
 }
 
+/// Opens the attacker's session, and creates `/x`.
 #[track_caller]
 fn connect_and_create(target: &Target) -> Connection {
     let mut attacker = target.open_session();
@@ -123,11 +139,16 @@ fn internal_zookeeper_operation_closes_the_connection() {
         return; // ZooKeeper executes both for any client.
     }
 
-    let create_session = Op::raw(-10, |out| out.int(30_000));
-    let delete_container = Op::raw(20, |out| out.text("/x"));
+    let create_session = Op::raw(opcode::CREATE_SESSION, |out| out.int(30_000));
+    let delete_container = Op::raw(opcode::DELETE_CONTAINER, |out| out.text("/x"));
     connect_and_create(&target);
 
-    for op in [create_session, delete_container, Op::raw(-10, |_| {}), Op::raw(20, |_| {})] {
+    for op in [
+        create_session,
+        delete_container,
+        Op::raw(opcode::CREATE_SESSION, |_| {}),
+        Op::raw(opcode::DELETE_CONTAINER, |_| {}),
+    ] {
         let mut attacker = target.open_session();
         // Earlier requests are answered, later ones are ignored.
         attacker.send(&Op::set_data("/x", b"before", -1)).unwrap();
@@ -141,7 +162,7 @@ fn internal_zookeeper_operation_closes_the_connection() {
 
         let mut other = target.open_session();
         assert_eq!(other.call(&Op::exists("/x", false)).err, 0, "after operation {}", op.opcode);
-        assert_eq!(other.call(&Op::exists("/after", false)).err, -101, "after operation {}", op.opcode);
+        assert_eq!(other.call(&Op::exists("/after", false)).err, NO_NODE, "after operation {}", op.opcode);
         target.check("an internal operation of ZooKeeper");
     }
 }
@@ -193,7 +214,7 @@ fn trailing_bytes_are_ignored() {
             let body: Bytes = [&request.body[..], trailing].concat().into();
             let reply = reply_to(&mut attacker, &Op { opcode: request.opcode, body }, name);
             // The watches are gone after the first removeWatches.
-            let expected = if name == "removeWatches" { -121 } else { expected };
+            let expected = if name == "removeWatches" { NO_WATCHER } else { expected };
             assert_eq!(reply.err, expected, "{name} with {} trailing bytes", trailing.len());
         }
         target.check(name);
@@ -238,7 +259,7 @@ fn invalid_acl_count_is_rejected() {
         (1_000_000, MALFORMED),
         (i32::MAX, MALFORMED),
     ] {
-        let create = Op::raw(1, |out| {
+        let create = Op::raw(opcode::CREATE, |out| {
             out.text("/y");
             out.buffer(None);
             out.int(count);
@@ -256,7 +277,7 @@ fn null_watch_list_is_malformed() {
     let mut target = Target::standalone();
     let mut attacker = connect_and_create(&target);
 
-    for (opcode, lists) in [(101, 3), (105, 5)] {
+    for (opcode, lists) in [(opcode::SET_WATCHES, 3), (opcode::SET_WATCHES2, 5)] {
         for null in 0..lists {
             let op = Op::raw(opcode, |out| {
                 out.long(0);
@@ -286,7 +307,7 @@ fn unknown_watch_modes_and_znode_types_are_rejected() {
         assert_eq!(error_code(&attacker.call(&Op::add_watch("/x", number))), MALFORMED, "mode {number}");
     }
 
-    for opcode in [17, 18] {
+    for opcode in [opcode::CHECK_WATCHES, opcode::REMOVE_WATCHES] {
         for number in [i32::MIN, -1, 0, 6, 7, 256, i32::MAX] {
             let op = Op::raw(opcode, |out| {
                 out.text("/x");
@@ -299,7 +320,7 @@ fn unknown_watch_modes_and_znode_types_are_rejected() {
     // An unknown znode type is a bad argument, but makes a whole multi malformed.
     for flags in [i32::MIN, -1, 7, 8, 256, i32::MAX] {
         let create = Op::create("/y", b"", flags);
-        assert_eq!(error_code(&attacker.call(&create)), -8, "flags {flags}");
+        assert_eq!(error_code(&attacker.call(&create)), BAD_ARGUMENTS, "flags {flags}");
         assert_eq!(error_code(&attacker.call(&Op::multi(&[create]))), MALFORMED, "flags {flags} in a multi");
     }
 
@@ -313,7 +334,8 @@ fn invalid_multis_are_malformed() {
 
     let set = Op::set_data("/x", b"never", -1);
     let read = Op::get_data("/x", false);
-    let raw = |opcode: i32, parts: &[&Op], has_end: bool| {
+    // A multi or a multiRead of these parts, with or without the header that ends it.
+    let multi = |opcode: i32, parts: &[&Op], has_end: bool| {
         Op::raw(opcode, |out| {
             for part in parts {
                 multi_header(out, part.opcode, false);
@@ -325,30 +347,39 @@ fn invalid_multis_are_malformed() {
         })
     };
     let nested = Op::multi(&[]);
-    let deep = Op::raw(14, |out| {
-        (0..10_000).for_each(|_| multi_header(out, 14, false));
+    let deep = Op::raw(opcode::MULTI, |out| {
+        (0..10_000).for_each(|_| multi_header(out, opcode::MULTI, false));
         out.put_slice(&nested.body);
     });
 
     let rows = [
-        ("a multi without an end", raw(14, &[&set], false)),
-        ("a multiRead without an end", raw(22, &[&read], false)),
-        ("an empty multi without an end", raw(14, &[], false)),
-        ("a multi in a multi", raw(14, &[&set, &nested], true)),
+        ("a multi without an end", multi(opcode::MULTI, &[&set], false)),
+        ("a multiRead without an end", multi(opcode::MULTI_READ, &[&read], false)),
+        ("an empty multi without an end", multi(opcode::MULTI, &[], false)),
+        ("a multi in a multi", multi(opcode::MULTI, &[&set, &nested], true)),
         ("10,000 nested multis", deep),
-        ("a multiRead in a multi", raw(14, &[&Op::raw(22, |out| multi_header(out, -1, true))], true)),
-        ("a write, then a read", raw(14, &[&set, &read], true)),
-        ("a read, then a write", raw(14, &[&read, &set], true)),
-        ("a multi of reads", raw(14, &[&read], true)),
-        ("a multiRead of writes", raw(22, &[&set], true)),
-        ("a multiRead with a read and a write", raw(22, &[&read, &set], true)),
-        ("an exists in a multiRead", raw(22, &[&Op::exists("/x", false)], true)),
-        ("a setACL in a multi", raw(14, &[&set, &Op::set_acl("/x", 31, "world", "anyone")], true)),
-        ("a closeSession in a multi", raw(14, &[&set, &Op::close_session()], true)),
-        ("an auth in a multi", raw(14, &[&set, &Op::auth("digest", b"a:b")], true)),
-        ("an internal operation in a multi", raw(14, &[&set, &Op::raw(20, |out| out.text("/x"))], true)),
-        ("an unknown operation in a multi", raw(14, &[&set, &Op::raw(9_999, |_| {})], true)),
-        ("an error in a multi", raw(14, &[&set, &Op::raw(-1, |out| out.int(-101))], true)),
+        (
+            "a multiRead in a multi",
+            multi(opcode::MULTI, &[&Op::raw(opcode::MULTI_READ, |out| multi_header(out, -1, true))], true),
+        ),
+        ("a write, then a read", multi(opcode::MULTI, &[&set, &read], true)),
+        ("a read, then a write", multi(opcode::MULTI, &[&read, &set], true)),
+        ("a multi of reads", multi(opcode::MULTI, &[&read], true)),
+        ("a multiRead of writes", multi(opcode::MULTI_READ, &[&set], true)),
+        ("a multiRead with a read and a write", multi(opcode::MULTI_READ, &[&read, &set], true)),
+        ("an exists in a multiRead", multi(opcode::MULTI_READ, &[&Op::exists("/x", false)], true)),
+        (
+            "a setACL in a multi",
+            multi(opcode::MULTI, &[&set, &Op::set_acl("/x", ALL_PERMISSIONS, "world", "anyone")], true),
+        ),
+        ("a closeSession in a multi", multi(opcode::MULTI, &[&set, &Op::close_session()], true)),
+        ("an auth in a multi", multi(opcode::MULTI, &[&set, &Op::auth("digest", b"a:b")], true)),
+        (
+            "an internal operation in a multi",
+            multi(opcode::MULTI, &[&set, &Op::raw(opcode::DELETE_CONTAINER, |out| out.text("/x"))], true),
+        ),
+        ("an unknown operation in a multi", multi(opcode::MULTI, &[&set, &Op::raw(9_999, |_| {})], true)),
+        ("an error in a multi", multi(opcode::MULTI, &[&set, &Op::raw(-1, |out| out.int(NO_NODE))], true)),
     ];
 
     for (what, op) in rows {
@@ -357,8 +388,8 @@ fn invalid_multis_are_malformed() {
     }
 
     // Only the `done` field marks the end.
-    let early = Op::raw(14, |out| {
-        multi_header(out, 5, true);
+    let early = Op::raw(opcode::MULTI, |out| {
+        multi_header(out, opcode::SET_DATA, true);
         out.put_slice(&set.body);
     });
     assert_eq!(attacker.call(&early).multi_errors(), [0; 0]);
@@ -376,7 +407,7 @@ fn huge_multi_is_atomic() {
     let mut target = Target::start(&EnsembleOptions::members(1).with_config_line("jute.maxbuffer=16777216"));
     let mut attacker = connect_and_create(&target);
 
-    let set = Op::raw(5, |out| {
+    let set = Op::raw(opcode::SET_DATA, |out| {
         out.text("/x");
         out.buffer(Some(b"1"));
         out.int(-1);
@@ -384,6 +415,7 @@ fn huge_multi_is_atomic() {
     let mut operations = vec![set; count];
 
     let reply = attacker.call(&Op::multi(&operations));
+    // Each result is a header of 9 bytes and a stat of 68. One more header ends the reply.
     assert_eq!((reply.err, reply.body.len()), (0, count * (9 + 68) + 9));
     assert_eq!(attacker.call(&Op::exists("/x", false)).stat().version, count as i32);
     target.check("a multi of very many writes");
@@ -392,12 +424,12 @@ fn huge_multi_is_atomic() {
     *operations.last_mut().unwrap() = Op::set_data("/x", b"", 7);
     let errors = attacker.call(&Op::multi(&operations)).multi_errors();
     assert_eq!((errors.len(), errors.iter().filter(|err| **err == 0).count()), (count, count - 1));
-    assert_eq!(errors.last(), Some(&-103));
+    assert_eq!(errors.last(), Some(&BAD_VERSION));
 
-    // The first operation fails.
+    // The first operation fails. The later ones report `RuntimeInconsistency` (-2).
     operations.swap(0, count - 1);
     let errors = attacker.call(&Op::multi(&operations)).multi_errors();
-    assert_eq!((errors[0], errors[1], errors.len()), (-103, -2, count));
+    assert_eq!((errors[0], errors[1], errors.len()), (BAD_VERSION, -2, count));
     assert_eq!(attacker.call(&Op::exists("/x", false)).stat().version, count as i32);
 
     let creates: Vec<Op> =
@@ -419,7 +451,11 @@ fn huge_acl_is_validated_quickly() {
     // ZooKeeper compares each entry with all others, so it gets only a few thousand.
     let entries = if is_apache() { 2_000 } else { 30_000 };
     let create = |path: &str, scheme: &str, id: &dyn Fn(usize) -> String| {
-        create_with_acl_entries(path, PERSISTENT, (0..entries).map(|entry| (31, scheme, id(entry))))
+        create_with_acl_entries(
+            path,
+            PERSISTENT,
+            (0..entries).map(|entry| (ALL_PERMISSIONS, scheme, id(entry))),
+        )
     };
 
     assert_eq!(attacker.call(&create("/same", "world", &|_| "anyone".into())).err, 0);
@@ -433,10 +469,10 @@ fn huge_acl_is_validated_quickly() {
     });
     assert_eq!(error_code(&attacker.call(&one_bad)), INVALID_ACL);
 
-    let read = |path: &str| Op::raw(6, |out| out.text(path));
+    let read = |path: &str| Op::raw(opcode::GET_ACL, |out| out.text(path));
     // The ACL does not match this client, so it may not even read the ACL.
-    assert_eq!(error_code(&attacker.call(&read("/all"))), -102);
+    assert_eq!(error_code(&attacker.call(&read("/all"))), NO_AUTH);
     assert_eq!(attacker.call(&read("/same")).err, 0);
-    assert_eq!(error_code(&attacker.call(&Op::get_data("/all", true))), -102);
+    assert_eq!(error_code(&attacker.call(&Op::get_data("/all", true))), NO_AUTH);
     target.check_with_memory("huge ACLs");
 }

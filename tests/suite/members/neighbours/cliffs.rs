@@ -1,4 +1,8 @@
 //! Tests that a warning about a znode appears at 80 % of a limit, and disappears with its cause.
+//!
+//! `corral status` warns of three limits at which an application would suddenly fail: a value or a
+//! list of children that exceeds `jute.maxbuffer`, and a sequence counter that overflows.
+
 use harness::Op;
 use proto::request::ZnodeCounters;
 
@@ -14,6 +18,7 @@ fn value_list_and_counter_are_named_from_80_percent_and_also_after_a_restart() {
     // Including its length prefix, each name takes 1,000 bytes.
     let child = |number: usize| format!("/list/{number:0996}");
     let value = |bytes| Op::set_data("/value", &vec![7; bytes], -1);
+    // One below 80 % of the largest `i32`, rounded up.
     let counter =
         ZnodeCounters { path: "/queue".into(), sequence: 1_717_986_918, ..ZnodeCounters::default() };
 

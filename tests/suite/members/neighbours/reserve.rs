@@ -1,4 +1,9 @@
 //! Tests that the client which fills the memory is stopped, while others can use the reserve.
+//!
+//! The *reserve* is memory above the limit, for clients that have added little. Each of them gets
+//! a *share* of it, so that locks keep working while another client leaks znodes. See "Shared
+//! ensembles" in `docs/reference/sizing.md`.
+
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
@@ -14,6 +19,7 @@ use super::{create, start, status, succeed};
 /// subtree is 1/40.
 const LIMIT_BYTES: usize = 8 << 20;
 
+/// Opens a session on member `id` from the address `127.0.0.<host>`.
 fn open_from(ensemble: &Ensemble, id: usize, host: u8) -> Connection {
     let mut client = Connection::dial_from(Ipv4Addr::new(127, 0, 0, host), ensemble.address(id)).unwrap();
     client.handshake(&ConnectRequest::new(600_000)).unwrap();
@@ -35,6 +41,7 @@ fn leak(client: &mut Connection, parent: &str) -> usize {
     leaked
 }
 
+/// Starts members whose memory the client at `127.0.0.2` has filled below `/apps/leaky`.
 fn start_full(members: usize) -> Ensemble {
     let ensemble = start(members, "corral.memoryMaxMiB=8");
     succeed(&mut ensemble.open(1), ["/apps", "/apps/leaky", "/apps/good", "/other", "/third"].map(create));

@@ -1,12 +1,17 @@
 //! Tests that each client gets its fair share next to slow, paused and heavy clients.
+//!
+//! All connections of a member draw on *pools*: shared budgets, such as the memory for buffered
+//! requests and replies. A connection that stays within its equal share of a pool does not wait.
 
 use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use harness::codes::{CREATED, NO_NODE};
 use harness::connection::{ConnectRequest, encode_request};
 use harness::op::flags::PERSISTENT;
 use harness::tree::pipeline;
+use harness::watches::Watch;
 use harness::{Connection, Op, wait};
 
 use super::{create, start, succeed};
@@ -124,7 +129,7 @@ fn cache_that_pauses_in_its_catch_up_leaves_others_their_pipelines() {
     succeed(&mut writer, [Op::create(&path, b"", PERSISTENT), Op::set_data("/", &[7; 1_000], -1)]);
 
     let (mut cache, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    succeed(&mut cache, [Op::add_watch(&path, 1)]);
+    succeed(&mut cache, [Watch::Recursive.set_request(&path)]);
     let seen = cache.call(&create("/other")).zxid;
     cache.disconnect();
     succeed(&mut writer, vec![Op::multi(&vec![Op::set_data(&path, b"", -1); 500]); 8]);
@@ -146,7 +151,7 @@ fn all_granted_watches_are_restored_after_a_reconnect() {
     let ensemble = start(1, "corral.memoryMaxMiB=560");
     let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     let paths = (0..).map(|number| format!("/{number:060000}"));
-    let is_granted = |path: &String| client.call(&Op::exists(path, true)).err == harness::codes::NO_NODE;
+    let is_granted = |path: &String| client.call(&Op::exists(path, true)).err == NO_NODE;
     let granted: Vec<_> = paths.take_while(is_granted).collect();
     let seen = client.call(&create("/last")).zxid;
 
@@ -155,7 +160,7 @@ fn all_granted_watches_are_restored_after_a_reconnect() {
     succeed(&mut client, paths.chunks(3).map(|part| Op::set_watches(seen, [&[], part, &[]])));
 
     let last = granted.last().unwrap();
-    assert_eq!(client.call_with_events(&create(last)).0, [(1, last.clone())]);
+    assert_eq!(client.call_with_events(&create(last)).0, [(CREATED, last.clone())]);
 }
 
 #[test]

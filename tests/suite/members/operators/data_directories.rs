@@ -1,4 +1,14 @@
 //! Tests members whose data directories are foreign, swapped, missing or not writable.
+//!
+//! A member has two directories, `log` and `state`. A restore, an import or a forced recovery
+//! replaces both in an *installation*, which must survive a crash at any step:
+//!
+//! 1. It writes `log.new` and `state.new`.
+//! 2. `log.new` gets the file `STATE-PENDING`, and becomes `log.ready`, the *ready log*.
+//! 3. The old log becomes `log.aside-…`, and the ready log takes its place.
+//! 4. The state is swapped in the same way, and `STATE-PENDING` is deleted.
+//!
+//! `consensus/src/offline/installation.rs` says who finishes an interrupted installation.
 
 use std::fs;
 use std::io::Write as _;
@@ -11,6 +21,8 @@ use harness::{Ensemble, EnsembleOptions, corral_binary, corral_command, output_t
 use super::{assert_refuses, create, exists, force_new_ensemble};
 
 const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/fixtures/backup-format-1");
+
+/// Reported by whoever finishes an interrupted installation.
 const FINISHED: &str = "an interrupted command had already taken effect";
 
 fn set_log_dir(ensemble: &Ensemble, name: &str) {
@@ -214,6 +226,7 @@ fn restore_across_a_start(mut ensemble: Ensemble, arguments: &[&str]) -> String 
 fn restore_leaves_a_member_alone_that_is_about_to_create_its_log() {
     let ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
     let directory = ensemble.directory(1);
+    // Runs `corral` with a delay before the first of these system calls on `path`.
     let delayed = |calls: &str, path: &str, seconds: u32| {
         let mut command = Command::new("strace");
         command.args(["--daemonize", "--follow-forks", "--output=calls", "--output-append-mode"]);
@@ -229,7 +242,8 @@ fn restore_leaves_a_member_alone_that_is_about_to_create_its_log() {
         fs::read_to_string(directory.join("calls")).ok().filter(|calls| calls.contains("mkdir"))
     });
 
-    // Without a claim, the command would install its data after the member has opened its own.
+    // The member and the command each claim the empty directory. Without that, the command would
+    // install its data after the member has opened its own.
     let mut restore = delayed("?rename,renameat,renameat2", "data/log.new", 5);
     let run = restore.args(["restore", BACKUP]).arg(directory.join("zoo.cfg")).output().unwrap();
     let runs = member.try_wait().unwrap().is_none();

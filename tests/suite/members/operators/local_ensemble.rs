@@ -17,6 +17,7 @@ fn shell(line: &str) -> Command {
 #[test]
 fn advised_commands_work_beside_a_web_application_and_ctrl_c_stops_restarted_members() {
     let (first_port, _ports) = reserve_ports();
+    // The application occupies the port that the first AdminServer would take.
     let _application = TcpListener::bind(("127.0.0.1", first_port + 6)).unwrap();
     let mut ensemble = LocalEnsemble::start(first_port);
 

@@ -1,4 +1,7 @@
 //! Tests membership changes made by editing the server lines, with rolling restarts or reloads.
+//!
+//! The *server lines* are the `server.N=…` lines of `zoo.cfg`. `start_with` starts a member whose
+//! file lists only the given ids. The ensemble *publishes* its members in `/zookeeper/config`.
 
 use std::fs;
 use std::process::Command;
@@ -41,6 +44,7 @@ fn read_config(ensemble: &Ensemble, id: usize) -> Option<String> {
     Some(String::from_utf8(reply.data().0?.to_vec()).unwrap())
 }
 
+/// The ids of the members that this member publishes.
 fn published(ensemble: &Ensemble, id: usize) -> Option<Vec<usize>> {
     let text = read_config(ensemble, id)?;
     Some(
@@ -198,9 +202,12 @@ fn dead_host_is_replaced_under_its_id_by_a_reload() {
         let mut ensemble = Ensemble::prepare(&options);
         (1..=3).for_each(|id| start_with(&mut ensemble, id, &[1, 2, 3]));
         wait_for_members(&mut ensemble, &[1, 2, 3]);
-        for command in ["demote", "promote"].into_iter().filter(|_| has_reconfig) {
-            let output = run_corral(&["member", command, "3", "--server", &ensemble.address(1).to_string()]);
-            assert!(output.status.success(), "{}", output_text(&output));
+        if has_reconfig {
+            for command in ["demote", "promote"] {
+                let output =
+                    run_corral(&["member", command, "3", "--server", &ensemble.address(1).to_string()]);
+                assert!(output.status.success(), "{}", output_text(&output));
+            }
         }
 
         ensemble.kill(3);

@@ -3,11 +3,13 @@
 use std::time::{Duration, Instant};
 
 use harness::codes::{CREATED, DATA_CHANGED, NO_AUTH, NO_NODE};
-use harness::connection::{ConnectRequest, Reply, encode_request};
+use harness::connection::{ConnectRequest, PING_XID, Reply, encode_request};
 use harness::op::flags::PERSISTENT;
+use harness::watches::{ANY_WATCHER_TYPE, Watch};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
 
 use super::{TIMEOUT_MS, create};
+use crate::{ALL_PERMISSIONS, opcode};
 
 /// The metric that counts the fsyncs of the log.
 const FSYNCS: &str = "cnt_fsynctime";
@@ -32,17 +34,19 @@ fn writes_share_fsyncs_whatever_stands_between_them() {
     let follower = ensemble.follower();
 
     let with_root = |opcode| Op { opcode, ..Op::get_acl("/") };
-    let multi_read =
-        Op { opcode: 22, ..Op::multi(&[Op::get_data("/", false), Op::get_children("/", false)]) };
-    let add_watch = Op::add_watch("/other", 0);
-    let remove_watches = Op::remove_watches("/other", 3);
-    let check_watches = Op { opcode: 17, ..remove_watches.clone() };
+    let multi_read = Op {
+        opcode: opcode::MULTI_READ,
+        ..Op::multi(&[Op::get_data("/", false), Op::get_children("/", false)])
+    };
+    let add_watch = Watch::Persistent.set_request("/other");
+    let remove_watches = Op::remove_watches("/other", ANY_WATCHER_TYPE);
+    let check_watches = Op { opcode: opcode::CHECK_WATCHES, ..remove_watches.clone() };
     let rows = [
         ("exists", vec![Op::exists("/", false)]),
         ("getACL", vec![Op::get_acl("/")]),
         ("getChildren", vec![Op::get_children("/", false), Op::get_children2("/", false)]),
-        ("getEphemerals", vec![with_root(103)]),
-        ("getAllChildrenNumber", vec![with_root(104)]),
+        ("getEphemerals", vec![with_root(opcode::GET_EPHEMERALS)]),
+        ("getAllChildrenNumber", vec![with_root(opcode::GET_ALL_CHILDREN_NUMBER)]),
         ("multiRead", vec![multi_read.clone()]),
         ("sync", vec![Op::sync("/")]),
         ("sync behind a read", vec![Op::exists("/", false), Op::sync("/")]),
@@ -52,7 +56,10 @@ fn writes_share_fsyncs_whatever_stands_between_them() {
         ("checkWatches", vec![add_watch.clone(), check_watches]),
         ("removeWatches", vec![add_watch, remove_watches]),
         ("Keeper's multiRead", vec![multi_read]),
-        ("Keeper's list", vec![Op::raw(500, |out| out.extend_from_slice(b"\0\0\0\x01/\0\x01"))]),
+        (
+            "Keeper's list",
+            vec![Op::raw(opcode::FILTERED_LIST, |out| out.extend_from_slice(b"\0\0\0\x01/\0\x01"))],
+        ),
         ("Keeper's flags", vec![Op::get_data("/keeper/feature_flags", false)]),
     ];
 
@@ -66,7 +73,7 @@ fn writes_share_fsyncs_whatever_stands_between_them() {
         let before = ensemble.metric(follower, FSYNCS);
         for (xid, op) in send_at_once(&mut client, ops.clone().cloned()).zip(ops) {
             let reply = client.expect_reply();
-            let xid = if op.opcode == Op::ping().opcode { -2 } else { xid };
+            let xid = if op.opcode == Op::ping().opcode { PING_XID } else { xid };
             assert_eq!((reply.xid, reply.err), (xid, 0), "{name}");
         }
         (name, ensemble.metric(follower, FSYNCS) - before)
@@ -82,10 +89,17 @@ fn watch_between_writes_fires_for_exactly_those_before_its_removal() {
     let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
 
     let set = Op::set_data("/", b"", -1);
-    let round = [set.clone(), Op::add_watch("/", 0), set.clone(), Op::remove_watches("/", 3), set.clone()];
+    let round = [
+        set.clone(),
+        Watch::Persistent.set_request("/"),
+        set.clone(),
+        Op::remove_watches("/", ANY_WATCHER_TYPE),
+        set.clone(),
+    ];
     let mut xids = send_at_once(&mut client, round.iter().cycle().take(100).cloned());
 
     let mut last_zxid = 0;
+    // Only the third request of each round, the write between add and remove, causes an event.
     for place in (0..5).cycle().take(99) {
         if place == 2 {
             assert_eq!(client.expect_event(), (DATA_CHANGED, "/".to_owned()));
@@ -188,7 +202,7 @@ fn credentials_in_a_burst_apply_only_to_the_reads_after_them() {
     let credentials = Op::auth("digest", b"anna:secret");
     let mut owner = ensemble.open(follower);
     assert_eq!(owner.call(&credentials).err, 0);
-    assert_eq!(owner.call(&Op::create_with_acl("/secret", 31, "auth", "")).err, 0);
+    assert_eq!(owner.call(&Op::create_with_acl("/secret", ALL_PERMISSIONS, "auth", "")).err, 0);
     create(&mut owner, "/open", "");
 
     let mut client = ensemble.open(follower);

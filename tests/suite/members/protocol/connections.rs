@@ -1,6 +1,7 @@
 //! Tests connect requests, frames, and the order of replies.
 
 use bytes::Bytes;
+use harness::codes::{MALFORMED, NO_NODE, NODE_EXISTS, UNIMPLEMENTED};
 use harness::connection::{ConnectRequest, encode_connect_request};
 use harness::op::flags::{PERSISTENT, SEQUENTIAL};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, is_apache};
@@ -11,6 +12,7 @@ use super::{TIMEOUT_MS, create, start_standalone};
 #[test]
 fn connect_response_has_the_form_of_the_request() {
     let ensemble = start_standalone();
+    // The response has one more byte if the request has the read-only flag.
     for (read_only, bytes) in [(Some(false), 37), (Some(true), 37), (None, 36)] {
         let request = ConnectRequest { read_only, ..ConnectRequest::new(TIMEOUT_MS) };
         let (_connection, response) = Connection::connect(ensemble.address(1), &request);
@@ -67,7 +69,7 @@ fn unknown_operation_ends_the_connection_after_earlier_replies() {
         connection.send(&Op::raw(opcode, |out| out.text("/nothing"))).unwrap();
         assert_eq!(connection.expect_reply().err, 0);
         let reply = connection.expect_reply();
-        assert_eq!((reply.err, reply.body.len()), (-6, 0), "operation {opcode}");
+        assert_eq!((reply.err, reply.body.len()), (UNIMPLEMENTED, 0), "operation {opcode}");
         connection.expect_disconnect();
     }
 }
@@ -83,15 +85,16 @@ fn malformed_request_is_rejected_without_disconnecting() {
         ("a null path", Bytes::from_static(&[0xff; 4])),
     ];
 
+    // Operations whose record begins with a path, from `create` (1) to `create2` (15).
     for opcode in [1, 2, 3, 4, 5, 6, 7, 8, 12, 15] {
         for (what, body) in &bodies {
             let reply = connection.call(&Op { opcode, body: body.clone() });
-            assert_eq!((reply.err, reply.body.len()), (-5, 0), "operation {opcode} with {what}");
+            assert_eq!((reply.err, reply.body.len()), (MALFORMED, 0), "operation {opcode} with {what}");
         }
     }
 
     let wrong_mode = connection.call(&Op::add_watch("/", 7));
-    assert_eq!(wrong_mode.err, -5);
+    assert_eq!(wrong_mode.err, MALFORMED);
     create(&mut connection, "/still-open", "");
 }
 
@@ -131,9 +134,9 @@ fn pipelined_requests_are_answered_in_order_on_every_member() {
                 (Op::get_data(&counter, false), 0),
                 (Op::ping(), 0),
                 (Op::create(&format!("{root}/q-"), b"", SEQUENTIAL), 0),
-                (Op::delete(&format!("{root}/no-such")), -101),
-                (Op::exists(&format!("{root}/no-such"), false), -101),
-                (Op::create(&counter, b"", PERSISTENT), -110),
+                (Op::delete(&format!("{root}/no-such")), NO_NODE),
+                (Op::exists(&format!("{root}/no-such"), false), NO_NODE),
+                (Op::create(&counter, b"", PERSISTENT), NODE_EXISTS),
             ];
             for (op, err) in ops {
                 expected.push((connection.send(&op).unwrap(), err));
@@ -148,6 +151,8 @@ fn pipelined_requests_are_answered_in_order_on_every_member() {
             assert_eq!((reply.xid, reply.err), (xid, err), "reply {index} on member {member}");
             assert!(reply.zxid >= zxid, "the zxid went back from {zxid:#x} to {:#x}", reply.zxid);
             zxid = reply.zxid;
+            // Each round has seven requests. The second is the read, and the fourth the sequential
+            // create.
             match index % 7 {
                 1 => {
                     let (data, stat) = reply.data();

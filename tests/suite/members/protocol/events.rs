@@ -3,9 +3,11 @@
 use harness::codes::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED, NO_NODE, NO_WATCHER};
 use harness::connection::encode_request;
 use harness::op::flags::PERSISTENT;
+use harness::watches::ANY_WATCHER_TYPE;
 use harness::{Ensemble, Op, Packet};
 
 use super::{create, start_standalone};
+use crate::opcode;
 
 #[test]
 fn watch_event_precedes_any_reply_that_shows_the_change() {
@@ -53,7 +55,7 @@ fn watch_event_precedes_any_reply_that_shows_the_change() {
 fn event_of_own_write_precedes_its_reply_and_comes_once() {
     let ensemble = start_standalone();
     let mut connection = ensemble.open(1);
-    assert_eq!(connection.call(&Op::exists("/a", true)).err, -101);
+    assert_eq!(connection.call(&Op::exists("/a", true)).err, NO_NODE);
     connection.call(&Op::get_children("/", true));
 
     let xid = connection.send(&Op::create("/a", b"", PERSISTENT)).unwrap();
@@ -75,13 +77,10 @@ fn event_of_own_write_precedes_its_reply_and_comes_once() {
 
 #[test]
 fn new_watch_is_found_by_the_next_pipelined_request() {
-    const CHECK_WATCHES: i32 = 17;
-    const ANY_KIND: i32 = 3;
-
     let ensemble = start_standalone();
     let mut connection = ensemble.open(1);
-    let remove = Op::remove_watches("/a", ANY_KIND);
-    let check = Op { opcode: CHECK_WATCHES, ..remove.clone() };
+    let remove = Op::remove_watches("/a", ANY_WATCHER_TYPE);
+    let check = Op { opcode: opcode::CHECK_WATCHES, ..remove.clone() };
 
     // One write, so that the member answers all of them together.
     let ops = [Op::exists("/a", true), check.clone(), remove, check];

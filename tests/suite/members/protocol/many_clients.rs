@@ -10,7 +10,8 @@ use proto::limits::{CHILDREN_PER_LOCK_MAX, ENDING_ITEMS_MAX};
 use super::bursts::send_at_once;
 use super::{TIMEOUT_MS, create, start_standalone};
 
-/// The number of large sessions. Four of them end in one time slice.
+/// The number of large sessions. A member ends only so many watches and ephemerals at a time
+/// ([`ENDING_ITEMS_MAX`]), and each session has a quarter of that.
 const SESSIONS: usize = 32;
 
 /// Starts a member with a slow disk, and sessions that each have many watches and a znode below

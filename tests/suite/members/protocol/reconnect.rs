@@ -3,15 +3,19 @@
 use harness::codes::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED, NO_NODE};
 use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
+use harness::watches::Watch;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, is_apache};
 
 use super::{TIMEOUT_MS, create};
 
+/// The xid with which the C client sends its watches.
+const SET_WATCHES_XID: i32 = -8;
+
 /// A watch that a reconnecting client sends, and the events that it must receive.
 struct WatchCase {
     name: &'static str,
-    /// Index of the `setWatches2` list with the path: data, exist, child, persistent, recursive.
-    list: usize,
+    /// The kind of watch, which selects one of the lists of `setWatches2`.
+    watch: Watch,
     path: &'static str,
     expected: &'static [(i32, &'static str)],
     /// A change after the reconnect, and the event that it must cause.
@@ -34,63 +38,63 @@ fn set_watches_returns_the_missed_events() {
     let rows = [
         WatchCase {
             name: "data, unchanged",
-            list: 0,
+            watch: Watch::Data,
             path: "/same",
             expected: &[],
             next_change: Some((set("/same"), DATA_CHANGED, "/same")),
         },
         WatchCase {
             name: "data, changed",
-            list: 0,
+            watch: Watch::Data,
             path: "/changed",
             expected: &[(DATA_CHANGED, "/changed")],
             next_change: None,
         },
         WatchCase {
             name: "data, deleted",
-            list: 0,
+            watch: Watch::Data,
             path: "/deleted",
             expected: &[(DELETED, "/deleted")],
             next_change: None,
         },
         WatchCase {
             name: "exist, present",
-            list: 1,
+            watch: Watch::Exists,
             path: "/present",
             expected: &[(CREATED, "/present")],
             next_change: None,
         },
         WatchCase {
             name: "exist, missing",
-            list: 1,
+            watch: Watch::Exists,
             path: "/missing",
             expected: &[],
             next_change: Some((Op::create("/missing", b"", PERSISTENT), CREATED, "/missing")),
         },
         WatchCase {
             name: "child, unchanged",
-            list: 2,
+            watch: Watch::Child,
             path: "/same",
             expected: &[],
             next_change: Some((Op::create("/same/one", b"", PERSISTENT), CHILDREN_CHANGED, "/same")),
         },
         WatchCase {
             name: "child, changed",
-            list: 2,
+            watch: Watch::Child,
             path: "/more-children",
             expected: &[(CHILDREN_CHANGED, "/more-children")],
             next_change: None,
         },
         WatchCase {
             name: "child, deleted",
-            list: 2,
+            watch: Watch::Child,
             path: "/deleted",
             expected: &[(DELETED, "/deleted")],
             next_change: None,
         },
         WatchCase {
             name: "persistent",
-            list: 3,
+            watch: Watch::Persistent,
             path: "/same",
             // Changes that the cases above have made.
             expected: &[(DATA_CHANGED, "/same"), (CHILDREN_CHANGED, "/same")],
@@ -98,7 +102,7 @@ fn set_watches_returns_the_missed_events() {
         },
         WatchCase {
             name: "recursive",
-            list: 4,
+            watch: Watch::Recursive,
             path: "/more-children",
             expected: &[(CREATED, "/more-children/one")],
             next_change: Some((set("/more-children/one"), DATA_CHANGED, "/more-children/one")),
@@ -110,20 +114,19 @@ fn set_watches_returns_the_missed_events() {
         reconnected.call(&Op::sync("/"));
         let mut lists: [&[&str]; 5] = [&[]; 5];
         let path = [row.path];
-        lists[row.list] = &path;
-        let op = if row.list < 3 {
+        lists[row.watch as usize] = &path;
+        let op = if row.watch.is_one_shot() {
             Op::set_watches(seen, [lists[0], lists[1], lists[2]])
         } else {
             Op::set_watches2(seen, lists)
         };
 
-        // The C client sends its watches with this xid.
-        reconnected.send_as(-8, &op).unwrap();
+        reconnected.send_as(SET_WATCHES_XID, &op).unwrap();
         for &(kind, path) in row.expected {
             assert_eq!(reconnected.expect_event(), (kind, path.to_owned()), "{}", row.name);
         }
         let reply = reconnected.expect_reply();
-        assert_eq!((reply.xid, reply.err, reply.body.len()), (-8, 0, 0), "{}", row.name);
+        assert_eq!((reply.xid, reply.err, reply.body.len()), (SET_WATCHES_XID, 0, 0), "{}", row.name);
 
         if let Some((change, kind, path)) = row.next_change {
             assert_eq!(writer.call(&change).err, 0, "{}", row.name);
@@ -162,8 +165,8 @@ fn check_reconnect(sends_watches: bool) {
         assert_eq!(original.call(&Op::exists("/kept", true)).err, 0);
         assert_eq!(original.call(&Op::exists("/came-and-went", true)).err, NO_NODE);
         assert_eq!(original.call(&Op::get_children("/remade", true)).err, 0);
-        assert_eq!(original.call(&Op::add_watch("/family", 0)).err, 0);
-        assert_eq!(original.call(&Op::add_watch("/family", 1)).err, 0);
+        assert_eq!(original.call(&Watch::Persistent.set_request("/family")).err, 0);
+        assert_eq!(original.call(&Watch::Recursive.set_request("/family")).err, 0);
         // A write is acknowledged after all watches set before it are replicated.
         create(&mut original, "/mark", "");
     }
@@ -184,8 +187,8 @@ fn check_reconnect(sends_watches: bool) {
         let exist: &[&str] = &["/came-and-went"];
         let child: &[&str] = &["/remade"];
         let lists = [data, exist, child, &["/family"], &["/family"]];
-        reconnected.send_as(-8, &Op::set_watches2(seen, lists)).unwrap();
-        -8
+        reconnected.send_as(SET_WATCHES_XID, &Op::set_watches2(seen, lists)).unwrap();
+        SET_WATCHES_XID
     } else {
         reconnected.send(&Op::exists("/", false)).unwrap()
     };
@@ -217,7 +220,7 @@ fn check_reconnect(sends_watches: bool) {
         "an event has the zxid of another change: {events:?}"
     );
 
-    // One-shot watches that fired are gone. The others are still armed.
+    // One-shot watches that fired are gone. The others are still set.
     assert_eq!(reconnected.call(&Op::set_data("/remade", b"", -1)).err, 0);
     reconnected.send(&Op::set_data("/kept", b"", -1)).unwrap();
     assert_eq!(reconnected.expect_event(), (DATA_CHANGED, "/kept".to_owned()));

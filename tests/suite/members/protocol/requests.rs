@@ -1,10 +1,18 @@
 //! Tests multis, syncs, credentials and ACLs.
 
+use harness::codes::{AUTH_FAILED, BAD_ARGUMENTS, INVALID_ACL, NO_AUTH, NO_NODE};
 use harness::connection::create_with_acl_entries;
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, Op};
 
 use super::{create, read_data, start_standalone};
+use crate::ALL_PERMISSIONS;
+
+/// The xid of `auth` requests and their replies.
+const AUTH_XID: i32 = -4;
+
+/// The error of the operations of a multi after the one that failed.
+const RUNTIME_INCONSISTENCY: i32 = -2;
 
 #[test]
 fn multi_is_atomic() {
@@ -23,7 +31,7 @@ fn multi_is_atomic() {
         Op::create("/m/c", b"", PERSISTENT),
     ];
     let reply = connection.call(&Op::multi(&invalid));
-    assert_eq!((reply.err, reply.multi_errors()), (0, vec![0, 0, -101, -2]));
+    assert_eq!((reply.err, reply.multi_errors()), (0, vec![0, 0, NO_NODE, RUNTIME_INCONSISTENCY]));
 
     for member in ensemble.ids() {
         let mut reader = ensemble.open(member);
@@ -59,8 +67,8 @@ fn digest_credentials_and_acls_are_enforced() {
     let mut anonymous = ensemble.open(1);
 
     let reply = owner.call(&Op::auth("digest", b"anna:secret"));
-    assert_eq!((reply.xid, reply.zxid, reply.err), (-4, 0, 0));
-    let secret = create_with_acl_entries("/secret", PERSISTENT, [(31, "auth", "")].into_iter());
+    assert_eq!((reply.xid, reply.zxid, reply.err), (AUTH_XID, 0, 0));
+    let secret = create_with_acl_entries("/secret", PERSISTENT, [(ALL_PERMISSIONS, "auth", "")].into_iter());
     assert_eq!(owner.call(&secret).err, 0);
     // Null data is different from empty data.
     assert_eq!(owner.call(&Op::get_data("/secret", false)).data().0, None);
@@ -68,14 +76,14 @@ fn digest_credentials_and_acls_are_enforced() {
     for op in
         [Op::get_data("/secret", false), Op::set_data("/secret", b"", -1), Op::get_children("/secret", false)]
     {
-        assert_eq!(anonymous.call(&op).err, -102, "{op:?}");
+        assert_eq!(anonymous.call(&op).err, NO_AUTH, "{op:?}");
     }
     // This connection has no identity that `auth` could refer to.
-    assert_eq!(anonymous.call(&secret).err, -114);
+    assert_eq!(anonymous.call(&secret).err, INVALID_ACL);
 
     anonymous.send(&Op::auth("no-such-scheme", b"x")).unwrap();
     let reply = anonymous.expect_reply();
-    assert_eq!((reply.xid, reply.err), (-4, -115));
+    assert_eq!((reply.xid, reply.err), (AUTH_XID, AUTH_FAILED));
     anonymous.expect_disconnect();
 }
 
@@ -96,5 +104,5 @@ fn empty_path_is_the_root_in_reads_only() {
         let reply = client.call(empty);
         assert_eq!((reply.err, reply.body), (0, client.call(&root).body), "{empty:?}");
     }
-    assert_eq!(client.call(&Op::set_data("", b"", -1)).err, -8);
+    assert_eq!(client.call(&Op::set_data("", b"", -1)).err, BAD_ARGUMENTS);
 }

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use harness::codes::DELETED;
-use harness::connection::ConnectRequest;
+use harness::codes::{DELETED, NO_NODE};
+use harness::connection::{ConnectRequest, PING_XID};
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{Connection, Ensemble, Op, Packet, is_apache, wait};
 
@@ -33,7 +33,7 @@ fn session_moves_between_members_with_its_ephemerals() {
         let _may_fail = old.send(&Op::create(&stale, b"", PERSISTENT));
         old.expect_disconnect();
         assert_eq!(new.call(&Op::sync("/")).err, 0);
-        assert_eq!(read_data(&mut new, &stale), Err(-101));
+        assert_eq!(read_data(&mut new, &stale), Err(NO_NODE));
         old = new;
     }
 
@@ -41,7 +41,7 @@ fn session_moves_between_members_with_its_ephemerals() {
     assert_eq!(old.call(&Op::close_session()).err, 0);
     let mut other = ensemble.open(2);
     other.call(&Op::sync("/"));
-    assert_eq!(read_data(&mut other, "/mine"), Err(-101));
+    assert_eq!(read_data(&mut other, "/mine"), Err(NO_NODE));
 }
 
 #[test]
@@ -66,6 +66,7 @@ fn wrong_session_password_is_rejected_without_affecting_the_owner() {
     create(&mut owner, "/undisturbed", "");
 }
 
+/// Checks that the member answers with the response for an expired session, and disconnects.
 #[track_caller]
 fn check_refused(address: SocketAddr, request: &ConnectRequest) {
     for (read_only, bytes) in [(Some(false), 37), (None, 36)] {
@@ -117,7 +118,7 @@ fn expired_session_loses_its_ephemerals() {
         match observer.receive().unwrap() {
             Packet::Reply(_) => None,
             event => {
-                assert_eq!(observer.expect_reply().xid, -2);
+                assert_eq!(observer.expect_reply().xid, PING_XID);
                 Some(event)
             }
         }
@@ -150,7 +151,7 @@ fn close_session_deletes_ephemerals_replies_and_disconnects() {
     leaving.expect_disconnect();
 
     for path in ["/one", "/two", "/too-late"] {
-        assert_eq!(read_data(&mut staying, path), Err(-101), "{path}");
+        assert_eq!(read_data(&mut staying, path), Err(NO_NODE), "{path}");
     }
     check_refused(ensemble.address(1), &ConnectRequest::resume(&response, 0));
 }

@@ -1,4 +1,7 @@
 //! Tests connect requests that a resumed follower finds on sockets that are already closed.
+//!
+//! A client gives up on a frozen member, and connects to another. When the first member resumes, it
+//! must not act on the old request, which would take the session from its working connection.
 
 use std::fs;
 use std::thread::sleep;

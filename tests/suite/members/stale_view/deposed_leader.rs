@@ -1,4 +1,11 @@
 //! Tests a leader that receives delayed acknowledgements after another leader has replaced it.
+//!
+//! The old acknowledgements must not convince it that it still has a quorum. Each round:
+//!
+//! 1. Holds back the followers' replies to the leader, and then isolates the leader.
+//! 2. Writes through the majority, which elects a new leader.
+//! 3. Asks the old leader something whose answer must include that write.
+//! 4. Delivers the held replies. The old leader may fail or wait, but not give a stale answer.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -71,8 +78,12 @@ fn check_sync(members: usize) {
         deposed.deliver_old_replies();
         ensemble.heal_network();
 
-        let mut error = || sent.as_ref().ok().and_then(|_| next_reply(&mut reader)).map(|reply| reply.err);
-        assert_ne!((error(), error()), (Some(0), Some(NO_NODE)), "a read after sync missed {path}");
+        // The error code of the next reply, or `None` if the member has disconnected.
+        let mut next_error =
+            || sent.as_ref().ok().and_then(|_| next_reply(&mut reader)).map(|reply| reply.err);
+        let sync = next_error();
+        let read = next_error();
+        assert_ne!((sync, read), (Some(0), Some(NO_NODE)), "a read after sync missed {path}");
     });
 }
 

@@ -1,4 +1,7 @@
 //! Tests a distant follower that is cut off while its clients hold ephemeral znodes.
+//!
+//! The majority expires their sessions. The follower must disconnect each client before that, or
+//! the client would believe that it still holds its lock.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, sleep};
@@ -70,6 +73,7 @@ fn follower_at_400_ms_disconnects_its_clients_before_their_ephemeral_znodes_go()
     let leader = ensemble.wait_for_leader();
     let holding = AtomicUsize::new(0);
 
+    // Returns whether the client outlived its znode, or `None` if it could not create one.
     let client = |number: u32| {
         let path = format!("/lock-{number}");
         let (mut majority, _) = open(&ensemble, leader);

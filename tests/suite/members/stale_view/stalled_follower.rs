@@ -21,6 +21,7 @@ fn start_ensemble(options: EnsembleOptions) -> Ensemble {
 
 /// Stalls the log stream to `member`. `synced` is the leader's metric that counts the member.
 fn check(ensemble: &Ensemble, leader: usize, member: usize, synced: &str) {
+    // The metric counts either the one observer or the two followers.
     let all = if ensemble.reference_observer() == Some(member) { 1 } else { 2 };
     let wait_for_count = |count| {
         eventually(&format!("{synced} was {count}"), || {

@@ -1,4 +1,7 @@
 //! Tests how members start after common faults and mistakes with their disks and configurations.
+//!
+//! A *single server* is a member that runs without server lines, and so forms an ensemble of its
+//! own. `tree` waits until a member serves, and returns the children of its root.
 
 mod replay;
 
@@ -20,6 +23,7 @@ pub(crate) fn set_members(ensemble: &Ensemble, id: usize, members: &[usize]) {
     ensemble.set_config(id, &text);
 }
 
+/// Starts a member whose configuration lists only these members.
 pub(crate) fn start_with(ensemble: &mut Ensemble, id: usize, members: &[usize]) {
     set_members(ensemble, id, members);
     ensemble.start_member(id);
@@ -29,7 +33,9 @@ pub(crate) fn start_with(ensemble: &mut Ensemble, id: usize, members: &[usize]) 
 fn run_alone(ensemble: &mut Ensemble, id: usize, path: Option<&str>) {
     start_with(ensemble, id, &[]);
     tree(ensemble, id);
-    path.inspect(|path| _ = create(ensemble, id, path));
+    if let Some(path) = path {
+        create(ensemble, id, path);
+    }
     ensemble.stop(id);
     set_members(ensemble, id, &ALL);
 }

@@ -1,8 +1,16 @@
 //! Replays paths of the model in `consensus/src/recovery/model` on real members.
 //!
-//! Each line of `paths.txt` lists the initial disks, the operator's actions, and the outcomes that
-//! the model allows: the tree that all members serve, or a cause that needs an operator's command.
-//! `CORRAL_PATHS` selects a range of lines.
+//! The model explores how three members start with various disks. Each line of `paths.txt` is one
+//! such *path*, and `CORRAL_PATHS` selects a range of lines. For example:
+//!
+//! ```text
+//! empty current forced | start-1 lose-1 start-2 start-1 stop-2 start-2 start-3 | other-ensemble
+//! ```
+//!
+//! The first part names the initial disk, or *volume*, of each member. The second has the actions:
+//! a member starts, is killed (`stop`), or is killed and loses its disk (`lose`). The third has the
+//! outcomes that the model allows: the znode that all members serve, such as `/main`, or a *cause*
+//! for which they wait for an operator. The test then follows their advice until all of them serve.
 
 use std::path::PathBuf;
 use std::thread::sleep;
@@ -13,7 +21,7 @@ use harness::{Ensemble, EnsembleOptions, wait};
 use super::{ALL, run_alone};
 use crate::copies::{copy, create, data_dir, force_new_ensemble, run_on, tree};
 
-/// The causes, each with a part of its text.
+/// The name of each cause in `paths.txt`, and a part of the text with which a member reports it.
 const CAUSES: [(&str, &str); 3] = [
     ("other-ensemble", "the data of another ensemble"),
     ("majority-lost", "has lost its logs"),
@@ -31,7 +39,17 @@ fn save_volumes(ensemble: &Ensemble, name: &str) {
     ALL.into_iter().for_each(|id| copy(&data_dir(ensemble, id), &volume(ensemble, id, name)));
 }
 
-/// Saves one volume of each kind for each member.
+/// Saves one volume of each kind for each member:
+///
+/// | kind | comes from |
+/// |---|---|
+/// | `empty` | a member that has never run |
+/// | `unused` | a server without server lines, to which no client has written |
+/// | `single` | the same, with a znode |
+/// | `forced` | the same, after `corral recover --force-new-ensemble` |
+/// | `foreign` | another ensemble with the same server lines |
+/// | `outdated` | the main ensemble |
+/// | `current` | the main ensemble, after each member has been emptied and has recovered |
 fn prepare_volumes() -> Ensemble {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3));
     save_volumes(&ensemble, "empty");
@@ -66,16 +84,26 @@ fn prepare_volumes() -> Ensemble {
     ensemble
 }
 
+/// A cause that a member reports.
+#[derive(Debug)]
+struct Advice {
+    /// Its name in [`CAUSES`].
+    cause: &'static str,
+    /// The member that reports it.
+    adviser: usize,
+    /// The part of the report before the text of the cause.
+    before: String,
+}
+
+/// What a member says about its readiness, as in `corral health --in-sync=own`.
 fn says(ensemble: &Ensemble, id: usize) -> String {
     ensemble.four_letter(id, "iown").unwrap_or_default()
 }
 
 /// Waits until all members serve and can vote, or keep reporting one of the allowed causes. Returns
-/// the tree, or else the cause, a member that reports it, and the text that precedes it.
-fn wait_for_end(
-    ensemble: &Ensemble,
-    allows: impl Fn(&str) -> bool,
-) -> Result<String, (&'static str, usize, String)> {
+/// the tree, or else that cause.
+fn wait_for_end(ensemble: &Ensemble, allows: impl Fn(&str) -> bool) -> Result<String, Advice> {
+    // The last answers of the members, and since when they have not changed.
     let mut last = (<[String; 3]>::default(), Instant::now());
     let end = wait::within(wait::TIMEOUT, || {
         let said = ALL.map(|id| says(ensemble, id));
@@ -84,9 +112,12 @@ fn wait_for_end(
         }
 
         let serving = Vec::from_iter(ALL.into_iter().filter(|id| said[id - 1].starts_with("in sync")));
-        let names = |(cause, text), id: usize| Some((cause, id, said[id - 1].split_once(text)?.0.to_owned()));
+        let reported_by = |(cause, text): (&'static str, &str), adviser: usize| {
+            let (before, _) = said[adviser - 1].split_once(text)?;
+            Some(Advice { cause, adviser, before: before.to_owned() })
+        };
         let mut causes = CAUSES.into_iter().filter(|(cause, _)| allows(cause));
-        let cause = causes.find_map(|cause| ALL.into_iter().find_map(|id| names(cause, id)));
+        let cause = causes.find_map(|cause| ALL.into_iter().find_map(|id| reported_by(cause, id)));
         if serving.len() < ALL.len() && (cause.is_none() || last.1.elapsed() < STEADY_FOR) {
             return None;
         }
@@ -99,8 +130,9 @@ fn wait_for_end(
 }
 
 /// Does what a member advises.
-fn follow_advice(ensemble: &mut Ensemble, (cause, adviser, before): (&str, usize, String)) {
+fn follow_advice(ensemble: &mut Ensemble, Advice { cause, adviser, before }: Advice) {
     let said = ALL.map(|id| says(ensemble, id));
+    // Find the member whose data must go. A lost majority needs other steps.
     let id = match cause {
         "majority-lost" => {
             let survivor = ALL.into_iter().find(|id| !said[id - 1].contains(CAUSES[1].1));
@@ -111,6 +143,7 @@ fn follow_advice(ensemble: &mut Ensemble, (cause, adviser, before): (&str, usize
             ALL.into_iter().for_each(|id| ensemble.clear_data(id));
             return ensemble.start_all();
         }
+        // The report is "member 3 has an outdated log".
         "replaced" => before[before.len() - 1..].parse().unwrap(),
         _ => {
             // An ensemble that serves is the one to keep.
@@ -156,7 +189,7 @@ fn replay(ensemble: &mut Ensemble, number: usize, path: &str) {
 
     let mut commands = Vec::new();
     while let Err(advice) = end {
-        commands.push(advice.0);
+        commands.push(advice.cause);
         assert!(commands.len() <= 5, "the advice does not help: {commands:?}");
         follow_advice(ensemble, advice);
         end = wait_for_end(ensemble, |_| true);

@@ -4,6 +4,7 @@ use harness::Op;
 use super::{
     AS_SUPER, contents, create, create_for_alice, create_many, expect, open_as_super, start, succeed,
 };
+use crate::READ_PERMISSION;
 
 #[test]
 fn empty_variable_in_a_path_or_a_chroot_changes_nothing() {
@@ -129,7 +130,7 @@ fn bench_sends_no_password_in_plain_text_if_tls_is_asked_for() {
 fn change_that_the_server_would_refuse_halfway_is_refused_before_it_begins() {
     let ensemble = start(1, "");
     let mut client = open_as_super(&ensemble, 1);
-    let read_only = Op::create_with_acl("/a/m", 1, "world", "anyone");
+    let read_only = Op::create_with_acl("/a/m", READ_PERMISSION, "world", "anyone");
     succeed(
         &mut client,
         [create("/a"), create("/a/b"), read_only, create("/a/m/open"), create("/a/m/open/c"), create("/a/z")],

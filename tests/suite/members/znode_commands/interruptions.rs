@@ -1,4 +1,9 @@
 //! Tests `corral load`, `copy` and `rm -r` when they are interrupted at one of their writes.
+//!
+//! The command connects through a proxy, which counts its writes and injects a [`Fault`] at one of
+//! them. After a lost connection, the command must continue by itself. After a kill, a second run
+//! must complete the work.
+
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Output};
@@ -21,8 +26,9 @@ pub(super) enum Fault {
     Killed,
 }
 
-/// Runs a command whose first server is a proxy to `member`. `at_write` is called before each write
-/// with its number, starting at 1, and returns the fault to inject.
+/// Runs a command whose first server is a proxy to `member`, followed by the connect string
+/// `others`. `at_write` is called before each write with its number, starting at 1, and returns the
+/// fault to inject.
 fn run_with_faults(
     mut command: std::process::Command,
     (member, others): (SocketAddr, &str),
@@ -70,8 +76,10 @@ fn relay(
 
     loop {
         let request = read_frame(&mut client)?;
+        // The opcode follows the length and the xid.
         let is_write = WRITES.iter().any(|opcode| request[8..12] == opcode.to_wire().to_be_bytes());
-        // A probe ends with a version that no znode has, perhaps before the end of its multi.
+        // A probe only tests a permission, with a write that must fail. It ends with the version
+        // -2, which no znode has, perhaps followed by the end of its multi.
         let is_probe = request.windows(4).rev().take(10).any(|bytes| bytes == (-2_i32).to_be_bytes());
         let fault = if is_write && !is_probe { at_write() } else { None };
         if fault == Some(Fault::RequestLost) {
@@ -165,8 +173,11 @@ fn load_does_not_replace_what_another_client_writes_meanwhile() {
     ] {
         let output =
             run_through_proxy(&ensemble, &format!("load file --to {root} --existing overwrite"), |number| {
-                succeed(&mut client, (number == 1).then(|| write.clone()));
-                fault.filter(|_| number == 1)
+                if number != 1 {
+                    return None;
+                }
+                succeed(&mut client, [write.clone()]);
+                fault
             });
         assert!(output.status.code() == Some(1) && output_text(&output).contains(path), "{output:?}");
         expect(&ensemble, &format!("get {path}"), 0, "theirs");
@@ -180,8 +191,11 @@ fn deletion_passes_over_lost_replies_and_znodes_that_are_gone() {
     create_many(&mut client, "/a", 1_100);
 
     let output = run_through_proxy(&ensemble, "rm -r /a", |number| {
-        succeed(&mut client, (number == 1).then(|| Op::delete("/a/child-0")));
-        (number == 1).then_some(Fault::ReplyLost)
+        if number != 1 {
+            return None;
+        }
+        succeed(&mut client, [Op::delete("/a/child-0")]);
+        Some(Fault::ReplyLost)
     });
     assert_eq!(output_text(&output), "znodes deleted: 1101\n");
     expect(&ensemble, "ls /a", 1, "NoNode");

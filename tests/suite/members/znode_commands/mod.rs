@@ -19,6 +19,8 @@ use harness::connection::create_with_acl_entries;
 use harness::op::flags::{EPHEMERAL, PERSISTENT, SEQUENTIAL};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, corral_command, output_text};
 
+use crate::{ALL_PERMISSIONS, READ_PERMISSION};
+
 /// The identity of `super:test`.
 const SUPER_ID: &str = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
 const AS_SUPER: &str = "--auth digest:super:test";
@@ -80,7 +82,7 @@ fn create(path: &str) -> Op {
 
 /// Creates a znode with null data that only Alice may use.
 fn create_for_alice(path: &str) -> Op {
-    create_with_acl_entries(path, PERSISTENT, [(31, "digest", ALICE_ID)].into_iter())
+    create_with_acl_entries(path, PERSISTENT, [(ALL_PERMISSIONS, "digest", ALICE_ID)].into_iter())
 }
 
 /// Creates a parent with this many children.
@@ -103,7 +105,7 @@ fn create_application(client: &mut Connection) {
             create_for_alice("/app/hers/inner"),
             create_for_alice("/app/hers/inner/leaf"),
             create("/app/hers-2"),
-            Op::create_with_acl("/app/queue", 1, "world", "anyone"),
+            Op::create_with_acl("/app/queue", READ_PERMISSION, "world", "anyone"),
         ],
     );
     succeed(client, std::iter::repeat_with(item).take(12));

@@ -1,8 +1,15 @@
 //! Tests that versions and sequence counters are restored, at a cost proportional to the data.
+//!
+//! A parent's *counter* gives the number of its next sequential child. From feature level 3 on,
+//! `corral load` sets counters and versions with one operation. Without it, a counter can only be
+//! raised by creating and deleting children.
+
 use harness::Op;
+use harness::watches::Watch;
 use proto::request::ZnodeCounters;
 
 use super::{AS_SUPER, create_application, expect, next_number, open_as_super, start, succeed, write_dump};
+use crate::READ_PERMISSION;
 
 fn old_queue() -> [(String, String); 2] {
     [("/queue", r#""counter":550000,"version":3"#), ("/queue/item-0000549999", r#""data":"job""#)]
@@ -14,7 +21,7 @@ fn old_queue_returns_with_two_changes_and_keeps_its_numbers_through_a_restart() 
     let mut ensemble = start(3, "");
     write_dump(&ensemble, old_queue());
     let mut watcher = ensemble.open(1);
-    succeed(&mut watcher, [Op::add_watch("/", 1)]);
+    succeed(&mut watcher, [Watch::Recursive.set_request("/")]);
 
     expect(&ensemble, "load file", 1, "add --edited");
     expect(&ensemble, "load file --edited", 0, "version_raised 1");
@@ -54,7 +61,10 @@ fn versions_return_also_where_the_loader_has_no_permission() {
     let changed = ["", "/binary", "/hers", "/hers/inner/leaf", "/queue"];
     for (count, suffix) in changed.iter().enumerate() {
         succeed(&mut client, vec![Op::set_data(&format!("/app{suffix}"), b"x", -1); count + 1]);
-        succeed(&mut client, vec![Op::set_acl(&format!("/app{suffix}"), 1, "ip", "10.0.0.1"); count + 2]);
+        succeed(
+            &mut client,
+            vec![Op::set_acl(&format!("/app{suffix}"), READ_PERMISSION, "ip", "10.0.0.1"); count + 2],
+        );
     }
 
     expect(&ensemble, &format!("dump /app dump {AS_SUPER}"), 0, "");

@@ -2,6 +2,7 @@
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 
+use harness::op::flags::PERSISTENT;
 use harness::{Op, output_text, wait};
 use serde_json::Value;
 
@@ -10,7 +11,7 @@ use super::{command, create, create_for_alice, create_many, expect, start, succe
 #[test]
 fn full_disk_fails_a_command_and_a_closed_pipe_does_not() {
     let ensemble = start(1, "");
-    succeed(&mut ensemble.open(1), [Op::create("/a", b"data", 0)]);
+    succeed(&mut ensemble.open(1), [Op::create("/a", b"data", PERSISTENT)]);
 
     let health = format!("health {}", ensemble.address(1));
     for line in [

@@ -1,4 +1,8 @@
 //! Tests that a change of a subtree is refused as a whole, or is safe after each of its writes.
+//!
+//! Such a change takes many requests, so a killed command leaves only the first ones applied. That
+//! state must expose no protected data, and a second run must complete it.
+
 use harness::Op;
 use harness::op::flags::PERSISTENT;
 
@@ -7,6 +11,7 @@ use super::{
     ALICE_ID, AS_ALICE, AS_SUPER, command, contents, create, create_for_alice, create_many, expect,
     next_number, open_as_super, start, succeed, write_dump,
 };
+use crate::ALL_PERMISSIONS;
 
 #[test]
 #[ignore = "needs its full size: run `make test-all`"]
@@ -77,6 +82,7 @@ fn load_killed_at_each_of_fifty_writes_shows_no_secret_and_ends_with_the_same_tr
     }
     expect(&ensemble, &format!("dump /app file {AS_SUPER}"), 0, "");
 
+    // The versions of the secrets below a root, and the data and ACLs of all its znodes.
     let tree = |root: &str| {
         let mut client = open_as_super(&ensemble, 1);
         let stats = secrets
@@ -92,7 +98,10 @@ fn load_killed_at_each_of_fifty_writes_shows_no_secret_and_ends_with_the_same_tr
         let at = |suffix: &str| format!("{root}{suffix}");
         succeed(&mut loader, [create(&root), create(&at("/was-open"))]);
         for path in ["/was-closed", "/opened"].map(at) {
-            succeed(&mut loader, [Op::create(&path, b"old", PERSISTENT), Op::set_acl(&path, 31, "auth", "")]);
+            succeed(
+                &mut loader,
+                [Op::create(&path, b"old", PERSISTENT), Op::set_acl(&path, ALL_PERMISSIONS, "auth", "")],
+            );
         }
 
         let line = format!("load file --to {root} --existing overwrite");
@@ -135,13 +144,10 @@ fn acl_change_that_locks_its_command_out_is_finished_after_a_fault_at_any_write(
             let first = run_through_proxy(&ensemble, &line, |write| (write == number).then_some(fault));
             assert_eq!(first.status.success(), fault == Fault::ReplyLost, "{first:?}");
             if fault == Fault::Killed {
-                // Another ACL would leave the subtree mixed.
-                expect(
-                    &ensemble,
-                    &format!("acl set -r {root} ip:10.0.0.1:r --dry-run"),
-                    (number > 1).into(),
-                    "",
-                );
+                // Once a write is applied, another ACL is refused: it would leave the subtree
+                // mixed.
+                let code = if number > 1 { 1 } else { 0 };
+                expect(&ensemble, &format!("acl set -r {root} ip:10.0.0.1:r --dry-run"), code, "");
                 expect(&ensemble, &line, 0, "continues an interrupted run");
             }
 

@@ -1,4 +1,8 @@
 //! Tests that a subtree is restored from a backup or a dump, or refused before any write.
+//!
+//! `corral load` reports how many znodes of its file it found `missing`, `equal` or different at
+//! the target. `expect` runs a command line, and checks its exit code and a part of its output.
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -132,6 +136,7 @@ fn existing_znodes_change_only_by_choice() {
     expect(&ensemble, "dump /a file", 0, "");
 
     succeed(&mut client, [Op::delete("/a/gone"), create("/a/new"), Op::set_data("/a/data", b"newer", -1)]);
+    // 17 is the permission to read (1) and to administer (16).
     succeed(&mut client, [Op::set_acl("/a/acl", 17, "world", "anyone")]);
     let changed = contents(&mut client, "/a");
 

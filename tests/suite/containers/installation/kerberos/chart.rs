@@ -1,4 +1,4 @@
-//! Runs the pods and jobs of a release with Kerberos as containers.
+//! Runs the pods and jobs of a Helm release with Kerberos as plain containers, without Kubernetes.
 
 use std::fs;
 use std::process::Command;
@@ -61,6 +61,7 @@ impl Kubelet {
         }
 
         let mut variables: Vec<(&str, String)> = Vec::new();
+        // A variable has a literal value, or comes from a secret, the pod's index or its revision.
         for variable in list(&container["env"]) {
             let source = &variable["valueFrom"];
             let value = match variable["value"].as_str() {

@@ -3,6 +3,7 @@
 use harness::{Ensemble, EnsembleOptions, Op, wait};
 
 use super::{expect, options};
+use crate::ALL_PERMISSIONS;
 
 /// The user `super` with the password `secret`.
 const USER: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
@@ -48,7 +49,7 @@ fn admin_commands_need_localhost_or_a_configured_administrator() {
     ensemble.restart_with(1, "admin.serverAddress=0.0.0.0");
     ensemble.wait_until_serving();
     assert_status(&ensemble, "POST", REMOTE, &[NO_LOGIN], 403);
-    assert_eq!(ensemble.open(1).call(&Op::set_acl("/", 31, "digest", USER)).err, 0);
+    assert_eq!(ensemble.open(1).call(&Op::set_acl("/", ALL_PERMISSIONS, "digest", USER)).err, 0);
     assert_status(&ensemble, "POST", REMOTE, &[LOGIN], 403);
     assert_status(&ensemble, "POST", "127.0.0.1", &[NO_LOGIN], 403);
     assert_status(&ensemble, "POST", "127.0.0.1", &[LOGIN], ALLOWED);

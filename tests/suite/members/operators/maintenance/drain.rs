@@ -1,4 +1,7 @@
-//! Tests `corral drain`.
+//! Tests `corral drain`, which moves the leadership and all clients away from a member.
+//!
+//! The command exits with 0 if the member is drained, with 1 if it refuses, and with 3 if it has a
+//! warning, such as clients that have returned or a quorum that needs the member.
 
 use harness::connection::ConnectRequest;
 use harness::disk_faults::DiskFault;
@@ -12,6 +15,7 @@ use harness::{
 use super::super::{TIMEOUT_MS, create};
 use super::{expect, options, under_load};
 
+/// Runs `corral health`. Returns whether it passed, and its output.
 fn health(ensemble: &Ensemble, id: usize, option: Option<&str>) -> (bool, String) {
     let address = ensemble.address(id).to_string();
     let output = run_corral(&Vec::from_iter(["health", &address].into_iter().chain(option)));

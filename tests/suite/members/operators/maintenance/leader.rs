@@ -10,11 +10,11 @@ fn leader_moves_through_any_member_and_no_client_is_disconnected() {
     let ensemble = Ensemble::start(&options());
     let records = under_load(&ensemble, |load| {
         // Send the command to the leader, then to the successor, and then to the third member.
-        for asked in 0..3 {
+        for asked_index in 0..3 {
             let leader = ensemble.wait_for_leader();
-            let roles = [leader, leader % 3 + 1, (leader + 1) % 3 + 1];
-            let asked = roles[asked];
-            let successor = roles[1];
+            let successor = leader % 3 + 1;
+            let third = successor % 3 + 1;
+            let asked = [leader, successor, third][asked_index];
             expect(&ensemble, asked, &format!("leader {successor}"), 0, &format!("Member {successor} leads"));
             assert_eq!(ensemble.ask(asked, &["leader"])["leader"], successor);
             assert_eq!(ensemble.wait_for_leader(), successor);
