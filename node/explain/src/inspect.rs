@@ -87,10 +87,13 @@ pub(super) fn respond(context: &ServerContext, question: &Question) -> Bytes {
 /// The reason why a rolling restart must wait.
 pub async fn check_in_sync(context: &ServerContext, scope: SyncScope) -> Result<(), String> {
     context.consensus.check_in_sync(scope).await.map_err(|reason| reason.to_string())?;
+    if scope != SyncScope::AllVoters {
+        return Ok(());
+    }
 
     let members = context.consensus.status().borrow().members.clone();
     let voters = members.into_iter().filter(|(id, (_, votes))| *votes && *id != context.config.member);
-    let checks = voters.filter(|_| scope == SyncScope::AllVoters).map(|(id, _)| async move {
+    let checks = voters.map(|(id, _)| async move {
         match context.consensus.inspect(id, Question::InSync.encode()).await {
             Ok(reply) => match serde_json::from_slice::<Option<String>>(&reply) {
                 Ok(Some(reason)) => Err(format!("member {id} reports that {reason}")),

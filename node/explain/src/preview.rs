@@ -26,11 +26,14 @@ pub(super) fn session_end(inquiry: &mut Inquiry<'_>, id: SessionId) -> Result<An
     Ok(preview(inquiry, &format!("End session {id}"), &paths, Link::to(format!("sessions/{id}"))))
 }
 
+/// Says whom the deletion of these znodes would notify, and who would get their locks. The button
+/// that confirms it sends a request to `target`.
 fn preview(inquiry: &mut Inquiry<'_>, title: &str, deleted: &[ZnodePath], target: Link) -> Answer {
     let mut answer = Answer::new(format!("{title}?"), &[]);
 
     let parents =
         BTreeSet::from_iter(deleted.iter().filter_map(|path| ZnodePath::parse(path.parent()?).ok()));
+    // The lowest session id, so that no watcher is skipped.
     let first = SessionId::from_wire(i64::MIN);
     let own = deleted.iter().flat_map(|path| tree::watchers(inquiry, path, first, PAGE_ROWS));
     let of_parents = parents.iter().flat_map(|path| tree::watchers(inquiry, path, first, PAGE_ROWS));

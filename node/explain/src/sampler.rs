@@ -1,7 +1,8 @@
 //! Runs the background tasks that feed this member's recorder.
 //!
 //! They sample the metrics once a second, record leader changes and unresponsive members, look for
-//! stale clients, and copy the metrics of the other voters.
+//! *stale clients*, and copy the metrics of the other voters. A stale client lost its watches when
+//! its session expired, and has not set them again.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,6 +46,7 @@ pub async fn run(context: Arc<ServerContext>) {
     }
 }
 
+/// Records one row of metrics a second, and notes stalls, rejected writes and a low disk.
 async fn sample_seconds(context: &ServerContext) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -116,6 +118,7 @@ async fn copy_seconds_of(context: &ServerContext, peer: MemberId) -> Option<()> 
     Some(())
 }
 
+/// Records each change of the leader or of its term.
 async fn record_leaders(context: &ServerContext) {
     let mut status = context.consensus.status();
     let mut known = None;
@@ -129,6 +132,7 @@ async fn record_leaders(context: &ServerContext) {
     }
 }
 
+/// While this member leads, tells the recorder which members do not respond.
 async fn record_silent_members(context: &ServerContext) {
     let mut status = context.consensus.status();
     let mut known = None;
@@ -139,6 +143,7 @@ async fn record_silent_members(context: &ServerContext) {
     }
 }
 
+/// Checks each expiry once, [`STALE_CLIENT_DELAY`] after it, and archives the stale clients.
 async fn record_stale_clients(context: &Arc<ServerContext>) {
     let due = || consensus::wall() - STALE_CLIENT_DELAY.as_millis() as i64;
     let mut checked_until = due();

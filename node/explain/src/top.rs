@@ -2,6 +2,10 @@
 //!
 //! Connections count their own requests. The paths of writes come from the history, and those of
 //! reads from a sample, so the rates per path are estimates.
+//!
+//! Each member sums up the load of its own clients in a [`MemberLoad`], and [`top`] merges these.
+//! Throughout the file, `by` is the rate to sort by, and `depth` is the number of path components
+//! by which paths are grouped: at depth 2, `/app/jobs/17` counts as `/app/jobs`.
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -17,12 +21,13 @@ use super::inspect::Question;
 use super::tree::search_history;
 use super::{Inquiry, Parameters, Rejection};
 
+/// The values of the parameter `by`. `requests` are reads and writes together.
 const ORDERS: [&str; 6] = ["requests", "reads", "writes", "bytes", "errors", "events"];
 
 const RATE_COLUMNS: [&str; 5] =
     ["reads_per_second", "writes_per_second", "errors_per_second", "events_per_second", "bytes_per_second"];
 
-/// The fields of a [`Load`], as rates per second.
+/// The fields of a [`Load`] as rates per second, in the order of [`RATE_COLUMNS`].
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct Rates([f32; 5]);
 
@@ -30,8 +35,11 @@ struct Rates([f32; 5]);
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct MemberLoad {
     total: Rates,
+    /// The busiest sessions, each with its client's address.
     sessions: Vec<((SessionId, IpAddr), Rates)>,
+    /// The busiest client addresses.
     addresses: Vec<(IpAddr, Rates)>,
+    /// The groups of paths with the most sampled reads.
     paths: Vec<(String, Rates)>,
 }
 
@@ -41,8 +49,9 @@ impl MemberLoad {
     pub(super) fn of(context: &ServerContext, since: Millis, by: &str, depth: usize) -> Self {
         let now = consensus::wall();
         let since = since.max(now - context.stats.uptime().as_millis() as i64);
+        // The seconds that a ring covers, given the time at which it begins. At least 100 ms.
         let seconds_since =
-            |cut: Option<Millis>| (now - since.max(cut.unwrap_or(since))).max(100) as f32 / 1e3;
+            |ring_start: Option<Millis>| (now - since.max(ring_start.unwrap_or(since))).max(100) as f32 / 1e3;
 
         let mut loads = context.stats.unrecorded_loads();
         let records = context.recorder.connections();
@@ -84,15 +93,7 @@ pub(super) fn top(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<
     let [window_text, depth_text] = [window, depth].map(|number| number.to_string());
     let mut answer =
         Answer::new("Load", &["top", "--by", by, "--window", &window_text, "--depth", &depth_text]);
-    let link = Link::to("top").with("by", by).with("window", window).with("depth", depth);
-    let windows = [("10 seconds", 10), ("1 minute", 60), ("10 minutes", 600)];
-    answer.controls = [
-        Vec::from(windows.map(|(name, seconds)| (name.to_owned(), link.clone().with("window", seconds)))),
-        Vec::from(ORDERS.map(|order| (order.to_owned(), link.clone().with("by", order)))),
-        Vec::from([1, 2, 3, 8].map(|depth| (format!("depth {depth}"), link.clone().with("depth", depth)))),
-    ]
-    .map(|choices| Block::Choices(choices, link.clone()))
-    .into();
+    answer.controls = controls(&Link::to("top").with("by", by).with("window", window).with("depth", depth));
     if !inquiry.context.recorder.is_on() {
         return Ok(Answer { conclusion: Some(Conclusion::unknown("`corral.recorderMiB` is 0")), ..answer });
     }
@@ -114,24 +115,38 @@ pub(super) fn top(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<
         addresses.into_iter().map(|(address, rates)| rates.row(vec![Cell::Address(address.to_string())]));
     answer.add_table("addresses", &[&["address"][..], &RATE_COLUMNS].concat(), addresses.collect());
 
-    let paths = members.into_values().flat_map(|member| member.paths).chain(changed_paths(
-        inquiry,
-        since,
-        depth as usize,
-    ));
-    let paths = ranked(paths, if matches!(by, "reads" | "writes") { by } else { "requests" }, rows);
-    let paths = paths.into_iter().map(|(group, Rates([reads, changes, ..]))| {
-        let parent =
-            group.split_once('*').map_or(&*group, |(before, _)| proto::path::parent(before).unwrap_or("/"));
-        vec![
-            Cell::Link(group.clone(), Link::to("znode").with("path", parent)),
-            Cell::Rate(reads),
-            Cell::Rate(changes),
-        ]
-    });
+    // The members have sampled the reads, and the history has the writes.
+    let read_paths = members.into_values().flat_map(|member| member.paths);
+    let paths = read_paths.chain(changed_paths(inquiry, since, depth as usize));
+    let path_order = if matches!(by, "reads" | "writes") { by } else { "requests" };
+    let paths = ranked(paths, path_order, rows).into_iter().map(|(group, rates)| path_row(&group, rates));
     answer.add_table("paths", &["path", "sampled_reads_per_second", "changes_per_second"], paths.collect());
     answer.mark_excerpts();
     Ok(answer)
+}
+
+/// The links that change the window, the order and the depth. `link` is the present page.
+fn controls(link: &Link) -> Vec<Block> {
+    let windows = [("10 seconds", 10), ("1 minute", 60), ("10 minutes", 600)];
+    let windows = windows.map(|(name, seconds)| (name.to_owned(), link.clone().with("window", seconds)));
+    let orders = ORDERS.map(|order| (order.to_owned(), link.clone().with("by", order)));
+    let depths = [1, 2, 3, 8].map(|depth| (format!("depth {depth}"), link.clone().with("depth", depth)));
+
+    vec![
+        Block::Choices(windows.into(), link.clone()),
+        Block::Choices(orders.into(), link.clone()),
+        Block::Choices(depths.into(), link.clone()),
+    ]
+}
+
+/// The row of a group of paths. A group with a `*` links to the znode above it.
+fn path_row(group: &str, Rates([reads, changes, ..]): Rates) -> Vec<Cell> {
+    let znode = match group.split_once('*') {
+        Some((before, _)) => proto::path::parent(before).unwrap_or("/"),
+        None => group,
+    };
+    let link = Cell::Link(group.to_owned(), Link::to("znode").with("path", znode));
+    vec![link, Cell::Rate(reads), Cell::Rate(changes)]
 }
 
 /// Evidence naming the session with the most writes in the last 10 seconds.
@@ -168,8 +183,11 @@ fn changed_paths(inquiry: &mut Inquiry<'_>, since: Millis, depth: usize) -> Vec<
 
     let oldest =
         inquiry.context.recorder.applied_records().authors.get(oldest).map(|transaction| transaction.at.time);
-    let since = oldest.filter(|_| paths.len() == TOP_CHANGES_MAX).unwrap_or(since);
+    // If the search stopped at its limit, the changes cover a shorter time.
+    let since = if paths.len() == TOP_CHANGES_MAX { oldest.unwrap_or(since) } else { since };
     let since = since.max(inquiry.now - inquiry.context.stats.uptime().as_millis() as i64);
+
+    // Each change counts as one write in that time.
     let each = Rates([0.0, 1e3 / (inquiry.now - since).max(100) as f32, 0.0, 0.0, 0.0]);
     paths.iter().map(|path| (group(path, depth), each)).collect()
 }

@@ -1,4 +1,7 @@
 //! Verifies Kerberos tickets for one service principal, and explains each rejection.
+//!
+//! [`crate::protocol`] lists the steps of a login. A step can fail in two ways: the client's token
+//! is invalid ([`Failure::Refused`]), or this host cannot check it ([`Failure::Unchecked`]).
 use std::env;
 use std::io::{self, ErrorKind};
 
@@ -50,7 +53,8 @@ impl Acceptor {
         self.service.clone()
     }
 
-    /// Checks the client's first token, and signs `offer` with the key of its ticket.
+    /// Checks the client's first token, and signs the server's `offer` of security layers with the
+    /// key of its ticket.
     pub(crate) fn accept(&self, token: &[u8], offer: &[u8]) -> Result<Accepted, Failure> {
         let principal = &self.service.principal;
         let keys = self.gss.keys(principal);
@@ -81,8 +85,8 @@ fn no_key(principal: &str, error: &Error) -> String {
     let keytab = env::var("KRB5_KTNAME").unwrap_or_else(|_| "/etc/krb5.keytab".to_owned());
     let keytab = keytab.trim_start_matches("FILE:");
     format!(
-        "the keytab {keytab} gives no key for the principal {principal} ({}). `klist -k {keytab}`, run as the \
-         member's user, must list it",
+        "the keytab {keytab} gives no key for the principal {principal} ({}). \
+         `klist -k {keytab}`, run as the member's user, must list it",
         error.text
     )
 }
@@ -103,7 +107,8 @@ impl From<Error> for Failure {
             NO_KEY => "the keytab has no key of the ticket's encryption type",
             TYPE_NOT_PERMITTED => "krb5.conf does not permit the ticket's encryption type",
             UNKNOWN_PATH => {
-                "the ticket has passed a middle realm: name its path under `[capaths]` in this member's krb5.conf"
+                "the ticket has passed a middle realm: \
+                 name its path under `[capaths]` in this member's krb5.conf"
             }
             _ if is_fault_of_host(&error) => return Self::Unchecked(error.text),
             _ => "the Kerberos library rejects the token",

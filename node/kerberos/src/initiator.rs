@@ -1,4 +1,8 @@
 //! Runs the client side of SASL GSSAPI (RFC 4752) for a `corral` command, with the user's ticket.
+//!
+//! The client sends its ticket, and gets the server's *proof* of its own identity. It then sends an
+//! empty token, gets the server's signed *offer* of security layers, and chooses none. This process
+//! has no connection to the server, so the command relays the tokens.
 use std::io::{self, BufRead};
 use std::os::unix::net::UnixStream;
 

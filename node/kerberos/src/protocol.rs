@@ -2,6 +2,13 @@
 //!
 //! Each message is one line of JSON. The child first sends a [`Greeting`], and then answers one
 //! [`Request`] at a time.
+//!
+//! A client logs in with SASL GSSAPI (RFC 4752), and sends three tokens:
+//!
+//! 1. Its ticket. [`Request::Accept`] checks it, and the server answers with its *proof*, which
+//!    shows the client that the server has the service's key.
+//! 2. An empty token. The server answers with its signed *offer* of security layers.
+//! 3. Its signed choice of a layer, which [`Request::Unwrap`] checks.
 use std::io::{self, BufRead, Read as _, Write};
 
 use serde::de::DeserializeOwned;

@@ -1,4 +1,8 @@
 //! Speaks the ZooKeeper client protocol over one connection, to Corral or to ZooKeeper.
+//!
+//! There is no background task. While a call waits for its reply, it also sends pings and queues
+//! the watch events that arrive. A call returns two nested results: the outer error is a failed
+//! connection, and the inner one is ZooKeeper's error code.
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -25,10 +29,12 @@ pub type RemoteEvent = (Zxid, EventKind, String);
 /// A connection with a session.
 pub struct RemoteConnection<S> {
     stream: S,
+    /// Bytes that have been read, but not parsed yet.
     received: BytesMut,
     last_xid: Xid,
     /// The request that resumes the session on another connection.
     resume: ConnectRequest,
+    /// The watch events that the caller has not taken yet.
     events: VecDeque<RemoteEvent>,
     /// How long the server may be silent, if that is longer than the usual limit.
     reply_timeout: Duration,

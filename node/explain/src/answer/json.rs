@@ -11,10 +11,11 @@ impl Answer {
     pub fn json(&self) -> Value {
         let missing = self.source.missing.iter().map(|(id, reason)| json!({"member": id, "reason": reason}));
         let cursor = self.next.iter().flat_map(|next| &next.parameters).find(|(name, _)| *name == "after");
+        let old_state = self.source.old_state.map(|old| json!({"last_change": old.last_change.map(rfc3339)}));
         let mut answer = json!({
             "member": self.source.member,
             "zxid": self.source.zxid.to_string(),
-            "old_state": self.source.old_state.map(|old| json!({"last_change": old.last_change.map(rfc3339)})),
+            "old_state": old_state,
             "records_since": self.source.records_since.map(rfc3339),
             "missing_members": Value::from_iter(missing),
             "partial": self.source.is_partial,
@@ -24,7 +25,8 @@ impl Answer {
         if let Some(Conclusion { verdict, text, evidence, advice, .. }) = &self.conclusion {
             let evidence = evidence.iter().map(|fact| {
                 let session = fact.session.map(|id| id.to_string());
-                json!({"time": fact.time.map(rfc3339), "source": fact.source(), "text": fact.text, "session": session})
+                let time = fact.time.map(rfc3339);
+                json!({"time": time, "source": fact.source(), "text": fact.text, "session": session})
             });
             answer["verdict"] = json!(verdict);
             answer["text"] = json!(text);

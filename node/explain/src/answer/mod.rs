@@ -285,7 +285,8 @@ impl std::fmt::Display for OldState {
         let time = format::time(time);
         write!(
             f,
-            "The data of member {member} may be stale: no leader has confirmed it, and its last update was {age} ago, at {time}."
+            "The data of member {member} may be stale: no leader has confirmed it, \
+             and its last update was {age} ago, at {time}."
         )
     }
 }
@@ -293,7 +294,8 @@ impl std::fmt::Display for OldState {
 impl Cell {
     /// A cell with the text of a value, or an empty one.
     pub(super) fn text(value: impl std::fmt::Display) -> Self {
-        Some(value.to_string()).filter(|text| !text.is_empty()).map_or(Self::Empty, Self::Text)
+        let text = value.to_string();
+        if text.is_empty() { Self::Empty } else { Self::Text(text) }
     }
 
     /// A cell with a whole number.

@@ -1,4 +1,7 @@
 //! Answers `corral explain elections`, which lists leader changes and member starts.
+//!
+//! Each member keeps such events in its archive. This file merges the lists of all members, newest
+//! first. The parameter `after` is the cursor of a page: the time at which the previous page ended.
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -6,6 +9,7 @@ use machine::Millis;
 use node_core::context::ServerContext;
 use node_telemetry::recorder::archive::Record;
 use node_telemetry::recorder::series::{MemberEvent, MemberEventKind};
+use proto::MemberId;
 
 use super::describe_event;
 use crate::answer::{Answer, Cell, Conclusion, Link, Tone, format};
@@ -27,47 +31,18 @@ pub(crate) fn elections(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> R
     let mut events: Vec<_> =
         answers.iter().flat_map(|(id, events)| events.iter().map(move |event| (*id, event))).collect();
 
-    // Keep one event per term: the winner's, or else that of the first member to follow it.
-    let is_follower = |id, kind| matches!(kind, MemberEventKind::Leader { leader, .. } if leader != id);
-    events.sort_by_key(|(id, event)| (is_follower(*id, event.kind), event.time));
-    let mut terms = BTreeSet::new();
-    events.retain(
-        |(_, event)| !matches!(event.kind, MemberEventKind::Leader { term, .. } if !terms.insert(term)),
-    );
-
-    // Losing the leader is expected during a planned transfer, so it is not listed.
-    let transfers = Vec::from_iter(
-        events
-            .iter()
-            .filter(|(_, event)| matches!(event.kind, MemberEventKind::HandsOver(_)))
-            .map(|(_, event)| event.time),
-    );
-    events.retain(|(_, event)| {
-        event.kind != MemberEventKind::LeaderLost
-            || transfers.iter().all(|at| at.abs_diff(event.time) > HAND_OVER_MS)
-    });
+    keep_one_election_per_term(&mut events);
+    drop_planned_leader_losses(&mut events);
     events.sort_by_key(|(_, event)| Reverse(event.time));
 
     let mut answer = Answer::new("Elections", &["explain", "elections"]);
-    let status = inquiry.context.consensus.status().borrow().clone();
+    let is_first_page = parameters.get("after").is_none();
+    if is_first_page {
+        answer.conclusion = Some(describe_leader(inquiry, &events));
+    }
 
-    answer.conclusion = parameters.get("after").is_none().then(|| {
-        let Some(leader) = status.leader.filter(|_| inquiry.is_current) else {
-            return Conclusion::old_state();
-        };
-        let elected = events.iter().rfind(|(id, event)| {
-            *id == leader && event.kind == MemberEventKind::Leader { leader, term: status.term }
-        });
-        let since =
-            elected.map(|(_, event)| format!(", since {}", format::time(event.time))).unwrap_or_default();
-        Conclusion::new(
-            "listed",
-            Tone::Neutral,
-            format!("Member {leader} leads in term {}{since}.", status.term),
-        )
-    });
-
-    if let Some(&(_, last)) = events.get(limit - 1).filter(|_| events.len() > limit) {
+    if events.len() > limit {
+        let (_, last) = events[limit - 1];
         // Keep all events with the same time on one page, because the next page starts before that
         // time.
         events.retain(|(_, event)| event.time >= last.time);
@@ -79,6 +54,44 @@ pub(crate) fn elections(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> R
     });
     answer.add_table("member_events", &["time", "member", "event"], rows.collect());
     Ok(answer)
+}
+
+/// Keeps the winner's event of each term, or else that of the first member to follow it.
+fn keep_one_election_per_term(events: &mut Vec<(MemberId, &MemberEvent)>) {
+    let is_follower = |id, kind| matches!(kind, MemberEventKind::Leader { leader, .. } if leader != id);
+    events.sort_by_key(|(id, event)| (is_follower(*id, event.kind), event.time));
+
+    let mut seen_terms = BTreeSet::new();
+    events.retain(|(_, event)| match event.kind {
+        MemberEventKind::Leader { term, .. } => seen_terms.insert(term),
+        _ => true,
+    });
+}
+
+/// Losing the leader is expected during a planned transfer, so it is not listed.
+fn drop_planned_leader_losses(events: &mut Vec<(MemberId, &MemberEvent)>) {
+    let transfers = events.iter().filter(|(_, event)| matches!(event.kind, MemberEventKind::HandsOver(_)));
+    let transfer_times: Vec<Millis> = transfers.map(|(_, event)| event.time).collect();
+
+    events.retain(|(_, event)| {
+        let is_near_transfer = transfer_times.iter().any(|time| time.abs_diff(event.time) <= HAND_OVER_MS);
+        let is_planned_loss = event.kind == MemberEventKind::LeaderLost && is_near_transfer;
+        !is_planned_loss
+    });
+}
+
+/// Says who leads, and since when if `events` has that election.
+fn describe_leader(inquiry: &Inquiry<'_>, events: &[(MemberId, &MemberEvent)]) -> Conclusion {
+    let status = inquiry.context.consensus.status().borrow().clone();
+    let leader = match status.leader {
+        Some(leader) if inquiry.is_current => leader,
+        _ => return Conclusion::old_state(),
+    };
+
+    let won = MemberEventKind::Leader { leader, term: status.term };
+    let elected = events.iter().rfind(|(id, event)| *id == leader && event.kind == won);
+    let since = elected.map(|(_, event)| format!(", since {}", format::time(event.time))).unwrap_or_default();
+    Conclusion::new("listed", Tone::Neutral, format!("Member {leader} leads in term {}{since}.", status.term))
 }
 
 /// The events of this member that concern elections, newest first.

@@ -3,6 +3,9 @@
 //! Each member reports its own [`MemberState`], and a [`Roster`] collects these reports.
 //! [`findings`] diagnoses each member, [`verdict`] judges the ensemble as a whole, and [`writes`]
 //! analyzes write latency. [`mod@elections`] lists the leader changes of the last week.
+//!
+//! The *queried member* is the one that the operator has asked. It collects the reports, so a
+//! member counts as missing if the queried member cannot reach it.
 
 mod elections;
 mod findings;
@@ -39,6 +42,7 @@ const TROUBLES_SHOWN: usize = 10;
 struct Roster {
     /// The peer address of each member, and whether it votes.
     members: BTreeMap<MemberId, (String, bool)>,
+    /// The report of each member that answered.
     states: BTreeMap<MemberId, MemberState>,
     /// The members that did not answer, each with the error.
     missing: BTreeMap<MemberId, InspectError>,
@@ -80,9 +84,10 @@ impl Roster {
 
     /// The queried member and its not-ready reason, if a peer rejected it and no peer answered it.
     fn lone_outsider(&self) -> Option<(MemberId, &str)> {
-        let (id, state) = self.states.first_key_value().filter(|_| self.states.len() == 1)?;
+        let (id, state) = self.states.first_key_value()?;
+        let (cause, _) = state.not_ready_reason.as_ref()?;
         let is_rejected = self.missing.values().any(|error| matches!(error, InspectError::Rejected(_)));
-        state.not_ready_reason.as_ref().filter(|_| is_rejected).map(|(cause, _)| (*id, cause.as_str()))
+        (self.states.len() == 1 && is_rejected).then_some((*id, cause.as_str()))
     }
 
     /// The leader of the newest term that any member follows.
@@ -207,13 +212,15 @@ fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
 
     let newest = roster.states.values().map(|state| state.zxid).max().unwrap_or_default();
     let (health, tone) = findings::health(state);
+    // The upper 32 bits are the epoch. The difference between zxids of two epochs is not a number
+    // of transactions.
+    let is_same_epoch = newest.get() >> 32 == state.zxid.get() >> 32;
+    let lag = is_same_epoch.then(|| Cell::count(newest.get() - state.zxid.get()));
+
     vec![
         Cell::text(&state.role),
         Cell::State(health, tone),
-        // The difference between zxids of two epochs is not a number of transactions.
-        (newest.get() >> 32 == state.zxid.get() >> 32)
-            .then(|| Cell::count(newest.get() - state.zxid.get()))
-            .into(),
+        lag.into(),
         Cell::text(&state.version),
         Cell::count(state.feature_level),
         Cell::count(state.connections),
@@ -225,6 +232,15 @@ fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
 
 /// Adds the tables of process statistics, write stages, round trips and member events.
 fn add_details(answer: &mut Answer, roster: &Roster) {
+    add_processes(answer, roster);
+    writes::add_stages(answer, roster);
+    answer.blocks.push(Block::Links(vec![("Why are writes slow?".to_owned(), Link::to("explain/writes"))]));
+    add_round_trips(answer, roster);
+    add_member_events(answer, roster);
+}
+
+/// Adds a table with the uptime, CPU time and memory of each member.
+fn add_processes(answer: &mut Answer, roster: &Roster) {
     let rows = roster.states.iter().map(|(id, state)| {
         let cpu_ms = state.process_cpu_seconds.map(|seconds| (seconds * 1_000.0) as i64);
         let times = [state.uptime_ms, cpu_ms].map(|millis| millis.map(Cell::millis).into());
@@ -236,10 +252,10 @@ fn add_details(answer: &mut Answer, roster: &Roster) {
     let columns =
         ["member", "uptime_ms", "cpu_time_ms", "process_memory_bytes", "state_bytes", "state_limit_bytes"];
     answer.add_table("processes", &columns, rows.collect());
+}
 
-    writes::add_stages(answer, roster);
-    answer.blocks.push(Block::Links(vec![("Why are writes slow?".to_owned(), Link::to("explain/writes"))]));
-
+/// Adds the matrix of round-trip times. The column of a missing member is empty.
+fn add_round_trips(answer: &mut Answer, roster: &Roster) {
     let targets: Vec<String> = roster.members.keys().map(|id| format!("to_{id}_ms")).collect();
     let columns = Vec::from_iter(["from"].into_iter().chain(targets.iter().map(String::as_str)));
     let rows = roster.states.iter().map(|(id, state)| {
@@ -253,7 +269,10 @@ fn add_details(answer: &mut Answer, roster: &Roster) {
             .collect()
     });
     answer.add_table("round_trips", &columns, rows.collect());
+}
 
+/// Adds a table with the latest events of all members, newest first.
+fn add_member_events(answer: &mut Answer, roster: &Roster) {
     let events =
         roster.states.iter().flat_map(|(id, state)| state.events.iter().map(move |event| (event, id)));
     let mut events: Vec<_> = events.collect();
@@ -274,11 +293,8 @@ fn cause_of_leader_change(roster: &Roster, member: MemberId, event: &MemberEvent
         matches!(event.kind, MemberEventKind::Leader { .. } | MemberEventKind::LeaderLost)
     };
     let newest_first = roster.states.get(&member)?.events.iter().filter(concerns_leader);
-    let MemberEventKind::Leader { leader, .. } =
-        newest_first.skip_while(|other| *other != event).nth(1)?.kind
-    else {
-        return None;
-    };
+    let event_before = newest_first.skip_while(|other| *other != event).nth(1)?;
+    let MemberEventKind::Leader { leader, .. } = event_before.kind else { return None };
 
     if let Some(InspectError::Unreachable(failure)) = roster.missing.get(&leader) {
         return Some(format!("; the previous leader, member {leader}, is now unreachable: {failure}"));

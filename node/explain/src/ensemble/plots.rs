@@ -1,5 +1,9 @@
 //! Plots the metrics of the last hour, per member or for the whole ensemble.
+//!
+//! Each member records one row of metrics a second, a [`Second`]. A plot divides its time into
+//! *steps* of at least two seconds, and has one point for each step.
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use machine::Millis;
 use node_core::context::ServerContext;
@@ -20,7 +24,8 @@ enum Aggregation {
     Max,
 }
 
-/// The name of a plot, its metric, its unit and its aggregation.
+/// The name of a plot, the function that reads its metric, the function that gives a value its
+/// unit, and how the members' values are combined.
 type PlotKind = (&'static str, fn(&Second) -> f32, fn(f32) -> Cell, Aggregation);
 
 const PLOTS: [PlotKind; 10] = [
@@ -97,32 +102,10 @@ pub(crate) fn plots(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Resul
     let steps = (inquiry.now - seconds * 1_000) / step..inquiry.now / step;
     let members = gather_series(inquiry, steps.start * step, step);
 
-    let plot = |&(name, value, cell, aggregation): &PlotKind| {
-        let line_of = |series: &MemberSeries| -> Vec<Option<f32>> {
-            let by_step: BTreeMap<_, _> =
-                series.steps.iter().map(|second| (second.time / step, value(second))).collect();
-            let is_measured = |value: &f32| *value > 0.0 || matches!(aggregation, Aggregation::Sum);
-            steps.clone().map(|at| by_step.get(&at).copied().filter(is_measured)).collect()
-        };
-        let mut lines: Vec<_> =
-            members.iter().map(|(id, series)| (format!("member {id}"), line_of(series))).collect();
-
-        if !is_by_member {
-            let (name, join): (_, fn(f32, f32) -> f32) = match aggregation {
-                Aggregation::Sum => ("sum", |one, other| one + other),
-                Aggregation::Max => ("highest", f32::max),
-            };
-            let joined = (0..steps.clone().count())
-                .map(|at| lines.iter().filter_map(|(_, values)| values[at]).reduce(join));
-            lines = vec![(name.to_owned(), joined.collect())];
-        }
-        Plot { name, cell, lines }
-    };
-
     let plots = Plots {
         times: steps.clone().map(|at| at * step).collect(),
         elections: members.values().flat_map(|series| series.elections.iter().copied()).collect(),
-        plots: PLOTS.iter().map(plot).collect(),
+        plots: PLOTS.iter().map(|kind| plot(kind, &members, steps.clone(), step, is_by_member)).collect(),
     };
 
     let link = Link::to("series")
@@ -140,4 +123,35 @@ pub(crate) fn plots(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Resul
         blocks: vec![Block::Plots(plots)],
         ..Answer::new("Plots", &[])
     })
+}
+
+/// Builds one plot. `steps` are the numbers of its steps, each `step` milliseconds long.
+fn plot(
+    kind: &PlotKind,
+    members: &BTreeMap<MemberId, MemberSeries>,
+    steps: Range<i64>,
+    step: Millis,
+    is_by_member: bool,
+) -> Plot {
+    let (name, metric, cell, aggregation) = *kind;
+
+    let line_of = |series: &MemberSeries| -> Vec<Option<f32>> {
+        let by_step: BTreeMap<_, _> =
+            series.steps.iter().map(|second| (second.time / step, metric(second))).collect();
+        let is_measured = |value: &f32| *value > 0.0 || matches!(aggregation, Aggregation::Sum);
+        steps.clone().map(|at| by_step.get(&at).copied().filter(is_measured)).collect()
+    };
+    let lines: Vec<_> =
+        members.iter().map(|(id, series)| (format!("member {id}"), line_of(series))).collect();
+    if is_by_member {
+        return Plot { name, cell, lines };
+    }
+
+    let (line_name, combine): (_, fn(f32, f32) -> f32) = match aggregation {
+        Aggregation::Sum => ("sum", |one, other| one + other),
+        Aggregation::Max => ("highest", f32::max),
+    };
+    let combined =
+        (0..steps.count()).map(|at| lines.iter().filter_map(|(_, values)| values[at]).reduce(combine));
+    Plot { name, cell, lines: vec![(line_name.to_owned(), combined.collect())] }
 }

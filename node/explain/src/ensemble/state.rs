@@ -1,7 +1,8 @@
 //! Collects the state that a member reports about itself for `corral status`.
 //!
 //! The queried member requests a [`MemberState`] from every member as JSON. A field that an older
-//! build does not send takes its default.
+//! build does not send takes its default. The field names are part of that format, so some keep an
+//! older word.
 use consensus::Role;
 use machine::Millis;
 use node_config::version;
@@ -21,25 +22,35 @@ pub(super) const RECENT_SECONDS: usize = 10;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct MemberState {
+    // Role.
     pub(super) role: String,
     /// The plaintext client port, or else the TLS port.
     pub(super) client_port: Option<u16>,
+    /// The leader, as far as this member knows.
     pub(super) leader: Option<MemberId>,
     pub(super) term: u64,
     /// Whether the leader changed within the last [`RECENT_SECONDS`].
     pub(super) has_new_leader: bool,
+
+    // The process.
     pub(super) uptime_ms: Option<i64>,
+    /// The resident set size.
     pub(super) process_bytes: Option<u64>,
     pub(super) process_cpu_seconds: Option<f64>,
+
+    // Readiness.
     /// On the leader: the members that do not respond.
     pub(super) silent: Vec<MemberId>,
     pub(super) serves_writes: bool,
+    /// Whether the member has lacked a committed entry for longer than `syncLimit`.
     pub(super) is_lagging: bool,
     /// Blocked operations, each with its age in milliseconds.
     pub(super) overdue: Vec<(WorkKind, i64)>,
     /// Whether the member can count towards a quorum. Older builds do not report this.
     pub(super) is_fit: Option<bool>,
+    /// Whether the member has a new log, and has not finished voter recovery.
     pub(super) lacks_vote: bool,
+    /// Whether the member neither serves nor stands for election.
     pub(super) is_excluded: bool,
     /// Why the member cannot serve or vote, and the remedy. Older builds do not report this.
     #[serde(rename = "hindrance")]
@@ -48,16 +59,23 @@ pub(crate) struct MemberState {
     pub(super) foreign_caller: Option<MemberId>,
     pub(super) receives_snapshot: bool,
     pub(super) is_draining: bool,
+
+    // The state and its resources.
     pub(super) zxid: Zxid,
     pub(super) version: String,
     pub(super) feature_level: u32,
     pub(super) connections: usize,
+    /// The size of the replicated state in bytes, and its limit.
     pub(super) memory: u64,
     pub(super) memory_max: Option<u64>,
     pub(super) disk_free: Option<u64>,
     pub(super) is_disk_low: bool,
     pub(super) is_disk_full: bool,
+    /// Whether the memory limit has recently rejected a watch.
     pub(super) rejects_watches: bool,
+
+    // Lost or diverged data.
+    /// Whether the member knows of members with different data.
     pub(super) members_differ: bool,
     /// The peers whose logs have diverged from this member's.
     #[serde(rename = "other_history")]
@@ -69,9 +87,15 @@ pub(crate) struct MemberState {
     /// The data directories that the member has moved aside. Older builds do not report them.
     #[serde(rename = "folders_aside")]
     pub(super) directories_aside: Vec<String>,
+    /// Whether a majority of the voters has lost its logs, so that the member waits for an
+    /// operator.
     pub(super) is_majority_lost: bool,
     pub(super) id: MemberId,
+    /// Whether the ZooKeeper ensemble that Corral has replaced serves again.
     pub(super) zookeeper_serves: bool,
+
+    // Certificates, backups and metrics.
+    /// The time until the first of its certificates expires.
     pub(super) certificate_seconds_left: Option<i64>,
     pub(super) has_faulty_certificates: bool,
     /// When a backup was last taken from this member. Older builds do not report this.
@@ -84,6 +108,7 @@ pub(crate) struct MemberState {
     pub(super) recent: Second,
     /// The baseline: the median duration of a write and of each stage in the hour before.
     pub(super) usual: Second,
+    /// The member's latest events, newest first.
     pub(super) events: Vec<MemberEvent>,
 }
 
@@ -102,6 +127,7 @@ impl MemberState {
         let recently = consensus::wall() - 1_000 * (RECENT_SECONDS as i64 + 1);
         let leaders =
             series.events.iter().filter(|event| matches!(event.kind, MemberEventKind::Leader { .. }));
+        // The first leader after a start is not a change.
         let has_new_leader = leaders.skip(1).any(|event| event.time >= recently);
         // An older release could not decode a state that contains handover events.
         let events =

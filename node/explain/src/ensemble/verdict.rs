@@ -1,4 +1,8 @@
 //! Judges the health of the whole ensemble, and writes the summary of `corral status`.
+//!
+//! The [`Roster`] has the report of each member that answered, and a [`Finding`] is one problem of
+//! one member. The summary is a headline with a few sentences, as in "Healthy: member 1 leads. 1
+//! voter can fail."
 use consensus::InspectError;
 use proto::MemberId;
 
@@ -9,12 +13,11 @@ use crate::answer::{Conclusion, Evidence, Tone, format};
 /// The state of the ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EnsembleVerdict {
-    Healthy {
-        leader: MemberId,
-    },
-    Degraded {
-        leader: MemberId,
-    },
+    /// There is a leader, and no member has a problem.
+    Healthy { leader: MemberId },
+    /// There is a leader, but a member has a problem.
+    Degraded { leader: MemberId },
+    /// There is no leader.
     Unavailable,
     /// The reachable members have no leader, but the others are a majority and may have one.
     CutOff,
@@ -89,6 +92,7 @@ fn summarize(
     let peer_fault = findings.iter().find(|(id, _)| roster.missing.contains_key(id));
     let sentence = |(id, finding): &(MemberId, Finding)| format!(" Member {id} {}.", finding.text);
 
+    // A member that has not joined its peers can speak only for itself.
     let elsewhere = "For the state of the ensemble, query another member.";
     if let Some(id) = roster.lone_snapshot_receiver() {
         return ("Catching up", Tone::Warning, format!("member {id} is receiving a snapshot. {elsewhere}"));
@@ -110,19 +114,18 @@ fn summarize(
 
     let margin = margin(roster);
     let Some((id, first)) = findings.first() else {
-        return match troubles {
-            "" if roster.states.values().any(|state| state.role == "standalone") => (
-                "Healthy",
-                Tone::Good,
-                format!("member {leader} leads. It is a standalone server, without server lines."),
-            ),
-            "" => ("Healthy", Tone::Good, format!("member {leader} leads.{margin}")),
-            _ => {
-                let details =
-                    format!("{troubles}. All members are healthy, and member {leader} leads.{margin}");
-                ("Needs attention", Tone::Warning, details)
-            }
+        if !troubles.is_empty() {
+            let details = format!("{troubles}. All members are healthy, and member {leader} leads.{margin}");
+            return ("Needs attention", Tone::Warning, details);
+        }
+
+        let is_standalone = roster.states.values().any(|state| state.role == "standalone");
+        let details = if is_standalone {
+            format!("member {leader} leads. It is a standalone server, without server lines.")
+        } else {
+            format!("member {leader} leads.{margin}")
         };
+        return ("Healthy", Tone::Good, details);
     };
 
     let details = if *id == leader && !roster.states.contains_key(id) {
@@ -140,6 +143,11 @@ fn summarize(
 
 /// Says how many more voters can fail. The sentence starts with a space, ready to be appended.
 fn margin(roster: &Roster) -> String {
+    // A removed member has an outdated list of voters.
+    if roster.members.len() == 1 || has_excluded_voter(roster) {
+        return String::new();
+    }
+
     let voters = roster.voters();
     let is_up = |id: &&MemberId| match roster.states.get(id) {
         Some(state) => state.is_fit.unwrap_or(state.serves_writes && !state.lacks_vote && !state.is_stuck()),
@@ -149,16 +157,11 @@ fn margin(roster: &Roster) -> String {
     let stuck = stuck_voters(roster);
     let majority = roster.majority();
     let working = voters.iter().filter(|id| is_up(id) || roster.states.contains_key(id)).count() - stuck;
+    if stuck > 0 && working < majority {
+        return " Too few voters are working, so writes are blocked.".to_owned();
+    }
 
     match voters.iter().filter(is_up).count().saturating_sub(majority) {
-        _ if roster.members.len() == 1 => String::new(),
-        // A removed member has an outdated list of voters.
-        _ if voters.iter().filter_map(|id| roster.states.get(id)).any(|state| state.is_excluded) => {
-            String::new()
-        }
-        _ if stuck > 0 && working < majority => {
-            " Too few voters are working, so writes are blocked.".to_owned()
-        }
         0 => " If one more voter fails, writes stop.".to_owned(),
         spare => format!(" {} can fail.", format::counted(spare, "voter")),
     }
@@ -172,13 +175,14 @@ fn lack_of_voters(roster: &Roster) -> String {
     let all = voters.len();
     let answering = voters.iter().filter(|id| roster.states.contains_key(id)).count();
 
-    let obstacle = match stuck {
-        0 if roster.needs_operator() => ", but their logs are lost or differ".to_owned(),
-        0 if voters.iter().filter_map(|id| roster.states.get(id)).any(|state| state.is_excluded) => {
-            ", but some of them are excluded".to_owned()
-        }
-        0 => String::new(),
-        _ => format!(", but {stuck} of them stalled on a disk or a thread"),
+    let obstacle = if stuck > 0 {
+        format!(", but {stuck} of them stalled on a disk or a thread")
+    } else if roster.needs_operator() {
+        ", but their logs are lost or differ".to_owned()
+    } else if has_excluded_voter(roster) {
+        ", but some of them are excluded".to_owned()
+    } else {
+        String::new()
     };
 
     let has_new_log = roster.states.values().any(|state| state.lacks_vote);
@@ -195,6 +199,11 @@ fn lack_of_voters(roster: &Roster) -> String {
     format!("{answering} of {all} voters reachable{rejections}{obstacle}, and an election needs {needed}")
 }
 
+fn has_excluded_voter(roster: &Roster) -> bool {
+    roster.voters().iter().filter_map(|id| roster.states.get(id)).any(|state| state.is_excluded)
+}
+
+/// The number of voters whose log fsync or Raft thread is blocked.
 fn stuck_voters(roster: &Roster) -> usize {
     roster.voters().iter().filter(|id| roster.states.get(id).is_some_and(MemberState::is_stuck)).count()
 }

@@ -24,23 +24,25 @@ const SESSIONS_MAX: usize = 10;
 /// newer sessions come before older ones.
 pub(super) fn sessions_of(inquiry: &mut Inquiry<'_>, address: &str, path: &ZnodePath) -> Vec<SessionId> {
     let paths: Vec<&str> = [path.as_str()].into_iter().chain(ancestors(path)).collect();
-    let mut ids = Vec::new();
+    // The sessions that are known to have watched one of these paths.
     let mut watching = BTreeSet::new();
 
-    inquiry.read(|machine| {
-        ids.extend(
-            machine.sessions().filter(|session| *session.address == *address).map(|session| session.id),
-        )
+    // The live sessions.
+    let mut ids: Vec<SessionId> = inquiry.read(|machine| {
+        let of_address = machine.sessions().filter(|session| *session.address == *address);
+        of_address.map(|session| session.id).collect()
     });
     for &id in &ids {
         let watches_at = |machine: &Machine, path| {
             machine.watchers_at(path, id).next().is_some_and(|(watcher, _)| watcher == id)
         };
-        watching
-            .extend(inquiry.read(|machine| paths.iter().any(|path| watches_at(machine, path))).then_some(id));
+        if inquiry.read(|machine| paths.iter().any(|path| watches_at(machine, path))) {
+            watching.insert(id);
+        }
     }
 
-    // Expired sessions are searched separately, because short-lived sessions would fill the result.
+    // The ended sessions. Expired ones are also searched separately, because short-lived sessions
+    // would fill the result.
     for only_expiries in [true, false] {
         let filter = EndFilter {
             address: Some(address.to_owned()),
@@ -50,18 +52,22 @@ pub(super) fn sessions_of(inquiry: &mut Inquiry<'_>, address: &str, path: &Znode
         };
         for event in filter.gather(inquiry) {
             let mut watches = event.end().into_iter().flat_map(|end| &end.first_watches);
-            watching
-                .extend(watches.any(|watch| paths.contains(&watch.path.as_str())).then_some(event.session));
+            if watches.any(|watch| paths.contains(&watch.path.as_str())) {
+                watching.insert(event.session);
+            }
             ids.push(event.session);
         }
     }
 
-    watching
-        .extend(inquiry.gather::<Vec<SessionId>>(&Question::Watchers(path.clone())).into_values().flatten());
+    // The members' records also have watches that have fired or were removed since.
+    let recorded = inquiry.gather::<Vec<SessionId>>(&Question::Watchers(path.clone()));
+    watching.extend(recorded.into_values().flatten());
+
     ids.sort_by_key(|id| Reverse((watching.contains(id), id.opening_order(), *id)));
     ids.dedup();
 
-    inquiry.is_partial |= ids.get(SESSIONS_MAX).is_some_and(|id| watching.contains(id));
+    let omits_a_watcher = ids.get(SESSIONS_MAX).is_some_and(|id| watching.contains(id));
+    inquiry.is_partial |= omits_a_watcher;
     ids.truncate(SESSIONS_MAX);
     ids
 }
@@ -82,27 +88,49 @@ pub(crate) fn recent_watchers(recorder: &Recorder, path: &ZnodePath) -> Vec<Sess
 /// This is the session with the worst outcome among those that watched the path, or else the first
 /// session. So "sent" means that no client at the address is known to have missed the event.
 pub(super) fn choose(judged: &[(&Facts<'_>, EventVerdict<'_>)]) -> usize {
-    let watchers = || judged.iter().enumerate().filter(|(_, (facts, _))| !facts.spans.is_empty());
-    let change = judged.first().and_then(|(facts, _)| facts.history.changes.first());
-    let came_late = |facts: &Facts<'_>, verdict: &EventVerdict<'_>| {
-        matches!(verdict, EventVerdict::OpenedLater(_) | EventVerdict::WatchTooLate(_))
-            || change.is_some_and(|change| {
-                change.time.is_some_and(|time| facts.timeline.id.is_opened_after(change.zxid, time))
-            })
-    };
+    let watchers = judged.iter().enumerate().filter(|(_, (facts, _))| has_watched(facts));
 
-    // An expired session still represents its client, until a new session has set a watch again.
-    let is_over = |facts: &Facts<'_>| {
-        facts.timeline.end().is_some_and(|(at, end)| {
-            let mut successors =
-                watchers().filter(|(_, (other, _))| other.timeline.id.is_opened_after(at.zxid, at.time));
-            let was_replaced = change.is_none_or(|change| at.zxid <= change.zxid)
-                && successors.any(|(_, (other, verdict))| !came_late(other, verdict));
-            !end.is_expiry || was_replaced
-        })
-    };
+    // Prefer a session that still represents its client, then the worst outcome, then the first.
+    let worst = watchers.max_by_key(|(index, (facts, verdict))| {
+        (represents_its_client(facts, judged), severity(facts, verdict), Reverse(*index))
+    });
+    worst.map_or(0, |(index, _)| index)
+}
 
-    let severity = |facts: &Facts<'_>, verdict: &EventVerdict<'_>| match verdict {
+/// Whether the session is known to have had a watch at the path or above it.
+fn has_watched(facts: &Facts<'_>) -> bool {
+    !facts.spans.is_empty()
+}
+
+/// A live session represents its client, and a closed one does not. An expired session does, unless
+/// it ended before the change, and a new session had set a watch again in time.
+fn represents_its_client(facts: &Facts<'_>, judged: &[(&Facts<'_>, EventVerdict<'_>)]) -> bool {
+    let Some((ended, end)) = facts.timeline.end() else { return true };
+
+    let ended_before_change = facts.history.changes.first().is_none_or(|change| ended.zxid <= change.zxid);
+    let has_successor = judged.iter().any(|(other, verdict)| {
+        let is_newer = other.timeline.id.is_opened_after(ended.zxid, ended.time);
+        is_newer && has_watched(other) && !came_late(other, verdict)
+    });
+    let was_replaced = ended_before_change && has_successor;
+
+    end.is_expiry && !was_replaced
+}
+
+/// Whether the session was opened, or its watch was set, only after the change.
+fn came_late(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> bool {
+    if matches!(verdict, EventVerdict::OpenedLater(_) | EventVerdict::WatchTooLate(_)) {
+        return true;
+    }
+
+    let Some(change) = facts.history.changes.first() else { return false };
+    change.time.is_some_and(|time| facts.timeline.id.is_opened_after(change.zxid, time))
+}
+
+/// Ranks a verdict, from 0 if the change does not concern the session, to 5 if the session ended
+/// while its event was due.
+fn severity(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> u8 {
+    match verdict {
         EventVerdict::OpenedLater(_) | EventVerdict::NothingChanged => 0,
         EventVerdict::Unknown(_) if came_late(facts, verdict) => 0,
         EventVerdict::Sent(..) | EventVerdict::SentByInference(_) => 1,
@@ -110,9 +138,5 @@ pub(super) fn choose(judged: &[(&Facts<'_>, EventVerdict<'_>)]) -> usize {
         EventVerdict::WatchTooLate(_) => 3,
         EventVerdict::SessionEnded(Some(_)) | EventVerdict::Unheard(_) => 5,
         _ => 4,
-    };
-
-    let worst = watchers()
-        .max_by_key(|(index, (facts, verdict))| (!is_over(facts), severity(facts, verdict), Reverse(*index)));
-    worst.map_or(0, |(index, _)| index)
+    }
 }

@@ -1,6 +1,8 @@
 //! Decides whether the client of an expired session was still there to receive an event.
 //!
 //! A watch fires, and a socket accepts its event, even when the network to the client has failed.
+//! So if the session has expired since, "sent" could mislead. [`judge_arrival`] compares the time
+//! of the event with that of the client's last packet.
 use machine::Millis;
 use node_telemetry::recorder::connections::DisconnectCause;
 use proto::Zxid;
@@ -12,48 +14,76 @@ use super::watches::{TableEntry, is_one_shot};
 /// The number of pings that a client sends per session timeout.
 const PINGS_PER_TIMEOUT: Millis = 3;
 
-/// The verdict about an event sent at `time`, if the client was never heard from afterwards.
-/// Returns `None` if there is no reason to doubt that the event arrived.
-pub(super) fn unheard<'a>(
-    facts: &'a Facts<'_>,
-    zxid: Zxid,
-    time: Option<Millis>,
-) -> Option<EventVerdict<'a>> {
-    let timeline = &facts.timeline;
-    let unknown = Some(EventVerdict::Unknown(Doubt::Arrival));
+/// Whether an event that a member has sent has reached the client.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Arrival {
+    /// There is no reason to doubt it.
+    Likely,
+    /// The client was silent from this time until its session expired.
+    Unlikely { last_heard: Millis },
+    /// The records do not show whether the client was still there.
+    Unknown,
+}
 
+impl Arrival {
+    /// The verdict about the event. That is `sent`, unless its arrival is in doubt.
+    pub(super) fn verdict(self, sent: EventVerdict<'_>) -> EventVerdict<'_> {
+        match self {
+            Self::Likely => sent,
+            Self::Unlikely { last_heard } => EventVerdict::Unheard(last_heard),
+            Self::Unknown => EventVerdict::Unknown(Doubt::Arrival),
+        }
+    }
+}
+
+/// Judges whether the event of transaction `zxid` has reached the client.
+pub(super) fn judge_arrival(facts: &Facts<'_>, zxid: Zxid, sent_at: Option<Millis>) -> Arrival {
+    let timeline = &facts.timeline;
     if confirmation(facts, zxid).is_some() {
-        return None;
+        return Arrival::Likely;
     }
 
+    // Only an expiry casts doubt on the arrival.
     let Some((_, end)) = timeline.end() else {
-        return unknown.filter(|_| timeline.live.is_none() || !timeline.is_current);
+        let is_known_to_be_alive = timeline.live.is_some() && timeline.is_current;
+        return if is_known_to_be_alive { Arrival::Likely } else { Arrival::Unknown };
     };
     if !end.is_expiry {
-        return None;
+        return Arrival::Likely;
     }
-    let (Some((_, last)), Some(time)) = (timeline.connection(end.attachment), time) else { return unknown };
 
-    let silence = time - last.last_packet;
-    let was_closed = last.end.as_ref().is_some_and(|disconnect| disconnect.cause == DisconnectCause::Client);
-    let has_missed_ping = silence > Millis::from(end.timeout_ms) / PINGS_PER_TIMEOUT;
+    let Some((_, last_connection)) = timeline.connection(end.attachment) else { return Arrival::Unknown };
+    let Some(sent_at) = sent_at else { return Arrival::Unknown };
+
+    let last_heard = last_connection.last_packet;
+    let silence_before_event = sent_at - last_heard;
+    let was_heard_after_event = silence_before_event <= 0;
+    let has_missed_ping = silence_before_event > Millis::from(end.timeout_ms) / PINGS_PER_TIMEOUT;
+    let was_closed_by_client =
+        last_connection.end.as_ref().is_some_and(|disconnect| disconnect.cause == DisconnectCause::Client);
     // A client reacts to the event of a one-shot watch immediately, by reading again.
-    let would_answer =
+    let would_have_answered =
         facts.spans.iter().any(|span| is_one_shot(span.kind) && span.in_table == TableEntry::Fired(zxid));
 
-    match silence {
-        ..=0 => None,
-        _ if has_missed_ping => Some(EventVerdict::Unheard(last.last_packet)),
-        _ if was_closed => None,
-        _ if would_answer => Some(EventVerdict::Unheard(last.last_packet)),
-        _ => unknown,
+    if was_heard_after_event {
+        return Arrival::Likely;
     }
+    if has_missed_ping {
+        return Arrival::Unlikely { last_heard };
+    }
+    if was_closed_by_client {
+        return Arrival::Likely;
+    }
+    if would_have_answered {
+        return Arrival::Unlikely { last_heard };
+    }
+    Arrival::Unknown
 }
 
 /// Whether the session has ended, and its last connection was closed before `time`.
 pub(super) fn had_left(facts: &Facts<'_>, time: Option<Millis>) -> bool {
-    let last = facts.timeline.end().and_then(|(_, end)| facts.timeline.connection(end.attachment));
-    last.and_then(|(_, connection)| connection.end.as_ref())
-        .zip(time)
-        .is_some_and(|(end, time)| end.time < time)
+    let Some((_, end)) = facts.timeline.end() else { return false };
+    let Some((_, last_connection)) = facts.timeline.connection(end.attachment) else { return false };
+    let Some(disconnect) = &last_connection.end else { return false };
+    time.is_some_and(|time| disconnect.time < time)
 }

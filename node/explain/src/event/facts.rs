@@ -2,12 +2,18 @@
 //!
 //! [`PathHistory`] has the changes at the path, and [`Facts`] adds the session's timeline and
 //! watches. [`Coverage`] tells whether a missing record proves that an event was not sent.
+//!
+//! The *history* is the replicated list of recent changes, and the *watch table* is the replicated
+//! list of current watches. An *attachment* numbers the connections of a session, from 1, and an
+//! *attach* is the record of how one began. A *notice* is a member's record of an incident, such as
+//! an event that it withheld because of an ACL.
 use machine::{ChangeKind, FoundChange, Identities, Machine, Millis};
 use node_telemetry::recorder::Moment;
+use node_telemetry::recorder::connections::ConnectionRecord;
 use node_telemetry::recorder::sessions::KnownWatch;
 use proto::limits::{ITEMS_PER_LOCK_MAX, LOCK_CHILDREN_MAX, SESSION_REPORT_RECORDS_MAX};
 use proto::path::ancestors;
-use proto::{Attachment, EventKind, Permissions, Stat, ZnodePath, Zxid};
+use proto::{Attachment, EventKind, MemberId, Permissions, Stat, ZnodePath, Zxid};
 
 use super::watches::{self, WatchSpan};
 use crate::inquiry::Replica;
@@ -16,7 +22,9 @@ use crate::tree::search_history;
 
 /// What is known about a session and a path.
 pub(crate) struct Facts<'a> {
+    /// The changes at the path.
     pub(super) history: &'a PathHistory,
+    /// What the members have recorded about the session.
     pub(super) timeline: Timeline,
     /// The known watches at the path and its ancestors.
     pub(super) spans: Vec<WatchSpan>,
@@ -55,14 +63,14 @@ pub(crate) struct PathChange {
     pub(super) is_restricted: bool,
 }
 
-/// The gaps in the records of the connections that could have sent an event, for an event of which
-/// there is no record.
+/// The gaps in the records of the connections that could have sent an event. If there is a gap, the
+/// event may have been sent although no record shows it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Coverage {
     /// A connection has sent later events, which would have evicted this one from its record.
     pub(super) has_sent_later: bool,
-    /// Set if the record of a connection is missing. Holds the time of the next attach, or
-    /// `Millis::MIN` if none is known.
+    /// Set if the record of a connection is missing. Holds the time at which the session's next
+    /// connection began, or `Millis::MIN` if none is known.
     pub(super) lost_until: Option<Millis>,
     /// A member may have forgotten that it withheld the event.
     pub(super) lacks_notices: bool,
@@ -102,9 +110,14 @@ impl PathHistory {
             changes.len() < LOCK_CHILDREN_MAX
         });
 
-        let cut = changes.get(LOCK_CHILDREN_MAX - 1).map(|oldest| oldest.zxid);
-        let since = cut.unwrap_or_else(|| replica.with_state(Machine::history_pruned_to));
-        if let Some(stat) = stat.filter(|_| changes.is_empty()) {
+        // If the search stopped at its limit, the changes before the oldest result are unknown.
+        let oldest_at_limit = changes.get(LOCK_CHILDREN_MAX - 1).map(|oldest| oldest.zxid);
+        let since = oldest_at_limit.unwrap_or_else(|| replica.with_state(Machine::history_pruned_to));
+
+        // If the history has no change of the path, the stat still shows the last one.
+        if changes.is_empty()
+            && let Some(stat) = stat
+        {
             changes.extend(
                 last_changes(&stat).filter(|change| change.zxid <= since.min(until.unwrap_or(since))),
             );
@@ -162,7 +175,8 @@ fn last_changes(stat: &Stat) -> impl Iterator<Item = PathChange> + use<> {
     ];
 
     let zxid = Zxid::from_wire(last);
-    let time = Some(stat.mtime).filter(|_| stat.mzxid == last);
+    // A stat has no time for a change of the children.
+    let time = (stat.mzxid == last).then_some(stat.mtime);
     let happened = events.into_iter().filter(move |(_, has_happened)| *has_happened && last > 0);
     happened.map(move |(event, _)| PathChange { zxid, time, event, child: None, is_restricted: true })
 }
@@ -233,6 +247,8 @@ impl<'a> Facts<'a> {
     pub(super) fn may_have_moved_near(&self, change: &PathChange) -> bool {
         let (last, timeout) = self.last_attachment();
         let is_near = |at: Moment| change.time.is_none_or(|time| (time - at.time).abs() <= timeout);
+
+        // Every attachment after the first is a reconnect. One without a record may have been near.
         (2..=last.get())
             .any(|number| self.timeline.attach(Attachment::new(number)).is_none_or(|(at, _)| is_near(at)))
     }
@@ -241,49 +257,61 @@ impl<'a> Facts<'a> {
     /// connections.
     pub(super) fn coverage(&self, zxid: Zxid, time: Option<Millis>) -> Coverage {
         let timeline = &self.timeline;
-        let numbers = self.attachment_at(zxid).get()..=self.last_attachment().0.get();
-        let mut coverage = Coverage::default();
-
+        let attachments = self.attachment_at(zxid).get()..=self.last_attachment().0.get();
         // Members report at most this many connections in total. If there were more, the loop is
         // certain to find a missing one within this bound.
-        for number in
-            numbers.take(SESSION_REPORT_RECORDS_MAX * (2 * timeline.reports.len() + 1)).map(Attachment::new)
-        {
-            let is_lost = match (timeline.connection(number), timeline.attach(number)) {
-                (Some((member, record)), attach) => {
-                    let since = timeline
-                        .session_reports_of(member)
-                        .next()
-                        .filter(|run| attach.is_some_and(|(_, attach)| attach.boot == run.boot));
-                    let since = since.and_then(|run| run.notices_since);
-                    coverage.lacks_notices |=
-                        since.is_none_or(|since| since > time.map_or(Millis::MIN, |time| time - 1));
+        let reported_max = SESSION_REPORT_RECORDS_MAX * (2 * timeline.reports.len() + 1);
+
+        let mut coverage = Coverage::default();
+        for attachment in attachments.take(reported_max).map(Attachment::new) {
+            let is_lost = match timeline.connection(attachment) {
+                Some((member, record)) => {
+                    coverage.lacks_notices |= !self.has_notices_since(member, attachment, time);
                     coverage.awaits_catch_up |= record.end.is_none() && !record.is_caught_up;
-                    let is_dropped = record.dropped_until >= zxid;
-                    coverage.has_sent_later |= is_dropped;
-                    let mut unsent = record.events.iter().rev().take(record.unsent_events);
-                    // The record is inconclusive if a dropped event may still be unsent, or if the
-                    // socket of a closed connection may have accepted an event that counts as
-                    // unsent.
-                    let may_be_unsent = is_dropped && record.unsent_events > record.events.len();
-                    let may_be_accepted = record.end.is_some() && unsent.any(|event| event.zxid == zxid);
-                    may_be_unsent || may_be_accepted
+                    coverage.has_sent_later |= record.dropped_until >= zxid;
+                    is_inconclusive(record, zxid)
                 }
-                // If the member's connection records are complete, nothing is lost: the client left
-                // before it was served.
-                (None, Some((at, attach))) => !timeline.session_reports_of(attach.member).any(|run| {
-                    run.boot == attach.boot && run.connections_since.is_none_or(|since| since < at.time)
-                }),
-                (None, None) => true,
+                None => !self.was_never_served(attachment),
             };
 
             if is_lost && coverage.lost_until.is_none() {
-                coverage.lost_until =
-                    Some(timeline.attach(number.next()).map_or(Millis::MIN, |(at, _)| at.time));
+                let next_attach = timeline.attach(attachment.next());
+                coverage.lost_until = Some(next_attach.map_or(Millis::MIN, |(at, _)| at.time));
             }
         }
         coverage
     }
+
+    /// Whether the member of a connection has not restarted since, and still has all its notices
+    /// from `time` on. If the time is unknown, it must never have dropped a notice.
+    fn has_notices_since(&self, member: MemberId, attachment: Attachment, time: Option<Millis>) -> bool {
+        let Some((_, attach)) = self.timeline.attach(attachment) else { return false };
+        let Some(current_run) = self.timeline.session_reports_of(member).next() else { return false };
+
+        let just_before = time.map_or(Millis::MIN, |time| time - 1);
+        current_run.boot == attach.boot && current_run.notices_since.is_some_and(|since| since <= just_before)
+    }
+
+    /// For a connection without a record: whether its member's records of that time are complete.
+    /// Then nothing is lost, and the client left before it was served.
+    fn was_never_served(&self, attachment: Attachment) -> bool {
+        let Some((at, attach)) = self.timeline.attach(attachment) else { return false };
+        self.timeline
+            .session_reports_of(attach.member)
+            .any(|run| run.boot == attach.boot && run.connections_since.is_none_or(|since| since < at.time))
+    }
+}
+
+/// Whether the record of a connection fails to show if its socket accepted the event of `zxid`.
+fn is_inconclusive(record: &ConnectionRecord, zxid: Zxid) -> bool {
+    // An event that was dropped from the record may still be unsent.
+    let may_be_unsent = record.dropped_until >= zxid && record.unsent_events > record.events.len();
+
+    // The socket of a closed connection may have accepted an event that counts as unsent.
+    let mut unsent = record.events.iter().rev().take(record.unsent_events);
+    let may_be_accepted = record.end.is_some() && unsent.any(|event| event.zxid == zxid);
+
+    may_be_unsent || may_be_accepted
 }
 
 impl Coverage {

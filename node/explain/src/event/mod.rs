@@ -6,7 +6,8 @@
 //! [`facts`] finds the changes, and [`watches`] reconstructs the watches that the session had at
 //! the time. [`proofs`] checks that no watch is missing from the records, [`rules`] reaches a
 //! verdict, and [`wording`] turns it into text. If the question names a client [`address`], each
-//! session from that address is judged.
+//! session from that address is judged. [`expiry`] decides whether a client whose session has
+//! expired was still there to receive the event.
 
 mod address;
 mod expiry;
@@ -20,7 +21,7 @@ pub(super) use address::recent_watchers;
 use facts::{Facts, PathChange, PathHistory};
 use machine::{Machine, Millis};
 use node_core::context::ServerContext;
-use proto::{EventKind, Zxid};
+use proto::{EventKind, ZnodePath, Zxid};
 use rules::EventVerdict;
 
 use super::answer::{Answer, Block, Cell, Conclusion, Evidence, Form, Link};
@@ -35,18 +36,8 @@ const RECENT_CHANGES: usize = 8;
 
 /// Answers `corral explain event`. Without a path or a client, the answer is only the form.
 pub(super) fn explain(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<Answer, Rejection> {
-    let labels = [
-        ("path", "Path"),
-        ("session", "Session id or client address"),
-        ("zxid", "Zxid (default: the last change)"),
-        ("time", "or time (UTC)"),
-    ];
-    let fields =
-        labels.map(|(name, label)| (name, label, parameters.get(name).unwrap_or_default().to_owned())).into();
-    let form =
-        Form { method: "GET", target: Link::to("explain/event"), fields, button: "Explain".to_owned() };
     let mut answer = Answer {
-        controls: vec![Block::Form(form)],
+        controls: vec![Block::Form(question_form(parameters))],
         ..Answer::new("Why did this client not get an event?", &[])
     };
 
@@ -62,17 +53,9 @@ pub(super) fn explain(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Res
         Err(_) => address::sessions_of(inquiry, &client_address(client)?, &path),
     };
 
-    let mut history = PathHistory::find(inquiry, &path, until);
-    let authors = KnownAuthors::gather(
-        inquiry,
-        recent(&history).map(|change| change.zxid).collect(),
-        history.changes.is_empty().then(|| path.clone()),
-    );
-    authors.last_deletion().into_iter().for_each(|at| history.add_deletion(at));
-    for change in &mut history.changes {
-        change.time = authors.get(change.zxid).map(|transaction| transaction.at.time).or(change.time);
-    }
+    let (history, authors) = find_changes(inquiry, &path, until);
 
+    // Judge each session, and choose the one to explain.
     let mut all = Vec::new();
     for id in ids {
         let timeline = Timeline::gather(inquiry, id, Some(&path));
@@ -90,8 +73,10 @@ pub(super) fn explain(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Res
     answer.command.extend(until.into_iter().flat_map(|zxid| ["--zxid".to_owned(), zxid.to_string()]));
     let mut conclusion = conclude(inquiry, facts, verdict, &authors);
 
-    if session_id(client).is_err() {
-        if judged.iter().filter(|(facts, _)| !facts.spans.is_empty()).count() > 1 {
+    let names_an_address = session_id(client).is_err();
+    if names_an_address {
+        let watchers = judged.iter().filter(|(facts, _)| !facts.spans.is_empty()).count();
+        if watchers > 1 {
             conclusion.text +=
                 &format!(" That is session {id}; the address has others that watched the path.");
         }
@@ -100,6 +85,41 @@ pub(super) fn explain(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Res
     answer.conclusion = Some(conclusion);
     add_recent_changes(&mut answer, facts);
     Ok(answer)
+}
+
+/// The form that asks the question, filled in with the present parameters.
+fn question_form(parameters: &Parameters) -> Form {
+    let labels = [
+        ("path", "Path"),
+        ("session", "Session id or client address"),
+        ("zxid", "Zxid (default: the last change)"),
+        ("time", "or time (UTC)"),
+    ];
+    let fields =
+        labels.map(|(name, label)| (name, label, parameters.get(name).unwrap_or_default().to_owned())).into();
+    Form { method: "GET", target: Link::to("explain/event"), fields, button: "Explain".to_owned() }
+}
+
+/// Finds the changes at a path, and asks all members when and by whom the latest ones were made.
+fn find_changes(
+    inquiry: &mut Inquiry<'_>,
+    path: &ZnodePath,
+    until: Option<Zxid>,
+) -> (PathHistory, KnownAuthors) {
+    let mut history = PathHistory::find(inquiry, path, until);
+
+    // If no change is known, a member may still remember that the znode was deleted.
+    let zxids = recent(&history).map(|change| change.zxid).collect();
+    let unknown_path = history.changes.is_empty().then(|| path.clone());
+    let authors = KnownAuthors::gather(inquiry, zxids, unknown_path);
+    if let Some(at) = authors.last_deletion() {
+        history.add_deletion(at);
+    }
+
+    for change in &mut history.changes {
+        change.time = authors.get(change.zxid).map(|transaction| transaction.at.time).or(change.time);
+    }
+    (history, authors)
 }
 
 /// Links to the pages for the other kinds of question.
@@ -146,23 +166,28 @@ fn conclude(
     wording::describe(facts, verdict).because(change.into_iter().chain(later))
 }
 
+/// Adds a table of the address's sessions, each with its verdict.
 fn add_sessions(answer: &mut Answer, judged: &[(&Facts<'_>, EventVerdict<'_>)], explained: &Facts<'_>) {
     let rows = judged.iter().map(|(facts, verdict)| {
         let id = facts.timeline.id;
         let history = facts.history;
         let link = Link::to("explain/event").with("path", &history.path).with("session", id);
-        let link = history.until.into_iter().fold(link, |link, zxid| link.with("zxid", zxid));
-        let yes = |is_so: bool| Cell::text(if is_so { "yes" } else { "no" });
+        let link = match history.until {
+            Some(zxid) => link.with("zxid", zxid),
+            None => link,
+        };
+        let yes_or_no = |is_so: bool| Cell::text(if is_so { "yes" } else { "no" });
         let port =
             facts.timeline.connections.last().map(|(_, connection)| Cell::text(connection.peer.port()));
-        let watched = yes(!facts.spans.is_empty());
-        let is_explained = yes(id == explained.timeline.id);
+        let watched = yes_or_no(!facts.spans.is_empty());
+        let is_explained = yes_or_no(id == explained.timeline.id);
         vec![Cell::Link(id.to_string(), link), port.into(), Cell::text(verdict.name()), watched, is_explained]
     });
     let columns = ["session", "port", "verdict", "watched_the_path", "explained_here"];
     answer.add_table("sessions_of_the_address", &columns, rows.collect());
 }
 
+/// Adds a table of the latest changes at the path, each with its verdict for this session.
 fn add_recent_changes(answer: &mut Answer, facts: &Facts<'_>) {
     let question =
         Link::to("explain/event").with("path", &facts.history.path).with("session", facts.timeline.id);
@@ -211,6 +236,10 @@ fn last_zxid(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<Optio
 pub(super) fn zxid_at(context: &ServerContext, time: Millis) -> Option<Zxid> {
     let last = context.consensus.read(Machine::last_zxid);
     let records = context.recorder.applied_records();
-    records.complete_after(records.authors.cut_at()).filter(|start| start.time <= time)?;
+    let records_begin = records.complete_after(records.authors.cut_at())?;
+    if time < records_begin.time {
+        return None;
+    }
+
     Some(records.authors.first_after(time).map_or(last, |next| Zxid::new(next.zxid.get() - 1)))
 }

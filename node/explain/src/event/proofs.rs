@@ -1,7 +1,14 @@
 //! Decides whether the records prove that a session had no watches besides the known ones.
 //!
 //! A verdict such as "no watch was set" blames the application. It would be wrong if the members
-//! had merely forgotten a watch, or had never learned of it.
+//! had merely forgotten a watch, or had never learned of it. There are two proofs, and either one
+//! is enough:
+//!
+//! * The records have every watch request that the session has ever made.
+//! * A forgotten watch would have left a trace, and there is none.
+//!
+//! Neither holds if the session *moved* to another connection around the time of the change, unless
+//! a record would exist of any event that was sent.
 use machine::Millis;
 
 use super::facts::{Coverage, Facts, PathChange};
@@ -10,7 +17,9 @@ use super::watches::WatchSpan;
 /// What the records say about the watches of a session at the time of one change.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct WatchProofs {
+    /// The gaps in the records of the session's connections.
     coverage: Coverage,
+    /// When the change happened, if that is known.
     change_time: Option<Millis>,
     session_timeout: Millis,
     /// An ACL may keep the event from a client.
@@ -46,7 +55,7 @@ impl WatchProofs {
     }
 
     /// Whether the records prove that no unknown watch was active.
-    pub(super) fn exclude_unknown_watch(&self) -> bool {
+    pub(super) fn rule_out_unknown_watch(&self) -> bool {
         !self.move_may_hide_watch() && (self.all_requests_are_known() || self.no_watch_has_left_a_trace())
     }
 
@@ -90,7 +99,7 @@ mod tests {
 
     fn holds_after(mut proofs: WatchProofs, edit: fn(&mut WatchProofs)) -> bool {
         edit(&mut proofs);
-        proofs.exclude_unknown_watch()
+        proofs.rule_out_unknown_watch()
     }
 
     #[test]
@@ -103,7 +112,7 @@ mod tests {
             ..WatchProofs::default()
         };
 
-        assert!(base.exclude_unknown_watch());
+        assert!(base.rule_out_unknown_watch());
         assert!(holds_after(base, |proofs| proofs.coverage.lost_until = None));
 
         assert!(!holds_after(base, |proofs| proofs.coverage.lost_until = Some(1_200)));
@@ -117,7 +126,7 @@ mod tests {
         let base = WatchProofs { reach_last_watch: true, knows_table: true, ..WatchProofs::default() };
         let restricted = WatchProofs { is_restricted: true, ..base };
 
-        assert!(restricted.exclude_unknown_watch());
+        assert!(restricted.rule_out_unknown_watch());
         assert!(holds_after(base, |proofs| proofs.coverage.lacks_notices = true));
 
         assert!(!holds_after(restricted, |proofs| proofs.coverage.lacks_notices = true));
@@ -131,7 +140,7 @@ mod tests {
     fn move_hides_a_watch_unless_its_event_would_show() {
         let stayed = WatchProofs { reach_opening: true, ..WatchProofs::default() };
         let moved = WatchProofs { may_have_moved: true, ..stayed };
-        assert!(moved.exclude_unknown_watch());
+        assert!(moved.rule_out_unknown_watch());
 
         let ways_to_hide_the_event: [fn(&mut WatchProofs); 3] = [
             |proofs| proofs.is_restricted = true,

@@ -11,13 +11,25 @@
 //!   far enough.
 //!
 //! The protocol has no acknowledgement, so no verdict claims that the application saw an event.
+//!
+//! [`judge_change`] asks these questions in order:
+//!
+//! 1. Has a member recorded that it sent the event, or withheld it because of an ACL?
+//! 2. Did the session exist at the time?
+//! 3. Was a watch active? Then the event was due, and [`judge_due`] finds out what became of it.
+//! 4. If not, [`judge_not_due`] says why: the watch had fired, was removed, or was set too late.
+//!
+//! A *span* is the lifetime of one watch ([`WatchSpan`]). An *attachment* numbers the connections
+//! of a session, from 1. A *catch-up* sends a client the events that it missed while it was
+//! disconnected. It takes them from the *history*, the replicated list of recent changes. See
+//! `docs/internals/watches.md`.
 use machine::{FoundChange, Millis, WatchKind};
 use node_telemetry::recorder::Moment;
 use node_telemetry::recorder::connections::{ConnectionRecord, NoticeKind, SentEvent, path_hash};
 use node_telemetry::recorder::sessions::SessionEventKind;
 use proto::{Attachment, MemberId, Zxid};
 
-use super::expiry::{had_left, unheard};
+use super::expiry::{had_left, judge_arrival};
 use super::facts::{Coverage, Facts, PathChange};
 use super::proofs::WatchProofs;
 use super::watches::{TableEntry, WatchSpan, WatchState};
@@ -29,59 +41,71 @@ const REMOVAL_DELAY_MAX: Millis = 2_000;
 /// What happened to an event.
 #[derive(Debug)]
 pub(crate) enum EventVerdict<'a> {
+    /// This member has a record of sending the event on this connection.
     Sent(MemberId, &'a ConnectionRecord, &'a SentEvent),
     /// The record is gone, but the event was due and the client has received later traffic.
     SentByInference(&'a WatchSpan),
     /// An ACL kept the event from the client. Holds the member and the time, if they are recorded.
     Withheld(Option<(MemberId, Millis)>),
+    /// The event of this watch is due, and has not been sent yet.
     Waiting(&'a WatchSpan, WaitReason),
     /// The session ended first. Holds the watch if the session ended only after the change.
     SessionEnded(Option<&'a WatchSpan>),
     /// The socket accepted the event, but the client was silent from this time until it expired.
     Unheard(Millis),
+    /// The session was opened at this moment, after the change.
     OpenedLater(Moment),
+    /// This watch was set only after the change.
     WatchTooLate(&'a WatchSpan),
-    WatchUsedUp {
-        span: &'a WatchSpan,
-        fired: Zxid,
-        again: Option<&'a WatchSpan>,
-    },
+    /// The one-shot watch `span` had already fired by the zxid `fired`. `again` is the next watch,
+    /// if the client set one after the change.
+    WatchUsedUp { span: &'a WatchSpan, fired: Zxid, again: Option<&'a WatchSpan> },
+    /// This watch was removed before the change.
     WatchRemoved(&'a WatchSpan),
     /// The event was due, but the client did not list the watch when it reconnected.
     WatchGivenUp(&'a WatchSpan),
+    /// The session had this watch, but its kind does not report the change.
     WrongWatch(&'a WatchSpan),
     /// Only a descendant changed, and this kind of watch does not report that.
     DeeperThanWatch(&'a WatchSpan, &'a FoundChange),
     /// Only a descendant changed, so the events name that znode instead of the queried path.
     OnlyDeeperChange(&'a FoundChange),
+    /// The session had no watch at the path.
     NoWatch,
+    /// Neither the znode nor its list of children has changed.
     NothingChanged,
+    /// A limit may have cost the event: a catch-up skipped it, or its watch was not replicated.
     PossiblyLost,
+    /// The records are not sufficient for a verdict.
     Unknown(Doubt<'a>),
 }
 
 /// Why an event has not been sent yet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WaitReason {
+    /// The client has no open connection.
     Disconnected,
+    /// The session's member has stopped responding.
     MemberFailed,
+    /// The client has reconnected, and its catch-up waits for its first request.
     NoRequestYet,
+    /// The client reads slowly, or its member lags.
     Queued,
 }
 
 /// The missing information that prevents a verdict.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Doubt<'a> {
+    /// A current state: the queried member may be behind.
     CurrentState,
+    /// The session itself: it does not exist, and no member remembers its end.
     Session,
     /// A sign of life from the client after the event was sent.
     Arrival,
     /// Changes that are older than the history.
     History,
     /// The earlier watches of the session.
-    Watches {
-        was_nothing_sent: bool,
-    },
+    Watches { was_nothing_sent: bool },
     /// The watches that a member had not replicated when the session left it. Holds the transaction
     /// that fired the last known watch.
     NewestWatches(Option<Zxid>),
@@ -117,8 +141,8 @@ pub(crate) fn judge<'a>(facts: &'a Facts<'_>) -> EventVerdict<'a> {
 
     // The record of an event proves its change, even if the history or a stale state lacks that
     // change.
-    if let Some(recorded) = history.until.and_then(|zxid| recorded(facts, zxid)) {
-        return recorded;
+    if let Some(verdict) = history.until.and_then(|zxid| recorded_verdict(facts, zxid)) {
+        return verdict;
     }
     if !timeline.is_current {
         return EventVerdict::Unknown(Doubt::CurrentState);
@@ -130,9 +154,14 @@ pub(crate) fn judge<'a>(facts: &'a Facts<'_>) -> EventVerdict<'a> {
     let verdict = match history.changes.first() {
         Some(change) => judge_change(facts, change),
         None if history.since == Zxid::ZERO => EventVerdict::NothingChanged,
-        None if history.until.is_some_and(|zxid| is_in_gap(facts, zxid)) => EventVerdict::PossiblyLost,
+        None if history.until.is_some_and(|zxid| was_skipped_by_catch_up(facts, zxid)) => {
+            EventVerdict::PossiblyLost
+        }
         None => EventVerdict::Unknown(Doubt::History),
     };
+
+    // If nothing changed at the path while the session watched it, the operator may have a
+    // change of a descendant in mind.
     match verdict {
         EventVerdict::NothingChanged | EventVerdict::OpenedLater(_) | EventVerdict::WatchTooLate(_) => {
             judge_descendants(facts).unwrap_or(verdict)
@@ -146,8 +175,8 @@ pub(super) fn judge_change<'a>(facts: &'a Facts<'_>, change: &PathChange) -> Eve
     let timeline = &facts.timeline;
     let zxid = change.zxid;
 
-    if let Some(recorded) = recorded(facts, zxid) {
-        return recorded;
+    if let Some(verdict) = recorded_verdict(facts, zxid) {
+        return verdict;
     }
     if timeline.end().is_some_and(|(at, _)| at.zxid <= zxid) {
         return EventVerdict::SessionEnded(None);
@@ -158,7 +187,7 @@ pub(super) fn judge_change<'a>(facts: &'a Facts<'_>, change: &PathChange) -> Eve
     if !timeline.is_current {
         return EventVerdict::Unknown(Doubt::CurrentState);
     }
-    if is_in_gap(facts, zxid) {
+    if was_skipped_by_catch_up(facts, zxid) {
         return EventVerdict::PossiblyLost;
     }
     judge_by_watches(facts, change)
@@ -167,10 +196,10 @@ pub(super) fn judge_change<'a>(facts: &'a Facts<'_>, change: &PathChange) -> Eve
 /// Judges a change by the watches that would report it.
 fn judge_by_watches<'a>(facts: &'a Facts<'_>, change: &PathChange) -> EventVerdict<'a> {
     let history = facts.history;
-    let reports =
+    let would_report =
         |span: &&WatchSpan| history.at(change.zxid).any(|part| span.reports(&history.path, part.event));
     let (earlier, later): (Vec<_>, Vec<_>) =
-        facts.spans.iter().filter(reports).partition(|span| span.set_at < change.zxid);
+        facts.spans.iter().filter(would_report).partition(|span| span.set_at < change.zxid);
     let states = states_at(facts, change.zxid, &earlier);
 
     if let Some(verdict) = judge_active_watches(facts, change, &states) {
@@ -179,7 +208,9 @@ fn judge_by_watches<'a>(facts: &'a Facts<'_>, change: &PathChange) -> EventVerdi
     if states.iter().any(|(_, state)| *state == WatchState::Uncertain) {
         return EventVerdict::Unknown(Doubt::History);
     }
-    if let Some(verdict) = states.iter().find_map(|(span, state)| inherited(facts, change, span, *state)) {
+    if let Some(verdict) =
+        states.iter().find_map(|(span, state)| inherited_verdict(facts, change, span, *state))
+    {
         return verdict;
     }
 
@@ -224,27 +255,28 @@ fn judge_active_watches<'a>(
 
 /// A client cannot set a watch again before it has received the watch's event. Until then, later
 /// changes inherit the verdict of that event.
-fn inherited<'a>(
+fn inherited_verdict<'a>(
     facts: &'a Facts<'_>,
     change: &PathChange,
     span: &'a WatchSpan,
     state: WatchState,
 ) -> Option<EventVerdict<'a>> {
-    let WatchState::UsedUp(fired) = state else { return None };
+    let WatchState::AlreadyFired(fired) = state else { return None };
     // The table keeps a fired watch until its event is confirmed.
     let has_left_table = facts.knows_table && span.in_table != TableEntry::Fired(fired);
     if confirmation(facts, fired).is_some() || has_left_table {
         return None;
     }
 
+    // The change that fired the watch may be older than the history.
     let before_history = PathChange {
         zxid: fired,
         time: None,
         is_restricted: !facts.history.was_always_public,
         ..change.clone()
     };
-    let first = facts.history.at(fired).next().unwrap_or(&before_history);
-    match recorded(facts, fired).unwrap_or_else(|| judge_due(facts, first, span)) {
+    let firing_change = facts.history.at(fired).next().unwrap_or(&before_history);
+    match recorded_verdict(facts, fired).unwrap_or_else(|| judge_due(facts, firing_change, span)) {
         verdict @ (EventVerdict::SessionEnded(_)
         | EventVerdict::Unheard(_)
         | EventVerdict::Waiting(..)
@@ -264,15 +296,15 @@ fn judge_not_due<'a>(
     let proofs = WatchProofs::of(facts, change, last.map(|(span, _)| span));
     let was_nothing_sent = proofs.was_nothing_sent();
 
-    if !proofs.exclude_unknown_watch() {
+    if !proofs.rule_out_unknown_watch() {
         if !facts.knows_all_watches() {
             return EventVerdict::Unknown(Doubt::Watches { was_nothing_sent });
         }
-        let fired = if let Some((_, WatchState::UsedUp(fired))) = last { Some(fired) } else { None };
+        let fired = if let Some((_, WatchState::AlreadyFired(fired))) = last { Some(fired) } else { None };
         return EventVerdict::Unknown(Doubt::NewestWatches(fired));
     }
 
-    if let Some((span, WatchState::UsedUp(fired))) = last {
+    if let Some((span, WatchState::AlreadyFired(fired))) = last {
         return EventVerdict::WatchUsedUp { span, fired, again: next };
     }
     if let Some((removed, _)) = last {
@@ -290,6 +322,7 @@ fn judge_not_due<'a>(
     }
 }
 
+/// Whether the watch was set before a transaction, and not removed before it.
 fn was_open_at(span: &WatchSpan, zxid: Zxid) -> bool {
     span.set_at < zxid && span.removal.as_ref().is_none_or(|removal| removal.zxid >= zxid)
 }
@@ -359,12 +392,12 @@ fn was_given_up(facts: &Facts<'_>, span: &WatchSpan, zxid: Zxid) -> bool {
 fn judge_unrecorded<'a>(facts: &'a Facts<'_>, change: &PathChange, event: &DueEvent<'a>) -> EventVerdict<'a> {
     let DueEvent { span, coverage, is_restricted, was_given_up } = *event;
     // Events are sent in order, so this one was sent if later ones were.
-    let is_overtaken = confirmation(facts, change.zxid).is_some() || coverage.lost_until.is_none();
+    let has_later_traffic = confirmation(facts, change.zxid).is_some() || coverage.lost_until.is_none();
 
-    if is_overtaken && !is_restricted && !was_given_up {
-        return unheard(facts, change.zxid, change.time).unwrap_or(EventVerdict::SentByInference(span));
+    if has_later_traffic && !is_restricted && !was_given_up {
+        return judge_arrival(facts, change.zxid, change.time).verdict(EventVerdict::SentByInference(span));
     }
-    if !is_overtaken && had_member_failed(facts, change, coverage) {
+    if !has_later_traffic && had_member_failed(facts, change, coverage) {
         return EventVerdict::Waiting(span, WaitReason::MemberFailed);
     }
     EventVerdict::Unknown(Doubt::Connection(span))
@@ -425,19 +458,21 @@ fn judge_descendants<'a>(facts: &'a Facts<'_>) -> Option<EventVerdict<'a>> {
 }
 
 /// The verdict if a member has recorded that it sent or withheld the event.
-fn recorded<'a>(facts: &'a Facts<'_>, zxid: Zxid) -> Option<EventVerdict<'a>> {
+fn recorded_verdict<'a>(facts: &'a Facts<'_>, zxid: Zxid) -> Option<EventVerdict<'a>> {
     let path_hash = path_hash(&facts.history.path);
     for (member, connection) in facts.timeline.connections.iter().rev() {
-        let mut sent = connection.events.iter().rev().skip(connection.unsent_events);
-        let Some(event) = sent.find(|event| event.zxid == zxid && event.path_hash == path_hash) else {
+        let mut accepted_by_socket = connection.events.iter().rev().skip(connection.unsent_events);
+        let Some(event) = accepted_by_socket.find(|event| event.zxid == zxid && event.path_hash == path_hash)
+        else {
             continue;
         };
 
+        let sent = EventVerdict::Sent(*member, connection, event);
         let was_silent_since = event.time > connection.last_packet;
-        if was_silent_since && let Some(doubt) = unheard(facts, zxid, Some(event.time)) {
-            return Some(doubt);
+        if was_silent_since {
+            return Some(judge_arrival(facts, zxid, Some(event.time)).verdict(sent));
         }
-        return Some(EventVerdict::Sent(*member, connection, event));
+        return Some(sent);
     }
 
     let record = withholding(facts, zxid)?;
@@ -486,7 +521,7 @@ pub(super) fn confirmation(facts: &Facts<'_>, zxid: Zxid) -> Option<(Zxid, Optio
 }
 
 /// Whether a catch-up skipped this transaction while the session had a watch on the path.
-fn is_in_gap(facts: &Facts<'_>, zxid: Zxid) -> bool {
+fn was_skipped_by_catch_up(facts: &Facts<'_>, zxid: Zxid) -> bool {
     let had_watch = facts.spans.iter().any(|span| span.set_at < zxid);
     let was_skipped = facts.timeline.notices.iter().any(|(_, notice)| match notice.kind {
         NoticeKind::IncompleteCatchUp { since, until } => since < zxid && zxid <= until,
@@ -497,6 +532,7 @@ fn is_in_gap(facts: &Facts<'_>, zxid: Zxid) -> bool {
 
 /// Whether a watch survived all of its session's moves between members.
 enum WatchTransfer {
+    /// The watch was replicated, or the session never moved.
     Kept,
     /// The session moved after a limit had prevented some of its watches from being replicated.
     PossiblyLost,

@@ -1,9 +1,15 @@
 //! Reconstructs the watches that a session had at an earlier zxid.
 //!
-//! The inputs are the recorded requests that set and removed watches, and the replicated watch
-//! table. The result is one [`WatchSpan`] for each watch.
+//! Members record each request that sets or removes a watch, but forget old requests. The
+//! replicated *watch table* has only the watches that a session has now. [`rebuild`] combines the
+//! two into one [`WatchSpan`] for each watch.
+//!
+//! A span does not end when a one-shot watch fires, because no request says so.
+//! [`WatchSpan::state_at`] works that out from the *history*, the list of recent changes. For
+//! example, if a data watch was set at zxid 5 and its znode was written at 7 and 9, the watch is
+//! active at 7, and has already fired at 9.
 use machine::{Millis, WatchKind};
-use node_telemetry::recorder::sessions::{KnownWatch, WatchRequest};
+use node_telemetry::recorder::sessions::{KnownWatch, RequestOrder, WatchRequest};
 use proto::{EventKind, ZnodePath, Zxid};
 
 use super::facts::PathHistory;
@@ -14,25 +20,28 @@ use crate::answer::{Evidence, watch_name};
 pub(crate) struct WatchSpan {
     pub(super) path: ZnodePath,
     pub(super) kind: WatchKind,
+    /// The last zxid that the client had seen when it set the watch.
     pub(super) set_at: Zxid,
     /// When it was replicated, if that is recorded.
     pub(super) time: Option<Millis>,
-    /// The position, among the session's requests, of the last request that set this watch, if
-    /// recorded.
-    pub(super) last_request: Option<(u32, u32, u16)>,
-    /// Whether the watch was replicated only after the session had moved. In that case the client
-    /// may never have got the reply, and the watch list sent at the reconnect cannot have removed
-    /// the watch.
+    /// The position of the last request that set this watch, if that request is recorded.
+    pub(super) last_request: Option<RequestOrder>,
+    /// Whether the watch was replicated only after the session had moved to another connection.
+    /// The client may then never have got the reply to its request. And the watch was not in the
+    /// table yet when the list of watches that the client sent at its reconnect replaced the table.
     pub(super) is_late: bool,
     /// The first removal after the watch was set.
     pub(super) removal: Option<WatchRequest>,
+    /// What the watch table says about it now, or said when the session ended.
     pub(super) in_table: TableEntry,
 }
 
 /// What the replicated table of watches says about a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TableEntry {
+    /// The table does not have the watch.
     Absent,
+    /// The watch is waiting for an event.
     Unfired,
     /// This transaction has fired the watch, and the client has not confirmed the event.
     Fired(Zxid),
@@ -41,9 +50,12 @@ pub(super) enum TableEntry {
 /// The state of a watch at the time of a change that matches it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WatchState {
+    /// The change fires the watch.
     Active,
-    /// The watch had already fired, at this zxid or before the history begins.
-    UsedUp(Zxid),
+    /// The one-shot watch had already fired: at this zxid, or at an earlier one that the history
+    /// has dropped.
+    AlreadyFired(Zxid),
+    /// The watch had been removed.
     Removed,
     /// A change that is older than the history may have fired the watch.
     Uncertain,
@@ -52,57 +64,70 @@ pub(super) enum WatchState {
 /// The watches at `path` and its ancestors, ordered by the zxid at which they were set. `requests`
 /// must be in session order, and `table` holds the session's current or final watches.
 pub(super) fn rebuild(path: &ZnodePath, requests: &[WatchRequest], table: &[KnownWatch]) -> Vec<WatchSpan> {
+    let mut spans = spans_of_requests(requests);
+
+    // The table adds the watches whose requests are no longer recorded.
+    let is_at_or_above =
+        |watched: &ZnodePath| watched == path || proto::path::ancestors(path).any(|up| **watched == *up);
+    for watch in table.iter().filter(|watch| is_at_or_above(&watch.path)) {
+        add_table_entry(&mut spans, watch);
+    }
+
+    spans.sort_by_key(|span| span.set_at);
+    spans
+}
+
+/// Replays the requests of a session, which begin and end its watches.
+fn spans_of_requests(requests: &[WatchRequest]) -> Vec<WatchSpan> {
     let mut spans: Vec<WatchSpan> = Vec::new();
     for request in requests {
         let is_open =
             |span: &&mut WatchSpan| span.removal.is_none() && span.is_in_slot(&request.path, request.kind);
         if !request.is_set {
             spans.iter_mut().filter(is_open).for_each(|span| span.removal = Some(request.clone()));
-        } else if let Some(span) =
-            spans.iter_mut().filter(is_open).find(|span| !span.is_late && !is_one_shot(span.kind))
-        {
-            span.last_request = Some(request.order);
-        } else {
-            let WatchRequest { path, kind, zxid, at, order, is_late, .. } = request.clone();
-            let time = Some(at.time);
-            let last_request = Some(order);
-            spans.push(WatchSpan {
-                path,
-                kind,
-                set_at: zxid,
-                time,
-                last_request,
-                is_late,
+            continue;
+        }
+
+        // Setting a persistent watch again only continues it, as in the watch table. A one-shot
+        // watch may have fired in between, and the client may never have had a late watch. In these
+        // two cases, the request begins a span of its own.
+        let continued =
+            spans.iter_mut().filter(is_open).find(|span| !span.is_late && !is_one_shot(span.kind));
+        match continued {
+            Some(span) => span.last_request = Some(request.order),
+            None => spans.push(WatchSpan {
+                path: request.path.clone(),
+                kind: request.kind,
+                set_at: request.zxid,
+                time: Some(request.at.time),
+                last_request: Some(request.order),
+                is_late: request.is_late,
                 removal: None,
                 in_table: TableEntry::Absent,
-            });
-        }
-    }
-
-    // The table adds the watches whose requests are no longer recorded.
-    let concerns =
-        |watched: &ZnodePath| watched == path || proto::path::ancestors(path).any(|up| **watched == *up);
-    for KnownWatch { path, kind, set_at, fired } in
-        table.iter().filter(|watch| concerns(&watch.path)).cloned()
-    {
-        let in_table = fired.map_or(TableEntry::Unfired, TableEntry::Fired);
-        match spans.iter_mut().rfind(|span| span.set_at == set_at && span.is_in_slot(&path, kind)) {
-            Some(span) => span.in_table = in_table,
-            None => spans.push(WatchSpan {
-                path,
-                kind,
-                set_at,
-                time: None,
-                last_request: None,
-                is_late: false,
-                removal: None,
-                in_table,
             }),
         }
     }
-
-    spans.sort_by_key(|span| span.set_at);
     spans
+}
+
+/// Notes a watch of the table in its span, or adds a span if it has none.
+fn add_table_entry(spans: &mut Vec<WatchSpan>, watch: &KnownWatch) {
+    let KnownWatch { path, kind, set_at, fired } = watch.clone();
+    let in_table = fired.map_or(TableEntry::Unfired, TableEntry::Fired);
+
+    match spans.iter_mut().rfind(|span| span.set_at == set_at && span.is_in_slot(&path, kind)) {
+        Some(span) => span.in_table = in_table,
+        None => spans.push(WatchSpan {
+            path,
+            kind,
+            set_at,
+            time: None,
+            last_request: None,
+            is_late: false,
+            removal: None,
+            in_table,
+        }),
+    }
 }
 
 /// Whether a watch of this kind ends with its first event.
@@ -132,12 +157,12 @@ impl WatchSpan {
             if let TableEntry::Fired(fired) = self.in_table
                 && is_between(fired)
             {
-                return WatchState::UsedUp(fired);
+                return WatchState::AlreadyFired(fired);
             }
 
             for change in history.changes.iter().rev() {
                 if self.reports(&history.path, change.event) && is_between(change.zxid) {
-                    return WatchState::UsedUp(change.zxid);
+                    return WatchState::AlreadyFired(change.zxid);
                 }
             }
 
@@ -145,7 +170,8 @@ impl WatchSpan {
                 return WatchState::Uncertain;
             }
         }
-        removed.map_or(WatchState::Active, |_| WatchState::Removed)
+
+        if removed.is_some() { WatchState::Removed } else { WatchState::Active }
     }
 
     /// Evidence of when the watch was removed, if it was.
@@ -163,7 +189,8 @@ impl WatchSpan {
         )
     }
 
-    /// A session has at most one watch of each kind per path. Data and exists watches share a slot.
+    /// Whether a request for this path and kind refers to this watch. A session has at most one
+    /// watch of each kind per path, and data and exists watches count as one kind.
     pub(super) fn is_in_slot(&self, path: &ZnodePath, kind: WatchKind) -> bool {
         let slot = |kind| if kind == WatchKind::Exist { WatchKind::Data } else { kind };
         self.path == *path && slot(self.kind) == slot(kind)

@@ -1,4 +1,8 @@
 //! Turns the verdict about an event into a sentence, evidence and advice.
+//!
+//! [`describe`] has one arm for each [`EventVerdict`]. Each builds a [`Conclusion`] from a
+//! sentence, adds evidence with `because`, and adds advice with `advise`. An event was *due* if an
+//! active watch matched the change. A *span* is the lifetime of one watch.
 use machine::WatchKind;
 use node_telemetry::recorder::connections::{ConnectionRecord, NoticeKind, SentEvent};
 use proto::{MemberId, Zxid};
@@ -9,11 +13,12 @@ use super::watches::WatchSpan;
 use crate::answer::{Conclusion, Evidence, Tone, format, watch_name};
 use crate::session::describe_timeline;
 
-const IN_THE_CLIENT: &str = "If the application did not see it, look for a blocked event thread, or for a library that \
-                             drops its callbacks when the connection breaks, as kazoo does.";
+// Advice that several verdicts share.
+const IN_THE_CLIENT: &str = "If the application did not see it, look for a blocked event thread, \
+                             or for a library that drops its callbacks when the connection \
+                             breaks, as kazoo does.";
 const NOT_HEARD: &str =
     "The client has sent nothing since. If that lasts beyond its next ping, it is paused or cut off.";
-
 const TOO_LATE: &str = "A watch reports only later changes. The read that sets it shows all earlier ones.";
 const REMOVED: &str =
     "A watch ends with `removeWatches`, or when the client does not list it after a reconnect.";
@@ -22,33 +27,43 @@ const CHROOT: &str = "If the client has a chroot, add it to the path.";
 /// The sentence, the evidence and the advice for the verdict about the last change.
 pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclusion {
     let timeline = &facts.timeline;
+    let id = timeline.id;
     let PathHistory { path, changes, .. } = facts.history;
     let zxid = changes.first().map_or(Zxid::ZERO, |last| last.zxid);
-    let says = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
-    let warns = |text| says(Tone::Warning, text);
+    let conclusion = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
+    let warning = |text: String| conclusion(Tone::Warning, text);
 
     match *verdict {
         EventVerdict::Sent(member, connection, event) => {
-let kind = event.kind;
-let zxid = event.zxid;
-let time = format::time(event.time);
-            says(Tone::Good, format!("Member {member} sent the event {kind} for zxid {zxid} at {time}."))
-                .because(delivery(facts, member, connection, event))
-                .advise(match event.time > connection.last_packet && arrival(facts, zxid).is_none() {
-                    true => format!("{NOT_HEARD} {IN_THE_CLIENT}"),
-                    false => IN_THE_CLIENT.to_owned(),
-                })
+            let kind = event.kind;
+            let zxid = event.zxid;
+            let time = format::time(event.time);
+            let text = format!("Member {member} sent the event {kind} for zxid {zxid} at {time}.");
+
+            let is_silent_since = event.time > connection.last_packet && arrival(facts, zxid).is_none();
+            let advice = if is_silent_since {
+                format!("{NOT_HEARD} {IN_THE_CLIENT}")
+            } else {
+                IN_THE_CLIENT.to_owned()
+            };
+            conclusion(Tone::Good, text).because(delivery(facts, member, connection, event)).advise(advice)
         }
         EventVerdict::SentByInference(span) => {
-            let later = || Evidence::inferred(None, "Later events were sent, and a client receives its events in order.");
-            says(Tone::Good, format!("The event for zxid {zxid} was sent, as the session's watch and its later traffic show."))
-                .because([span.evidence(), arrival(facts, zxid).unwrap_or_else(later)])
-                .advise(IN_THE_CLIENT)
+            let text = format!(
+                "The event for zxid {zxid} was sent, as the session's watch and its later traffic show."
+            );
+            let in_order = "Later events were sent, and a client receives its events in order.";
+            let traffic = arrival(facts, zxid).unwrap_or_else(|| Evidence::inferred(None, in_order));
+            conclusion(Tone::Good, text).because([span.evidence(), traffic]).advise(IN_THE_CLIENT)
         }
         EventVerdict::Withheld(record) => {
-            warns("The event was withheld, because the ACL did not let the client read the znode.".to_owned())
-                .because(record.map(|(member, time)| Evidence::recorded(time, format!("Member {member} withheld the event."))))
-                .advise("Have the client log in before it sets watches, or grant it READ. A one-shot watch still counts as fired.")
+            let text = "The event was withheld, because the ACL did not let the client read the znode.";
+            let evidence = record.map(|(member, time)| {
+                Evidence::recorded(time, format!("Member {member} withheld the event."))
+            });
+            let advice = "Have the client log in before it sets watches, \
+                          or grant it READ. A one-shot watch still counts as fired.";
+            warning(text.to_owned()).because(evidence).advise(advice)
         }
         EventVerdict::Waiting(span, reason) => {
             let why = match reason {
@@ -57,43 +72,72 @@ let time = format::time(event.time);
                 WaitReason::NoRequestYet => "the client has reconnected, and gets it with its first request",
                 WaitReason::Queued => "it is queued, because the client reads slowly or its member lags",
             };
-            warns(format!("The event for zxid {zxid} is pending: {why}.")).because(describe_timeline(timeline)).because([span.evidence()])
+            let text = format!("The event for zxid {zxid} is pending: {why}.");
+            warning(text).because(describe_timeline(timeline)).because([span.evidence()])
         }
         EventVerdict::SessionEnded(span) => {
-            let end = timeline.end().map(|(at, end)| (if end.is_expiry { "expired" } else { "was closed" }, format::time(at.time)));
-            let (how, time) = end.unwrap_or_default();
-            let when = if span.is_some() { "before its client reconnected to receive the event" } else { "before the change" };
-            warns(format!("No event was sent: the session {how} at {time}, {when}."))
-                .because(describe_timeline(timeline).into_iter().chain(span.map(WatchSpan::evidence)))
-                .advise(format!("Watches end with their session. `corral explain session {}` says why it ended.", timeline.id))
+            let (how, time) = match timeline.end() {
+                Some((at, end)) if end.is_expiry => ("expired", format::time(at.time)),
+                Some((at, _)) => ("was closed", format::time(at.time)),
+                None => ("", String::new()),
+            };
+            let when = match span {
+                Some(_) => "before its client reconnected to receive the event",
+                None => "before the change",
+            };
+
+            let text = format!("No event was sent: the session {how} at {time}, {when}.");
+            let evidence = describe_timeline(timeline).into_iter().chain(span.map(WatchSpan::evidence));
+            let advice =
+                format!("Watches end with their session. `corral explain session {id}` says why it ended.");
+            warning(text).because(evidence).advise(advice)
         }
         EventVerdict::Unheard(since) => {
-            warns(format!("The session expired: its client was last heard from at {}, so the event has probably not reached it.", format::time(since)))
-                .because(describe_timeline(timeline))
-                .advise(format!("A socket accepts events even while the network is down. `corral explain session {}` says more.", timeline.id))
+            let time = format::time(since);
+            let text = format!(
+                "The session expired: its client was last heard from at {time}, \
+                 so the event has probably not reached it."
+            );
+            let advice = format!(
+                "A socket accepts events even while the network is down. \
+                 `corral explain session {id}` says more."
+            );
+            warning(text).because(describe_timeline(timeline)).advise(advice)
         }
-        EventVerdict::OpenedLater(at) => warns(format!("The session was opened after the change at zxid {zxid}."))
-            .because([Evidence::recorded(at.time, format!("The session was opened at zxid {}.", at.zxid))])
-            .advise(TOO_LATE),
+        EventVerdict::OpenedLater(at) => {
+            let text = format!("The session was opened after the change at zxid {zxid}.");
+            let opening = Evidence::recorded(at.time, format!("The session was opened at zxid {}.", at.zxid));
+            warning(text).because([opening]).advise(TOO_LATE)
+        }
         EventVerdict::WatchTooLate(span) => {
-            warns(format!("The watch was set only after the change at zxid {zxid}.")).because([span.evidence()]).advise(TOO_LATE)
+            let text = format!("The watch was set only after the change at zxid {zxid}.");
+            warning(text).because([span.evidence()]).advise(TOO_LATE)
         }
         EventVerdict::WatchUsedUp { span, fired, again } => {
-            let since = again.map_or("never set again".to_owned(), |next| format!("set again only at zxid {}", next.set_at));
-            warns(format!("No event was due for zxid {zxid}: the watch had fired by zxid {fired}, and was {since}."))
-                .because([span].into_iter().chain(again).map(WatchSpan::evidence).chain(denial(facts, fired)))
-                .advise("A one-shot watch fires once. Set it again with the read that follows each event, or use `addWatch`.")
+            let since = match again {
+                Some(next) => format!("set again only at zxid {}", next.set_at),
+                None => "never set again".to_owned(),
+            };
+            let text = format!(
+                "No event was due for zxid {zxid}: the watch had fired by zxid {fired}, and was {since}."
+            );
+            let watches = [span].into_iter().chain(again).map(WatchSpan::evidence);
+            let advice = "A one-shot watch fires once. Set it again with the \
+                          read that follows each event, or use `addWatch`.";
+            warning(text).because(watches.chain(denial(facts, fired))).advise(advice)
         }
         EventVerdict::WatchRemoved(span) => {
             let removed = span.removal.as_ref().map_or(zxid, |removal| removal.zxid);
-            warns(format!("No event was due for zxid {zxid}: the watch was removed at zxid {removed}."))
-                .because(span.removal_evidence())
-                .advise(REMOVED)
+            let text = format!("No event was due for zxid {zxid}: the watch was removed at zxid {removed}.");
+            warning(text).because(span.removal_evidence()).advise(REMOVED)
         }
         EventVerdict::WatchGivenUp(span) => {
-            warns(format!("The event for zxid {zxid} was dropped: the client did not list the watch when it reconnected."))
-                .because([span.evidence()].into_iter().chain(span.removal_evidence()))
-                .advise(REMOVED)
+            let text = format!(
+                "The event for zxid {zxid} was dropped: \
+                 the client did not list the watch when it reconnected."
+            );
+            let evidence = [span.evidence()].into_iter().chain(span.removal_evidence());
+            warning(text).because(evidence).advise(REMOVED)
         }
         EventVerdict::WrongWatch(span) => {
             let event = changes.first().map(|last| last.event.to_string()).unwrap_or_default();
@@ -103,20 +147,25 @@ let time = format::time(event.time);
             wrong_watch(verdict, span, &format!("{} at {}", change.kind.event(), change.path))
         }
         EventVerdict::OnlyDeeperChange(change) => {
-            says(Tone::Neutral, format!("Only {} has changed, at zxid {}. Ask about that path.", change.path, change.zxid))
+            let text =
+                format!("Only {} has changed, at zxid {}. Ask about that path.", change.path, change.zxid);
+            conclusion(Tone::Neutral, text)
         }
         EventVerdict::NoWatch => {
-            with_causes_of_no_watch(facts, warns(format!("No event was due: the session had set no watch at {path}.")))
+            let text = format!("No event was due: the session had set no watch at {path}.");
+            with_causes_of_no_watch(facts, warning(text))
         }
         EventVerdict::NothingChanged => {
             let until = facts.history.until.map(|zxid| format!(" up to zxid {zxid}")).unwrap_or_default();
-            says(Tone::Neutral, format!("No event was due{until}: neither {path} nor its list of children has ever changed."))
-                .advise(format!("setACL and failed writes send no event. {CHROOT}"))
+            let text =
+                format!("No event was due{until}: neither {path} nor its list of children has ever changed.");
+            let advice = format!("setACL and failed writes send no event. {CHROOT}");
+            conclusion(Tone::Neutral, text).advise(advice)
         }
         EventVerdict::PossiblyLost => {
-            says(Tone::Bad, "Corral may have lost the event: a limit was reached before the client reconnected.".to_owned())
-                .because(describe_timeline(timeline))
-                .advise("Have the client read its znodes again. docs/develop/guarantees.md has the limits.")
+            let text = "Corral may have lost the event: a limit was reached before the client reconnected.";
+            let advice = "Have the client read its znodes again. docs/develop/guarantees.md has the limits.";
+            conclusion(Tone::Bad, text.to_owned()).because(describe_timeline(timeline)).advise(advice)
         }
         EventVerdict::Unknown(doubt) => describe_doubt(facts, zxid, doubt),
     }
@@ -133,34 +182,35 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
         );
         Evidence::recorded(None, text)
     });
-    let watches = facts.spans.iter().rev().take(3).map(WatchSpan::evidence).chain(deeper);
+    let watch_evidence = facts.spans.iter().rev().take(3).map(WatchSpan::evidence).chain(deeper);
 
     match doubt {
         Doubt::CurrentState => Conclusion::old_state(),
         Doubt::Arrival if !timeline.is_current => Conclusion::old_state(),
         Doubt::Arrival => {
             let fate = if timeline.end().is_some() { "expired" } else { "ended" };
-            let lack = format!(
-                "a member sent the event, but the session {fate}, and no record shows that its client was still there"
+            let reason = format!(
+                "a member sent the event, but the session {fate}, \
+                 and no record shows that its client was still there"
             );
-            Conclusion::unknown(lack).because(describe_timeline(timeline))
+            Conclusion::unknown(reason).because(describe_timeline(timeline))
         }
         Doubt::Session => Conclusion::unknown(format_args!(
             "session {} does not exist, and no member remembers its end",
             timeline.id
         )),
         Doubt::History if stat.is_none() && changes.is_empty() && facts.history.until.is_none() => {
-            let lack = format!(
+            let reason = format!(
                 "{path} does not exist, and has not changed since zxid {since}, where the history begins"
             );
-            Conclusion::unknown(lack)
-                .because(watches)
+            Conclusion::unknown(reason)
+                .because(watch_evidence)
                 .advise(format!("`corral explain znode PATH` may know of a deletion. {CHROOT}"))
         }
         Doubt::History => Conclusion::unknown(format_args!(
             "that depends on changes before zxid {since}, where the history begins"
         ))
-        .because(watches),
+        .because(watch_evidence),
         Doubt::Watches { was_nothing_sent } => {
             let known = match was_nothing_sent {
                 true => format!("no event was sent for zxid {zxid}"),
@@ -169,21 +219,22 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
             let begin = timeline
                 .watches_since
                 .map(|start| Evidence::recorded(start.time, "No earlier watch is recorded."));
-            let found = Conclusion::unknown(format_args!(
+            let unknown = Conclusion::unknown(format_args!(
                 "{known}, but the records do not have all watches that the session had"
             ));
-            with_causes_of_no_watch(facts, found.because(watches.chain(begin)))
+            with_causes_of_no_watch(facts, unknown.because(watch_evidence.chain(begin)))
                 .advise("A one-shot watch may also have been used up by an earlier change.")
         }
         Doubt::NewestWatches(fired) => {
-            let found = Conclusion::unknown(format_args!(
-                "no watch for the change at zxid {zxid} is known, but the session left or lost a member about \
-                 then, whose newest watches may not have been replicated"
+            let unknown = Conclusion::unknown(format_args!(
+                "no watch for the change at zxid {zxid} is known, but the session left or lost \
+                 a member about then, whose newest watches may not have been replicated"
             ));
-            let found = found.because(describe_timeline(timeline).into_iter().chain(watches));
-            let Some(fired) = fired else { return with_causes_of_no_watch(facts, found) };
-            found.because(denial(facts, fired)).advise(format!(
-                "Its last known watch had fired by zxid {fired}. No event was due unless the client set it again."
+            let unknown = unknown.because(describe_timeline(timeline).into_iter().chain(watch_evidence));
+            let Some(fired) = fired else { return with_causes_of_no_watch(facts, unknown) };
+            unknown.because(denial(facts, fired)).advise(format!(
+                "Its last known watch had fired by zxid {fired}. \
+                 No event was due unless the client set it again."
             ))
         }
         Doubt::LateWatch(span) => Conclusion::unknown(
@@ -191,9 +242,9 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
         )
         .because(describe_timeline(timeline).into_iter().chain([span.evidence()])),
         Doubt::Connection(span) if span.removal.is_none() && awaits_reconnect(facts, zxid) => {
-            let lack =
+            let reason =
                 format!("the event for zxid {zxid} was due, but its member is gone or has no record of it");
-            Conclusion::unknown(lack)
+            Conclusion::unknown(reason)
                 .because(describe_timeline(timeline).into_iter().chain([span.evidence()]))
                 .advise("Unless the client has the event already, it gets it when it reconnects.")
         }
@@ -233,11 +284,14 @@ fn with_causes_of_no_watch(facts: &Facts<'_>, mut conclusion: Conclusion) -> Con
         );
     }
 
+    let lost_with_member = "A member that dies loses the watches of its last milliseconds, \
+                            unless the client lists them when it reconnects.";
     conclusion
         .advise(format!("`getData` and `getChildren` set no watch if they fail. {CHROOT}"))
-        .advise("A member that dies loses the watches of its last milliseconds, unless the client lists them when it reconnects.")
+        .advise(lost_with_member)
 }
 
+/// The conclusion for a watch whose kind does not report `event`.
 fn wrong_watch(verdict: &EventVerdict<'_>, span: &WatchSpan, event: &str) -> Conclusion {
     let reports = match span.kind {
         WatchKind::Data | WatchKind::Exist => "the creation, the data and the deletion of that znode",

@@ -17,11 +17,17 @@ use crate::inspect::Question;
 /// Selects the most recently ended sessions that match all of its fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EndFilter {
+    /// The client's address.
     pub(crate) address: Option<String>,
+    /// The member that had the session's last connection.
     pub(crate) member: Option<MemberId>,
+    /// The session must have ended before this zxid.
     pub(crate) before: Option<Zxid>,
+    /// The session must have ended within these times.
     pub(crate) times: Option<RangeInclusive<Millis>>,
+    /// Whether to leave out the sessions that their clients have closed.
     pub(crate) only_expiries: bool,
+    /// The most sessions to return.
     pub(crate) count: usize,
 }
 

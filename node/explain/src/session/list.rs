@@ -1,9 +1,14 @@
 //! Answers `corral sessions`, and finds the open connections of sessions across all members.
+//!
+//! The replicated state lists the live sessions, but only a session's own member knows whether its
+//! client is connected. [`OpenConnections`] asks all members for that. Ended sessions come from the
+//! members' records instead.
 use std::collections::BTreeSet;
 
 use machine::{Machine, Millis};
 use node_core::context::ServerContext;
 use node_telemetry::recorder::connections::ConnectionRecord;
+use node_telemetry::recorder::sessions::SessionEvent;
 use proto::limits::{ENDING_ITEMS_MAX, PAGE_ROWS_MAX};
 use proto::{MemberId, Permissions, SessionId, ZnodePath};
 use serde::{Deserialize, Serialize};
@@ -65,7 +70,10 @@ impl OpenConnections {
         for (member, open) in
             inquiry.gather::<Self>(&Question::Connections { sessions, user: user.map(str::to_owned) })
         {
-            all.members.extend((!open.is_off && open.connections.len() < PAGE_ROWS_MAX).then_some(member));
+            let is_complete = !open.is_off && open.connections.len() < PAGE_ROWS_MAX;
+            if is_complete {
+                all.members.insert(member);
+            }
             inquiry.is_partial |= user.is_some() && open.connections.len() == PAGE_ROWS_MAX;
             all.connections.extend(open.connections);
             all.deadlines.extend(open.deadlines);
@@ -85,7 +93,10 @@ impl OpenConnections {
     /// Whether a session attached to `member` has an open connection; `None` if that member's
     /// connections are not fully known.
     pub(crate) fn is_connected(&self, id: SessionId, member: MemberId) -> Option<bool> {
-        self.of_session(id).map(|_| true).or(self.members.contains(&member).then_some(false))
+        if self.of_session(id).is_some() {
+            return Some(true);
+        }
+        self.members.contains(&member).then_some(false)
     }
 
     /// Milliseconds until a session expires if its client stays silent.
@@ -110,25 +121,8 @@ pub(crate) fn list(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result
     }
     answer.command.extend(is_ended.then(|| if only_expiries { "--expired" } else { "--ended" }.to_owned()));
 
-    // The controls: a choice between live, ended and expired sessions, and a filter form.
-    let of_kind = |link: Link, ended: bool, expired: bool| {
-        if expired { link.with("expired", true) } else { link.with("ended", ended) }
-    };
-    let filtered = Link::to("sessions").keeping(parameters, &["address", "member", "user"]);
-    let kinds = [("Live", false, false), ("Ended", true, false), ("Expired", true, true)]
-        .map(|(name, ended, expired)| (name.to_owned(), of_kind(filtered.clone(), ended, expired)));
-    let link = of_kind(filtered, is_ended, only_expiries);
-
-    let field = |name, label| (name, label, parameters.get(name).unwrap_or_default().to_owned());
-    let mut fields = vec![field("address", "Address"), field("member", "Member")];
-    fields.extend((!is_ended).then(|| field("user", "User")));
-    let filter = Form {
-        method: "GET",
-        target: of_kind(Link::to("sessions"), is_ended, only_expiries),
-        fields,
-        button: "Filter".to_owned(),
-    };
-    answer.controls = vec![Block::Choices(kinds.into(), link.clone()), Block::Form(filter)];
+    let (controls, link) = controls(parameters, is_ended, only_expiries);
+    answer.controls = controls;
 
     if is_ended {
         if parameters.get("user").is_some() {
@@ -140,42 +134,7 @@ pub(crate) fn list(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result
             .gather(inquiry);
         answer.next = (ends.len() > limit).then(|| link.with("after", ends[limit - 1].at.zxid));
 
-        let ends = ends.iter().take(limit).filter_map(|event| Some((event.at, event.session, event.end()?)));
-        let rows = ends.enumerate().map(|(place, (at, id, end))| {
-            let timeline = (place < EXPLAINED_ROWS).then(|| Timeline::gather(inquiry, id, None));
-            let how = if end.is_expiry {
-                Cell::State("expired", Tone::Warning)
-            } else {
-                Cell::State("closed", Tone::Neutral)
-            };
-            let [member, watches, ephemerals] =
-                [end.member.get() as usize, end.watches, end.ephemerals].map(Cell::count);
-            vec![
-                Cell::Session(id),
-                how,
-                Cell::Time(at.time),
-                Cell::Address(end.address.clone()),
-                member,
-                watches,
-                ephemerals,
-                timeline
-                    .as_ref()
-                    .filter(|_| end.is_expiry)
-                    .map(|timeline| Cell::text(verdict::judge(timeline).name()))
-                    .into(),
-                timeline
-                    .as_ref()
-                    .and_then(|timeline| timeline.connections.last())
-                    .map(|(_, connection)| Cell::text(&connection.users))
-                    .into(),
-            ]
-        });
-
-        answer.add_table(
-            "sessions",
-            &["session", "state", "time", "address", "member", "watches", "ephemerals", "cause", "user"],
-            rows.collect(),
-        );
+        add_ended_table(inquiry, &mut answer, &ends[..ends.len().min(limit)]);
         return Ok(answer);
     }
 
@@ -200,14 +159,79 @@ pub(crate) fn list(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result
     answer.next = (ids.len() > limit).then(|| link.with("after", ids[limit - 1]));
     ids.truncate(limit);
 
-    let open = OpenConnections::gather(inquiry, ids.clone(), None);
+    add_live_table(inquiry, &mut answer, &ids);
+    Ok(answer)
+}
+
+/// Returns a choice between live, ended and expired sessions with a filter form, and the link to
+/// the present list.
+fn controls(parameters: &Parameters, is_ended: bool, only_expiries: bool) -> (Vec<Block>, Link) {
+    let of_kind = |link: Link, ended: bool, expired: bool| {
+        if expired { link.with("expired", true) } else { link.with("ended", ended) }
+    };
+    let filtered = Link::to("sessions").keeping(parameters, &["address", "member", "user"]);
+    let kinds = [("Live", false, false), ("Ended", true, false), ("Expired", true, true)]
+        .map(|(name, ended, expired)| (name.to_owned(), of_kind(filtered.clone(), ended, expired)));
+    let link = of_kind(filtered, is_ended, only_expiries);
+
+    let field = |name, label| (name, label, parameters.get(name).unwrap_or_default().to_owned());
+    let mut fields = vec![field("address", "Address"), field("member", "Member")];
+    fields.extend((!is_ended).then(|| field("user", "User")));
+    let filter = Form {
+        method: "GET",
+        target: of_kind(Link::to("sessions"), is_ended, only_expiries),
+        fields,
+        button: "Filter".to_owned(),
+    };
+    (vec![Block::Choices(kinds.into(), link.clone()), Block::Form(filter)], link)
+}
+
+/// Adds the table of ended sessions.
+fn add_ended_table(inquiry: &mut Inquiry<'_>, answer: &mut Answer, ends: &[SessionEvent]) {
+    let ends = ends.iter().filter_map(|event| Some((event.at, event.session, event.end()?)));
+    let rows = ends.enumerate().map(|(place, (at, id, end))| {
+        let timeline = (place < EXPLAINED_ROWS).then(|| Timeline::gather(inquiry, id, None));
+        let cause = match &timeline {
+            Some(timeline) if end.is_expiry => Cell::text(verdict::judge(timeline).name()),
+            _ => Cell::Empty,
+        };
+        let last_connection = timeline.as_ref().and_then(|timeline| timeline.connections.last());
+        let user = last_connection.map(|(_, connection)| Cell::text(&connection.users));
+
+        let state = if end.is_expiry {
+            Cell::State("expired", Tone::Warning)
+        } else {
+            Cell::State("closed", Tone::Neutral)
+        };
+        let [member, watches, ephemerals] =
+            [end.member.get() as usize, end.watches, end.ephemerals].map(Cell::count);
+        vec![
+            Cell::Session(id),
+            state,
+            Cell::Time(at.time),
+            Cell::Address(end.address.clone()),
+            member,
+            watches,
+            ephemerals,
+            cause,
+            user.into(),
+        ]
+    });
+
+    let columns = ["session", "state", "time", "address", "member", "watches", "ephemerals", "cause", "user"];
+    answer.add_table("sessions", &columns, rows.collect());
+}
+
+/// Adds the table of these live sessions.
+fn add_live_table(inquiry: &mut Inquiry<'_>, answer: &mut Answer, ids: &[SessionId]) {
+    let open = OpenConnections::gather(inquiry, ids.to_vec(), None);
     let row = |machine: &Machine, live: &machine::Session| {
         let connection = open.of_session(live.id);
         let member = live.connection.member;
-        let state = match open.is_connected(live.id, member).filter(|_| inquiry.is_current) {
-            Some(true) => Cell::State("connected", Tone::Good),
-            Some(false) => Cell::State("disconnected", Tone::Warning),
-            None => Cell::State("unknown", Tone::Neutral),
+        let state = match open.is_connected(live.id, member) {
+            Some(true) if inquiry.is_current => Cell::State("connected", Tone::Good),
+            Some(false) if inquiry.is_current => Cell::State("disconnected", Tone::Warning),
+            _ => Cell::State("unknown", Tone::Neutral),
         };
 
         let items = machine.items_of_session(live.id);
@@ -259,7 +283,6 @@ pub(crate) fn list(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result
         ],
         rows.collect(),
     );
-    Ok(answer)
 }
 
 /// One ephemeral znode of a session, which usually identifies its application. The viewer must be

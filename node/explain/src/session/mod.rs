@@ -64,6 +64,18 @@ pub(super) fn explain(inquiry: &mut Inquiry<'_>, id: SessionId) -> Answer {
         )]));
     }
 
+    add_watches(&mut answer, id, &watches);
+
+    let rows = ephemerals.iter().map(|path| vec![Cell::Path(path.to_string())]);
+    let name = if timeline.live.is_some() { "ephemerals" } else { "deleted_ephemerals" };
+    answer.add_table(name, &["path"], rows.collect());
+
+    add_last_events(inquiry, &mut answer, &timeline);
+    answer
+}
+
+/// Adds a table of watches, each with a link to the explanation of its events.
+fn add_watches(answer: &mut Answer, id: SessionId, watches: &[KnownWatch]) {
     let rows = watches.iter().map(|KnownWatch { path, kind, set_at, fired }| {
         let question = Cell::Link(
             "explain".to_owned(),
@@ -78,14 +90,10 @@ pub(super) fn explain(inquiry: &mut Inquiry<'_>, id: SessionId) -> Answer {
         ]
     });
     answer.add_table("watches", &["path", "kind", "set_at", "fired_at", ""], rows.collect());
+}
 
-    let rows = ephemerals.iter().map(|path| vec![Cell::Path(path.to_string())]);
-    answer.add_table(
-        if timeline.live.is_some() { "ephemerals" } else { "deleted_ephemerals" },
-        &["path"],
-        rows.collect(),
-    );
-
+/// Adds a table of the last ten watch events of the session, newest first.
+fn add_last_events(inquiry: &Inquiry<'_>, answer: &mut Answer, timeline: &Timeline) {
     let events =
         timeline.connections.iter().rev().flat_map(|(member, connection)| {
             connection.events.iter().rev().map(move |event| (member, event))
@@ -103,7 +111,6 @@ pub(super) fn explain(inquiry: &mut Inquiry<'_>, id: SessionId) -> Answer {
         ]
     });
     answer.add_table("last_events", &["time", "zxid", "kind", "path", "member", "sent"], rows.collect());
-    answer
 }
 
 /// Counts the other sessions that expired at about the same time.
@@ -119,7 +126,8 @@ fn other_expiries(inquiry: &mut Inquiry<'_>, at: Moment, end: &SessionEnd) -> Op
 
     let others = format::counted(near.len(), "other session");
     let text = format!(
-        "At least {others} expired within 10 s of it: {of_address} of its address, and {of_member} of its member."
+        "At least {others} expired within 10 s of it: \
+         {of_address} of its address, and {of_member} of its member."
     );
     (!near.is_empty()).then(|| Evidence::recorded(None, text))
 }

@@ -8,6 +8,14 @@
 //!   and that session watches nothing. A program that has set any watch again has probably set all
 //!   that it needs.
 //! * No new session from that address watches any of the old session's paths.
+//!
+//! A *successor* is a later session from the same address. The check has three steps:
+//!
+//! 1. A minute after an expiry, each member looks for successors with [`find_stale_clients`]. It
+//!    keeps the suspects in its archive.
+//! 2. When an operator asks, [`still_stale`] checks on each member that the watches are still
+//!    missing, and that a znode has changed.
+//! 3. The queried member compares the logins, in [`has_returned`].
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -87,7 +95,8 @@ pub(crate) fn stale_clients(inquiry: &mut Inquiry<'_>, count: usize) -> Vec<Evid
         let address = &event.end()?.address;
         let id = event.session;
         let text = format!(
-            "The client at {address} probably keeps stale data: session {id} expired, {changed} has changed, and no later session watches it."
+            "The client at {address} probably keeps stale data: session {id} expired, \
+             {changed} has changed, and no later session watches it."
         );
         Some(Evidence::inferred(event.at.time, text).about(id))
     };
@@ -110,30 +119,36 @@ pub(crate) fn successors(
     path: Option<&ZnodePath>,
 ) -> Option<Evidence> {
     let later = later_sessions(inquiry, at, end);
-    let first = *later.first().filter(|_| inquiry.is_current)?;
+    if !inquiry.is_current {
+        return None;
+    }
+    let first = *later.first()?;
     let count = format::counted(later.len(), "live session");
 
-    let lacking = |machine: &Machine| {
-        let mut paths = path
-            .map_or_else(
-                || Vec::from_iter(lasting_watches(machine, end).map(|watch| &watch.path)),
-                |path| vec![path],
-            )
-            .into_iter();
-        paths.find(|path| !is_watched(machine, path, &later)).cloned()
+    // The paths that a successor should watch, and the first one that none of them does.
+    let first_unwatched = |machine: &Machine| {
+        let needed = match path {
+            Some(path) => vec![path],
+            None => Vec::from_iter(lasting_watches(machine, end).map(|watch| &watch.path)),
+        };
+        needed.into_iter().find(|path| !is_watched(machine, path, &later)).cloned()
     };
 
-    let watches = match (later.len() <= SESSIONS_MAX).then(|| inquiry.read(lacking)) {
-        Some(Some(path))
-            if suspects(inquiry).get(&at.zxid).is_some_and(|(event, _)| has_returned(inquiry, event)) =>
-        {
+    let watches = if later.len() > SESSIONS_MAX {
+        String::new()
+    } else if let Some(path) = inquiry.read(first_unwatched) {
+        let is_same_client =
+            suspects(inquiry).get(&at.zxid).is_some_and(|(event, _)| has_returned(inquiry, event));
+        if is_same_client {
             format!(" None of them watches {path}, so the client probably keeps stale data.")
+        } else {
+            format!(
+                " None of them watches {path}. If one is the same \
+                 client and needs that znode, it may keep stale data."
+            )
         }
-        Some(Some(path)) => format!(
-            " None of them watches {path}. If one is the same client and needs that znode, it may keep stale data."
-        ),
-        Some(None) => path.map(|path| format!(" One of them watches {path}.")).unwrap_or_default(),
-        None => String::new(),
+    } else {
+        path.map(|path| format!(" One of them watches {path}.")).unwrap_or_default()
     };
 
     let text = format!("{} has opened {count} since, first {first}.{watches}", end.address);
@@ -223,18 +238,22 @@ fn later_sessions(inquiry: &Inquiry<'_>, at: Moment, end: &SessionEnd) -> Vec<Se
 fn lost_watches(context: &ServerContext, client: &mut StaleClient) -> Vec<KnownWatch> {
     client.successors.retain(|id| context.consensus.read(|machine| machine.session(*id).is_some()));
     let later = &client.successors;
-    let Some(end) = client.end.end().filter(|_| later.len() <= SESSIONS_MAX) else { return Vec::new() };
+    let Some(end) = client.end.end() else { return Vec::new() };
+    if later.len() > SESSIONS_MAX {
+        return Vec::new();
+    }
 
     context.consensus.read(|machine| {
-        let is_alike = |id: &SessionId| {
+        let looks_like_same_client = |id: &SessionId| {
             id.is_opened_after(client.end.at.zxid, client.end.at.time) && is_bare_successor(machine, *id, end)
         };
-        let are_lost = later.iter().any(is_alike)
-            && !end
-                .first_watches
-                .iter()
-                .any(|watch| watch.path.as_str() != MEMBER_LIST && is_watched(machine, &watch.path, later));
-        lasting_watches(machine, end).filter(|_| are_lost).cloned().collect()
+        let is_set_again = |watch: &KnownWatch| {
+            watch.path.as_str() != MEMBER_LIST && is_watched(machine, &watch.path, later)
+        };
+
+        let are_lost =
+            later.iter().any(looks_like_same_client) && !end.first_watches.iter().any(is_set_again);
+        if are_lost { lasting_watches(machine, end).cloned().collect() } else { Vec::new() }
     })
 }
 
@@ -254,6 +273,7 @@ fn is_bare_successor(machine: &Machine, id: SessionId, end: &SessionEnd) -> bool
         && machine.watches_of(id, None).all(|(path, _)| path.as_str() == MEMBER_LIST)
 }
 
+/// Whether one of these sessions has a watch at `path`, or a recursive watch above it.
 fn is_watched(machine: &Machine, path: &ZnodePath, sessions: &[SessionId]) -> bool {
     sessions.iter().any(|&id| {
         let kinds = |path| {

@@ -2,6 +2,10 @@
 //!
 //! Each member remembers only part of what happened, so the timeline also records the ranges in
 //! which it is complete.
+//!
+//! A *session report* is what one *run* of a member, from its start to its stop, knows about the
+//! session. An *attachment* numbers the connections of a session, from 1, and an *attach* is the
+//! record of how one began. A [`Moment`] is a position in the log.
 use std::collections::{BTreeMap, BTreeSet};
 
 use machine::{Machine, Millis};
@@ -19,10 +23,13 @@ use crate::inspect::Question;
 /// A live session in the replicated state.
 #[derive(Clone, Debug)]
 pub(crate) struct LiveSession {
+    /// The number of its current connection.
     pub(crate) attachment: Attachment,
+    /// The member of that connection.
     pub(crate) member: MemberId,
     pub(crate) address: String,
     pub(crate) timeout_ms: u32,
+    /// The client has received all events up to this zxid.
     pub(crate) received: Zxid,
 }
 
@@ -32,16 +39,21 @@ pub(crate) struct Timeline {
     pub(crate) id: SessionId,
     /// Whether `live` comes from a current state.
     pub(crate) is_current: bool,
+    /// The session in the replicated state; `None` if it has ended or does not exist.
     pub(crate) live: Option<LiveSession>,
+    /// The opening, the reconnects and the end of the session.
     pub(crate) events: Vec<SessionEvent>,
     /// `events` is complete after this moment.
     pub(crate) events_since: Option<Moment>,
     /// Whether `events` would include any attempt to resume the session after it ended.
     pub(super) knows_returns: bool,
+    /// The requests that set or removed a watch at the queried path, or above it.
     pub(crate) watch_requests: Vec<WatchRequest>,
     /// `watch_requests` is complete after this moment, and has no earlier requests.
     pub(crate) watches_since: Option<Moment>,
+    /// The session's connections, each with its member.
     pub(crate) connections: Vec<(MemberId, ConnectionRecord)>,
+    /// Incidents that left no trace in the log, such as a withheld event, each with its member.
     pub(crate) notices: Vec<(MemberId, Notice)>,
     /// All members, including those that did not answer.
     pub(super) members: BTreeSet<MemberId>,
@@ -143,13 +155,16 @@ impl Timeline {
         timeline.watch_requests.sort_by_key(|request| request.order);
         timeline.watch_requests.dedup_by_key(|request| request.order);
 
+        // Of the records of one connection, keep one that has its end.
         timeline.connections.sort_by_key(|(_, connection)| {
             (connection.attachment, connection.end.is_none(), connection.dropped_until)
         });
         timeline.connections.dedup_by_key(|(_, connection)| connection.attachment);
         timeline.notices.sort_by_key(|(member, notice)| (notice.time, *member));
 
-        timeline.live = live.filter(|_| timeline.end().is_none());
+        if timeline.end().is_none() {
+            timeline.live = live;
+        }
         timeline
     }
 
@@ -158,10 +173,14 @@ impl Timeline {
         self.watch_requests.append(&mut report.watch_requests);
         self.connections.extend(report.connections.drain(..).map(|connection| (member, connection)));
 
-        let known = self.notices.len();
+        // An archived report may repeat the notices of another report.
+        let earlier = self.notices.len();
         for notice in report.notices.drain(..).map(|notice| (member, notice)) {
-            self.notices.extend((!self.notices[..known].contains(&notice)).then_some(notice));
+            if !self.notices[..earlier].contains(&notice) {
+                self.notices.push(notice);
+            }
         }
+
         self.reports.push((member, report));
     }
 
@@ -219,11 +238,13 @@ fn complete_since<'a>(
         session_reports.filter_map(|report| Some((report.applied?, since(report)?))).collect();
     ranges.sort_unstable();
 
-    ranges.into_iter().rev().fold(None, |known: Option<Moment>, (until, since)| {
-        if until >= known.unwrap_or(now) {
-            Some(known.map_or(since, |known| known.min(since)))
-        } else {
-            known
+    // Begin with the range that ends last, and extend it backwards.
+    let mut complete_from: Option<Moment> = None;
+    for (until, since) in ranges.into_iter().rev() {
+        let leaves_no_gap = until >= complete_from.unwrap_or(now);
+        if leaves_no_gap {
+            complete_from = Some(complete_from.map_or(since, |known| known.min(since)));
         }
-    })
+    }
+    complete_from
 }

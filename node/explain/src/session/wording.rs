@@ -1,4 +1,7 @@
 //! Turns the verdict about a session into text, and its timeline into evidence.
+//!
+//! Each verdict becomes a [`Conclusion`]: a sentence, evidence added with `because`, and advice
+//! added with `advise`.
 use machine::Millis;
 use node_telemetry::recorder::Moment;
 use node_telemetry::recorder::connections::NoticeKind;
@@ -8,12 +11,13 @@ use super::timeline::{LiveSession, Timeline};
 use super::verdict::{Cause, Doubt, Outage, SessionVerdict};
 use crate::answer::{Conclusion, Evidence, Tone, format};
 
+/// The advice for a client that did not reach another member in time.
 const OTHER_MEMBERS: &str =
     "Give the client the addresses of all members, and a session timeout that leaves time to try them.";
 
 /// The sentence and the advice for a verdict.
 pub(super) fn describe(timeline: &Timeline, verdict: &SessionVerdict<'_>) -> Conclusion {
-    let says = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
+    let conclusion = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
 
     match verdict {
         SessionVerdict::Connected(LiveSession { member, address, timeout_ms, .. }, open) => {
@@ -21,27 +25,28 @@ pub(super) fn describe(timeline: &Timeline, verdict: &SessionVerdict<'_>) -> Con
             let text = format!(
                 "The session is connected to member {member} from {address}, with a timeout of {timeout}."
             );
-            says(Tone::Good, text).because([Evidence::recorded(open.last_packet, "Its last packet arrived.")])
+            conclusion(Tone::Good, text)
+                .because([Evidence::recorded(open.last_packet, "Its last packet arrived.")])
         }
         SessionVerdict::Disconnected(LiveSession { address, .. }) => {
             let left = timeline.expires_in().map(format::millis);
             let left = left
                 .map(|left| format!(" It expires in {left} unless its client returns."))
                 .unwrap_or_default();
-            says(
+            conclusion(
                 Tone::Warning,
                 format!("The session is alive, but its client at {address} is disconnected.{left}"),
             )
         }
         SessionVerdict::Unseen(LiveSession { member, .. }) => {
-            let lack = silence_or(timeline, *member, "has no recorder: `corral.recorderMiB` is 0");
-            Conclusion::unknown(format_args!("the session is alive, but its member {member} {lack}"))
+            let problem = unresponsive_or(timeline, *member, "has no recorder: `corral.recorderMiB` is 0");
+            Conclusion::unknown(format_args!("the session is alive, but its member {member} {problem}"))
         }
         SessionVerdict::Closed(at) => {
-            says(Tone::Neutral, format!("The client closed its session at {}.", format::time(at.time)))
+            conclusion(Tone::Neutral, format!("The client closed its session at {}.", format::time(at.time)))
         }
         SessionVerdict::Expired(at, _, Ok(Cause::Operator(operator))) => {
-            says(Tone::Neutral, format!("{operator} ended the session at {}.", format::time(at.time)))
+            conclusion(Tone::Neutral, format!("{operator} ended the session at {}.", format::time(at.time)))
         }
         SessionVerdict::Expired(at, end, Ok(cause)) => {
             let time = format::time(at.time);
@@ -49,18 +54,17 @@ pub(super) fn describe(timeline: &Timeline, verdict: &SessionVerdict<'_>) -> Con
             let (reason, advice) = describe_cause(end, cause);
             let text =
                 format!("The session expired at {time} with a timeout of {timeout}, because {reason}.");
-            let refusal =
-                if let Cause::Refused(member, refused) = cause { Some((member, refused)) } else { None };
-            let refusal = refusal.map(|(member, refused)| {
-                Evidence::recorded(
-                    refused.time,
-                    format!(
+            let refusal = match cause {
+                Cause::Refused(member, refused) => {
+                    let text = format!(
                         "Member {member} refused a connection from {}: {}.",
                         refused.address, refused.reason
-                    ),
-                )
-            });
-            says(Tone::Warning, text).because(refusal).advise(advice)
+                    );
+                    Some(Evidence::recorded(refused.time, text))
+                }
+                _ => None,
+            };
+            conclusion(Tone::Warning, text).because(refusal).advise(advice)
         }
         SessionVerdict::Expired(at, end, Err(doubt)) => describe_doubt(timeline, *at, end, *doubt),
         SessionVerdict::Forgotten => Conclusion::unknown(format_args!(
@@ -91,7 +95,8 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
         Cause::MemberFailed(Outage::Leaderless(millis)) => failed("had not reached the leader", millis),
         Cause::MemberFailed(Outage::Restarted) => (
             format!("its member {member} had restarted, and its client did not return in time"),
-            "The client may have ended before the restart, which has erased that record. Otherwise give it the addresses of all members.",
+            "The client may have ended before the restart, which has erased \
+             that record. Otherwise give it the addresses of all members.",
         ),
         Cause::MemberFailed(Outage::Unreported) => (
             format!("its client was active, but member {member} did not report that to the leader"),
@@ -99,11 +104,14 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
         ),
         Cause::Silent(millis) => (
             format!("its client sent nothing on an open connection for {}", format::millis(millis)),
-            "Look for a pause of the client, such as garbage collection or swapping, or for a network that dropped its packets.",
+            "Look for a pause of the client, such as garbage collection \
+             or swapping, or for a network that dropped its packets.",
         ),
         Cause::Unread => (
             format!("member {member} had not read what its client had sent"),
-            "A member stops reading if unanswered requests fill its buffers while the client does not read their replies. Raise `corral.memoryMaxMiB`, or let the client have fewer large requests in flight.",
+            "A member stops reading if unanswered requests fill its buffers \
+             while the client does not read their replies. Raise `corral.memoryMaxMiB`, \
+             or let the client have fewer large requests in flight.",
         ),
         Cause::Refused(_, refused) => {
             (format!("members refused connections from its address ({})", refused.reason), OTHER_MEMBERS)
@@ -121,28 +129,32 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
         ),
         Cause::NeverReturned => (
             "its client disconnected and never returned".to_owned(),
-            "Its process may have ended. Or its network has failed, and its library has opened a new session, as Curator does.",
+            "Its process may have ended. Or its network has failed, \
+             and its library has opened a new session, as Curator does.",
         ),
         Cause::NeverMigrated => (
             "it came from ZooKeeper, and its client did not connect to Corral in time".to_owned(),
-            "Check that the client runs, and that it reaches the members at the addresses of its connect string.",
+            "Check that the client runs, and that it reaches \
+             the members at the addresses of its connect string.",
         ),
     }
 }
 
+/// Describes an expiry whose cause is unknown, and names the missing record.
 fn describe_doubt(timeline: &Timeline, at: Moment, end: &SessionEnd, doubt: Doubt) -> Conclusion {
-    let lack = match doubt {
+    let rest = match doubt {
         Doubt::Decision => {
             ", but the leader of that time has no record of it, or is not responding".to_owned()
         }
         Doubt::Connection => {
-            let lack = silence_or(timeline, end.member, "lacks the records of that time");
-            format!(", but member {}, which had its last connection, {lack}", end.member)
+            let problem = unresponsive_or(timeline, end.member, "lacks the records of that time");
+            format!(", but member {}, which had its last connection, {problem}", end.member)
         }
         Doubt::Refusals(member) => {
-            let lack = silence_or(timeline, member, "lacks the records of that time");
+            let problem = unresponsive_or(timeline, member, "lacks the records of that time");
             format!(
-                " after its connection had ended, but member {member}, where its client may have tried, {lack}"
+                " after its connection had ended, but member {member}, \
+                 where its client may have tried, {problem}"
             )
         }
         Doubt::Returns => {
@@ -150,41 +162,20 @@ fn describe_doubt(timeline: &Timeline, at: Moment, end: &SessionEnd, doubt: Doub
         }
     };
 
-    Conclusion::unknown(format_args!("the session expired at {}{lack}", format::time(at.time)))
+    Conclusion::unknown(format_args!("the session expired at {}{rest}", format::time(at.time)))
 }
 
-/// Says why a member has no evidence: `lack` if it answered, and "is not responding" otherwise.
-fn silence_or(timeline: &Timeline, member: proto::MemberId, lack: &'static str) -> &'static str {
-    if timeline.session_reports_of(member).next().is_some() { lack } else { "is not responding" }
+/// Says why a member has no evidence: `problem` if it answered, and "is not responding" otherwise.
+fn unresponsive_or(timeline: &Timeline, member: proto::MemberId, problem: &'static str) -> &'static str {
+    if timeline.session_reports_of(member).next().is_some() { problem } else { "is not responding" }
 }
 
 /// Everything that happened to the session and its connections.
 pub(crate) fn describe_timeline(timeline: &Timeline) -> Vec<Evidence> {
-    let events = timeline.events.iter().map(|SessionEvent { at, kind, .. }| {
-        let text = match kind {
-            SessionEventKind::Attached(Attach { attachment, member, address, seen, .. }) => {
-                let record = timeline.connection(*attachment).map(|(_, connection)| connection);
-                let from = record.map_or_else(|| address.clone(), |connection| connection.peer.to_string());
-                let users = record.filter(|connection| !connection.users.is_empty()).map(|connection| format!(" ({})", connection.users)).unwrap_or_default();
-                match attachment.get() {
-                    1 => format!("The session was opened on member {member} from {from}{users}."),
-                    _ => format!("The client reconnected to member {member} from {from}{users}, having seen zxid {seen}."),
-                }
-            }
-            SessionEventKind::AttachRejected { member, address } => {
-                format!("A client at {address} named the session on member {member}, and was told that it had expired.")
-            }
-            SessionEventKind::WatchesRejected { count } => {
-                format!("A limit kept {} from being replicated.", format::counted(*count, "watch"))
-            }
-            SessionEventKind::Ended(end) => {
-                let how = if end.is_expiry { "expired" } else { "was closed" };
-                let lost = [format::counted(end.ephemerals, "ephemeral znode"), format::counted(end.watches, "watch")];
-                format!("The session {how} at zxid {}, with {}.", at.zxid, lost.join(" and "))
-            }
-        };
-        Evidence::recorded(at.time, text)
-    });
+    let events = timeline
+        .events
+        .iter()
+        .map(|event| Evidence::recorded(event.at.time, describe_event(timeline, event)));
 
     let ends = timeline.connections.iter().filter_map(|(member, connection)| {
         let end = connection.end.as_ref()?;
@@ -211,4 +202,42 @@ pub(crate) fn describe_timeline(timeline: &Timeline) -> Vec<Evidence> {
     });
 
     events.chain(ends).chain(notices).collect()
+}
+
+/// One step in the life of a session, as a sentence.
+fn describe_event(timeline: &Timeline, SessionEvent { at, kind, .. }: &SessionEvent) -> String {
+    match kind {
+        SessionEventKind::Attached(Attach { attachment, member, address, seen, .. }) => {
+            // Only the record of the connection has the client's port and its login.
+            let record = timeline.connection(*attachment).map(|(_, connection)| connection);
+            let from = record.map_or_else(|| address.clone(), |connection| connection.peer.to_string());
+            let users = match record {
+                Some(connection) if !connection.users.is_empty() => format!(" ({})", connection.users),
+                _ => String::new(),
+            };
+
+            if attachment.get() == 1 {
+                format!("The session was opened on member {member} from {from}{users}.")
+            } else {
+                format!(
+                    "The client reconnected to member {member} from {from}{users}, having seen zxid {seen}."
+                )
+            }
+        }
+        SessionEventKind::AttachRejected { member, address } => {
+            format!(
+                "A client at {address} named the session on member {member}, \
+                 and was told that it had expired."
+            )
+        }
+        SessionEventKind::WatchesRejected { count } => {
+            format!("A limit kept {} from being replicated.", format::counted(*count, "watch"))
+        }
+        SessionEventKind::Ended(end) => {
+            let how = if end.is_expiry { "expired" } else { "was closed" };
+            let lost =
+                [format::counted(end.ephemerals, "ephemeral znode"), format::counted(end.watches, "watch")];
+            format!("The session {how} at zxid {}, with {}.", at.zxid, lost.join(" and "))
+        }
+    }
 }

@@ -3,6 +3,11 @@
 //! [`ModelEnsemble`] stands in for the client connections: it decides which events a member sends,
 //! and records them as a connection would. It also knows the ground truth, against which the tests
 //! check the verdicts. Member 1 (index 0) leads.
+//!
+//! [`ModelEnsemble::run`] takes up to 80 random steps. In each, another session changes a znode,
+//! the observed session sets or removes a watch, disconnects, reconnects or ends, or a third client
+//! fills the ring buffers. [`Losses`] says which records the members lose, during the run and at
+//! its end.
 use std::collections::BTreeMap;
 
 use fastrand::Rng;
@@ -36,6 +41,7 @@ const ADDRESS: &str = "10.0.0.1";
 /// The records that the members lose. Losses do not affect the course of the simulation.
 #[derive(Debug)]
 pub(super) struct Losses {
+    /// The size of each member's recorder.
     recorder_bytes: [usize; 3],
     history: HistoryLimits,
     /// The number of events that a connection's record keeps.
@@ -60,10 +66,13 @@ pub(super) struct Event {
 /// Three members and one observed session, with the ground truth about what happened.
 pub(super) struct ModelEnsemble {
     pub(super) machine: Machine,
+    /// Whether `machine` has applied all commands.
     pub(super) is_current: bool,
+    /// Every event that a change has caused, whether or not the session had a watch for it.
     pub(super) events: Vec<Event>,
     /// The true verdict about the session.
     pub(super) fate: &'static str,
+    /// What has happened, for the report of a failure.
     pub(super) log: Vec<String>,
     random: Rng,
     now: Millis,
@@ -74,18 +83,27 @@ pub(super) struct ModelEnsemble {
     events_kept: usize,
     /// The members' position in the log. `machine` may end up behind it, to simulate lag.
     applied: Moment,
+    /// The session that changes znodes, and the sequence number of its last write.
     writer: (SessionId, u64),
+    /// The observed session. All fields below describe it.
     session: SessionId,
+    /// The number of its current or last connection.
     attachment: Attachment,
+    /// The number of watch updates on that connection.
     updates: u64,
+    /// The last zxid that the client had seen when it disconnected.
     seen: Zxid,
+    /// The open connection, with the index of its member.
     connection: Option<(usize, ConnectionRecord)>,
+    /// The watches that the client has.
     watches: Vec<(ZnodePath, WatchKind)>,
     /// The path of a data watch that was lost with its member.
     unreplicated: Option<&'static str>,
+    /// The events that fired a watch while the client was disconnected.
     missed: Vec<(Event, WatchKind)>,
     /// The last event withheld from a data watch. It is cleared once a reply shows its zxid.
     withheld: Option<Event>,
+    /// The events that a member has sent.
     sent: Vec<Event>,
 }
 
@@ -128,6 +146,7 @@ impl ModelEnsemble {
     pub(super) fn run(seed: u64, losses: &Losses) -> Self {
         let mut ensemble = Self::new(seed, losses);
         let steps = ensemble.random.usize(5..80);
+        // In about half of the runs, this step is never reached, and the session survives.
         let end = ensemble.random.usize(..2 * steps);
 
         for step in 0..steps {
@@ -491,6 +510,7 @@ impl ModelEnsemble {
     fn change_at(&mut self, path: &'static str) {
         let path = Text::from_static(path);
         let version = Version::ANY;
+        // All permissions except READ.
         let hidden = Acl { permissions: Permissions::from_bits(30), id: Id::anyone() };
         let write = match self.random.u8(..12) {
             _ if !self.machine.contains(&path) => create(path),
@@ -522,6 +542,7 @@ impl ModelEnsemble {
         }
     }
 
+    /// Fires the session's watches for an event, and sends, withholds or defers it.
     fn trigger(&mut self, event: Event) {
         let is_own = event.kind != EventKind::ChildrenChanged;
         let fires = |(path, kind): &(ZnodePath, WatchKind)| match kind {
@@ -596,6 +617,7 @@ impl ModelEnsemble {
         });
     }
 
+    /// Ends the session in a random way, which becomes its `fate`.
     fn end_session(&mut self) {
         if self.connection.is_none() {
             self.move_session();

@@ -79,7 +79,8 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
 
         for question in events.chain(last).chain([Question::Session]) {
             let verdict = ask(&whole, &question);
-            let fewer = ask(&partial, &question);
+            let with_losses = ask(&partial, &question);
+            // Compare the verdict of the run without losses with the ground truth.
             let is_true = match &question {
                 _ if verdict == "unknown" => true,
                 // A socket accepts events even while its client is partitioned.
@@ -95,18 +96,21 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
                 Question::Znode(path) => (verdict == "deleted") != whole.machine.contains(path),
             };
 
-            let has_changed = fewer != verdict && fewer != "unknown";
+            let has_changed = with_losses != verdict && with_losses != "unknown";
             if !is_true || has_changed {
                 let timeline = format!("seed {seed}, {question:?}, {losses:?}\n{}", whole.log.join("\n"));
-                let kind =
-                    if is_true { format!("{verdict} became {fewer}") } else { format!("{verdict} is false") };
+                let kind = if is_true {
+                    format!("{verdict} became {with_losses}")
+                } else {
+                    format!("{verdict} is false")
+                };
                 let known = failures.entry(kind).or_insert_with(|| timeline.clone());
                 *known = std::cmp::min_by_key(timeline, known.clone(), String::len);
             }
 
             let [given, kept] = seen.entry(verdict).or_default();
             *given += 1;
-            *kept += u32::from(fewer == verdict);
+            *kept += u32::from(with_losses == verdict);
         }
     }
 
@@ -115,9 +119,10 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
     println!("{seen:?}");
 
     // Rules that always answer "unknown" would pass the checks above.
-    let all = "sent withheld waiting session_ended no_watch watch_too_late watch_used_up watch_removed wrong_watch \
-               nothing_changed connected disconnected closed ended_by_operator silent member_failed refused \
-               closed_by_member returned_too_late never_returned created changed deleted";
+    let all = "sent withheld waiting session_ended no_watch watch_too_late watch_used_up \
+               watch_removed wrong_watch nothing_changed connected disconnected closed \
+               ended_by_operator silent member_failed refused closed_by_member returned_too_late \
+               never_returned created changed deleted";
     for verdict in
         all.split(' ').filter(|verdict| *verdict != "never_returned" || seeds >= SEEDS_FOR_ALL_VERDICTS)
     {
@@ -151,7 +156,10 @@ fn verdict_about_a_lock_stays_or_becomes_unknown_when_facts_are_lost() {
         partial.holders.retain(|_| partial.is_current && partial.is_complete || is_kept());
 
         let verdict = lock::judge(&whole).name();
-        let fewer = lock::judge(&partial).name();
-        assert!(fewer == verdict || fewer == "unknown", "{whole:?} is {verdict}, but {partial:?} is {fewer}");
+        let with_losses = lock::judge(&partial).name();
+        assert!(
+            with_losses == verdict || with_losses == "unknown",
+            "{whole:?} is {verdict}, but {partial:?} is {with_losses}"
+        );
     }
 }

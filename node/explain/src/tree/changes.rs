@@ -1,7 +1,8 @@
 //! Lists the changes of znodes, together with who made them.
 //!
-//! Recent changes come from the replicated history, and their authors from the recorders. Older
-//! deletions and ACL changes come from the archive.
+//! Recent changes come from the *history*, the replicated list of changes. It has no authors, so
+//! [`KnownAuthors`] collects them from the recorders of all members. Older deletions and ACL
+//! changes, the *rare changes*, come from the members' archives.
 use std::collections::BTreeMap;
 
 use machine::{ChangeKind, FoundChange, HistoryCursor};
@@ -20,6 +21,7 @@ use crate::{Inquiry, Parameters, Rejection};
 /// What the members have recorded about some transactions and a path. Any of it may be missing.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct KnownAuthors {
+    /// The time and the author of each transaction that was asked for.
     transactions: Vec<Transaction>,
     /// The deletions (`true`) and ACL changes of the path.
     pub(super) rare_changes: Vec<(Transaction, bool)>,
@@ -116,7 +118,8 @@ pub(crate) fn search_history(
     while let Some(from) = cursor {
         let (found, next) =
             replica.with_state(|machine| machine.search_history(root, from, ITEMS_PER_LOCK_MAX));
-        cursor = found.into_iter().all(&mut visit).then_some(next).flatten();
+        let wants_more = found.into_iter().all(&mut visit);
+        cursor = if wants_more { next } else { None };
     }
 }
 
@@ -141,7 +144,9 @@ pub(crate) fn transaction(inquiry: &mut Inquiry<'_>, zxid: Zxid) -> Answer {
     let known = KnownAuthors::gather(inquiry, vec![zxid], None);
     let mut rows = Vec::new();
     search_history(inquiry, "/", Some(zxid), |change| {
-        rows.extend((change.zxid == zxid).then(|| ChangeRow::new(&change, &known)));
+        if change.zxid == zxid {
+            rows.push(ChangeRow::new(&change, &known));
+        }
         change.zxid == zxid && rows.len() < PAGE_ROWS_MAX
     });
     inquiry.is_partial |= rows.len() == PAGE_ROWS_MAX;
@@ -183,7 +188,9 @@ fn find_changes(
 
     let mut found = Vec::new();
     search_history(inquiry, path, until, |change| {
-        found.extend(Some(change).filter(|change| is_recursive || change.path == *path));
+        if is_recursive || change.path == *path {
+            found.push(change);
+        }
         found.len() <= limit
     });
 
@@ -192,19 +199,11 @@ fn find_changes(
     let mut rows: Vec<ChangeRow> = found.iter().map(|change| ChangeRow::new(change, &known)).collect();
 
     // Add the archived deletions and ACL changes that the history does not have.
-    let own =
-        known.rare_changes.iter().map(|(transaction, is_deletion)| (path, transaction.clone(), *is_deletion));
-    let below = known.around.iter().filter(|change| is_recursive && is_below(&change.path, path));
-    let below = below.map(|change| {
-        (&change.path, Transaction { at: change.at, author: Some(change.author.clone()) }, change.is_deletion)
-    });
-    let rare: BTreeMap<_, _> = own.chain(below).map(|rare| ((rare.1.at.zxid, rare.0), rare)).collect();
-    for ((zxid, _), (path, transaction, is_deletion)) in rare {
-        let is_on_page = until.is_none_or(|until| zxid <= until);
-        let is_listed = found.iter().any(|change| change.zxid == zxid && change.path == *path);
+    for row in archived_rows(&known, path, is_recursive) {
+        let is_on_page = until.is_none_or(|until| row.zxid <= until);
+        let is_listed = found.iter().any(|change| change.zxid == row.zxid && change.path == row.path);
         if is_on_page && !is_listed {
-            let kind = if is_deletion { "deleted" } else { "acl-changed" };
-            rows.push(ChangeRow { zxid, path: path.clone(), kind, transaction: Some(transaction) });
+            rows.push(row);
         }
     }
 
@@ -221,6 +220,30 @@ fn find_changes(
     Ok(rows)
 }
 
+/// The archived deletions and ACL changes of a path, or of its subtree, oldest first.
+fn archived_rows(known: &KnownAuthors, path: &ZnodePath, is_recursive: bool) -> Vec<ChangeRow> {
+    // Several members may have archived the same change.
+    let mut rows = BTreeMap::new();
+    let mut add = |path: &ZnodePath, transaction: Transaction, is_deletion: bool| {
+        let zxid = transaction.at.zxid;
+        let kind = if is_deletion { "deleted" } else { "acl-changed" };
+        let row = ChangeRow { zxid, path: path.clone(), kind, transaction: Some(transaction) };
+        rows.insert((zxid, path.clone()), row);
+    };
+
+    for (transaction, is_deletion) in &known.rare_changes {
+        add(path, transaction.clone(), *is_deletion);
+    }
+    if is_recursive {
+        for change in known.around.iter().filter(|change| is_below(&change.path, path)) {
+            let transaction = Transaction { at: change.at, author: Some(change.author.clone()) };
+            add(&change.path, transaction, change.is_deletion);
+        }
+    }
+    rows.into_values().collect()
+}
+
+/// Adds the table of changes. It has a column of paths only if `has_paths` is set.
 fn add_table(answer: &mut Answer, rows: Vec<ChangeRow>, has_paths: bool) {
     let rows = rows.into_iter().map(|ChangeRow { zxid, path, kind, transaction }| {
         let time = transaction.as_ref().map(|transaction| Cell::Time(transaction.at.time)).into();

@@ -1,10 +1,18 @@
 //! Finds the znodes that are near a limit, and the subtree that is filling the memory.
+//!
+//! `corral status` warns of both. No record says which subtree has grown, so [`grown_subtree`]
+//! infers that from a random sample of the znodes:
+//!
+//! 1. It sorts the sample by the time of the last write, and takes the most recently written znodes
+//!    until they make up a quarter of the sample's memory. They count as the *growth*.
+//! 2. It picks the deepest subtree that holds more than half of that growth.
+//! 3. It extrapolates the size of that subtree from the sample.
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use machine::{Extent, NearLimit, ZNODE_BYTES};
-use proto::ZnodePath;
 use proto::path::{ancestors, is_within};
+use proto::{ZnodePath, Zxid};
 
 use crate::Inquiry;
 use crate::answer::{Cell, Evidence};
@@ -15,6 +23,10 @@ const SAMPLE_ZNODES: usize = 30_000;
 
 /// The most recently written `1 / NEWEST_DIVISOR` of the memory counts as growth.
 const NEWEST_DIVISOR: u64 = 4;
+
+/// A subtree is reported only if it takes more than `1 / REPORTED_DIVISOR` of the replicated state.
+/// Otherwise sessions or watches may have filled the memory instead.
+const REPORTED_DIVISOR: u64 = 16;
 
 /// What to do about a value or a list near its limit.
 pub(crate) const SIZE_ADVICE: &str = "Java clients disconnect at a reply above `jute.maxbuffer`: shrink the \
@@ -52,35 +64,19 @@ pub(crate) fn near_limits(inquiry: &Inquiry<'_>) -> (Vec<Evidence>, Vec<Evidence
 /// size. This needs only the replicated state, so it also works after a restart.
 pub(crate) fn grown_subtree(inquiry: &Inquiry<'_>) -> Option<Evidence> {
     let (mut sample, stats) = inquiry.read(|machine| {
-        let sample = machine.shuffled_znodes().take(SAMPLE_ZNODES);
-        (
-            Vec::from_iter(sample.map(|(path, written, bytes)| (path.clone(), written, bytes as u64))),
-            machine.stats(),
-        )
+        let sample = machine.shuffled_znodes().take(SAMPLE_ZNODES).map(|(path, written, bytes)| {
+            SampledZnode { path: path.clone(), written, data_bytes: bytes as u64 }
+        });
+        (Vec::from_iter(sample), machine.stats())
     });
+    sample.sort_unstable_by_key(|znode| Reverse(znode.written));
+    let root = subtree_with_most_growth(&sample)?;
 
-    sample.sort_unstable_by_key(|(_, written, _)| Reverse(*written));
-    let weight = |path: &ZnodePath, data: u64| ZNODE_BYTES + path.len() as u64 + data;
-    let total: u64 = sample.iter().map(|(path, _, data)| weight(path, *data)).sum();
-
-    let mut newest = 0;
-    let mut by_subtree = BTreeMap::<&str, u64>::new();
-    for (path, _, data) in &sample {
-        if newest > total / NEWEST_DIVISOR {
-            break;
-        }
-        newest += weight(path, *data);
-        ancestors(path).for_each(|above| *by_subtree.entry(above).or_default() += weight(path, *data));
-    }
-
-    // Subtrees with more than half of the bytes are nested, so the last one is the deepest.
-    let (root, _) = by_subtree.into_iter().rfind(|(root, bytes)| *root != "/" && 2 * bytes > newest)?;
-
-    let scaled = |part: u64| part * stats.znodes as u64 / sample.len() as u64;
-    let within = || sample.iter().filter(|(path, ..)| super::changes::is_below(path, root));
-    let znodes = scaled(within().count() as u64);
-    let data = scaled(within().map(|(.., data)| data).sum());
-    let memory = scaled(within().map(|(path, _, data)| weight(path, *data)).sum());
+    let extrapolate = |in_sample: u64| in_sample * stats.znodes as u64 / sample.len() as u64;
+    let in_subtree = || sample.iter().filter(|znode| super::changes::is_below(&znode.path, root));
+    let znodes = extrapolate(in_subtree().count() as u64);
+    let data = extrapolate(in_subtree().map(|znode| znode.data_bytes).sum());
+    let memory = extrapolate(in_subtree().map(SampledZnode::memory).sum());
 
     let quotas = inquiry.read(|machine| Vec::from_iter(machine.quotas().map(|quota| quota.path)));
     let text = format!(
@@ -90,8 +86,44 @@ pub(crate) fn grown_subtree(inquiry: &Inquiry<'_>) -> Option<Evidence> {
         suggest_quota(root, znodes, data, &quotas)
     );
 
-    // Sessions or watches may have filled the memory instead.
-    (memory > stats.state_bytes / (4 * NEWEST_DIVISOR)).then(|| Evidence::inferred(None, text))
+    (memory > stats.state_bytes / REPORTED_DIVISOR).then(|| Evidence::inferred(None, text))
+}
+
+/// A znode of the sample.
+struct SampledZnode {
+    path: ZnodePath,
+    /// The zxid of its last write.
+    written: Zxid,
+    data_bytes: u64,
+}
+
+impl SampledZnode {
+    /// Its estimated memory in bytes.
+    fn memory(&self) -> u64 {
+        ZNODE_BYTES + self.path.len() as u64 + self.data_bytes
+    }
+}
+
+/// The deepest subtree below the root that holds more than half of the growth. `sample` must have
+/// the most recently written znode first.
+fn subtree_with_most_growth(sample: &[SampledZnode]) -> Option<&str> {
+    let total: u64 = sample.iter().map(SampledZnode::memory).sum();
+
+    let mut growth = 0;
+    let mut by_subtree = BTreeMap::<&str, u64>::new();
+    for znode in sample {
+        if growth > total / NEWEST_DIVISOR {
+            break;
+        }
+        growth += znode.memory();
+        for above in ancestors(&znode.path) {
+            *by_subtree.entry(above).or_default() += znode.memory();
+        }
+    }
+
+    // Subtrees with more than half of the bytes are nested, so the last one is the deepest.
+    let (root, _) = by_subtree.into_iter().rfind(|(root, bytes)| *root != "/" && 2 * bytes > growth)?;
+    Some(root)
 }
 
 /// Suggests the command that sets a quota of half this size, unless one of the existing `quotas`

@@ -2,6 +2,10 @@
 //!
 //! The stat decides what happened last, because records may be missing. The records only add when
 //! it happened, and who did it.
+//!
+//! [`ZnodeFacts`] come from the replicated state, including its *history* of recent changes.
+//! [`KnownAuthors`] are the records of all members, which also have older deletions and ACL
+//! changes. [`judge`] combines the two, and [`describe`] turns the verdict into text.
 use std::collections::BTreeSet;
 
 use machine::{ChangeKind, FoundChange, Machine, Millis};
@@ -19,6 +23,7 @@ const AUDIT_LOG: &str = "The audit log keeps the authors of all writes, if `audi
 pub(crate) struct ZnodeFacts {
     /// Whether these facts come from a current state.
     is_current: bool,
+    /// `None` if the znode does not exist.
     stat: Option<Stat>,
     /// The last creation or deletion of a child of the znode's parent.
     parent_changed: Option<Zxid>,
@@ -31,22 +36,20 @@ pub(crate) struct ZnodeFacts {
 /// The last thing that happened to a znode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ZnodeVerdict {
+    /// The znode has not changed since its creation.
     Created(Zxid),
     /// The data was written. Unless all ACL changes are known, one of them may be more recent.
-    Written {
-        zxid: Zxid,
-        knows_acl_changes: bool,
-    },
+    Written { zxid: Zxid, knows_acl_changes: bool },
+    /// Its ACL was changed after the last write of its data.
     AclChanged(Zxid),
     /// The znode was deleted. Unless `is_last` is set, it may have been recreated and deleted again
     /// since.
-    Deleted {
-        zxid: Zxid,
-        is_last: bool,
-    },
+    Deleted { zxid: Zxid, is_last: bool },
+    /// The znode is built in, and no client has changed it.
     BuiltIn,
     /// The znode does not exist, and no deletion is recorded.
     Forgotten,
+    /// The queried member's state may be stale.
     OldState,
 }
 
@@ -131,40 +134,53 @@ impl ZnodeVerdict {
 
 /// Judges a path.
 pub(crate) fn judge(facts: &ZnodeFacts, known: &KnownAuthors) -> ZnodeVerdict {
-    let recorded = |deletions: bool| {
-        known
-            .rare_changes
-            .iter()
-            .filter(move |(_, is_deletion)| *is_deletion == deletions)
-            .map(|(transaction, _)| transaction.at.zxid)
-    };
+    if !facts.is_current {
+        return ZnodeVerdict::OldState;
+    }
 
-    match (facts.stat, facts.deletion) {
-        _ if !facts.is_current => ZnodeVerdict::OldState,
-        (None, Some(zxid)) => ZnodeVerdict::Deleted { zxid, is_last: true },
-        (None, None) => recorded(true).max().map_or(ZnodeVerdict::Forgotten, |zxid| ZnodeVerdict::Deleted {
-            zxid,
-            is_last: facts.parent_changed == Some(zxid),
-        }),
-        (Some(stat), _) => {
-            let created = Zxid::from_wire(stat.czxid);
-            let zxid = Zxid::from_wire(stat.mzxid);
-            // Earlier ACL changes belong to a previous znode at this path.
-            let acl_changes = BTreeSet::from_iter(recorded(false).filter(|changed| *changed > created));
-            match acl_changes.last() {
-                Some(&last) if last > zxid => ZnodeVerdict::AclChanged(last),
-                _ if stat.version != 0 || stat.aversion > 0 => ZnodeVerdict::Written {
-                    zxid,
-                    knows_acl_changes: acl_changes.len() as i64 >= stat.aversion.into(),
-                },
-                _ if stat.mtime == 0 => ZnodeVerdict::BuiltIn,
-                _ => ZnodeVerdict::Created(zxid),
-            }
-        }
+    match &facts.stat {
+        Some(stat) => judge_existing(stat, known),
+        None => judge_missing(facts, known),
     }
 }
 
+fn judge_existing(stat: &Stat, known: &KnownAuthors) -> ZnodeVerdict {
+    let created = Zxid::from_wire(stat.czxid);
+    let written = Zxid::from_wire(stat.mzxid);
+
+    // Earlier ACL changes belong to a previous znode at this path.
+    let recorded = known.rare_changes.iter().filter(|(_, is_deletion)| !is_deletion);
+    let zxids = recorded.map(|(transaction, _)| transaction.at.zxid);
+    let acl_changes = BTreeSet::from_iter(zxids.filter(|changed| *changed > created));
+
+    if let Some(&last) = acl_changes.last()
+        && last > written
+    {
+        return ZnodeVerdict::AclChanged(last);
+    }
+    if stat.version != 0 || stat.aversion > 0 {
+        let knows_acl_changes = acl_changes.len() as i64 >= i64::from(stat.aversion);
+        return ZnodeVerdict::Written { zxid: written, knows_acl_changes };
+    }
+    if stat.mtime == 0 { ZnodeVerdict::BuiltIn } else { ZnodeVerdict::Created(written) }
+}
+
+fn judge_missing(facts: &ZnodeFacts, known: &KnownAuthors) -> ZnodeVerdict {
+    if let Some(zxid) = facts.deletion {
+        return ZnodeVerdict::Deleted { zxid, is_last: true };
+    }
+
+    // The records may lack a later deletion, unless the parent's children have not changed since.
+    let recorded = known.rare_changes.iter().filter(|(_, is_deletion)| *is_deletion);
+    match recorded.map(|(transaction, _)| transaction.at.zxid).max() {
+        Some(zxid) => ZnodeVerdict::Deleted { zxid, is_last: facts.parent_changed == Some(zxid) },
+        None => ZnodeVerdict::Forgotten,
+    }
+}
+
+/// The sentence, the evidence and the advice for a verdict.
 fn describe(path: &ZnodePath, facts: &ZnodeFacts, known: &KnownAuthors, verdict: ZnodeVerdict) -> Conclusion {
+    // The transaction, its kind, and the start of the sentence.
     let (zxid, kind, start) = match verdict {
         ZnodeVerdict::Created(zxid) => (zxid, "created", format!("{path} was created")),
         ZnodeVerdict::Written { zxid, knows_acl_changes: true } => {
@@ -187,26 +203,7 @@ fn describe(path: &ZnodePath, facts: &ZnodeFacts, known: &KnownAuthors, verdict:
                 format!("{path} is built in, and no client has written its data."),
             );
         }
-        ZnodeVerdict::Forgotten => {
-            // When a large subtree is deleted, the archive may keep only the last deletions, which
-            // are those of the topmost znodes.
-            let above = known
-                .around
-                .iter()
-                .filter(|change| is_below(path, &change.path))
-                .max_by_key(|change| (change.path.len(), change.at));
-            let above = above.map(|change| {
-                deletion_evidence(
-                    "Its ancestor",
-                    &change.path,
-                    change.at.zxid,
-                    Some(change.at.time),
-                    Some(&change.author),
-                )
-            });
-            let lack = format!("{path} does not exist, and no member remembers its deletion");
-            return Conclusion::unknown(lack).because(above).advise(AUDIT_LOG);
-        }
+        ZnodeVerdict::Forgotten => return describe_forgotten(path, known),
         ZnodeVerdict::OldState => return Conclusion::old_state(),
     };
 
@@ -218,24 +215,36 @@ fn describe(path: &ZnodePath, facts: &ZnodeFacts, known: &KnownAuthors, verdict:
     let time = transaction.map(|transaction| transaction.at.time).or(written);
     let when = time.map_or_else(|| format!("zxid {zxid}"), format::time);
 
-    let says = |text| Conclusion::new(verdict.name(), Tone::Neutral, text);
+    let conclusion = |text| Conclusion::new(verdict.name(), Tone::Neutral, text);
     let Some(author) = transaction.and_then(|transaction| transaction.author.as_ref()) else {
-        return says(format!("{start} at {when}, but no member has a record of the author."))
+        return conclusion(format!("{start} at {when}, but no member has a record of the author."))
             .advise(AUDIT_LOG);
     };
 
     let (cause, session) = describe_author(author);
-    let found = says(format!("{start} at {when} {cause}.")).because([Evidence::recorded(
-        time,
-        format!("Transaction {zxid}: {kind} {cause}."),
-    )
-    .about(session)]);
+    let evidence = Evidence::recorded(time, format!("Transaction {zxid}: {kind} {cause}.")).about(session);
+    let found = conclusion(format!("{start} at {when} {cause}.")).because([evidence]);
     match author {
         Author::SessionEnd { session, is_expiry: true, .. } => {
             found.advise(format!("`corral explain session {session}` says why it expired."))
         }
         _ => found,
     }
+}
+
+/// The conclusion for a missing znode whose deletion no member remembers.
+fn describe_forgotten(path: &ZnodePath, known: &KnownAuthors) -> Conclusion {
+    // When a large subtree is deleted, the archive may keep only the last deletions, which are
+    // those of the topmost znodes.
+    let of_ancestors = known.around.iter().filter(|change| is_below(path, &change.path));
+    let nearest = of_ancestors.max_by_key(|change| (change.path.len(), change.at));
+    let evidence = nearest.map(|change| {
+        let time = Some(change.at.time);
+        deletion_evidence("Its ancestor", &change.path, change.at.zxid, time, Some(&change.author))
+    });
+
+    let reason = format!("{path} does not exist, and no member remembers its deletion");
+    Conclusion::unknown(reason).because(evidence).advise(AUDIT_LOG)
 }
 
 /// Adds the last deletion of a descendant, which the znode's own stat may not show.

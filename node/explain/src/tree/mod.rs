@@ -1,6 +1,11 @@
 //! Shows znodes: their content, their watchers, who changed them, and who holds them as a lock.
 //!
-//! Data, children and ACLs are read with the viewer's identities, so ACLs apply as for a client.
+//! Data, children and ACLs are read with the identities of the *viewer*, the user who asks. So ACLs
+//! apply as for a client.
+//!
+//! [`znode`] builds the page of one znode, from its [`data`], its [`children`], its stat, its
+//! watchers and its [`changes`]. [`last_change`] and [`mod@locks`] answer `corral explain`,
+//! [`growth`] finds warnings for `corral status`, and [`mod@outline`] builds the console's sidebar.
 
 mod changes;
 mod children;
@@ -82,13 +87,30 @@ pub(super) fn znode(
         add_children(inquiry, &mut answer, path, parameters, "znode")?;
     }
 
+    answer.blocks.push(stat_block(inquiry, path, &stat, data.len(), &acl));
+
+    // The first few watchers and changes, with links to the full lists.
+    let few = Parameters::of(&[("limit", SUMMARY_ROWS)]);
+    for name in ["watchers", "changes"] {
+        let mut part = part(inquiry, name, path, &few)?;
+        if part.next.is_some() {
+            part.mark_excerpts();
+        }
+        answer.blocks.extend(part.blocks);
+        answer.blocks.extend(part.next.map(|_| Block::Links(vec![(format!("All {name}"), to(name))])));
+    }
+    Ok(answer)
+}
+
+/// The fields of a znode's stat, with its ACL and the usage of its quota.
+fn stat_block(inquiry: &Inquiry<'_>, path: &ZnodePath, stat: &Stat, data_bytes: usize, acl: &str) -> Block {
     let quota = inquiry.read(|machine| machine.quotas().find(|quota| quota.path == **path));
     let quota =
         quota.map(|quota| Cell::Text(format!("counts {} znodes and {} bytes", quota.count, quota.bytes)));
     let owner = Some(SessionId::from_wire(stat.ephemeral_owner)).filter(|owner| *owner != SessionId::NONE);
     let zxid = |zxid| Cell::Zxid(Zxid::from_wire(zxid));
     let fields = vec![
-        ("data_size_bytes", Cell::Bytes(data.len() as u64)),
+        ("data_size_bytes", Cell::Bytes(data_bytes as u64)),
         ("children", Cell::count(stat.num_children)),
         ("version", Cell::count(stat.version)),
         ("cversion", Cell::count(stat.cversion)),
@@ -102,18 +124,7 @@ pub(super) fn znode(
         ("acl", Cell::text(acl)),
         ("quota", quota.into()),
     ];
-    answer.blocks.push(Block::Fields { name: "stat", fields });
-
-    let few = Parameters::of(&[("limit", SUMMARY_ROWS)]);
-    for name in ["watchers", "changes"] {
-        let mut part = part(inquiry, name, path, &few)?;
-        if part.next.is_some() {
-            part.mark_excerpts();
-        }
-        answer.blocks.extend(part.blocks);
-        answer.blocks.extend(part.next.map(|_| Block::Links(vec![(format!("All {name}"), to(name))])));
-    }
-    Ok(answer)
+    Block::Fields { name: "stat", fields }
 }
 
 /// Answers the routes `children`, `usage`, `watchers` and `changes`.

@@ -58,9 +58,9 @@ pub(crate) fn outline(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Res
 fn row(path: ZnodePath, level: usize, stat: Option<Stat>, open: &[&str]) -> TreeRow {
     let children = stat.map(|stat| stat.num_children as usize);
     // ACLs are not inherited, so the way to a readable znode may lead through one that is not.
-    let is_open = open
-        .iter()
-        .any(|target| (*target == path.as_str() && children.is_some()) || step(&path, target).is_some());
+    let is_open = open.iter().any(|target| {
+        (*target == path.as_str() && children.is_some()) || child_towards(&path, target).is_some()
+    });
     TreeRow { path, level, kind: TreeRowKind::Znode { children, is_open: is_open && children != Some(0) } }
 }
 
@@ -70,8 +70,8 @@ fn shown_children(
     named: &[&str],
 ) -> BTreeMap<ZnodePath, Option<Stat>> {
     let mut shown = BTreeMap::from_iter(children(inquiry, parent, "", CHILDREN_SHOWN));
-    let steps = named.iter().filter_map(|path| ZnodePath::parse(step(parent, path)?).ok());
-    for child in steps {
+    let named_children = named.iter().filter_map(|path| ZnodePath::parse(child_towards(parent, path)?).ok());
+    for child in named_children {
         let found = inquiry
             .read(|machine| machine.contains(&child).then(|| readable_stat(machine, inquiry.viewer, &child)));
         shown.extend(found.map(|stat| (child, stat)));
@@ -80,7 +80,7 @@ fn shown_children(
 }
 
 /// The child of `parent` on the way to `path`, if `path` is below `parent`.
-fn step<'a>(parent: &str, path: &'a str) -> Option<&'a str> {
+fn child_towards<'a>(parent: &str, path: &'a str) -> Option<&'a str> {
     let below = path.strip_prefix(parent.trim_end_matches('/'))?.strip_prefix('/')?;
     let name = below.split('/').next().filter(|name| !name.is_empty())?;
     Some(&path[..path.len() - below.len() + name.len()])
@@ -102,7 +102,7 @@ mod tests {
             ("/", "//", None),
             ("/", "no path", None),
         ] {
-            assert_eq!(step(parent, path), child, "{parent} {path}");
+            assert_eq!(child_towards(parent, path), child, "{parent} {path}");
         }
     }
 }

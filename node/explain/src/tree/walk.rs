@@ -30,9 +30,15 @@ pub(crate) fn walk(
                 return;
             }
             left -= 1;
-            parents.extend(stat.filter(|stat| stat.num_children > 0).map(|_| (child.clone(), None)));
+            if stat.is_some_and(|stat| stat.num_children > 0) {
+                parents.push_back((child.clone(), None));
+            }
         }
-        parents.extend(children.get(ITEMS_PER_LOCK_MAX - 1).map(|(last, _)| (parent, Some(last.clone()))));
+
+        // After a full batch, the parent may have more children.
+        if let Some((last, _)) = children.get(ITEMS_PER_LOCK_MAX - 1) {
+            parents.push_back((parent, Some(last.clone())));
+        }
     }
 }
 

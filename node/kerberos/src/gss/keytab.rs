@@ -28,10 +28,10 @@ impl Gss {
     /// example.
     pub(crate) fn keys(&self, principal: &str) -> Result<Keys<'_>, Error> {
         let krb5 = &self.0;
-        let no = null_mut();
+        let null = null_mut();
         let name = CString::new(principal).unwrap_or_default();
-        let mut own = Selection { gss: self, context: no, principal: no, file: no, copy: no };
-        let mut keys = Keys(self, no);
+        let mut own = Selection { gss: self, context: null, principal: null, file: null, copy: null };
+        let mut keys = Keys(self, null);
 
         // SAFETY: Each handle is used only after the call that sets it has succeeded. `keys`
         // reopens the copy by name, so the copy outlives `own`.
@@ -43,7 +43,7 @@ impl Gss {
             if own.copy_entries()? == 0 {
                 return Err(Error { minor: 0, text: "no entry has this name".to_owned() });
             }
-            self.call(|minor| (krb5.gss_krb5_import_cred)(minor, no, no, own.copy, &mut keys.1))?;
+            self.call(|minor| (krb5.gss_krb5_import_cred)(minor, null, null, own.copy, &mut keys.1))?;
         }
         Ok(keys)
     }

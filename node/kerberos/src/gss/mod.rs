@@ -1,5 +1,9 @@
 //! Wraps the objects of the GSS-API library in Rust types that free them when dropped.
 //!
+//! GSS-API (RFC 2744) is the C interface to Kerberos. Each call returns a *major* status, which the
+//! RFC defines, and writes a *minor* status, which is Kerberos's own error code. In the wrappers of
+//! objects, field 0 is the loaded library, and field 1 is the handle.
+//!
 //! All `unsafe` blocks rely on one invariant: the handle in a [`Name`], [`Keys`] or [`Context`] is
 //! null or a live object of that kind, which nothing else owns. The library accepts null for each
 //! of them, and does not write to its inputs.
@@ -189,14 +193,14 @@ impl<'a> Keys<'a> {
     pub(crate) fn accept(&self, token: &[u8]) -> Result<Established<'a>, Error> {
         let Self(gss, keys) = self;
         let token = Buffer::of(token);
-        let no = null_mut();
+        let null = null_mut();
         let mut context = Context(gss, null_mut());
         let mut client = Name(gss, null_mut());
         let accept = gss.0.gss_accept_sec_context;
 
         // SAFETY: See the invariant.
         let reply = gss.call_for_bytes(|minor, reply| unsafe {
-            accept(minor, &mut context.1, *keys, &token, no, &mut client.1, no, reply, no, no, no)
+            accept(minor, &mut context.1, *keys, &token, null, &mut client.1, null, reply, null, null, null)
         })?;
         Ok(Established { context, client, reply })
     }
@@ -207,7 +211,7 @@ impl Context<'_> {
     pub(crate) fn continue_login(&mut self, service: &Name<'_>, token: &[u8]) -> Result<Vec<u8>, Error> {
         let gss = self.0;
         let token = Buffer::of(token);
-        let no = null_mut();
+        let null = null_mut();
         let initiate = gss.0.gss_init_sec_context;
         let flags = MUTUAL_WITH_INTEGRITY;
 
@@ -215,18 +219,18 @@ impl Context<'_> {
         gss.call_for_bytes(|minor, next| unsafe {
             initiate(
                 minor,
-                no,
+                null,
                 &mut self.1,
                 service.1,
                 &Oid::KERBEROS,
                 flags,
                 0,
-                no,
+                null,
                 &token,
-                no,
+                null,
                 next,
-                no,
-                no,
+                null,
+                null,
             ) & !CONTINUE_NEEDED
         })
     }
@@ -245,10 +249,10 @@ impl Context<'_> {
     pub(crate) fn unwrap(&self, token: &[u8]) -> Result<Vec<u8>, Error> {
         let Self(gss, context) = self;
         let token = Buffer::of(token);
-        let no = null_mut();
+        let null = null_mut();
         // SAFETY: See the invariant.
         gss.call_for_bytes(|minor, message| unsafe {
-            (gss.0.gss_unwrap)(minor, *context, &token, message, no, no)
+            (gss.0.gss_unwrap)(minor, *context, &token, message, null, null)
         })
     }
 

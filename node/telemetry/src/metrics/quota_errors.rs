@@ -14,10 +14,11 @@ pub struct QuotaErrors(Mutex<BTreeMap<String, u64>>);
 impl QuotaErrors {
     /// Counts a write that exceeded a quota, if the limit is a hard one.
     pub fn record(&self, over_quota: &OverQuota) {
-        let namespace = over_quota.path.split('/').nth(1).filter(|name| name.len() <= NAMESPACE_BYTES_MAX);
-        let Some(namespace) = namespace.filter(|_| over_quota.limit.hard) else {
+        if !over_quota.limit.hard {
             return;
-        };
+        }
+        let namespace = over_quota.path.split('/').nth(1).filter(|name| name.len() <= NAMESPACE_BYTES_MAX);
+        let Some(namespace) = namespace else { return };
 
         let mut counts = self.0.lock();
         if counts.len() < NAMESPACES_MEASURED_MAX || counts.contains_key(namespace) {

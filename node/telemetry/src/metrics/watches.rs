@@ -11,9 +11,11 @@ use super::{Sample, Value};
 /// the replica's lock.
 #[derive(Debug, Default)]
 pub struct WatchMetrics {
+    /// Watches that clients have set, by kind.
     armed_by_kind: [Counter; WatchKind::ALL.len()],
     /// Events that live watches of this member have queued for clients.
     pub events_fired: Counter,
+    /// Missed events that were sent later, by cause.
     replayed_by_cause: [Counter; CatchUpCause::ALL.len()],
     /// Times that a client may have missed events, because the history did not reach back far
     /// enough or had too many changes.
@@ -29,6 +31,7 @@ pub struct WatchMetrics {
     pub left_out: Counter,
     /// Watches rejected because the watches of this member's clients exceed their memory limit.
     pub refused: Counter,
+    /// Writes over a soft quota, and over a hard one.
     quotas_exceeded_by_limit: [Counter; 2],
 }
 

@@ -1,6 +1,10 @@
 //! Records when and by whom each transaction was made.
 //!
 //! The paths that a transaction changed are not stored here, because the history has them.
+//!
+//! Many transactions have the same author, so there are two ring buffers. One has the [`Author`]s,
+//! numbered in the order in which they were added. The other has a small [`Stamp`] for each
+//! transaction: its zxid, its time and the number of its author.
 use std::sync::Arc;
 
 use consensus::random::Hashing;
@@ -69,6 +73,7 @@ struct KnownWriter {
     /// The attachment and the number of identities. A connection only gains identities, so their
     /// number shows whether they have changed.
     key: (Attachment, usize),
+    /// The number of the author's record.
     number: u64,
 }
 
@@ -77,6 +82,7 @@ struct KnownWriter {
 pub struct Authors {
     stamps: Ring<Stamp>,
     authors: Ring<Arc<Author>>,
+    /// The current author of each session that has written.
     writers: HashMap<SessionId, KnownWriter, Hashing>,
 }
 

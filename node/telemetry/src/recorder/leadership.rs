@@ -26,7 +26,9 @@ pub struct ExpiryDecision {
 /// What a member tracks while it leads.
 #[derive(Debug, Default)]
 pub(super) struct Leadership {
+    /// The members that do not respond, each with the time at which it stopped.
     silent_since: BTreeMap<MemberId, Millis>,
+    /// The sessions that operators have asked to end, each with the time and the operator.
     ended_by_operators: BTreeMap<SessionId, (Millis, String)>,
 }
 

@@ -1,5 +1,11 @@
 //! Builds a session report: what this member knows about one session, and how complete that is.
 //!
+//! Ring buffers forget, so each list in a report comes with the range in which it is complete, such
+//! as `events` with `events_since`. A *run* of a member lasts from its start to its stop. A
+//! *return* is a client's attempt to resume its session after the end, which is recorded as a
+//! *rejected attach*. When a session expires, a shortened report goes into the archive, which
+//! survives a restart.
+//!
 //! Members send session reports to each other as JSON, and the archive stores them. New fields must
 //! therefore have a default, and the default must not claim any knowledge.
 use std::collections::BTreeMap;
@@ -99,21 +105,22 @@ impl Recorder {
         let mut session_report = self.report_from_rings(id, path, open, report_context);
 
         // A snapshot skips commands, so an expiry that was archived before one may lack a later
-        // return.
-        let mut is_continuous = true;
-        for (archived, is_continuous) in
-            self.archive.search(SESSION_REPORT_RECORDS_MAX, |record| match record {
-                Record::Expiry(expiry) if expiry.end.session == id => {
-                    Some((expiry.session_report.clone(), is_continuous))
-                }
-                Record::Member(MemberEvent { kind: MemberEventKind::SnapshotInstalled, .. }) => {
-                    is_continuous = false;
-                    None
-                }
-                _ => None,
-            })
-        {
-            session_report.knows_returns |= archived.knows_returns && is_continuous;
+        // return. The search goes from the newest record to the oldest.
+        let mut has_later_snapshot = false;
+        let archived_reports = self.archive.search(SESSION_REPORT_RECORDS_MAX, |record| match record {
+            Record::Expiry(expiry) if expiry.end.session == id => {
+                let knows_returns = expiry.session_report.knows_returns && !has_later_snapshot;
+                Some(SessionReport { knows_returns, ..expiry.session_report.clone() })
+            }
+            Record::Member(MemberEvent { kind: MemberEventKind::SnapshotInstalled, .. }) => {
+                has_later_snapshot = true;
+                None
+            }
+            _ => None,
+        });
+
+        for archived in archived_reports {
+            session_report.knows_returns |= archived.knows_returns;
             session_report.archived.push(SessionReport { knows_returns: false, ..archived });
         }
         session_report
@@ -159,6 +166,7 @@ impl Recorder {
         self.archive.settle(records, report_context.now);
     }
 
+    /// Builds a report from the ring buffers alone, without the archive.
     fn report_from_rings(
         &self,
         id: SessionId,
@@ -190,6 +198,7 @@ impl Recorder {
 }
 
 impl SessionReport {
+    /// Adds the events of the session, and its watch requests at `path` and above.
     fn add_applied(&mut self, recorder: &Recorder, id: SessionId, path: Option<&ZnodePath>, applied: Moment) {
         let records = recorder.applied_records();
         let events = &records.sessions.events;
@@ -197,8 +206,9 @@ impl SessionReport {
 
         let own = events.iter().filter(|event| event.session == id);
         self.events = own.clone().rev().take(SESSION_REPORT_RECORDS_MAX).cloned().collect();
-        let cut = self.events.get(SESSION_REPORT_RECORDS_MAX - 1).map(|oldest| oldest.at);
-        self.events_since = records.complete_after(cut.or(events.cut_at(|event| event.at, applied)));
+        let oldest_at_limit = self.events.get(SESSION_REPORT_RECORDS_MAX - 1).map(|oldest| oldest.at);
+        self.events_since =
+            records.complete_after(oldest_at_limit.or(events.cut_at(|event| event.at, applied)));
 
         // Always include the first event and the end, so that a client that keeps retrying its
         // expired session cannot evict them.
@@ -210,10 +220,12 @@ impl SessionReport {
         let concerns = |watched: &str| **path == *watched || ancestors(path).any(|up| up == watched);
         let own = requests.iter().rev().filter(|request| request.session == id && concerns(&request.path));
         self.watch_requests = own.take(PAGE_ROWS_MAX).cloned().collect();
-        let cut = self.watch_requests.get(PAGE_ROWS_MAX - 1).map(|oldest| oldest.at);
-        self.watches_since = records.complete_after(cut.or(requests.cut_at(|request| request.at, applied)));
+        let oldest_at_limit = self.watch_requests.get(PAGE_ROWS_MAX - 1).map(|oldest| oldest.at);
+        self.watches_since =
+            records.complete_after(oldest_at_limit.or(requests.cut_at(|request| request.at, applied)));
     }
 
+    /// Adds the session's ended connections, and its notices.
     fn add_connections(&mut self, recorder: &Recorder, id: SessionId) {
         let records = recorder.connections();
         let ended_at =
@@ -225,17 +237,18 @@ impl SessionReport {
                 .filter(|connection| connection.session == id)
                 .take(SESSION_REPORT_RECORDS_MAX);
             let own: Vec<_> = own.cloned().collect();
-            let cut =
+            let oldest_at_limit =
                 own.get(SESSION_REPORT_RECORDS_MAX - 1).map(ended_at).or(ring.cut_at(ended_at, Millis::MAX));
-            self.connections_since = self.connections_since.max(cut);
+            self.connections_since = self.connections_since.max(oldest_at_limit);
             self.connections.extend(own);
         }
 
         let own = records.notices.iter().rev().filter(|notice| notice.session == id);
         self.notices = own.take(PAGE_ROWS_MAX).cloned().collect();
-        let cut = self.notices.get(PAGE_ROWS_MAX - 1).map(|oldest| oldest.time);
-        self.notices_since =
-            cut.or(records.notices.cut_at(|notice| notice.time, Millis::MAX)).or(Some(Millis::MIN));
+        let oldest_at_limit = self.notices.get(PAGE_ROWS_MAX - 1).map(|oldest| oldest.time);
+        self.notices_since = oldest_at_limit
+            .or(records.notices.cut_at(|notice| notice.time, Millis::MAX))
+            .or(Some(Millis::MIN));
 
         if self.is_off {
             self.connections_since = Some(Millis::MAX);
@@ -243,6 +256,7 @@ impl SessionReport {
         }
     }
 
+    /// Adds the last connections from the session's address that were refused before its end.
     fn add_refusals(&mut self, recorder: &Recorder, at: Moment, end: &SessionEnd) {
         let Ok(address) = end.address.parse::<IpAddr>() else { return };
         let refused = &recorder.connections().refused;
@@ -252,10 +266,12 @@ impl SessionReport {
         self.refused_since = refused.cut_at(|refusal| refusal.time, Millis::MAX).or(Some(recorder.started));
     }
 
+    /// Adds what happened to this member before the session's end: stalls within the last timeout,
+    /// the last change of the leader, and its own start.
     fn add_outages(&mut self, recorder: &Recorder, at: Moment, end: &SessionEnd, now: Millis) {
         let series = recorder.series();
         let timeout_began = at.time - Millis::from(end.timeout_ms);
-        let is_relevant = |event: &&MemberEvent| match event.kind {
+        let is_stall_in_timeout = |event: &&MemberEvent| match event.kind {
             MemberEventKind::Stalled { millis } => {
                 event.time >= timeout_began && event.time - millis <= at.time
             }
@@ -266,7 +282,7 @@ impl SessionReport {
         };
 
         let leader = series.events.iter().filter(is_about_leader).rfind(|event| event.time <= at.time);
-        self.outages = series.events.iter().filter(is_relevant).chain(leader).copied().collect();
+        self.outages = series.events.iter().filter(is_stall_in_timeout).chain(leader).copied().collect();
         self.outages.push(MemberEvent { time: recorder.started, kind: MemberEventKind::Started });
 
         // A stall is recorded with the first sample after it, so one may be missing while that
@@ -280,17 +296,17 @@ impl SessionReport {
     /// Reduces the report to the part that explains an expiry, and withdraws its claims to be
     /// complete in the other parts.
     fn shortened(mut self, end: SessionEvent) -> Self {
-        let last = end.end().map(|ended| ended.attachment);
+        let last_attachment = end.end().map(|ended| ended.attachment);
         let first_return =
             self.events.iter().find(|event| event.is_rejected_attach() && event.at >= end.at).cloned();
         self.events.retain(|event| {
-            event
-                .attach()
-                .is_some_and(|attach| attach.attachment.get() == 1 || Some(attach.attachment) == last)
+            event.attach().is_some_and(|attach| {
+                attach.attachment.get() == 1 || Some(attach.attachment) == last_attachment
+            })
         });
         self.events.extend([end].into_iter().chain(first_return));
 
-        self.connections.retain(|connection| Some(connection.attachment) == last);
+        self.connections.retain(|connection| Some(connection.attachment) == last_attachment);
         self.connections.iter_mut().for_each(|connection| connection.keep_last_events(ARCHIVED_MAX));
         self.notices.truncate(ARCHIVED_MAX);
         self.silent_members.clear();

@@ -1,4 +1,8 @@
 //! Records the lifecycle of sessions, and the watches that they set and remove.
+//!
+//! Every member derives these records from the commands that it applies. A session *attaches* to a
+//! connection when it is opened, and at each reconnect. Its *attachment* numbers these connections,
+//! from 1.
 use machine::{Action, Applied, Command, ConnectionId, EndedSession, Outcome, WatchKind};
 use proto::limits::ENDED_SESSION_PATHS_MAX;
 use proto::{Attachment, MemberId, SessionId, ZnodePath, Zxid};
@@ -99,6 +103,10 @@ pub struct KnownWatch {
     pub fired: Option<Zxid>,
 }
 
+/// The position of a watch request among those of its session: the attachment, the number of the
+/// watch update on that connection, and the index within that update.
+pub type RequestOrder = (u32, u32, u16);
+
 /// A watch that was set or removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchRequest {
@@ -106,9 +114,8 @@ pub struct WatchRequest {
     pub at: Moment,
     /// The session that made the request.
     pub session: SessionId,
-    /// The position among the session's requests: the attachment, the number of the watch update,
-    /// and the index within that update.
-    pub order: (u32, u32, u16),
+    /// The position among the session's requests.
+    pub order: RequestOrder,
     /// The last zxid that the reply showed.
     pub zxid: Zxid,
     /// The watched path.
@@ -137,6 +144,7 @@ impl SessionRecords {
     }
 
     /// Records the watch requests of a command, and returns its event for the caller to record.
+    /// `decide` returns what the leader knows about an expiry.
     pub(super) fn applied(
         &mut self,
         at: Moment,

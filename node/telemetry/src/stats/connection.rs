@@ -3,6 +3,9 @@
 //! [`ConnectionTraffic`] belongs to the connection, and counts in its own fields.
 //! [`ConnectionTraffic::publish`] adds these counts to the member's totals and to the
 //! [`PublishedStats`] that other threads read.
+//!
+//! A *namespace* is a top-level znode, by which ZooKeeper counts bytes. The *cxid* is the xid of a
+//! client's request. The [`Trace`] is the connection's record for `corral explain`.
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,6 +19,9 @@ use super::trace::Trace;
 use super::{Namespace, Stats};
 use crate::metrics::Distribution;
 use crate::recorder::connections::SentEvent;
+
+/// The length field in front of each packet.
+const LENGTH_BYTES: u64 = 4;
 
 /// The facts about a request that its reply needs for statistics.
 #[derive(Clone, Copy, Debug)]
@@ -31,20 +37,25 @@ pub struct RequestInfo {
 pub(super) struct UnpublishedTraffic {
     /// Whether bytes have arrived, even if they complete no packet.
     pub(super) has_heard: bool,
+    /// The number of packets received, and of packets sent.
     pub(super) received: u64,
     pub(super) sent: u64,
     pub(super) bytes_received: u64,
+    /// The bytes of replies, except those to pings.
     pub(super) reply_bytes: u64,
     /// Reply sizes in bytes.
     pub(super) reply_sizes: Distribution,
+    /// The size of the last reply in bytes.
     pub(super) last_reply: u64,
     pub(super) event_bytes: u64,
+    /// The watch events that were encoded.
     pub(super) events: Vec<SentEvent>,
+    /// The number of replies with an error.
     pub(super) errors: u64,
     /// Latencies of requests. Requests that arrive together and are answered together have the same
     /// latency.
     pub(super) runs: Vec<LatencyCount>,
-    /// Bytes read.
+    /// Bytes read, by namespace.
     pub(super) namespaces: Vec<(Namespace, Distribution)>,
 }
 
@@ -72,9 +83,11 @@ pub(super) enum Kind {
 pub(super) struct PublishedStats {
     address: SocketAddr,
     established_ms: i64,
+    /// The number of requests without a reply yet.
     queued: usize,
     received: u64,
     sent: u64,
+    /// The session, with its timeout in milliseconds.
     session: Option<(SessionId, u32)>,
     is_four_letter_word: bool,
     uses_tls: bool,
@@ -104,7 +117,9 @@ pub struct ConnectionTraffic {
     connection_id: u64,
     /// Counts reads, to sample their paths.
     pub(super) reads: u64,
+    /// Whether events were encoded that the socket has not accepted yet.
     pub(super) has_unsent_events: bool,
+    /// Whether the events that the client had missed have been encoded.
     pub(super) is_caught_up: bool,
     pub(super) published: Arc<Mutex<PublishedStats>>,
     pub(super) unpublished: UnpublishedTraffic,
@@ -267,13 +282,13 @@ impl ConnectionTraffic {
     pub const fn packet_received(&mut self, bytes: usize) {
         self.unpublished.has_heard = true;
         self.unpublished.received += 1;
-        self.unpublished.bytes_received += bytes as u64 + 4;
+        self.unpublished.bytes_received += bytes as u64 + LENGTH_BYTES;
     }
 
     /// Counts a sent reply of `bytes` bytes, with its length field.
     pub fn reply_sent(&mut self, xid: Xid, bytes: usize) {
         self.other_packet_sent();
-        self.unpublished.last_reply = bytes as u64 - 4;
+        self.unpublished.last_reply = bytes as u64 - LENGTH_BYTES;
         self.unpublished.reply_sizes.add(self.unpublished.last_reply, 1);
         // ZooKeeper counts replies to pings in the sizes, but not in the bytes.
         if xid != Xid::PING {
@@ -290,7 +305,7 @@ impl ConnectionTraffic {
     /// Counts sent watch events and their bytes.
     pub const fn events_sent(&mut self, count: usize, bytes: usize) {
         self.unpublished.sent += count as u64;
-        self.unpublished.event_bytes += bytes as u64 - 4 * count as u64;
+        self.unpublished.event_bytes += bytes as u64 - LENGTH_BYTES * count as u64;
     }
 
     /// Records the latency of a request whose reply was queued at `now` with `zxid`.
@@ -316,6 +331,7 @@ impl ConnectionTraffic {
         }
     }
 
+    /// Counts an answered request, and remembers it as the latest operation.
     fn count(
         &mut self,
         op: &'static str,

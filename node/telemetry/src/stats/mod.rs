@@ -2,6 +2,9 @@
 //!
 //! A connection counts locally, and publishes once in each pass of its loop. A request therefore
 //! costs a few additions, and a pass takes two locks that are rarely contended.
+//!
+//! [`Stats`] has the totals, which four-letter words such as `mntr` and `cons` show. Each
+//! connection counts in a [`ConnectionTraffic`].
 
 mod connection;
 pub mod leadership;
@@ -29,16 +32,18 @@ use crate::recorder::Recorder;
 
 /// The number of shards for the totals, so that connections that publish at the same time mostly
 /// take different locks.
-const PARTS: usize = 16;
+const SHARDS: usize = 16;
 
 /// Statistics of all traffic since the start or the last reset, and of each connection.
 #[derive(Debug)]
 pub struct Stats {
     started: Instant,
-    parts: [Part; PARTS],
+    shards: [Shard; SHARDS],
     connections: Mutex<Connections>,
     namespaces: Namespaces,
+    /// The number of requests without a reply yet.
     outstanding: AtomicUsize,
+    /// The sizes of the log entries that this member has proposed.
     proposals: Mutex<Option<Sizes>>,
     last_flush: Mutex<Option<Flush>>,
     slow_syncs: AtomicU64,
@@ -50,7 +55,7 @@ pub struct Stats {
 /// One shard of the totals, aligned so that no two shards share a cache line.
 #[derive(Debug, Default)]
 #[repr(align(128))]
-struct Part(Mutex<TrafficTotals>);
+struct Shard(Mutex<TrafficTotals>);
 
 /// The published totals of some connections.
 #[derive(Debug, Default)]
@@ -74,6 +79,7 @@ struct TrafficTotals {
 #[derive(Debug, Default)]
 struct Connections {
     last_id: u64,
+    /// The traffic of the current second, for the recorder.
     open: HashMap<u64, Arc<Mutex<PublishedStats>>, Hashing>,
 }
 
@@ -113,7 +119,7 @@ impl Stats {
     pub fn new(recorder: Arc<Recorder>) -> Self {
         Self {
             started: Instant::now(),
-            parts: std::array::from_fn(|_| Part::default()),
+            shards: std::array::from_fn(|_| Shard::default()),
             connections: Mutex::default(),
             namespaces: Namespaces::default(),
             outstanding: AtomicUsize::new(0),
@@ -143,8 +149,8 @@ impl Stats {
 
     /// Numbers of packets received and sent.
     pub fn packets(&self) -> (u64, u64) {
-        self.all_parts().fold((0, 0), |(received, sent), part| {
-            let totals = part.0.lock();
+        self.all_shards().fold((0, 0), |(received, sent), shard| {
+            let totals = shard.0.lock();
             (received + totals.received, sent + totals.sent)
         })
     }
@@ -167,7 +173,7 @@ impl Stats {
     /// Latencies of all requests.
     pub fn latency(&self) -> RequestLatency {
         let mut latency = Distribution::default();
-        self.all_parts().for_each(|part| latency.merge(&part.0.lock().latency));
+        self.all_shards().for_each(|shard| latency.merge(&shard.0.lock().latency));
         RequestLatency {
             min: Duration::from_micros(latency.min_or_zero()),
             average_ms: latency.mean() / 1_000.0,
@@ -186,8 +192,8 @@ impl Stats {
         let mut events = 0;
         let mut replies = 0;
 
-        for part in self.all_parts() {
-            let totals = part.0.lock();
+        for shard in self.all_shards() {
+            let totals = shard.0.lock();
             reads.merge(&totals.reads, now);
             updates.merge(&totals.updates, now);
             merge_each(&mut namespaces, &totals.namespaces);
@@ -248,7 +254,7 @@ impl Stats {
     /// Sizes of replies.
     pub fn reply_sizes(&self) -> Option<Sizes> {
         let mut replies = Distribution::default();
-        self.all_parts().for_each(|part| replies.merge(&part.0.lock().reply_sizes));
+        self.all_shards().for_each(|shard| replies.merge(&shard.0.lock().reply_sizes));
         let Distribution { count, min, max, .. } = replies;
         (count > 0).then(|| Sizes { last: self.last_reply.load(Relaxed), min, max })
     }
@@ -265,7 +271,7 @@ impl Stats {
 
     /// Resets the totals.
     pub fn reset(&self) {
-        self.all_parts().for_each(|part| *part.0.lock() = TrafficTotals::default());
+        self.all_shards().for_each(|shard| *shard.0.lock() = TrafficTotals::default());
         self.namespaces.reset();
         *self.proposals.lock() = None;
     }
@@ -283,12 +289,12 @@ impl Stats {
         open.into_iter().map(|(_, connection)| connection.lock().snapshot(self.started)).collect()
     }
 
-    fn all_parts(&self) -> impl Iterator<Item = &Part> {
-        self.parts.iter()
+    fn all_shards(&self) -> impl Iterator<Item = &Shard> {
+        self.shards.iter()
     }
 
     fn publish(&self, connection: u64, traffic: &UnpublishedTraffic) {
-        let totals = &mut *self.parts[usize::try_from(connection).unwrap_or(0) % PARTS].0.lock();
+        let totals = &mut *self.shards[usize::try_from(connection).unwrap_or(0) % SHARDS].0.lock();
         totals.received += traffic.received;
         totals.sent += traffic.sent;
         totals.bytes_received += traffic.bytes_received;

@@ -176,8 +176,8 @@ impl Stats {
     /// The rates and latencies since the last call, which was `seconds` ago.
     pub fn take_second(&self, seconds: f32) -> Second {
         let mut all = SecondTraffic::default();
-        for part in self.all_parts() {
-            let TrafficTotals { second, .. } = &mut *part.0.lock();
+        for shard in self.all_shards() {
+            let TrafficTotals { second, .. } = &mut *shard.0.lock();
             all.events += std::mem::take(&mut second.events);
             for (sum, part) in [(&mut all.reads, &mut second.reads), (&mut all.writes, &mut second.writes)] {
                 if !part.is_empty() {

@@ -3,6 +3,11 @@
 //! A write waits for the *quorum*: the fastest majority of the voters. So a slow disk or a long
 //! round trip delays all writes only if the quorum needs that member. No rule compares the clocks
 //! of two members.
+//!
+//! Each member reports the mean latency of its clients' writes, and the mean duration of each
+//! *stage*, such as an fsync or an apply. [`judge`] decides whether writes are slow on the slowest
+//! member. [`find_cause`] then tries these causes in order: that member alone, a disk, the network,
+//! apply, a lack of CPU, and an election. If none fits, the writes are queuing.
 
 mod wording;
 
@@ -38,6 +43,7 @@ const FOLLOWER_SHARE_MIN: f32 = 1.0 / 8.0;
 /// How writes are performing. The `Reporter` is the member with the highest write latency.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum WritesVerdict<'a> {
+    /// No write has completed.
     Idle,
     Normal(Reporter<'a>),
     Slow(Reporter<'a>, Cause<'a>),
@@ -58,11 +64,15 @@ type Reporter<'a> = (MemberId, &'a MemberState);
 pub(super) enum Cause<'a> {
     /// The follower that the slow writes go through, although the quorum does not need it.
     Follower,
+    /// That member's fsyncs are slow.
     Disk(Reporter<'a>),
+    /// That member's round trip to the leader is long.
     Network(Reporter<'a>),
+    /// The leader takes long to apply entries.
     Apply(Reporter<'a>),
     /// The second `Reporter` is starved of CPU.
     Starved(Reporter<'a>, Reporter<'a>),
+    /// No stage explains the latency, so writes wait behind each other or for a CPU.
     Queue(Reporter<'a>),
     /// Some writes have waited for a new leader.
     Election,
@@ -102,13 +112,13 @@ pub(super) fn judge(roster: &Roster) -> WritesVerdict<'_> {
         return WritesVerdict::Unknown(*id);
     }
 
-    let unrecorded = roster.states.iter().find(|(_, state)| !state.is_recording).map(|(id, _)| *id);
-    let leader = match (stuck(roster), leader, unrecorded) {
-        (Some(stuck), ..) => return stuck,
-        (None, None, _) => return WritesVerdict::NoLeader,
-        (None, Some(_), Some(id)) => return WritesVerdict::Unknown(id),
-        (None, Some(leader), None) => leader,
-    };
+    if let Some(verdict) = judge_blocked_writes(roster) {
+        return verdict;
+    }
+    let Some(leader) = leader else { return WritesVerdict::NoLeader };
+    if let Some((id, _)) = roster.states.iter().find(|(_, state)| !state.is_recording) {
+        return WritesVerdict::Unknown(*id);
+    }
 
     // Each member also rejects writes of its own clients before they reach the leader.
     let has_rejected = roster.states.values().any(|state| state.recent.rejected > 0.0);
@@ -133,6 +143,7 @@ pub(super) fn judge(roster: &Roster) -> WritesVerdict<'_> {
     }
 }
 
+/// Finds out why writes are slow. `worst` is the member with the highest latency.
 fn find_cause<'a>(
     roster: &'a Roster,
     (leader_id, leader): Reporter<'a>,
@@ -150,7 +161,7 @@ fn find_cause<'a>(
     }
 
     let needed = last_of_quorum(roster, leader_id, leader);
-    let sync = needed.1.stage(Fsync);
+    let fsync = needed.1.stage(Fsync);
     let round_trip = needed.1.round_trip(leader_id).unwrap_or(0.0);
 
     let starved = [(leader_id, leader), (id, worst)].into_iter().find(|(_, state)| was_paused(state));
@@ -160,21 +171,26 @@ fn find_cause<'a>(
     let explains =
         |micros: f32| micros > latency * STAGE_SHARE_MIN && (starved.is_none() || 2.0 * micros > SLOW_MICROS);
     // Blame a disk of ordinary speed only if it accounts for much of the latency.
-    let is_sync_slow = 2.0 * sync > SLOW_MICROS || 3.0 * sync > latency;
+    let is_fsync_slow = 2.0 * fsync > SLOW_MICROS || 3.0 * fsync > latency;
 
-    match starved {
-        _ if explains(sync) && is_sync_slow && sync >= round_trip.max(apply) => Cause::Disk(needed),
-        _ if explains(round_trip) && round_trip >= apply => Cause::Network(needed),
-        _ if explains(apply) => Cause::Apply(needed),
-        Some(starved) => Cause::Starved(needed, starved),
-        None if worst.has_new_leader => Cause::Election,
-        None => Cause::Queue(needed),
+    if explains(fsync) && is_fsync_slow && fsync >= round_trip.max(apply) {
+        Cause::Disk(needed)
+    } else if explains(round_trip) && round_trip >= apply {
+        Cause::Network(needed)
+    } else if explains(apply) {
+        Cause::Apply(needed)
+    } else if let Some(starved) = starved {
+        Cause::Starved(needed, starved)
+    } else if worst.has_new_leader {
+        Cause::Election
+    } else {
+        Cause::Queue(needed)
     }
 }
 
 /// Judges writes that are still blocked. No latency has been measured yet, either for them or for
 /// the operation that blocks them.
-fn stuck(roster: &Roster) -> Option<WritesVerdict<'_>> {
+fn judge_blocked_writes(roster: &Roster) -> Option<WritesVerdict<'_>> {
     let (id, _, millis) = overdue(roster).find(|(_, kind, _)| *kind == WorkKind::ClientWrite)?;
 
     // A missing leader, or slow fsyncs that have completed, are a better explanation.
@@ -193,6 +209,7 @@ fn overdue(roster: &Roster) -> impl Iterator<Item = (MemberId, WorkKind, i64)> {
 
 /// The overdue operations that can block writes.
 fn hanging(roster: &Roster) -> impl Iterator<Item = (MemberId, WorkKind, i64)> {
+    // The kinds are ordered, and those before `AuditWrite` concern a disk, Raft or a peer.
     overdue(roster).filter(|(_, kind, _)| *kind < WorkKind::AuditWrite)
 }
 
@@ -205,7 +222,9 @@ fn paused_in_quorum(roster: &Roster) -> Option<(MemberId, &MemberState)> {
     let voters = roster.voters();
     let answering = voters.iter().filter_map(|id| Some((*id, roster.states.get(id)?)));
     let (paused, running): (Vec<_>, Vec<_>) = answering.partition(|(_, state)| was_paused(state));
-    paused.first().copied().filter(|_| running.len() <= voters.len() / 2)
+
+    let has_running_majority = running.len() > voters.len() / 2;
+    if has_running_majority { None } else { paused.first().copied() }
 }
 
 /// The slowest member that a commit waits for.
@@ -219,5 +238,7 @@ fn last_of_quorum<'a>(
     let mut answering: Vec<_> = voters.iter().filter_map(|id| Some((*id, roster.states.get(id)?))).collect();
     answering.retain(|(_, state)| state.stage(Fsync) > 0.0);
     answering.sort_by(|(_, a), (_, b)| cost(a).total_cmp(&cost(b)));
+
+    // The member that completes the majority, or the slowest one if too few have reported an fsync.
     answering.get(voters.len() / 2).or(answering.last()).copied().unwrap_or((leader_id, leader))
 }

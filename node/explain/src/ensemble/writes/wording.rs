@@ -1,4 +1,7 @@
 //! Turns the verdict about writes into text, and builds the table of write stages.
+//!
+//! Each verdict becomes a [`Conclusion`]: a sentence, evidence added with `because`, and advice
+//! added with `advise`. A [`Reporter`] is a member's id with the state that it has reported.
 use node_telemetry::recorder::series::WriteStage::{Apply, Batch, Commit, Connection, Fsync};
 use proto::MemberId;
 
@@ -9,68 +12,77 @@ use crate::ensemble::{MemberState, Roster};
 
 /// The sentence, the evidence and the advice for a verdict.
 pub(in crate::ensemble) fn describe(roster: &Roster, verdict: &WritesVerdict<'_>) -> Conclusion {
-    let says = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
-    let conclusion = match *verdict {
+    let pauses = roster.states.iter().filter(|(_, state)| was_paused(state)).map(|(id, state)| {
+        let pause = format::micros(state.recent.timer_delay);
+        Evidence::recorded(None, format!("Member {id} was paused for at least {pause}."))
+    });
+    describe_verdict(roster, verdict).because(pauses)
+}
+
+fn describe_verdict(roster: &Roster, verdict: &WritesVerdict<'_>) -> Conclusion {
+    let conclusion = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
+    let see_status = "`corral status` shows which members are missing.";
+
+    match *verdict {
         WritesVerdict::Idle => {
-            says(Tone::Neutral, format!("No writes completed in the last {RECENT_SECONDS} seconds."))
-                .advise("Try again while clients are writing.")
+            let text = format!("No writes completed in the last {RECENT_SECONDS} seconds.");
+            conclusion(Tone::Neutral, text).advise("Try again while clients are writing.")
         }
         WritesVerdict::Normal(slowest) => {
             let took = format::micros(slowest.1.recent.write_mean);
-            says(Tone::Good, format!("Writes are not slow: they take {took} on average on the slowest member."))
-                .because([latency(slowest)])
-                .advise(match roster.states.values().any(was_paused) {
-                    true => "Clients may have waited longer, because a paused member does not read requests.",
-                    false => "If a client waits longer, the delay is in its own process or in the network.",
-                })
+            let text = format!("Writes are not slow: they take {took} on average on the slowest member.");
+            let advice = if roster.states.values().any(was_paused) {
+                "Clients may have waited longer, because a paused member does not read requests."
+            } else {
+                "If a client waits longer, the delay is in its own process or in the network."
+            };
+            conclusion(Tone::Good, text).because([latency(slowest)]).advise(advice)
         }
         WritesVerdict::Slow(slowest, cause) => {
             let (text, evidence, advice) = describe_cause(roster, slowest, cause);
-            says(Tone::Warning, text).because([latency(slowest)].into_iter().chain(evidence)).advise(advice)
+            conclusion(Tone::Warning, text).because([latency(slowest)]).because(evidence).advise(advice)
         }
         WritesVerdict::Stuck(id, millis) => {
-            let causes = Vec::from_iter(hanging(roster).map(|(id, kind, millis)| {
-                Evidence::recorded(
-                    None,
-                    format!(
-                        "On member {id}, {} has been blocked for {}.",
-                        kind.subject(),
-                        format::millis(millis)
-                    ),
-                )
-            }));
-            let rest = match causes.is_empty() {
-                true => ". No disk or thread is stalled, so a follower that the quorum needs may be behind",
-                false => ", because another operation is blocked",
+            let causes = blocked_operations(roster);
+            let rest = if causes.is_empty() {
+                ". No disk or thread is stalled, so a follower that the quorum needs may be behind"
+            } else {
+                ", because another operation is blocked"
             };
-            says(
-                Tone::Bad,
-                format!("Writes on member {id} have been blocked for {}{rest}.", format::millis(millis)),
-            )
-            .because(causes)
-            .advise("`corral status` shows each member.")
+            let text =
+                format!("Writes on member {id} have been blocked for {}{rest}.", format::millis(millis));
+            conclusion(Tone::Bad, text).because(causes).advise("`corral status` shows each member.")
         }
         WritesVerdict::Rejected(leader) => {
             let (text, evidence, advice) = describe_rejection(roster, leader);
-            says(Tone::Bad, text).because(evidence).advise(advice)
+            conclusion(Tone::Bad, text).because(evidence).advise(advice)
         }
-        WritesVerdict::NoLeader => says(Tone::Bad, "There is no leader, so all writes are blocked.".to_owned())
-            .advise("`corral status` shows which members are missing."),
+        WritesVerdict::NoLeader => {
+            let text = "There is no leader, so all writes are blocked.";
+            conclusion(Tone::Bad, text.to_owned()).advise(see_status)
+        }
         WritesVerdict::Unknown(id) if roster.states.contains_key(&id) => {
             Conclusion::unknown(format_args!("`corral.recorderMiB` is 0 on member {id}"))
         }
-        WritesVerdict::Unknown(_) if roster.leader().is_none() => Conclusion::unknown(
-            "this member can reach neither a leader nor a majority. If the majority is down, all writes are blocked",
-        )
-        .advise("`corral status` shows which members are missing."),
-        WritesVerdict::Unknown(id) => Conclusion::unknown(format_args!("member {id} has not reported its metrics"))
-            .advise("`corral status` shows which members are missing."),
-    };
+        WritesVerdict::Unknown(_) if roster.leader().is_none() => {
+            let reason = "this member can reach neither a leader nor a majority. \
+                          If the majority is down, all writes are blocked";
+            Conclusion::unknown(reason).advise(see_status)
+        }
+        WritesVerdict::Unknown(id) => {
+            Conclusion::unknown(format_args!("member {id} has not reported its metrics")).advise(see_status)
+        }
+    }
+}
 
-    conclusion.because(roster.states.iter().filter(|(_, state)| was_paused(state)).map(|(id, state)| {
-        let pause = format::micros(state.recent.timer_delay);
-        Evidence::recorded(None, format!("Member {id} was paused for at least {pause}."))
-    }))
+/// Evidence of each operation that can block writes, and is overdue.
+fn blocked_operations(roster: &Roster) -> Vec<Evidence> {
+    let operations = hanging(roster).map(|(id, kind, millis)| {
+        let text =
+            format!("On member {id}, {} has been blocked for {}.", kind.subject(), format::millis(millis));
+        Evidence::recorded(None, text)
+    });
+    operations.collect()
 }
 
 /// The sentence, the evidence and the advice for slow writes.
@@ -82,7 +94,8 @@ fn describe_cause(
     let took = format::micros(slowest.recent.write_mean);
     let leader_id = roster.leader().unwrap_or(id);
     let leader = roster.states.get(&leader_id).unwrap_or(slowest);
-    let because = |(needed_id, needed), cause: String, advice: &str| {
+    // `needed` is the slowest member that the quorum needs.
+    let blame = |(needed_id, needed), cause: String, advice: &str| {
         (
             format!("Writes take {took}, because {cause}."),
             delays(needed_id, needed, leader_id),
@@ -93,19 +106,16 @@ fn describe_cause(
     match cause {
         Cause::Follower => {
             let text = format!(
-                "Writes through member {id} take {took}, because that member is slow. The quorum does not need \
-                 it, so only its own clients wait."
+                "Writes through member {id} take {took}, because that member is slow. \
+                 The quorum does not need it, so only its own clients wait."
             );
             let mut evidence = delays(id, slowest, leader_id);
             let commit = format!("A commit on the leader, member {leader_id},");
-            evidence.push(change(&commit, leader.stage(Commit), leader.usual.stage(Commit)));
-            (
-                text,
-                evidence,
-                format!(
-                    "Check the load of member {id} and its network path to the leader, or move its clients."
-                ),
-            )
+            evidence.push(duration_evidence(&commit, leader.stage(Commit), leader.usual.stage(Commit)));
+            let advice = format!(
+                "Check the load of member {id} and its network path to the leader, or move its clients."
+            );
+            (text, evidence, advice)
         }
         Cause::Disk(needed @ (id, state)) => {
             let sync = state.stage(Fsync);
@@ -115,19 +125,19 @@ fn describe_cause(
                 "an fsync of the log takes {} on member {id}, which the quorum needs{others}",
                 format::micros(sync)
             );
-            because(needed, cause, "Give `dataLogDir` a disk of its own, and check what else writes to it.")
+            blame(needed, cause, "Give `dataLogDir` a disk of its own, and check what else writes to it.")
         }
         Cause::Network(needed @ (id, state)) => {
             let round_trip = format::micros(state.round_trip(leader_id).unwrap_or(0.0));
             let cause = format!("a round trip between the leader and member {id} takes {round_trip}");
-            because(needed, cause, "Place a majority of the voters close to each other.")
+            blame(needed, cause, "Place a majority of the voters close to each other.")
         }
-        Cause::Apply(needed) => because(
+        Cause::Apply(needed) => blame(
             needed,
             format!("an apply takes {} on the leader", format::micros(leader.stage(Apply))),
             "Look for large multis, for changes with many watchers, and for sessions with many ephemerals.",
         ),
-        Cause::Starved(needed, (id, state)) => because(
+        Cause::Starved(needed, (id, state)) => blame(
             needed,
             format!(
                 "member {id} is starved of CPU: a timer was {} late",
@@ -137,7 +147,8 @@ fn describe_cause(
         ),
         Cause::Election => (
             format!(
-                "Writes have taken {took} on average, because some have waited for the election of member {leader_id}."
+                "Writes have taken {took} on average, because some \
+                 have waited for the election of member {leader_id}."
             ),
             Vec::new(),
             format!("`corral explain elections` lists it. Try again in {RECENT_SECONDS} seconds."),
@@ -145,7 +156,8 @@ fn describe_cause(
         Cause::Queue((id, state)) => {
             let rate = Cell::Rate(roster.states.values().map(|state| state.recent.writes).sum());
             let text = format!(
-                "Writes take {took} at {rate} a second. No disk or round trip explains that, so they are queuing behind each other or waiting for a CPU."
+                "Writes take {took} at {rate} a second. No disk or round trip explains that, \
+                 so they are queuing behind each other or waiting for a CPU."
             );
             let advice =
                 "`corral top --by writes` shows who writes. Fewer writes in flight shorten the wait of each.";
@@ -208,22 +220,28 @@ pub(in crate::ensemble) fn add_stages(answer: &mut Answer, roster: &Roster) {
     answer.add_table("stages_of_a_write", &columns, rows.collect());
 }
 
+/// Evidence of the mean write latency on a member.
 fn latency((id, state): Reporter<'_>) -> Evidence {
-    change(&format!("A write through member {id}"), state.recent.write_mean, state.usual.write_mean)
+    duration_evidence(
+        &format!("A write through member {id}"),
+        state.recent.write_mean,
+        state.usual.write_mean,
+    )
 }
 
 /// The delays that one member adds to a write.
 fn delays(id: MemberId, state: &MemberState, leader: MemberId) -> Vec<Evidence> {
-    let stage =
-        |name, stage| change(&format!("{name} on member {id}"), state.stage(stage), state.usual.stage(stage));
-    let round_trip = state
-        .round_trip(leader)
-        .map(|micros| change(&format!("A round trip from member {id} to the leader"), micros, 0.0));
+    let stage = |name, stage| {
+        duration_evidence(&format!("{name} on member {id}"), state.stage(stage), state.usual.stage(stage))
+    };
+    let round_trip = state.round_trip(leader).map(|micros| {
+        duration_evidence(&format!("A round trip from member {id} to the leader"), micros, 0.0)
+    });
     [stage("An fsync", Fsync), stage("An apply", Apply)].into_iter().chain(round_trip).collect()
 }
 
 /// Evidence that compares a current duration with its usual value, if that is known.
-fn change(what: &str, now: f32, usual: f32) -> Evidence {
+fn duration_evidence(what: &str, now: f32, usual: f32) -> Evidence {
     let before = if usual > 0.0 {
         format!("; the median of the last hour is {}", format::micros(usual))
     } else {

@@ -30,23 +30,22 @@ impl<'a> Waits<'a> {
     /// Each step is a session and the lock that it waits for. The first session holds `lock`, each
     /// later one holds the lock of the previous step, and the last one waits for `lock`.
     pub(super) fn cycle(&self, lock: &'a Lock) -> Option<Vec<(SessionId, &'a ZnodePath)>> {
-        let mut seen = BTreeSet::new();
+        let mut visited = BTreeSet::new();
+        // The locks whose holders are still to be followed, each with the step that led to it.
         let mut queue = VecDeque::from([(lock, None)]);
-        // Each wait that the search has followed, with the index of the wait that led to it.
-        let mut steps: Vec<(SessionId, &ZnodePath, Option<usize>)> = Vec::new();
+        let mut steps = Vec::new();
 
-        while let Some((held, before)) = queue.pop_front() {
+        while let Some((held, previous)) = queue.pop_front() {
             for holder in held.holders() {
-                for next in
-                    self.awaited.get(&holder).into_iter().flatten().filter(|next| seen.insert(&next.path))
-                {
-                    steps.push((holder, &next.path, before));
+                for next in self.awaited.get(&holder).into_iter().flatten() {
+                    let is_new = visited.insert(&next.path);
+                    if !is_new {
+                        continue;
+                    }
+
+                    steps.push(Step { session: holder, awaited: &next.path, previous });
                     if next.path == lock.path {
-                        let indices = std::iter::successors(Some(steps.len() - 1), |index| steps[*index].2);
-                        let mut cycle: Vec<_> =
-                            indices.map(|index| (steps[index].0, steps[index].1)).collect();
-                        cycle.reverse();
-                        return Some(cycle);
+                        return Some(trace_back(&steps));
                     }
                     queue.push_back((next, Some(steps.len() - 1)));
                 }
@@ -54,4 +53,20 @@ impl<'a> Waits<'a> {
         }
         None
     }
+}
+
+/// A wait that the search has followed.
+struct Step<'a> {
+    session: SessionId,
+    awaited: &'a ZnodePath,
+    /// The index of the step that led to this one.
+    previous: Option<usize>,
+}
+
+/// The steps that led to the last one, and that step itself, in order.
+fn trace_back<'a>(steps: &[Step<'a>]) -> Vec<(SessionId, &'a ZnodePath)> {
+    let backwards = std::iter::successors(steps.last(), |step| step.previous.map(|index| &steps[index]));
+    let mut cycle: Vec<_> = backwards.map(|step| (step.session, step.awaited)).collect();
+    cycle.reverse();
+    cycle
 }

@@ -1,4 +1,8 @@
 //! Answers `corral locks`, which lists the locks of the whole tree and says what it leaves out.
+//!
+//! The server has no notion of a lock, so this searches all ephemeral znodes for two forms: a
+//! *queue* of sequential children, and a *single* znode that other sessions watch. A *recipe* is a
+//! client library's way to build a lock. See the [parent module](super).
 use std::collections::BTreeSet;
 
 use machine::Millis;

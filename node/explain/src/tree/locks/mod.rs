@@ -169,7 +169,7 @@ fn data_preview(inquiry: &Inquiry<'_>, contender: &Contender) -> String {
 /// The conclusion for a lock that has a holder. `first` is the head of the queue.
 fn describe_held(inquiry: &Inquiry<'_>, lock: &Lock, first: &Contender, verdict: &LockVerdict) -> Conclusion {
     let summary = summarize_queue(inquiry, lock, first);
-    let says = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
+    let with_text = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
 
     let conclusion = match verdict {
         LockVerdict::Stuck { disconnected, .. } => {
@@ -179,24 +179,24 @@ fn describe_held(inquiry: &Inquiry<'_>, lock: &Lock, first: &Contender, verdict:
                 "A disconnected holder keeps the lock until its session expires, or `corral end-session ID` \
                  ends it."
             };
-            says(Tone::Warning, format!("The lock is stuck. Session {summary}.")).advise(advice)
+            with_text(Tone::Warning, format!("The lock is stuck. Session {summary}.")).advise(advice)
         }
         LockVerdict::Unknown(Doubt::NoKnownRecipe) => {
             let advice = "The names are those of no known lock, so this may be a list of services or of \
                           tasks, or a barrier.";
-            says(Tone::Neutral, format!("If this is a lock, session {summary}.")).advise(advice)
+            with_text(Tone::Neutral, format!("If this is a lock, session {summary}.")).advise(advice)
         }
         LockVerdict::Unknown(Doubt::Holder(id)) => {
             let text = format!(
                 "Session {summary}, but the member of session {id} has not reported whether it is connected."
             );
-            says(Tone::Neutral, text)
+            with_text(Tone::Neutral, text)
         }
         LockVerdict::Unknown(Doubt::Waiter(id)) => {
             let text = format!("Session {summary}, but session {id} has no watch yet.");
-            says(Tone::Neutral, text).advise("Try again in five seconds.")
+            with_text(Tone::Neutral, text).advise("Try again in five seconds.")
         }
-        _ => says(Tone::Neutral, format!("Session {summary}.")),
+        _ => with_text(Tone::Neutral, format!("Session {summary}.")),
     };
 
     conclusion.because([holder_evidence(inquiry, lock, first)])

@@ -1,5 +1,8 @@
 //! Reads the contenders of a lock, following the recipes of Curator and kazoo.
 //!
+//! A *contender* is a session that holds the lock or waits for it. A *recipe* is a client library's
+//! way to build a lock from ephemeral znodes.
+//!
 //! Ephemeral children whose names end in ten digits form a *queue*. It is ordered by these digits,
 //! because a name may start with a random id. A semaphore has *leases* instead, and next to them a
 //! *gate*: an ordinary lock that a client holds while it waits for a lease.
@@ -40,6 +43,7 @@ pub(super) struct Contender {
     pub(super) since: Option<Millis>,
     /// The `czxid` of that znode. It orders znodes that have the same sequence number, or none.
     pub(super) created: i64,
+    /// Whether it holds the lock. Otherwise it waits.
     pub(super) holds: bool,
 }
 
@@ -51,17 +55,19 @@ impl Contender {
         Some(Self { path: path.clone(), session, since: Some(stat.ctime), created: stat.czxid, holds: false })
     }
 
+    /// The counter at the end of its name. A UUID has none, even if it ends in ten digits.
     fn number(&self) -> Option<u64> {
-        sequence_number(self.path.name()).filter(|_| !is_uuid(self.path.name()))
+        let name = self.path.name();
+        if is_uuid(name) { None } else { sequence_number(name) }
     }
 }
 
 impl Lock {
-    /// Reads the lock at `path`, ignoring the contenders for which `leaves` returns true.
+    /// Reads the lock at `path`, ignoring the contenders for which `is_ignored` returns true.
     pub(super) fn read(
         inquiry: &mut Inquiry<'_>,
         path: &ZnodePath,
-        leaves: impl Fn(&Contender) -> bool,
+        is_ignored: impl Fn(&Contender) -> bool,
     ) -> Self {
         if let Some(owner) = inquiry.read(|machine| Contender::at(machine, path)) {
             return Self::single(inquiry, Contender { holds: true, ..owner });
@@ -71,7 +77,7 @@ impl Lock {
         let mut read = |path: &ZnodePath| {
             let (mut contenders, has_all) = read_contenders(inquiry, path);
             is_complete &= has_all;
-            contenders.retain(|contender| !leaves(contender));
+            contenders.retain(|contender| !is_ignored(contender));
             ordered(contenders)
         };
 
@@ -133,7 +139,7 @@ fn other_watchers(machine: &Machine, path: &str, owner: SessionId) -> impl Itera
 
 /// The word before the counter in a sequential name, such as `lock` in `_c_9f-lock-0000000001`. It
 /// identifies the recipe.
-fn mark(name: &str) -> &str {
+fn recipe_word(name: &str) -> &str {
     let start = sequence_number(name).map_or("", |_| &name[..name.len() - 10]);
     start.rsplit(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty()).unwrap_or_default()
 }
@@ -142,12 +148,12 @@ fn mark(name: &str) -> &str {
 /// like queues, but nobody waits in them.
 pub(super) fn is_lock_name(name: &str) -> bool {
     ["lock", "rlock", "READ", "WRIT", "lease", "latch", "leader", "elect", "election", "n"]
-        .contains(&mark(name))
+        .contains(&recipe_word(name))
 }
 
 /// Whether a name could belong to a semaphore's lease.
 pub(super) fn is_lease(name: &str) -> bool {
-    is_uuid(name) || mark(name) == "lease"
+    is_uuid(name) || recipe_word(name) == "lease"
 }
 
 /// The counter at the end of a sequential name.
@@ -167,7 +173,9 @@ pub(super) fn is_queued(machine: &Machine, path: &ZnodePath) -> bool {
     let is_counted = |number| {
         let parent = path.parent().and_then(|parent| machine.stat_at(parent));
         parent.is_some_and(|parent| {
-            number < u64::from(parent.cversion.wrapping_add(parent.num_children).cast_unsigned() / 2)
+            // `cversion` counts creations and deletions, so this is the number of creations.
+            let issued = parent.cversion.wrapping_add(parent.num_children).cast_unsigned() / 2;
+            number < u64::from(issued)
         })
     };
     is_uuid(path.name()) || is_lock_name(path.name()) || sequence_number(path.name()).is_some_and(is_counted)
@@ -176,10 +184,13 @@ pub(super) fn is_queued(machine: &Machine, path: &ZnodePath) -> bool {
 /// The ephemeral children of a queue, and whether all children were read.
 fn read_contenders(inquiry: &Inquiry<'_>, parent: &ZnodePath) -> (Vec<Contender>, bool) {
     let mut found = Vec::new();
+    // The name after which the next batch begins; `None` once all children are read.
     let mut after = Some(String::new());
     let mut seen = 0;
 
-    while let Some(name) = after.take_if(|_| seen < LOCK_CHILDREN_MAX) {
+    while seen < LOCK_CHILDREN_MAX
+        && let Some(name) = after.take()
+    {
         inquiry.read(|machine| {
             let children = machine.children_from(parent, &name).filter(|child| child.name() != name);
             let children: Vec<_> = children.take(ITEMS_PER_LOCK_MAX).collect();
@@ -197,7 +208,7 @@ fn read_contenders(inquiry: &Inquiry<'_>, parent: &ZnodePath) -> (Vec<Contender>
 fn ordered(mut queue: Vec<Contender>) -> Vec<Contender> {
     queue.sort_by_key(|contender| (contender.number(), contender.created));
 
-    let is_shared = |name: &&str| is_lease(name) || matches!(mark(name), "READ" | "rlock");
+    let is_shared = |name: &&str| is_lease(name) || matches!(recipe_word(name), "READ" | "rlock");
     let holders = queue.iter().map(|contender| contender.path.name()).take_while(is_shared).count().max(1);
 
     // When a Curator writer also takes the read lock, both of its znodes have the same number.

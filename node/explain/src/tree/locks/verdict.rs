@@ -1,6 +1,8 @@
 //! Judges whether a lock is free, held or stuck.
 //!
-//! A lock is stuck if a holder is disconnected, or if a waiter has no watch that would wake it.
+//! A lock is stuck if a holder is disconnected, or if a waiter has no watch that would wake it. A
+//! waiter needs a moment to set its watch, so it counts only once the queue has *settled*: it has
+//! not changed for five seconds.
 use machine::{Machine, Millis, WatchKind};
 use proto::limits::ITEMS_PER_LOCK_MAX;
 use proto::path::ancestors;
@@ -18,6 +20,7 @@ const WATCH_DELAY_MAX: Millis = 5_000;
 pub(crate) struct LockFacts {
     /// Whether these facts come from a current state.
     pub(crate) is_current: bool,
+    /// How the lock is built from znodes.
     pub(crate) recipe: Recipe,
     /// Whether all children were read.
     pub(crate) is_complete: bool,
@@ -32,17 +35,24 @@ pub(crate) struct LockFacts {
 /// The state of a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LockVerdict {
+    /// No session holds the lock.
     Free,
+    /// The lock is held, and is not stuck.
     Held,
+    /// These holders are disconnected, or these waiters have no watch.
     Stuck { disconnected: Vec<SessionId>, unwatching: Vec<SessionId> },
+    /// The facts are not sufficient for a verdict.
     Unknown(Doubt),
 }
 
 /// Why the state of a lock is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Doubt {
+    /// The queried member's state may be stale.
     OldState,
+    /// The queue has too many children to read them all.
     TooLong,
+    /// The names of the children are those of no known lock.
     NoKnownRecipe,
     /// This holder's member has not reported whether it is connected.
     Holder(SessionId),
@@ -64,22 +74,36 @@ impl LockVerdict {
 
 /// Judges a lock.
 pub(crate) fn judge(facts: &LockFacts) -> LockVerdict {
-    let holders = |wanted| {
-        facts.holders.iter().filter(move |(_, is_connected)| *is_connected == wanted).map(|(id, _)| *id)
-    };
-    let disconnected: Vec<_> = holders(Some(false)).collect();
-    let unwatching = if facts.is_settled == Some(true) { facts.unwatching.clone() } else { Vec::new() };
-    let unsure_waiter = facts.unwatching.first().filter(|_| facts.is_settled.is_none()).copied();
-
-    match holders(None).next().map(Doubt::Holder).or(unsure_waiter.map(Doubt::Waiter)) {
-        _ if !facts.is_current => LockVerdict::Unknown(Doubt::OldState),
-        _ if !facts.is_complete => LockVerdict::Unknown(Doubt::TooLong),
-        _ if facts.holders.is_empty() => LockVerdict::Free,
-        _ if facts.recipe == Recipe::Unknown => LockVerdict::Unknown(Doubt::NoKnownRecipe),
-        _ if disconnected.len() + unwatching.len() > 0 => LockVerdict::Stuck { disconnected, unwatching },
-        Some(doubt) => LockVerdict::Unknown(doubt),
-        None => LockVerdict::Held,
+    if !facts.is_current {
+        return LockVerdict::Unknown(Doubt::OldState);
     }
+    if !facts.is_complete {
+        return LockVerdict::Unknown(Doubt::TooLong);
+    }
+    if facts.holders.is_empty() {
+        return LockVerdict::Free;
+    }
+    if facts.recipe == Recipe::Unknown {
+        return LockVerdict::Unknown(Doubt::NoKnownRecipe);
+    }
+
+    let disconnected = facts.holders.iter().filter(|(_, is_connected)| *is_connected == Some(false));
+    let disconnected: Vec<_> = disconnected.map(|(id, _)| *id).collect();
+    let unwatching = if facts.is_settled == Some(true) { facts.unwatching.clone() } else { Vec::new() };
+    if !disconnected.is_empty() || !unwatching.is_empty() {
+        return LockVerdict::Stuck { disconnected, unwatching };
+    }
+
+    // Nothing is known to be wrong, but a missing fact could hide it.
+    if let Some((id, _)) = facts.holders.iter().find(|(_, is_connected)| is_connected.is_none()) {
+        return LockVerdict::Unknown(Doubt::Holder(*id));
+    }
+    if facts.is_settled.is_none()
+        && let Some(id) = facts.unwatching.first()
+    {
+        return LockVerdict::Unknown(Doubt::Waiter(*id));
+    }
+    LockVerdict::Held
 }
 
 impl LockFacts {
@@ -101,6 +125,7 @@ impl LockFacts {
             .filter(|waiter| !inquiry.read(|machine| would_wake(machine, &lock.path, waiter)));
         let unwatching = unwatching.map(|waiter| waiter.session).collect();
 
+        // The parent's `pzxid` is the last change of the queue. The records have its time.
         let (changed, clock) = inquiry.read(|machine| {
             (machine.stat_at(&lock.path).map(|stat| Zxid::from_wire(stat.pzxid)), machine.clock())
         });
@@ -112,13 +137,19 @@ impl LockFacts {
             records.complete_after(records.authors.cut_at()).map_or(clock, |start| start.time);
         drop(records);
 
+        let is_settled = match changed_at {
+            Some(time) => Some(is_old(time)),
+            None if is_old(at_the_latest) => Some(true),
+            None => None,
+        };
+
         Self {
             is_current: inquiry.is_current,
             recipe: lock.recipe,
             is_complete: lock.is_complete,
             holders: holders.collect(),
             unwatching,
-            is_settled: changed_at.map(is_old).or(is_old(at_the_latest).then_some(true)),
+            is_settled,
         }
     }
 }

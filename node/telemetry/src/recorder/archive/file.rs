@@ -1,9 +1,10 @@
 //! Saves the archive to a file, and loads that file at startup.
 //!
 //! Each line has the CRC-32 of a record in hexadecimal, a space, and the record as JSON. New
-//! records are appended without an fsync, so they do not compete with the log. After the archive is
-//! thinned, the file is rewritten. A line that is damaged, or that only a later release
-//! understands, is skipped.
+//! records are appended without an fsync, so they do not compete with the log. When the archive is
+//! full, it is *thinned*: it drops records from anywhere in its list (see
+//! [`thinning`](super::thinning)). The file is then rewritten. A line that is damaged, or that only
+//! a later release understands, is skipped.
 //!
 //! The file is in the state directory, and has the member's id in its name. It therefore stays with
 //! the data that it describes: a restore or a repair moves it aside, and a member that starts from
@@ -24,9 +25,10 @@ use super::{Archive, Position};
 #[derive(Debug)]
 pub struct ArchiveFile {
     path: PathBuf,
+    /// Whether the records of earlier runs have been loaded.
     is_read: bool,
     /// How much of the archive the file contains; `None` if the file must be rewritten.
-    copied: Option<Position>,
+    saved_up_to: Option<Position>,
 }
 
 impl ArchiveFile {
@@ -35,7 +37,7 @@ impl ArchiveFile {
         Self {
             path: dirs.state.join(format!("archive-of-member-{}.v1", dirs.member)),
             is_read: false,
-            copied: None,
+            saved_up_to: None,
         }
     }
 
@@ -54,7 +56,7 @@ impl ArchiveFile {
             return Ok(());
         }
 
-        let FileContent { entries, skipped, is_whole } = match File::open(&self.path) {
+        let FileContent { entries, skipped, matches_file } = match File::open(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => FileContent::default(),
             file => read_entries(file?, archive.bytes_max)?,
         };
@@ -64,7 +66,7 @@ impl ArchiveFile {
         }
 
         let position = archive.restore(entries);
-        self.copied = is_whole.then_some(position);
+        self.saved_up_to = matches_file.then_some(position);
         self.is_read = true;
         Ok(())
     }
@@ -77,11 +79,11 @@ impl ArchiveFile {
         self.read_once(archive)?;
 
         // After an error, the content of the file is unknown.
-        let copied = self.copied.take();
-        let (entries, position) = archive.entries_after(copied);
+        let saved_up_to = self.saved_up_to.take();
+        let (entries, position) = archive.entries_after(saved_up_to);
         let lines: Vec<u8> = entries.iter().flat_map(|entry| encode(&entry.record)).collect();
 
-        let must_replace = copied.is_none_or(|copied| copied.thinnings != position.thinnings);
+        let must_replace = saved_up_to.is_none_or(|saved| saved.thinnings != position.thinnings);
         if must_replace {
             // On failure, remove the staging file, so that it does not hold the last space of a
             // full disk.
@@ -91,7 +93,7 @@ impl ArchiveFile {
             File::options().append(true).open(&self.path)?.write_all(&lines)?;
         }
 
-        self.copied = Some(position);
+        self.saved_up_to = Some(position);
         Ok(())
     }
 }
@@ -103,12 +105,13 @@ struct FileContent {
     /// The number of lines that cannot be read.
     skipped: usize,
     /// Whether the file exists and contains exactly these entries.
-    is_whole: bool,
+    matches_file: bool,
 }
 
+/// Reads all lines. `bytes_max` is the size of the archive, and also limits the length of a line.
 fn read_entries(file: File, bytes_max: usize) -> io::Result<FileContent> {
     let mut input = BufReader::new(file);
-    let mut content = FileContent { is_whole: true, ..FileContent::default() };
+    let mut content = FileContent { matches_file: true, ..FileContent::default() };
     let mut line = Vec::new();
     let mut bytes = 0;
 
@@ -119,7 +122,7 @@ fn read_entries(file: File, bytes_max: usize) -> io::Result<FileContent> {
             content.entries.push(Arc::new(entry));
         } else {
             content.skipped += 1;
-            content.is_whole = false;
+            content.matches_file = false;
         }
         line.clear();
 
@@ -127,7 +130,7 @@ fn read_entries(file: File, bytes_max: usize) -> io::Result<FileContent> {
         if bytes > 2 * bytes_max {
             thin(&mut content.entries, bytes_max, consensus::wall());
             bytes = bytes_max;
-            content.is_whole = false;
+            content.matches_file = false;
         }
     }
     Ok(content)

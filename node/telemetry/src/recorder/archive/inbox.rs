@@ -1,8 +1,13 @@
 //! Buffers the events that apply hands to the archive, cheaply and in bounded memory.
 //!
-//! Creating a record costs about as much CPU time as a write. So once a source of changes has used
-//! up its share of the archive, its new changes replace its older ones in the inbox, and only a few
-//! of them become records.
+//! Creating a record costs about as much CPU time as a write, so a flood of deletions must not all
+//! become records. The inbox therefore sorts changes by their *source*: the kind of change, the
+//! parent znode and the author. For example, one client that deletes the items of `/queue` is one
+//! source.
+//!
+//! A source is *frequent* if it lost records when the full archive was last *thinned*, that is, cut
+//! down to make room. Once such a source has a few changes in the inbox, each new change replaces
+//! one of them. The same applies to all sources while the inbox is more than half full.
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -18,8 +23,8 @@ use crate::recorder::ring::{ALLOCATION_BYTES, HeapSize};
 use crate::recorder::series::MemberEvent;
 use crate::recorder::sessions::SessionEvent;
 
-/// While the inbox is more than half full, only this many groups distinguish sources: the kind and
-/// the top-level znode.
+/// While the inbox is more than half full, only this many of the hashes distinguish sources: the
+/// kind and the top-level znode.
 const COARSE_SOURCE_DEPTH: usize = 2;
 
 /// The source of a change: hashes of its kind, its parent and its author.
@@ -32,7 +37,7 @@ pub(in crate::recorder) struct Inbox {
     /// Expiries that are waiting for their session report.
     expiries: VecDeque<SessionEvent>,
     expiry_bytes: usize,
-    /// The first rejected attach of each session.
+    /// The first attempt of each session to resume after its end, or with a wrong password.
     returns: BTreeMap<SessionId, SessionEvent>,
     /// The sources that lost records in the last thinning.
     frequent: HashSet<Source, Hashing>,
@@ -45,10 +50,13 @@ pub(in crate::recorder) struct Inbox {
 pub(super) struct PendingRecords {
     changes: HashMap<Source, Vec<NewChange>, Hashing>,
     member_events: Vec<MemberEvent>,
+    /// The memory of `changes`.
     bytes: usize,
+    /// The number of changes that have arrived, including those that were not kept.
     count: u64,
 }
 
+/// A deletion or an ACL change that is not a record yet.
 #[derive(Debug)]
 struct NewChange {
     /// Orders the changes, also within a transaction.
@@ -147,6 +155,7 @@ impl Inbox {
         std::mem::take(&mut self.pending)
     }
 
+    /// Notes the sources of the records that a thinning has dropped.
     pub(super) fn set_frequent(&mut self, dropped: Vec<Groups>) {
         self.frequent = dropped.into_iter().map(|[source @ .., _, _]| source).collect();
     }

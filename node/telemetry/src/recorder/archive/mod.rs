@@ -6,7 +6,7 @@
 //!
 //! 1. Apply puts a deletion, an ACL change or an expiry into the [`inbox`], which only appends.
 //! 2. Every second, and before each search, [`Archive::settle`] turns the inbox into [`record`]s.
-//!    If the archive is then too large, [`thinning`] chooses the records to keep.
+//!    If the archive is then too large, it is *thinned*: [`thinning`] chooses the records to keep.
 //! 3. A dedicated thread saves the records to the [`mod@file`], and loads it at startup.
 //!
 //! Searches read from memory, and nothing waits for the file. A slow, full or damaged disk can only
@@ -43,17 +43,21 @@ pub struct Archive {
 struct Kept {
     entries: Vec<Arc<Entry>>,
     bytes: usize,
+    /// How often the archive has been thinned.
     thinnings: u64,
 }
 
-/// How much of the archive has been copied to the file.
+/// How much of the archive has been saved to the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Position {
+    /// How often the archive had been thinned. After another thinning, `entries` means nothing.
     thinnings: u64,
+    /// The number of saved entries.
     entries: usize,
 }
 
 impl Archive {
+    /// Creates an empty archive. `share` is the unit in which the recorder divides its bytes.
     pub(super) fn new(share: usize) -> Self {
         Self { inbox: Mutex::new(Inbox::new(share)), kept: Mutex::default(), bytes_max: 16 * share }
     }
@@ -99,12 +103,14 @@ impl Archive {
         position
     }
 
-    /// Returns the entries that a copy lacks, and the position after them. If the archive has been
-    /// thinned since the copy was made, it returns all entries.
-    fn entries_after(&self, copied: Option<Position>) -> (Vec<Arc<Entry>>, Position) {
+    /// Returns the entries that the file lacks, and the position after them. If the archive has
+    /// been thinned since it was saved, it returns all entries.
+    fn entries_after(&self, saved_up_to: Option<Position>) -> (Vec<Arc<Entry>>, Position) {
         let kept = self.kept.lock();
-        let first =
-            copied.filter(|copied| copied.thinnings == kept.thinnings).map_or(0, |copied| copied.entries);
+        let first = match saved_up_to {
+            Some(saved) if saved.thinnings == kept.thinnings => saved.entries,
+            _ => 0,
+        };
         (kept.entries[first..].to_vec(), Position { thinnings: kept.thinnings, entries: kept.entries.len() })
     }
 }

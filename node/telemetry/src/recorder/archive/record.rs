@@ -1,5 +1,10 @@
 //! Defines the records of the archive, and the groups that share its space.
 //!
+//! A full archive drops records from its largest groups, so that a flood displaces only its own
+//! records. Groups are nested. The deletion of `/app/queue/task-0000000017` belongs to the
+//! deletions by clients, within these to `/app`, then to `/app/queue`, to its author, and to the
+//! names that begin with `task-`.
+//!
 //! The file stores records as JSON, which later releases must be able to read. So do not rename
 //! anything here or in the types that records contain, and give new fields a default.
 use std::hash::{BuildHasher as _, Hash};
@@ -45,7 +50,9 @@ pub struct RareChange {
 /// dropped together, because a subset could suggest the wrong cause.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Expiry {
+    /// The event that ended the session.
     pub end: SessionEvent,
+    /// What this member knew about the session. The serialized name is permanent.
     #[serde(rename = "testimony")]
     pub session_report: SessionReport,
 }

@@ -4,6 +4,9 @@
 //! and so on. At each level, the groups are served round-robin, each with its newest record first.
 //! So a group loses a record only if no sibling group holds more bytes, and space that one group
 //! does not need goes to the others.
+//!
+//! For example, if one group has the records a1 to a4 and another has only b1, all of one size,
+//! then a1 is dropped first, then a2, then a3. b1 stays, even if it is the oldest of all.
 use std::cmp::Reverse;
 use std::sync::Arc;
 
