@@ -1,4 +1,8 @@
 //! Configures the log output.
+//!
+//! `CORRAL_LOG` is a *filter*: a comma-separated list of *directives* such as `info` or
+//! `node::tls=debug`. It is rewritten in several steps before [`EnvFilter`] parses it, so that a
+//! typo cannot turn the log off and libraries do not flood it.
 use std::io::IsTerminal as _;
 
 use node_telemetry::log_output::{self, LogOutput};
@@ -37,18 +41,19 @@ pub(crate) fn start() -> Result<(), String> {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let requested = variable("CORRAL_LOG");
     let (filter, unknown_words) = without_unknown_words(requested.as_deref().unwrap_or(DEFAULT_LEVEL));
+    let filter = without_openraft(&with_crate_names(&filter));
     // A misspelt filter must not hide the warnings about itself.
-    let filter = format!("{},{}=warn", without_openraft(&with_crate_names(&filter)), module_path!());
-    let filter = EnvFilter::try_new(without_frames(without_trace(&filter)))
-        .map_err(|error| format!("CORRAL_LOG: {error}"))?;
+    let filter = format!("{filter},{}=warn", module_path!());
+    let filter = without_frames(without_trace(&filter));
+    let filter = EnvFilter::try_new(filter).map_err(|error| format!("CORRAL_LOG: {error}"))?;
 
     log_output::start().map_err(|error| format!("cannot start the thread of the log output: {error}"))?;
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogOutput);
+    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogOutput);
     // Internal errors would be reported with `eprintln!`, which may block or panic.
-    let lines = lines.log_internal_errors(false);
+    let subscriber = subscriber.log_internal_errors(false);
     match variable("CORRAL_LOG_FORMAT").as_deref() {
-        None | Some("text") => lines.with_ansi(std::io::stderr().is_terminal()).init(),
-        Some("json") => lines.json().init(),
+        None | Some("text") => subscriber.with_ansi(std::io::stderr().is_terminal()).init(),
+        Some("json") => subscriber.json().init(),
         Some(other) => return Err(format!("CORRAL_LOG_FORMAT: `{other}` is neither `text` nor `json`")),
     }
 

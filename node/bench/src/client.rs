@@ -1,4 +1,8 @@
 //! Implements a client session with many requests in flight.
+//!
+//! The socket is non-blocking, and the caller runs the event loop. [`Client::queue`] encodes a
+//! request, [`Client::send`] writes the encoded requests, and [`Client::receive`] matches each
+//! reply with the oldest request in flight and records its latency.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
@@ -6,8 +10,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
-use proto::Op;
 use proto::op::flags::PERSISTENT;
+use proto::{Op, Version, Xid};
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 
@@ -26,19 +30,21 @@ const PING_INTERVAL: Duration = Duration::from_secs(8);
 const MULTI_OPERATIONS: usize = 5;
 
 /// Bytes to read with one system call.
-const CHUNK_BYTES: usize = 64 << 10;
+const READ_BUFFER_BYTES: usize = 64 << 10;
 
 /// Creates the read buffer that all clients of a thread share. Zeroing a new buffer for each read
 /// would take longer than the read itself.
-pub(crate) fn chunk() -> Box<[u8]> {
-    vec![0; CHUNK_BYTES].into()
+pub(crate) fn read_buffer() -> Box<[u8]> {
+    vec![0; READ_BUFFER_BYTES].into()
 }
 
 /// The settings that all clients of a load share.
 #[derive(Debug)]
 pub(crate) struct ClientSettings {
     pub(crate) znodes: Znodes,
+    /// The request types to send, with their weights.
     pub(crate) mix: Mix,
+    /// The value that every write stores.
     pub(crate) data: Vec<u8>,
     pub(crate) seed: u64,
 }
@@ -57,13 +63,16 @@ struct RequestInFlight {
 pub(crate) struct Client {
     number: u32,
     stream: TcpStream,
+    /// Received bytes that are not a complete message yet.
     received: BytesMut,
+    /// Encoded requests that the socket has not accepted yet.
     out: BytesMut,
     in_flight: VecDeque<RequestInFlight>,
     next_xid: i32,
     rng: SmallRng,
     /// Numbers of the znodes that the client has created and not deleted, oldest first.
     created: VecDeque<u64>,
+    /// The number of the next znode that the client creates.
     next_created: u64,
     last_sent: Instant,
 }
@@ -77,6 +86,9 @@ impl Client {
     /// Creates the client of a connection whose session is open.
     pub(crate) fn new(number: u32, stream: TcpStream, seed: u64) -> io::Result<Self> {
         stream.set_nonblocking(true)?;
+        // Give each client its own random sequence.
+        let seed = seed ^ u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+
         Ok(Self {
             number,
             stream,
@@ -84,7 +96,7 @@ impl Client {
             out: BytesMut::new(),
             in_flight: VecDeque::new(),
             next_xid: 1,
-            rng: SmallRng::seed_from_u64(seed ^ u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15)),
+            rng: SmallRng::seed_from_u64(seed),
             created: VecDeque::new(),
             next_created: 0,
             last_sent: Instant::now(),
@@ -93,11 +105,14 @@ impl Client {
 
     /// Drops the requests in flight after a connection failure. Returns their number.
     pub(crate) fn abandon_requests(&mut self) -> usize {
-        // The outcome of the deletes in flight is unknown. They were for the oldest znodes.
+        // The outcome of the deletes in flight is unknown, so list their znodes as existing again.
+        // They were the oldest ones.
         let deleting =
             self.in_flight.iter().filter(|request| request.kind == SampleKind::Delete).count() as u64;
         let oldest = self.created.front().copied().unwrap_or(self.next_created);
-        (oldest.saturating_sub(deleting)..oldest).rev().for_each(|number| self.created.push_front(number));
+        for number in (oldest.saturating_sub(deleting)..oldest).rev() {
+            self.created.push_front(number);
+        }
 
         let count = self.in_flight.len();
         self.in_flight.clear();
@@ -162,19 +177,20 @@ impl Client {
         let number = self.rng.random();
         match kind {
             SampleKind::Get => Op::get_data(&znodes.znode(number), false),
-            SampleKind::Set => Op::set_data(&znodes.znode(number), data, -1),
+            SampleKind::Set => Op::set_data(&znodes.znode(number), data, Version::ANY.get()),
             SampleKind::Watch => Op::get_data(&znodes.znode(number), true),
             SampleKind::Exists => Op::exists(&znodes.znode(number), false),
             SampleKind::Children => Op::get_children(&znodes.parent(number), false),
             SampleKind::Sync => Op::sync(&znodes.znode(number)),
             SampleKind::Multi => {
-                let set = |_| Op::set_data(&znodes.znode(self.rng.random()), data, -1);
+                let set = |_| Op::set_data(&znodes.znode(self.rng.random()), data, Version::ANY.get());
                 Op::multi(&(0..MULTI_OPERATIONS).map(set).collect::<Vec<_>>())
             }
             SampleKind::Delete => match self.created.pop_front() {
                 Some(oldest) => Op::delete(&created_path(znodes, self.number, oldest)),
                 None => Op::delete(&znodes.client_parent(self.number)),
             },
+            // Of these, only `Create` can be part of a mix.
             SampleKind::Create
             | SampleKind::Open
             | SampleKind::Close
@@ -195,7 +211,7 @@ impl Client {
             if now.saturating_duration_since(self.last_sent) < PING_INTERVAL {
                 return Ok(());
             }
-            Op::ping().put(&mut self.out, -2);
+            Op::ping().put(&mut self.out, Xid::PING.get());
         }
 
         self.last_sent = now;
@@ -210,17 +226,17 @@ impl Client {
         Ok(())
     }
 
-    /// Reads and records all available replies and watch events, using a [`chunk`] as the buffer.
+    /// Reads and records all available replies and watch events. `buffer` is a [`read_buffer`].
     /// Returns the number of replies and the number of events.
     pub(crate) fn receive(
         &mut self,
-        chunk: &mut [u8],
+        buffer: &mut [u8],
         measurements: &mut Measurements,
     ) -> io::Result<(u64, u64)> {
         let mut replies = 0;
         let mut events = 0;
         loop {
-            let count = match self.stream.read(chunk) {
+            let count = match self.stream.read(buffer) {
                 Ok(0) => return Err(connection::closed(&self.stream)),
                 Ok(count) => count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok((replies, events)),
@@ -228,7 +244,7 @@ impl Client {
             };
 
             let now = Instant::now();
-            self.received.extend_from_slice(&chunk[..count]);
+            self.received.extend_from_slice(&buffer[..count]);
             while let Some(message) = connection::next_message(&mut self.received)? {
                 match message {
                     ServerMessage::Reply { xid, code } => {
@@ -243,7 +259,7 @@ impl Client {
                 }
             }
 
-            if count < chunk.len() {
+            if count < buffer.len() {
                 return Ok((replies, events));
             }
         }

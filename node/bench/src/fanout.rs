@@ -1,4 +1,10 @@
 //! Measures how fast one change reaches many watchers.
+//!
+//! The measurement repeats these steps until its time is up:
+//!
+//! 1. Every watcher reads the same znode, and sets a watch on it.
+//! 2. One writer changes that znode.
+//! 3. Each watcher receives an event, whose latency is measured from the start of the write.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,11 +12,11 @@ use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use proto::Op;
+use proto::{Op, Version};
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::time::Timespec;
 
-use crate::client::{Client, ClientSettings, chunk};
+use crate::client::{Client, ClientSettings, read_buffer};
 use crate::measurements::Measurements;
 use crate::mix::SampleKind;
 use crate::open;
@@ -19,8 +25,7 @@ use crate::options::BenchOptions;
 /// Time within which all watchers must receive the event.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs rounds in which every connection watches the same znode, a writer changes it, and all
-/// watchers wait for the event. Counts the events in `done`.
+/// Runs the measurement. Counts the events in `done`, for a progress display.
 pub(crate) fn run(
     servers: &[SocketAddr],
     options: &BenchOptions,
@@ -32,23 +37,26 @@ pub(crate) fn run(
     let mut writer = ClientGroup::new(vec![Client::open(options.connections(), servers[0], settings.seed)?])?;
     let path = settings.znodes.znode(0);
     let read = Op::get_data(&path, true);
-    let write = Op::set_data(&path, &settings.data, -1);
+    let write = Op::set_data(&path, &settings.data, Version::ANY.get());
+    let watcher_count = u64::from(options.connections());
 
     let start = Instant::now() + options.warmup;
     let mut measurements = Measurements::new(start);
+    // Receives the replies to the reads and writes, whose latencies are not part of the result.
     let mut unreported = Measurements::new(start);
     while Instant::now() < start + options.seconds {
         watchers.send(SampleKind::Get, &read)?;
-        watchers.wait(&mut unreported, |replies, _| replies == u64::from(options.connections()), |_| {})?;
+        watchers.wait(&mut unreported, |replies, _| replies == watcher_count, |_| {})?;
 
         let sent_at = Instant::now();
         writer.send(SampleKind::Set, &write)?;
         let on_events = |count| {
             done.fetch_add(count, Ordering::Relaxed);
-            (0..count)
-                .for_each(|_| measurements.record_reply(SampleKind::WatchEvent, sent_at, Instant::now(), 0));
+            for _ in 0..count {
+                measurements.record_reply(SampleKind::WatchEvent, sent_at, Instant::now(), 0);
+            }
         };
-        watchers.wait(&mut unreported, |_, events| events == u64::from(options.connections()), on_events)?;
+        watchers.wait(&mut unreported, |_, events| events == watcher_count, on_events)?;
         measurements.record_reply(SampleKind::LastWatchEvent, sent_at, Instant::now(), 0);
         writer.wait(&mut unreported, |replies, _| replies == 1, |_| {})?;
     }
@@ -62,7 +70,7 @@ pub(crate) fn run(
 /// Clients that act together.
 struct ClientGroup {
     clients: Vec<Client>,
-    chunk: Box<[u8]>,
+    read_buffer: Box<[u8]>,
     epoll: OwnedFd,
 }
 
@@ -72,7 +80,7 @@ impl ClientGroup {
         for (index, client) in clients.iter().enumerate() {
             epoll::add(&epoll, client.stream(), EventData::new_u64(index as u64), EventFlags::IN)?;
         }
-        Ok(Self { clients, chunk: chunk(), epoll })
+        Ok(Self { clients, read_buffer: read_buffer(), epoll })
     }
 
     /// Sends the same request from all clients.
@@ -84,12 +92,12 @@ impl ClientGroup {
         })
     }
 
-    /// Receives until `done(replies, events)` returns true. Calls `on_events` with the number of
-    /// new events after each read that had any.
+    /// Receives until `is_complete(replies, events)` returns true. Calls `on_events` with the
+    /// number of new events after each read that had any.
     fn wait(
         &mut self,
         measurements: &mut Measurements,
-        done: impl Fn(u64, u64) -> bool,
+        is_complete: impl Fn(u64, u64) -> bool,
         mut on_events: impl FnMut(u64),
     ) -> io::Result<()> {
         let end = Instant::now() + EVENT_TIMEOUT;
@@ -97,7 +105,7 @@ impl ClientGroup {
         let mut events = 0;
         let mut ready = Vec::with_capacity(self.clients.len());
 
-        while !done(replies, events) {
+        while !is_complete(replies, events) {
             if Instant::now() >= end {
                 return Err(io::Error::new(
                     io::ErrorKind::TimedOut,
@@ -116,7 +124,7 @@ impl ClientGroup {
                     continue;
                 };
 
-                let (new_replies, new_events) = client.receive(&mut self.chunk, measurements)?;
+                let (new_replies, new_events) = client.receive(&mut self.read_buffer, measurements)?;
                 replies += new_replies;
                 events += new_events;
                 measurements.events += new_events;

@@ -3,6 +3,9 @@
 //! By default the load is a closed loop: each connection keeps a fixed number of requests in
 //! flight. With a fixed rate it is an open loop: requests fall due on a schedule, and latency is
 //! measured from that time, so that a slow server cannot hide its delay by holding back the load.
+//!
+//! The connections are divided among a few threads. Each thread runs a [`Driver`], an epoll loop
+//! that reads replies, sends the requests that are due, and reconnects after a failure.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,7 +16,7 @@ use std::time::{Duration, Instant};
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::time::Timespec;
 
-use crate::client::{Client, ClientSettings, chunk};
+use crate::client::{Client, ClientSettings, read_buffer};
 use crate::measurements::Measurements;
 use crate::open::{self, server};
 use crate::options::BenchOptions;
@@ -43,10 +46,12 @@ pub(crate) struct LoadResult {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LoadParameters {
     pub(crate) connections: u32,
+    /// Requests in flight on each connection, in a closed loop.
     pub(crate) depth: u32,
-    /// Requests per second on each connection.
+    /// Requests per second on each connection; `None` for a closed loop.
     pub(crate) rate: Option<f64>,
     pub(crate) warmup: Duration,
+    /// The duration of the measurement, which follows the warmup.
     pub(crate) seconds: Duration,
     pub(crate) threads: u32,
 }
@@ -108,8 +113,9 @@ struct Driver<'a> {
     settings: &'a ClientSettings,
     epoll: OwnedFd,
     slots: Vec<Slot>,
-    chunk: Box<[u8]>,
+    read_buffer: Box<[u8]>,
     measurements: Measurements,
+    /// When the measurement ends.
     end: Instant,
 }
 
@@ -152,7 +158,7 @@ impl<'a> Driver<'a> {
             settings,
             epoll,
             slots,
-            chunk: chunk(),
+            read_buffer: read_buffer(),
             measurements: Measurements::new(start),
             end: start + parameters.seconds,
         })
@@ -160,31 +166,25 @@ impl<'a> Driver<'a> {
 
     fn run(mut self, done: &AtomicU64) -> io::Result<LoadResult> {
         let mut events = Vec::with_capacity(self.slots.len().max(1));
-        (0..self.slots.len()).for_each(|index| self.handle(index, done, false));
+        self.handle_all(done);
         let mut checked_at = Instant::now();
 
         loop {
             let now = Instant::now();
-            let has_pending_requests = |slot: &Slot| {
-                let is_behind = self.parameters.rate.is_some() && slot.due < self.end;
-                slot.broken_since.is_none() && (is_behind || slot.client.in_flight_count() > 0)
-            };
-            let is_pending = self.slots.iter().any(has_pending_requests);
-            let is_finished = now >= self.end && (!is_pending || now >= self.end + LAST_REPLIES_TIMEOUT);
-            if is_finished {
+            if self.is_finished(now) {
                 break;
             }
 
             events.clear();
-            let wait = self.wait(now);
-            let timeout = Timespec { tv_sec: 0, tv_nsec: i64::from(wait.subsec_nanos()) };
+            let timeout = Timespec { tv_sec: 0, tv_nsec: i64::from(self.poll_timeout(now).subsec_nanos()) };
             match epoll::wait(&self.epoll, rustix::buffer::spare_capacity(&mut events), Some(&timeout)) {
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
             }
             for event in &events {
                 let data = event.data;
-                self.handle(usize::try_from(data.u64()).unwrap_or_default(), done, true);
+                let is_readable = true;
+                self.handle(usize::try_from(data.u64()).unwrap_or_default(), done, is_readable);
             }
 
             // A broken connection produces no events, and on a busy thread the wait may never time
@@ -193,7 +193,7 @@ impl<'a> Driver<'a> {
                 || events.is_empty()
                 || checked_at.elapsed() >= RECONNECT_INTERVAL;
             if should_poll_all {
-                (0..self.slots.len()).for_each(|index| self.handle(index, done, false));
+                self.handle_all(done);
                 checked_at = Instant::now();
             }
         }
@@ -208,33 +208,47 @@ impl<'a> Driver<'a> {
         Ok(LoadResult { measurements: self.measurements, left_paths })
     }
 
+    /// Whether the measurement has ended, and its last replies have arrived or timed out.
+    fn is_finished(&self, now: Instant) -> bool {
+        let has_pending_requests = |slot: &Slot| {
+            let is_behind = self.parameters.rate.is_some() && slot.due < self.end;
+            !slot.is_broken() && (is_behind || slot.client.in_flight_count() > 0)
+        };
+        let is_pending = self.slots.iter().any(has_pending_requests);
+        now >= self.end && (!is_pending || now >= self.end + LAST_REPLIES_TIMEOUT)
+    }
+
     /// Returns the timeout for the next wait for events.
-    fn wait(&self, now: Instant) -> Duration {
-        let due = self.parameters.rate.and_then(|_| self.slots.iter().map(|slot| slot.due).min());
+    fn poll_timeout(&self, now: Instant) -> Duration {
+        if self.parameters.rate.is_none() {
+            return POLL_TIMEOUT_MAX;
+        }
+
+        let due = self.slots.iter().map(|slot| slot.due).min();
         due.map_or(POLL_TIMEOUT_MAX, |due| due.saturating_duration_since(now).min(POLL_TIMEOUT_MAX))
     }
 
-    /// Handles received data, if there is any, and sends further requests.
+    /// Lets every slot reconnect and send, without reading from its socket.
+    fn handle_all(&mut self, done: &AtomicU64) {
+        let is_readable = false;
+        for index in 0..self.slots.len() {
+            self.handle(index, done, is_readable);
+        }
+    }
+
+    /// Does the work of one slot: reconnects if necessary, receives and sends, and then updates its
+    /// registration with epoll.
     fn handle(&mut self, index: usize, done: &AtomicU64, is_readable: bool) {
-        if self.slots.get(index).is_some_and(|slot| slot.broken_since.is_some()) {
+        if self.slots.get(index).is_some_and(Slot::is_broken) {
             self.reconnect(index);
         }
-        let Some(slot) = self.slots.get_mut(index).filter(|slot| slot.broken_since.is_none()) else { return };
+        if self.slots.get(index).is_none_or(Slot::is_broken) {
+            return;
+        }
 
-        let result = (|| {
-            if is_readable {
-                let (replies, events) = slot.client.receive(&mut self.chunk, &mut self.measurements)?;
-                self.measurements.events += events;
-                done.fetch_add(replies, Ordering::Relaxed);
-            }
-            let now = Instant::now();
-            // At a fixed rate, requests that were due before the end are sent even after it.
-            if now < self.end || self.parameters.rate.is_some() {
-                slot.queue_due_requests(self.parameters, self.settings, now.min(self.end));
-            }
-            slot.client.send(now)
-        })();
+        let result = self.receive_and_send(index, done, is_readable);
 
+        let slot = &mut self.slots[index];
         let has_unsent_bytes = slot.client.has_unsent_bytes();
         if result.is_err() {
             let _deleted = epoll::delete(&self.epoll, slot.client.stream());
@@ -247,6 +261,23 @@ impl<'a> Driver<'a> {
             let _modified =
                 epoll::modify(&self.epoll, slot.client.stream(), EventData::new_u64(index as u64), flags);
         }
+    }
+
+    /// Reads the replies of a slot if its socket is readable, and sends the requests that are due.
+    fn receive_and_send(&mut self, index: usize, done: &AtomicU64, is_readable: bool) -> io::Result<()> {
+        let slot = &mut self.slots[index];
+        if is_readable {
+            let (replies, events) = slot.client.receive(&mut self.read_buffer, &mut self.measurements)?;
+            self.measurements.events += events;
+            done.fetch_add(replies, Ordering::Relaxed);
+        }
+
+        let now = Instant::now();
+        // At a fixed rate, requests that were due before the end are sent even after it.
+        if now < self.end || self.parameters.rate.is_some() {
+            slot.queue_due_requests(self.parameters, self.settings, now.min(self.end));
+        }
+        slot.client.send(now)
     }
 
     /// Reconnects to the next server, once [`RECONNECT_INTERVAL`] has passed.
@@ -271,6 +302,10 @@ impl<'a> Driver<'a> {
 }
 
 impl Slot {
+    fn is_broken(&self) -> bool {
+        self.broken_since.is_some()
+    }
+
     /// Returns the number of requests that were due before `end` at a fixed rate and never sent,
     /// because the server was too far behind or the connection was broken.
     fn unsent(&self, parameters: LoadParameters, end: Instant) -> u64 {

@@ -1,4 +1,8 @@
 //! Runs one measurement: creates the znodes, applies the load, reports and cleans up.
+//!
+//! Most workloads send a mix of requests ([`load`]). The *ladder* repeats such a load with 1, 2, 4
+//! and more connections. [`fanout`] measures watch events, and [`sessions`] opens and closes
+//! sessions.
 
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
@@ -26,8 +30,11 @@ struct Results<'a> {
     workload: String,
     mix: String,
     servers: &'a [String],
+    /// Requests in flight on each connection.
     depth: u32,
+    /// The requested rate per second, if the load had a fixed rate.
     rate: Option<f64>,
+    /// Bytes of data in each znode.
     size: u32,
     znodes: u32,
     /// Time from the start of the program to the start of the measurement. Tools that observe the
@@ -38,9 +45,11 @@ struct Results<'a> {
     /// Number of replies in each tenth of a second.
     answers_by_slice: &'a [u64],
     slice_ms: u64,
+    /// The number of replies with each error code.
     refused: Vec<ErrorCount>,
     unanswered: u64,
     broken_connections: u64,
+    /// The number of watch events.
     notifications: u64,
 }
 
@@ -48,6 +57,15 @@ struct Results<'a> {
 struct ErrorCount {
     code: i32,
     count: u64,
+}
+
+/// The outcome of a workload.
+struct Measured {
+    measurements: Measurements,
+    /// The rows of the result table.
+    rows: Vec<Row>,
+    /// Paths that the clients have created and not deleted.
+    left_paths: Vec<String>,
 }
 
 /// Runs the measurement and passes the report to `print`, even if its files cannot be written.
@@ -80,16 +98,16 @@ pub fn run(options: &BenchOptions, print: impl Fn(String)) -> Result<()> {
     }
 
     let measured = measure(options, &servers, &settings);
-    if let Ok((measurements, rows, _)) = &measured {
+    if let Ok(Measured { measurements, rows, .. }) = &measured {
         print(format_report(options, measurements, rows));
     }
 
     if needs_znodes {
-        let left_paths = measured.as_ref().map_or(&[][..], |(_, _, paths)| paths);
+        let left_paths = measured.as_ref().map_or(&[][..], |measured| &measured.left_paths[..]);
         clean_up(options, &servers, &settings.znodes, left_paths).into_iter().for_each(print);
     }
 
-    let (measurements, rows, _) = measured?;
+    let Measured { measurements, rows, .. } = measured?;
     if let Some(path) = &options.json {
         let results = results(options, &measurements, &rows, started);
         let text = serde_json::to_string_pretty(&results).context("write the results as JSON")?;
@@ -119,46 +137,20 @@ fn clean_up(
         .map(|error| format!("cannot delete all znodes below {root}: {error}; delete the rest by hand"))
 }
 
-fn measure(
-    options: &BenchOptions,
-    servers: &[SocketAddr],
-    settings: &ClientSettings,
-) -> Result<(Measurements, Vec<Row>, Vec<String>)> {
+fn measure(options: &BenchOptions, servers: &[SocketAddr], settings: &ClientSettings) -> Result<Measured> {
     let done = AtomicU64::new(0);
-    let rows =
-        |measurements: &Measurements| table::rows(measurements, options.connections(), options.seconds);
-
-    Ok(match options.workload {
+    let (measurements, left_paths) = match options.workload {
+        Workload::Ladder => return measure_ladder(options, servers, settings, &done),
         Workload::Fanout => {
             let measurements =
                 with_progress(options, &done, || fanout::run(servers, options, settings, &done))
                     .context("measure watch events")?;
-            let rows = rows(&measurements);
-            (measurements, rows, Vec::new())
+            (measurements, Vec::new())
         }
         Workload::Sessions => {
             let measurements = with_progress(options, &done, || sessions::run(servers, options, &done))
                 .context("open and close sessions")?;
-            let rows = rows(&measurements);
-            (measurements, rows, Vec::new())
-        }
-        Workload::Ladder => {
-            let mut all = Vec::new();
-            let mut last = None::<Measurements>;
-            for clients in ladder_steps(options.connections()) {
-                let parameters = LoadParameters::of(options, clients);
-                let mut outcome =
-                    with_progress(options, &done, || load::run(servers, parameters, settings, &done))
-                        .with_context(|| format!("measure with {clients} clients"))?;
-                all.extend(table::rows(&outcome.measurements, clients, options.seconds));
-
-                // The clients of the next step use the same names.
-                znodes::delete(servers, outcome.left_paths.into_iter(), &ProgressBar::hidden())
-                    .with_context(|| format!("delete the znodes of {clients} clients"))?;
-                last.iter().for_each(|before| outcome.measurements.add_errors(before));
-                last = Some(outcome.measurements);
-            }
-            (last.context("the number of connections is 0")?, all, Vec::new())
+            (measurements, Vec::new())
         }
         _ => {
             let mut parameters = LoadParameters::of(options, options.connections());
@@ -168,10 +160,41 @@ fn measure(
             }
             let outcome = with_progress(options, &done, || load::run(servers, parameters, settings, &done))
                 .context("run the load")?;
-            let rows = rows(&outcome.measurements);
-            (outcome.measurements, rows, outcome.left_paths)
+            (outcome.measurements, outcome.left_paths)
         }
-    })
+    };
+
+    let rows = table::rows(&measurements, options.connections(), options.seconds);
+    Ok(Measured { measurements, rows, left_paths })
+}
+
+/// Runs the load once for each step of the ladder. The result has the rows and the errors of all
+/// steps, and the other measurements of the last one.
+fn measure_ladder(
+    options: &BenchOptions,
+    servers: &[SocketAddr],
+    settings: &ClientSettings,
+    done: &AtomicU64,
+) -> Result<Measured> {
+    let mut rows = Vec::new();
+    let mut last = None::<Measurements>;
+    for clients in ladder_steps(options.connections()) {
+        let parameters = LoadParameters::of(options, clients);
+        let mut outcome = with_progress(options, done, || load::run(servers, parameters, settings, done))
+            .with_context(|| format!("measure with {clients} clients"))?;
+        rows.extend(table::rows(&outcome.measurements, clients, options.seconds));
+
+        // The clients of the next step use the same names.
+        znodes::delete(servers, outcome.left_paths.into_iter(), &ProgressBar::hidden())
+            .with_context(|| format!("delete the znodes of {clients} clients"))?;
+        if let Some(before) = &last {
+            outcome.measurements.add_errors(before);
+        }
+        last = Some(outcome.measurements);
+    }
+
+    let measurements = last.context("the number of connections is 0")?;
+    Ok(Measured { measurements, rows, left_paths: Vec::new() })
 }
 
 /// Returns 1, 2, 4 … and finally `max`.
@@ -180,7 +203,7 @@ fn ladder_steps(max: u32) -> impl Iterator<Item = u32> {
     below.take_while(move |step| *step < max).chain([max])
 }
 
-/// Shows the progress while `work` runs.
+/// Shows the progress while `work` runs. `work` counts its replies in `done`.
 fn with_progress<T: Send>(options: &BenchOptions, done: &AtomicU64, work: impl FnOnce() -> T + Send) -> T {
     let total = options.warmup + options.seconds;
     let bar = bar("measure", u64::try_from(total.as_millis()).unwrap_or(u64::MAX));

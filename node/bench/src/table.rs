@@ -50,20 +50,21 @@ pub(crate) fn rows(measurements: &Measurements, connections: u32, seconds: Durat
 
     // Replies after the end belong to requests sent before it. They count for latency, not for
     // throughput.
-    let full = u32::try_from(seconds.as_millis() / SLICE.as_millis()).unwrap_or(u32::MAX).max(1);
-    let in_time: u64 = measurements.slices().iter().take(full as usize).sum();
+    let whole_slices = u32::try_from(seconds.as_millis() / SLICE.as_millis()).unwrap_or(u32::MAX).max(1);
+    let in_time: u64 = measurements.slices().iter().take(whole_slices as usize).sum();
     let all = measurements.all();
-    let share = in_time as f64 / all.len().max(1) as f64 / (SLICE * full).as_secs_f64();
+    // Converts a number of replies to a rate: the share that arrived in time, divided by that time.
+    let rate_per_reply = in_time as f64 / all.len().max(1) as f64 / (SLICE * whole_slices).as_secs_f64();
 
     let mut rows: Vec<Row> = measurements
         .latencies()
-        .map(|(kind, latencies)| row_of(kind.name(), latencies, latencies.len() as f64 * share))
+        .map(|(kind, latencies)| row_of(kind.name(), latencies, latencies.len() as f64 * rate_per_reply))
         .collect();
 
     // A total over all watch events and the last event of each change would be meaningless.
     let is_fanout = rows.iter().any(|row| row.kind == SampleKind::LastWatchEvent.name());
     if rows.len() != 1 && !is_fanout {
-        rows.push(row_of("all", &all, all.len() as f64 * share));
+        rows.push(row_of("all", &all, all.len() as f64 * rate_per_reply));
     }
     rows
 }

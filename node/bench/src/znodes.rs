@@ -1,12 +1,17 @@
 //! Creates and deletes the znodes of a load.
+//!
+//! ```text
+//! /corral-bench-1a2b3c4d/d00000/n00000042   the znodes that all clients read and write
+//! /corral-bench-1a2b3c4d/c000007            the parent of the znodes that client 7 creates
+//! ```
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
-use proto::Op;
 use proto::op::flags::PERSISTENT;
+use proto::{Code, Op};
 
 use crate::connection::{call, exchange, open};
 
@@ -123,9 +128,9 @@ pub(crate) fn delete(
     }
 
     let mut stream = opened?;
-    // Deletes that were in flight at the end of the measurement may have succeeded, so `NoNode`
-    // (-101) is accepted.
-    exchange(&mut stream, paths.map(|path| Op::delete(&path)), REQUESTS_IN_FLIGHT, &[0, -101], progress)?;
+    // Deletes that were in flight at the end of the measurement may have succeeded.
+    let accepted = [0, Code::NoNode.to_wire()];
+    exchange(&mut stream, paths.map(|path| Op::delete(&path)), REQUESTS_IN_FLIGHT, &accepted, progress)?;
     call(&mut stream, &Op::close_session()).map(drop)
 }
 

@@ -80,7 +80,8 @@ pub(super) async fn read_json(response: Response<Incoming>) -> anyhow::Result<Va
 }
 
 /// The advice to print if an AdminServer asks for a login.
-pub(super) const LOGIN_ADVICE: &str = "Use --auth or CORRAL_AUTH: `digest:USER:PASSWORD`, or `x509` for a certificate. The AdminServer has no SASL";
+pub(super) const LOGIN_ADVICE: &str = "Use --auth or CORRAL_AUTH: `digest:USER:PASSWORD`, or `x509` for a \
+    certificate. The AdminServer has no SASL";
 
 /// The `Authorization` header for credentials such as `digest:super:password`, which default to
 /// those in `$CORRAL_AUTH`. Without either, the server checks the permissions of the caller's IP

@@ -64,7 +64,11 @@ Exit codes:
     /// Show the busiest sessions, addresses and paths
     Top {
         /// What to rank by
-        #[arg(long, default_value = "requests", value_parser = ["requests", "reads", "writes", "bytes", "errors", "events"])]
+        #[arg(
+            long,
+            default_value = "requests",
+            value_parser = ["requests", "reads", "writes", "bytes", "errors", "events"]
+        )]
         by: String,
         /// Seconds to look back, up to 600
         #[arg(long, value_name = "SECONDS", default_value = "10")]
@@ -174,6 +178,7 @@ pub(super) fn run(command: &AskCommand) -> ExitCode {
     loop {
         match runtime.block_on(request(options, &target)) {
             Ok(Reply { status: 200, text, .. }) if redraws => {
+                // Clear the terminal first.
                 print_or_exit(format_args!("\x1b[H\x1b[2J{text}"));
             }
             Ok(Reply { status: 200, verdict, text, .. }) => {
@@ -236,9 +241,12 @@ fn target(command: &AskCommand) -> (&AskOptions, String) {
             (options, url("sessions", &filters.map(|(name, value)| (name, value.as_ref()))))
         }
         AskCommand::Explain { question, options } => {
-            let with_chroot = |path: &str| match path.starts_with('/') {
-                true => format!("{}{path}", chroot(options.server.as_deref())),
-                false => path.to_owned(),
+            let with_chroot = |path: &str| {
+                if path.starts_with('/') {
+                    format!("{}{path}", chroot(options.server.as_deref()))
+                } else {
+                    path.to_owned()
+                }
             };
             let route = match question {
                 Question::Event { path, session, zxid, time } => url(
@@ -278,10 +286,11 @@ fn target(command: &AskCommand) -> (&AskOptions, String) {
 struct Reply {
     status: u16,
     headers: HeaderMap,
+    /// The keyword of the answer's conclusion, such as `degraded`.
     verdict: String,
     text: String,
     /// The last zxid of the member's state, if that state may be stale.
-    old_state: Option<u64>,
+    stale_zxid: Option<u64>,
 }
 
 /// Tries each member until one answers from up-to-date state. If none does, returns the answer that
@@ -297,7 +306,7 @@ async fn request(options: &AskOptions, target: &str) -> Result<Reply> {
         let verdict = verdict.to_owned();
         let status = response.status().as_u16();
         // A member that cannot answer at all counts as the oldest.
-        let old_state =
+        let stale_zxid =
             header("corral-old-state").and_then(|zxid| zxid.parse().ok()).or((status == 503).then_some(0));
 
         let (head, body) = response.into_parts();
@@ -307,24 +316,25 @@ async fn request(options: &AskOptions, target: &str) -> Result<Reply> {
             headers: head.headers,
             verdict,
             text: visible_lines(String::from_utf8_lossy(&body).trim_end()),
-            old_state,
+            stale_zxid,
         })
     };
 
-    let old_replies = RefCell::new(Vec::new());
+    let stale_replies = RefCell::new(Vec::new());
     let current = first_admin_server(options.server.as_deref(), async |address| {
         let reply = timeout(ANSWER_WAIT, exchange(address)).await.context("timed out")??;
-        if reply.old_state.is_some() {
-            old_replies.borrow_mut().push(reply);
+        if reply.stale_zxid.is_some() {
+            stale_replies.borrow_mut().push(reply);
             bail!("its data may be stale");
         }
         Ok(reply)
     })
     .await;
 
-    let newest = old_replies
+    // Prefer an answer with a verdict, and among those the one with the highest zxid.
+    let newest = stale_replies
         .into_inner()
         .into_iter()
-        .min_by_key(|reply| (reply.verdict == "unknown", Reverse(reply.old_state)));
+        .min_by_key(|reply| (reply.verdict == "unknown", Reverse(reply.stale_zxid)));
     current.or_else(|error| newest.ok_or(error))
 }

@@ -20,7 +20,8 @@ use super::{EXIT_FAILURE, EXIT_USAGE};
 pub(super) fn run(mut options: BenchOptions) -> ExitCode {
     if is_tls_default() && !credentials(None).is_empty() {
         print_error(
-            "this command has no TLS, and would send CORRAL_AUTH in plain text: set CORRAL_TLS=false to allow that",
+            "this command has no TLS, and would send CORRAL_AUTH in plain text: set CORRAL_TLS=false to \
+             allow that",
         );
         return ExitCode::from(EXIT_FAILURE);
     }
@@ -49,6 +50,7 @@ pub(super) fn run(mut options: BenchOptions) -> ExitCode {
     }
 }
 
+/// Makes each connection of the benchmark log in with `CORRAL_AUTH`.
 fn use_login_of_environment(servers: &[String]) {
     let auth = credentials(None);
     // Kerberos needs the name of a server.

@@ -20,8 +20,8 @@ pub(super) const PID_FILE: &str = "zookeeper_server.pid";
 /// behind.
 pub(super) fn check_writable(dirs: &[impl AsRef<Path>]) -> Result<(), String> {
     let needs_change = |dir: &&Path| match dir.ancestors().find(|dir| dir.exists()) {
-        // Descend only into databases. `dataDir` itself may contain other files, such as
-        // ZooKeeper's.
+        // Descend only into RocksDB databases, which have a file `CURRENT`. `dataDir` itself may
+        // contain other files, such as ZooKeeper's.
         Some(found) if found.join("CURRENT").exists() => is_unwritable(found) || has_unwritable_entry(found),
         found => found.is_some_and(is_unwritable),
     };
@@ -35,12 +35,13 @@ pub(super) fn check_writable(dirs: &[impl AsRef<Path>]) -> Result<(), String> {
     let user = getuid().as_raw();
     let group = getgid().as_raw();
     let list = shlex::try_join(unwritable.iter().map(String::as_str)).unwrap_or_default();
-    let remedy = match is_in_image() {
-        true => format!(
+    let remedy = if is_in_image() {
+        format!(
             "use the image corral:drop-in without `user:`, which takes ownership of its directories. Or \
              give that user the mounted directories on the host: `chown -R {user}:{group} DIR`"
-        ),
-        false => format!("run `mkdir -p {list} && chown -R {user}:{group} {list}`"),
+        )
+    } else {
+        format!("run `mkdir -p {list} && chown -R {user}:{group} {list}`")
     };
     Err(format!("user {user} may not write to {}: {remedy}", unwritable.join(" and ")))
 }
@@ -74,7 +75,10 @@ impl PidFile {
             .and_then(|()| fs::write(&file, std::process::id().to_string()));
 
         if let Err(error) = written {
-            tracing::warn!(file = %file.display(), %error, "process id not written: scripts cannot stop this member");
+            tracing::warn!(
+                file = %file.display(), %error,
+                "process id not written: scripts cannot stop this member"
+            );
         }
         Self(file)
     }

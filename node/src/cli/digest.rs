@@ -1,4 +1,8 @@
 //! Compares the replicated state of the members by digest.
+//!
+//! A *digest* is a checksum of a member's whole state, so members at the same log entry must have
+//! the same one. Running members are compared through an AdminServer, and stopped ones by reading
+//! their directories.
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -18,7 +22,7 @@ use super::servers::first_admin_server;
 use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
 /// Exit code if some members could not be compared.
-const UNKNOWN: u8 = 3;
+const EXIT_UNKNOWN: u8 = 3;
 
 /// How long to wait for the comparison: slightly longer than the members' own timeout.
 const ANSWER_WAIT: Duration = Duration::from_secs(65);
@@ -101,7 +105,7 @@ pub(super) fn run(options: &DigestOptions) -> ExitCode {
             let (verdict, code) = match result {
                 DigestResult::Same => ("identical", 0),
                 DigestResult::Differ => ("different", EXIT_FAILURE),
-                DigestResult::Unknown => ("unknown", UNKNOWN),
+                DigestResult::Unknown => ("unknown", EXIT_UNKNOWN),
             };
             if options.json {
                 print(json!({"verdict": verdict, "members": members, "text": lines.join("\n")}));
@@ -112,7 +116,7 @@ pub(super) fn run(options: &DigestOptions) -> ExitCode {
         }
         Err(error) => {
             print_failure(&error);
-            ExitCode::from(UNKNOWN)
+            ExitCode::from(EXIT_UNKNOWN)
         }
     }
 }
@@ -135,7 +139,8 @@ fn stopped_json(comparison: &Comparison) -> Value {
         let member = member.map(proto::MemberId::get);
         match at_position {
             Ok(StateAtPosition { zxid, digest, .. }) => {
-                json!({"name": name, "member": member, "zxid": zxid.to_string(), "digest": format!("{digest:016x}")})
+                let digest = format!("{digest:016x}");
+                json!({"name": name, "member": member, "zxid": zxid.to_string(), "digest": digest})
             }
             Err(why) => json!({"name": name, "member": member, "error": why.to_string()}),
         }
@@ -143,6 +148,7 @@ fn stopped_json(comparison: &Comparison) -> Value {
     members.collect()
 }
 
+/// Appends the report about stopped members to `lines`, and returns the result.
 fn describe_stopped(comparison: &Comparison, lines: &mut Vec<String>) -> DigestResult {
     let Comparison { position, members, difference } = comparison;
     let mut outcome = DigestResult::Same;
@@ -191,7 +197,7 @@ fn describe_stopped(comparison: &Comparison, lines: &mut Vec<String>) -> DigestR
 async fn request_digests(options: &DigestOptions) -> anyhow::Result<Value> {
     let path = format!("{}/digest", options.url);
     let authorization = authorization(None)?;
-    let servers = Some(options.server.join(",")).filter(|_| !options.server.is_empty());
+    let servers = if options.server.is_empty() { None } else { Some(options.server.join(",")) };
     first_admin_server(servers.as_deref(), async |address| {
         let answer = async { read_json(get(address, &path, &authorization).await?).await };
         timeout(ANSWER_WAIT, answer).await.context("the comparison timed out")?
@@ -199,6 +205,7 @@ async fn request_digests(options: &DigestOptions) -> anyhow::Result<Value> {
     .await
 }
 
+/// Appends the report about running members to `lines`, and returns the result.
 fn describe_running(answer: &Value, lines: &mut Vec<String>) -> anyhow::Result<DigestResult> {
     let members = answer["members"].as_array().context("unexpected answer: no list of members")?;
     let mut ids_by_digest: BTreeMap<(u64, String), Vec<u64>> = BTreeMap::new();

@@ -1,4 +1,8 @@
 //! Writes the members to `dynamicConfigFile` after each reconfig, as scripts for ZooKeeper expect.
+//!
+//! The file has a *server line* for each member, such as `server.1=zoo1:2888:3888;2181`. The member
+//! reads it again at its next start, so its own line must keep what it needs to start. A *wildcard*
+//! line has the host `0.0.0.0`, which a member uses for itself in order to listen on all addresses.
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -35,11 +39,15 @@ pub(super) async fn follow(server: &Server, own: MemberId, ensemble: Option<Ense
                 written = wanted;
                 last_error = None;
             }
-            Err(error) if last_error.replace(error.kind()) != Some(error.kind()) => tracing::warn!(
-                file = %file.display(), %error,
-                "the dynamic file does not show the current members; the ensemble does not need it"
-            ),
-            Err(_) => {}
+            Err(error) => {
+                if last_error != Some(error.kind()) {
+                    tracing::warn!(
+                        file = %file.display(), %error,
+                        "the dynamic file does not show the current members; the ensemble does not need it"
+                    );
+                }
+                last_error = Some(error.kind());
+            }
         }
     }
 }
@@ -58,7 +66,7 @@ fn known_members(server: &Server, own: MemberId, file: &Lines) -> Option<Lines> 
 }
 
 /// Adjusts the server lines so that member `own` can restart with them. Its own line also
-/// determines where it listens.
+/// determines where it listens. `file` has the lines that are in the file now.
 fn lines_for(own: MemberId, mut members: Lines, file: &Lines) -> Lines {
     // Drop other members' wildcard lines, which would look like an edit or collide with this
     // member's line.

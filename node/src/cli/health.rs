@@ -1,6 +1,15 @@
 //! Implements `corral health`, which checks that a member is serving clients.
 //!
-//! It is meant for the health checks of containers, and uses only four-letter words.
+//! It is meant for the health checks of containers, and uses only four-letter words. ZooKeeper's
+//! words, such as `srvr`, show whether a member serves. Corral's own words answer `in sync`, or
+//! name a problem:
+//!
+//! | word | checks |
+//! |---|---|
+//! | `iown` | this member |
+//! | `isyn` | this member, and every other one that is running |
+//! | `iall` | the same, and that all voters are running |
+//! | `idif` | only that no member is known to have diverged data |
 use std::io::ErrorKind;
 use std::net::TcpStream;
 use std::process::ExitCode;
@@ -109,17 +118,7 @@ async fn check_serving(port: WordPort<'_>) -> Result<String, String> {
 
         match health {
             Health::Serves(text) => {
-                // Warn about problems that do not fail the check. A standalone server keeps serving
-                // even while its disk hangs, and members with diverged data keep serving because a
-                // restart would not fix them.
-                let own = if is_standalone { find_cause(port, "iown").await } else { None };
-                // Older builds use the second wording.
-                let is_stall =
-                    |cause: &String| cause.contains("been blocked") || cause.contains("has not ended");
-                let cause = match own.filter(is_stall) {
-                    None => find_cause(port, "idif").await,
-                    hang => hang,
-                };
+                let cause = find_warning(port, is_standalone).await;
                 return Ok(cause.map_or_else(|| text.to_owned(), |cause| format!("{text}, but {cause}")));
             }
             Health::DoesNotServe(why) => {
@@ -134,6 +133,20 @@ async fn check_serving(port: WordPort<'_>) -> Result<String, String> {
     // The member responds, although it refused every word. Reporting it as unhealthy would restart
     // a working member.
     Ok(RUNNING.to_owned())
+}
+
+/// Asks a serving member for a problem that does not fail the check. A standalone server keeps
+/// serving even while its disk hangs, and members with diverged data keep serving because a restart
+/// would not fix them.
+async fn find_warning(port: WordPort<'_>, is_standalone: bool) -> Option<String> {
+    if is_standalone && let Some(cause) = find_cause(port, "iown").await {
+        // Older builds use the second wording.
+        let is_stall = cause.contains("been blocked") || cause.contains("has not ended");
+        if is_stall {
+            return Some(cause);
+        }
+    }
+    find_cause(port, "idif").await
 }
 
 /// Asks why the member is not in sync: because of its own state (`iown`), or because logs or data

@@ -1,6 +1,7 @@
 //! Remembers where the installed member keeps its data.
 //!
-//! This keeps the member from starting with an empty tree because a file or a disk is missing.
+//! This keeps the member from starting with an empty tree because a file or a disk is missing. The
+//! *installed* member is the one that uses the configuration of the host's package.
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -33,13 +34,14 @@ impl LastDataDir {
 
         let is_alone = config.consensus.members.len() + config.consensus.observers.len() == 1;
         let has_data = DataDirs::of(&config.consensus).exist();
-        if has_data || !(is_alone || last.join("state").exists()) {
+        let can_start_empty = !is_alone && !last.join("state").exists();
+        if has_data || can_start_empty {
             return Ok(());
         }
 
         Err(format!(
-            "this host has had data in {}, and there is none in {}: correct `dataDir`, mount its disk, or move the \
-             data. To start without it, delete {}",
+            "this host has had data in {}, and there is none in {}: correct `dataDir`, mount its disk, or \
+             move the data. To start without it, delete {}",
             last.display(),
             config.consensus.data_dir.display(),
             self.0.display()

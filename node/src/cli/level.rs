@@ -1,4 +1,7 @@
 //! Prints and raises the feature level of a running ensemble.
+//!
+//! The *feature level* selects the rules by which all members apply writes. An *obstacle* is a
+//! reason why it cannot be raised, such as a member that does not support the next level.
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -107,10 +110,10 @@ async fn request(options: &LevelOptions) -> anyhow::Result<Value> {
 /// members support one.
 fn with_obstacle_of_older_leader(before: &Value, mut after: Value) -> Value {
     let level = after["feature_level"].as_u64();
-    let is_awaited =
+    let supports_newer_level =
         after["members"].as_array().into_iter().flatten().any(|member| member["supported"].as_u64() > level);
 
-    if is_awaited
+    if supports_newer_level
         && before["feature_level"] == after["feature_level"]
         && let Some(obstacles) = after["obstacles"].as_array_mut().filter(|list| list.is_empty())
     {

@@ -1,4 +1,10 @@
 //! Loads the configuration of a member from a file or from the container environment.
+//!
+//! The first of these sources is used:
+//!
+//! 1. the `zoo.cfg` on the command line;
+//! 2. the variables and files of ZooKeeper's container image;
+//! 3. the *installed* file, which belongs to the host's package.
 use std::fs;
 use std::path::Path;
 
@@ -32,15 +38,27 @@ pub(super) fn load_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, Config
 
     if let Some(file) = node_config::container::installed_file(&LocalHost) {
         tracing::info!(file = %file.display(), "reading the installed configuration");
-        return node_config::load(file, &LocalHost).map_err(|error| match file.starts_with(ZOOKEEPER_LINK) && !file.exists() {
-            true => ConfigError::general(format!(
-                "{error}. This member uses the files of ZooKeeper's package. Install that package again without \
-                 starting it, and run `corral migrate --finish` before you remove it"
-            )),
-            false => error,
-        });
+        return node_config::load(file, &LocalHost).map_err(|error| with_package_advice(error, file));
     }
 
+    load_in_container()
+}
+
+/// Adds advice to the error if the installed file leads into ZooKeeper's package, and is missing.
+fn with_package_advice(error: ConfigError, file: &Path) -> ConfigError {
+    let is_package_removed = file.starts_with(ZOOKEEPER_LINK) && !file.exists();
+    if !is_package_removed {
+        return error;
+    }
+
+    ConfigError::general(format!(
+        "{error}. This member uses the files of ZooKeeper's package. Install that package again without \
+         starting it, and run `corral migrate --finish` before you remove it"
+    ))
+}
+
+/// Loads the configuration of a container, and writes `myid` if it is missing.
+fn load_in_container() -> Result<LoadedConfig, ConfigError> {
     let (myid, number) = node_config::container::myid(&LocalHost);
     if myid.exists() {
         return node_config::container::load(&LocalHost);

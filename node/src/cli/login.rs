@@ -1,4 +1,11 @@
 //! Authenticates a command's connection: with an `auth` request, or with SASL.
+//!
+//! | `--auth` | login |
+//! |---|---|
+//! | `sasl:USER:PASSWORD` | SASL with DIGEST-MD5 |
+//! | `kerberos`, `kerberos:SERVICE` | SASL with the user's Kerberos ticket |
+//! | any other `SCHEME:CREDENTIALS` | an `auth` request |
+//! | empty, or `x509` | none: a certificate is presented in the TLS handshake |
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use kerberos::protocol::CLIENT_TOKENS;
@@ -64,6 +71,7 @@ async fn with_ticket(call: &mut impl AsyncFnMut(&Op) -> Reply, service: &str, ad
     let mut login = TicketLogin::start(&principal)?;
     let mut answer = None::<Vec<u8>>;
     for _ in 0..CLIENT_TOKENS {
+        // Only the server's answer to the last token may be empty.
         ensure!(answer.as_ref().is_none_or(|token| !token.is_empty()), Reason::NoAuth.with(REFUSED));
         let token = login.next_token(answer.as_ref()).with_context(failed)?;
         answer = Some(exchange(call, &token).await?);

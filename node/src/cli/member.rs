@@ -22,6 +22,9 @@ use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 /// How long to wait for an answer. A reconfiguration waits until new members are in sync.
 const ANSWER_WAIT: Duration = Duration::from_secs(60);
 
+/// The version that matches every member list.
+const ANY_VERSION: i64 = -1;
+
 /// Options of `corral member`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -103,12 +106,13 @@ struct ReconfigRequest {
 /// Runs the command and prints the resulting member list.
 pub(super) fn run(options: &MemberOptions) -> ExitCode {
     let version = match options.version.as_deref().map(|version| i64::from_str_radix(version, 16)) {
-        None => -1,
+        None => ANY_VERSION,
         Some(Ok(version)) => version,
         Some(Err(_)) => {
             print_error_of(
                 Reason::Usage,
-                "--version must be the hexadecimal number after `version=` in the output of `corral member list`",
+                "--version must be the hexadecimal number after `version=` in the output of \
+                 `corral member list`",
             );
             return ExitCode::from(EXIT_USAGE);
         }
@@ -155,7 +159,8 @@ async fn perform(command: &MemberCommand, version: i64, session: &mut Session) -
 
     // A role change edits a line of the list that was just read. The version check keeps it from
     // undoing a concurrent change.
-    let version = if version == -1 && changes_role(command) { list_version(&members)? } else { version };
+    let needs_version = version == ANY_VERSION && changes_role(command);
+    let version = if needs_version { list_version(&members)? } else { version };
     request_member_list(session, &Op::reconfig(&joining, &leaving, version)).await
 }
 
@@ -172,16 +177,19 @@ fn explain_reconfig_error(error: i32) -> String {
         (Code::ReconfigInProgress, "another reconfiguration is in progress"),
         (
             Code::NewConfigNoQuorum,
-            "a majority of the new voters is not in sync: check that they run and that their peer ports can be reached",
+            "a majority of the new voters is not in sync: check that they run and that their peer ports can \
+             be reached",
         ),
         (
             Code::NoAuth,
-            "no WRITE permission on /zookeeper/config: log in as the super user, by --auth digest:super:PASSWORD, by SASL, or by its certificate in CORRAL_KEY_STORE",
+            "no WRITE permission on /zookeeper/config: log in as the super user, by --auth \
+             digest:super:PASSWORD, by SASL, or by its certificate in CORRAL_KEY_STORE",
         ),
         (Code::BadVersion, "the member list has changed since this version"),
         (
             Code::BadArguments,
-            "invalid member list: too few voters would remain, two members have the same address, or a server line has no client address",
+            "invalid member list: too few voters would remain, two members have the same address, or a \
+             server line has no client address",
         ),
         (Code::Unimplemented, "the server is standalone and has no member list"),
     ];
@@ -193,9 +201,11 @@ fn explain_reconfig_error(error: i32) -> String {
 
 fn members_json(text: &str) -> Value {
     let members = text.lines().filter_map(|line| parse_line(line).ok()).map(|(id, line)| {
-        json!({"member": id, "role": if line.observer { "observer" } else { "participant" }, "line": format_line((id, line))})
+        let role = if line.observer { "observer" } else { "participant" };
+        json!({"member": id, "role": role, "line": format_line((id, line))})
     });
-    json!({"members": Vec::from_iter(members), "version": text.lines().find_map(|line| line.strip_prefix("version="))})
+    let version = text.lines().find_map(|line| line.strip_prefix("version="));
+    json!({"members": Vec::from_iter(members), "version": version})
 }
 
 /// The reconfiguration request for a command; `None` for `list`. `members_text` is the current
@@ -245,12 +255,14 @@ fn server_line(text: &str, id: MemberId) -> Result<ServerLine> {
     found.map(|(_, line)| line).ok_or_else(|| anyhow!("there is no member {id}"))
 }
 
-/// The server line of a current member with another role.
+/// The server line of a current member as an observer if `observer` is set, and otherwise as a
+/// voter.
 fn with_role(text: &str, id: MemberId, observer: bool) -> Result<String> {
     let mut line = server_line(text, id)?;
     ensure!(
         line.client.is_some() || line.secure.is_some(),
-        "the server line of member {id} has no client address: use `add` with a line that ends in `;host:port`"
+        "the server line of member {id} has no client address: use `add` with a line that ends in \
+         `;host:port`"
     );
 
     line.observer = observer;
@@ -308,7 +320,8 @@ mod tests {
         );
         check(
             &MemberCommand::Promote { id: MemberId::new(2) },
-            "the server line of member 2 has no client address: use `add` with a line that ends in `;host:port`",
+            "the server line of member 2 has no client address: use `add` with a line that ends in \
+             `;host:port`",
         );
         check(&MemberCommand::Add { lines: vec!["zoo4".to_owned()] }, "`zoo4` is not of the form server.N=…");
         check(&MemberCommand::Add { lines: vec!["server.4=d".to_owned()] }, "server.4: `d` has no port");

@@ -125,7 +125,13 @@ certificate for it.")]
         server: Option<String>,
 
         /// Also require that these members are in sync: for rolling restarts [default: running]
-        #[arg(long, value_name = "MEMBERS", num_args = 0..=1, require_equals = true, default_missing_value = "running")]
+        #[arg(
+            long,
+            value_name = "MEMBERS",
+            num_args = 0..=1,
+            require_equals = true,
+            default_missing_value = "running"
+        )]
         in_sync: Option<health::Members>,
 
         /// Use TLS, with the stores in $CORRAL_TRUST_STORE and $CORRAL_KEY_STORE

@@ -1,4 +1,8 @@
 //! Repairs a member with damaged data, or forces a new ensemble from the last surviving member.
+//!
+//! A repair renames the member's directories (it *moves them aside*), so that the member receives
+//! the data from its peers at its next start. The *survivor* is the member whose data is kept when
+//! a majority is lost for good. [`offline`] does the work, and this file prints the results.
 use proto::MemberId;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -108,13 +112,14 @@ fn print_recovered(member: MemberId, recovered: &Recovered) {
             print(format_args!("member {member} stays in ensemble {cluster}"));
         }
         None => print(format_args!(
-            "the cluster id of member {member} is lost: check the peer addresses in its configuration before the next start"
+            "the cluster id of member {member} is lost: check the peer addresses in its configuration \
+             before the next start"
         )),
     }
 
     print(format_args!(
-        "start the member again: it receives all data from the other members, and does not vote until then. Delete the \
-         data that was moved aside when the member serves clients"
+        "start the member again: it receives all data from the other members, and does not vote until then. \
+         Delete the data that was moved aside when the member serves clients"
     ));
 }
 
@@ -135,14 +140,17 @@ fn print_survivor(survivor: &Survivor) {
     print(format_args!("its state has {znodes} znodes, and its last zxid is {zxid}"));
 
     print(
-        "POSSIBLE DATA LOSS: writes after that zxid. If the lost members acknowledged any without this member, they",
+        "POSSIBLE DATA LOSS: writes after that zxid. If the lost members acknowledged any without this \
+         member, they",
     );
     print(
-        "are gone for good, and this member cannot know of them. All data of this member is kept, including writes",
+        "are gone for good, and this member cannot know of them. All data of this member is kept, \
+         including writes",
     );
     print("that were never acknowledged.");
     print(format_args!(
-        "ALL SESSIONS END ({sessions}), with their ephemeral znodes and watches: their clients may have seen lost writes."
+        "ALL SESSIONS END ({sessions}), with their ephemeral znodes and watches: their clients may have \
+         seen lost writes."
     ));
 }
 
@@ -155,7 +163,7 @@ fn print_new_ensemble(forced: &NewEnsemble) {
         forced.survivor.member, forced.cluster, forced.zxid
     ));
     print(
-        "start this member. If the other members still have their old data, empty their directories or volumes before \
-         they start, or they would serve by themselves",
+        "start this member. If the other members still have their old data, empty their directories or \
+         volumes before they start, or they would serve by themselves",
     );
 }

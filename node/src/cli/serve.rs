@@ -1,4 +1,11 @@
 //! Runs one member, from loading its configuration to a graceful shutdown.
+//!
+//! 1. [`run_member`] loads the configuration, and checks the data directories.
+//! 2. A member that migrates from ZooKeeper follows that ensemble until it takes over
+//!    ([`node_migration::prepare`]). Other members pass straight through.
+//! 3. [`serve`] starts the server, and waits for a [`ShutdownCause`].
+//! 4. After the shutdown the process exits, or restarts itself if its data has to be replaced or
+//!    its migration requires that.
 use std::mem::ManuallyDrop;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -72,6 +79,7 @@ fn start_and_load(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, String> {
     Ok(loaded)
 }
 
+/// Runs a member. `source` is the ZooKeeper ensemble of `corral migrate --from`.
 fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_ends: bool) -> ExitCode {
     let config = match start_and_load(zoo_cfg) {
         Ok(loaded) => loaded.config,
@@ -106,6 +114,7 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
     };
 
     let configured = config.migrate_from.as_deref().map(|zoo_cfg| Source { zoo_cfg, ignores_digest: false });
+    // `corral migrate` prints the progress of a migration, whereas `corral serve` logs it.
     let show: node_migration::Print =
         if source.is_some() { |line| print(line) } else { |line| tracing::info!("{line}") };
     let (supervision, in_memory) =
@@ -179,11 +188,17 @@ fn abandon(reason: impl std::fmt::Display) -> ! {
 /// Why a running member shuts down.
 #[derive(PartialEq, Eq)]
 enum ShutdownCause {
+    /// SIGTERM, SIGINT, or the end of standard input.
     Signal,
+    /// A local fault has stopped consensus, or the member's data has to be replaced.
     Fault,
+    /// The migration needs a restart.
     Migration,
 }
 
+/// Starts the server, and runs it until it has shut down. A member that has migrated from ZooKeeper
+/// has a `supervision`, which handles the operator's migration commands. `in_memory` is the state
+/// that it has just taken over.
 async fn serve(
     config: Config,
     zoo_cfg: Option<&Path>,
@@ -221,12 +236,15 @@ async fn serve(
     let cause = tokio::select! {
         () = wait_for_signal(&mut terminate, &mut interrupt, until_stdin_ends) => ShutdownCause::Signal,
         () = server.wait_for_fault() => ShutdownCause::Fault,
-        Some(()) = OptionFuture::from(supervision.as_mut().map(|task| task.run(&server))) => ShutdownCause::Migration,
+        Some(()) = OptionFuture::from(supervision.as_mut().map(|task| task.run(&server))) => {
+            ShutdownCause::Migration
+        }
+        // These two never return.
         () = reloader.run(&server, hangup) => ShutdownCause::Fault,
         () = dynamic_file::follow(&server, member, ensemble) => ShutdownCause::Fault,
     };
 
-    let needs_restart = server.status().borrow().restart.filter(|_| cause == ShutdownCause::Fault);
+    let restart_cause = if cause == ShutdownCause::Fault { server.status().borrow().restart } else { None };
     tracing::info!(%member, "shutting down");
     // Shut down after a fault too. RocksDB aborts a process that exits with an open database, and
     // that abort would replace the fault as the last line of the log.
@@ -235,23 +253,26 @@ async fn serve(
             if cause == ShutdownCause::Migration {
                 drop(pid_files);
                 restart()
-            } else if let Some(cause) = needs_restart {
+            } else if let Some(restart_cause) = restart_cause {
                 drop(pid_files);
-                restart_without_data(&consensus, cause)
+                restart_without_data(&consensus, restart_cause)
             } else if cause == ShutdownCause::Fault {
                 let failure = server.status().borrow().failure.clone();
-                let cause = failure.as_deref().unwrap_or("see the error logged above");
-                print_failure(format_args!("member {member} has stopped: {cause}"))
+                let reason = failure.as_deref().unwrap_or("see the error logged above");
+                print_failure(format_args!("member {member} has stopped: {reason}"))
             } else {
                 tracing::info!(%member, "shutdown complete");
                 ExitCode::SUCCESS
             }
         }
         () = tokio::time::sleep(SHUTDOWN_WAIT_MAX) => {
-            abandon(format_args!("member {member} did not shut down within {} s and was ended", SHUTDOWN_WAIT_MAX.as_secs()))
+            let seconds = SHUTDOWN_WAIT_MAX.as_secs();
+            abandon(format_args!("member {member} did not shut down within {seconds} s and was ended"))
         }
         () = wait_for_signal(&mut terminate, &mut interrupt, false) => {
-            abandon(format_args!("member {member} received a second signal and ended without a complete shutdown"))
+            abandon(format_args!(
+                "member {member} received a second signal and ended without a complete shutdown"
+            ))
         }
     };
 

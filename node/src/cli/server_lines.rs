@@ -1,8 +1,8 @@
 //! Applies edited server lines to a running member.
 //!
-//! As with other daemons, the operator requests a reload with SIGHUP. With
-//! `corral.reloadServerLines`, the member also polls for edits, which suits a file that Kubernetes
-//! updates.
+//! A *server line*, such as `server.1=zoo1:2888:3888`, lists one member in `zoo.cfg`. As with other
+//! daemons, the operator requests a reload with SIGHUP. With `corral.reloadServerLines`, the member
+//! also polls for edits, which suits a file that Kubernetes updates.
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -67,7 +67,8 @@ impl Reloader {
 
     async fn poll(&mut self, server: &Server) {
         let read = self.read().await;
-        let is_repeated = self.polled.replace(read.clone()).as_ref() == Some(&read);
+        let is_repeated = self.polled.as_ref() == Some(&read);
+        self.polled = Some(read.clone());
 
         match read {
             // An editor may have written only half of the file, so wait until two polls agree.
@@ -78,7 +79,7 @@ impl Reloader {
     }
 
     fn apply(&mut self, server: &Server, lines: Lines) {
-        let Some(members) = lines.filter(|_| self.applied.is_some()) else {
+        let (Some(members), Some(_)) = (lines, &self.applied) else {
             return warn!("reload refused: a change from or to a standalone server needs a restart");
         };
 

@@ -3,6 +3,14 @@
 //! All commands look in the same places, in this order: the `--server` option, `CORRAL_SERVER` in
 //! the [`defaults`], the member that is configured on this host, and the members of `corral
 //! ensemble`.
+//!
+//! Users usually name client ports, but many commands need an AdminServer. [`admin_server_of`]
+//! finds it in three steps:
+//!
+//! 1. The four-letter word `admn` returns the AdminServer's port.
+//! 2. The word `adid` returns the member's [`ServerIdentity`].
+//! 3. The AdminServer must report a matching identity in its responses. If a container's ports are
+//!    mapped to others on the host (*published*), the port may lead to a different server.
 use std::io;
 use std::time::Duration;
 
@@ -40,27 +48,25 @@ pub(super) struct ConnectString {
     /// Whether this host's member accepts only TLS, or `$CORRAL_TLS` asks for it.
     pub(super) needs_tls: bool,
     /// Whether the chroot had a trailing slash, as `/$name` does if the variable is empty.
-    pub(super) has_open_chroot: bool,
+    pub(super) chroot_ends_in_slash: bool,
 }
 
 impl ConnectString {
     /// The servers for the value of `--server`.
     pub(super) fn find(option: Option<&str>) -> Result<Self> {
-        if named(option).is_none() {
-            check_own_file()?;
+        if let Some(text) = named(option) {
+            return Ok(Self { needs_tls: is_tls_default(), ..Self::parse(&text) });
         }
 
-        let found = match named(option).map_or_else(own_address, OwnAddress::Plain) {
-            OwnAddress::Plain(own)
-                if named(option).is_none() && !is_installed() && own == LOCAL_CLIENT_PORTS[0] =>
-            {
+        check_own_file()?;
+        Ok(match own_address() {
+            // Without an installed member, the default port stands for all of `corral ensemble`.
+            OwnAddress::Plain(own) if !is_installed() && own == LOCAL_CLIENT_PORTS[0] => {
                 Self::parse(&LOCAL_CLIENT_PORTS.join(","))
             }
-            OwnAddress::Plain(text) => Self::parse(&text),
+            OwnAddress::Plain(own) => Self::parse(&own),
             OwnAddress::Secure(own) => Self { needs_tls: true, ..Self::parse(&own) },
-        };
-        let is_tls_requested = named(option).is_some() && is_tls_default();
-        Ok(Self { needs_tls: found.needs_tls || is_tls_requested, ..found })
+        })
     }
 
     /// Reads `host:port,host:port/chroot`.
@@ -70,7 +76,7 @@ impl ConnectString {
             addresses: entries(hosts).map(with_client_port).collect(),
             chroot: chroot.trim().trim_end_matches('/').to_owned(),
             needs_tls: false,
-            has_open_chroot: chroot.trim().ends_with('/'),
+            chroot_ends_in_slash: chroot.trim().ends_with('/'),
         }
     }
 }
@@ -97,7 +103,9 @@ pub(super) async fn first_admin_server<T>(
         }
     }
 
-    if let Some(error) = named(option).is_none().then(own_config_error).flatten() {
+    if named(option).is_none()
+        && let Some(error) = own_config_error()
+    {
         print_error(format_args!("trying the default ports, because of an invalid configuration: {error}"));
     }
     Err(no_answer(failures))
@@ -112,9 +120,9 @@ async fn own_admin_servers() -> Result<String> {
         // Verify the identity: a member keeps running if another server has taken its AdminServer's
         // port.
         if let OwnAddress::Plain(client_address) = own_address()
-            && let Some(named) = identity_of(&client_address).await
+            && let Some(expected) = identity_of(&client_address).await
         {
-            check_identity(named, &client_address, &own).await?;
+            check_identity(expected, &client_address, &own).await?;
         }
     } else if own == LOCAL_ADMIN_SERVERS[0] {
         if has_local_ensemble().await {
@@ -141,7 +149,7 @@ async fn identity_of(client_address: &str) -> Option<ServerIdentity> {
 
 /// Checks that the AdminServer belongs to the server on this client port. With port mapping, it may
 /// belong to a different one.
-async fn check_identity(named: ServerIdentity, client_address: &str, admin_address: &str) -> Result<()> {
+async fn check_identity(expected: ServerIdentity, client_address: &str, admin_address: &str) -> Result<()> {
     let advice = "name its AdminServer as `http://HOST:PORT`, or map that port to the same number";
     let response = timeout(DISCOVERY_WAIT, get(admin_address, "/", "ip")).await;
     let response = response.context("timed out").flatten();
@@ -151,7 +159,7 @@ async fn check_identity(named: ServerIdentity, client_address: &str, admin_addre
 
     let header = response.headers().get(ServerIdentity::HEADER).and_then(|value| value.to_str().ok());
     ensure!(
-        header.and_then(ServerIdentity::parse).is_some_and(|found| named.is_served_by(found)),
+        header.and_then(ServerIdentity::parse).is_some_and(|found| expected.is_served_by(found)),
         "{admin_address} belongs to a different server than {client_address}: {advice}"
     );
     Ok(())
@@ -228,14 +236,15 @@ async fn admin_server_of(entry: &str) -> Result<String> {
 
     let entry = entry.split('/').next().unwrap_or_default();
     let client_address = with_client_port(entry);
+    let has_explicit_port = client_address == entry;
     // The line feed makes an HTTP server reject the word at once.
     let answer = match discover("admn\n", &client_address).await {
         // Give up only if the entry has an explicit port. Otherwise the default AdminServer port
         // may still answer, because a firewall may block only the client port.
-        Err(error) if error.kind() == io::ErrorKind::TimedOut && client_address == entry => {
+        Err(error) if error.kind() == io::ErrorKind::TimedOut && has_explicit_port => {
             bail!("timed out")
         }
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && client_address == entry => {
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && has_explicit_port => {
             bail!("connection refused: the member is down, or its AdminServer is disabled")
         }
         Err(error) if error.kind() == io::ErrorKind::Unsupported => return Err(error.into()),
@@ -253,19 +262,19 @@ async fn admin_server_of(entry: &str) -> Result<String> {
     };
 
     let admin_address = format!("{prefix}{host}:{port}");
-    let Some(named) = identity_of(&client_address).await else { return Ok(admin_address) };
+    let Some(expected) = identity_of(&client_address).await else { return Ok(admin_address) };
 
     // Try the published port first. It is the right one from the host, whereas other containers
     // need the member's own port.
     let mut published_error = None;
-    if let Some(published) = named.published_port.map(|port| format!("{prefix}{host}:{port}")) {
-        match check_identity(named, &client_address, &published).await {
+    if let Some(published) = expected.published_port.map(|port| format!("{prefix}{host}:{port}")) {
+        match check_identity(expected, &client_address, &published).await {
             Ok(()) => return Ok(published),
             Err(error) => published_error = Some(error),
         }
     }
 
-    match (check_identity(named, &client_address, &admin_address).await, published_error) {
+    match (check_identity(expected, &client_address, &admin_address).await, published_error) {
         (Err(own), Some(published)) => {
             bail!("{own:#}. `corral.adminPublishedPort` does not help: {published:#}")
         }

@@ -93,10 +93,12 @@ impl Servers {
 
     /// Opens a new session on the first server that accepts one.
     pub(super) async fn open_session(&self) -> Result<Session> {
+        // The `//` of a URL is parsed as the start of a chroot.
         ensure!(
             !self.chroot.starts_with("//"),
             Reason::Usage.with(
-                "this command needs client ports, not a URL. They serve all commands, with CORRAL_TLS=true also over TLS"
+                "this command needs client ports, not a URL. They serve all commands, with CORRAL_TLS=true \
+                 also over TLS"
             )
         );
         self.connect(0, None).await?.context("the server rejected the session")
@@ -173,11 +175,10 @@ impl Session {
 
     /// Like [`Self::call`], but returns an error code for the caller to handle.
     pub(super) async fn try_call(&mut self, subject: &str, request: &Op) -> Result<Result<Bytes, i32>> {
-        let hint = match request.body.len() > FRAME_BYTES_DEFAULT {
-            true => {
-                "; a server closes the connection if a request exceeds its `jute.maxbuffer`, by default 1 MiB"
-            }
-            false => "",
+        let hint = if request.body.len() > FRAME_BYTES_DEFAULT {
+            "; a server closes the connection if a request exceeds its `jute.maxbuffer`, by default 1 MiB"
+        } else {
+            ""
         };
 
         self.connection.call(request).await.with_context(|| {

@@ -1,4 +1,11 @@
 //! Converts requests to the events of ZooKeeper's audit log, and formats them as lines.
+//!
+//! An [`AuditEvent`] says what was done, and an [`Actor`] who did it. After the time and the level,
+//! a line has `name=value` fields that are separated by tabs:
+//!
+//! ```text
+//! session=0x100  user=10.0.0.7,alice  ip=10.0.0.7  operation=delete  znode=/a  result=success
+//! ```
 use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 
@@ -24,7 +31,7 @@ const FIELD_CHARS_MAX: usize = 4_096;
 /// name without proof, and every line repeats the names.
 const CLAIMED_CHARS_MAX: usize = 128;
 
-/// A client, or the member itself.
+/// Who performed an operation: a client, or the member itself.
 pub(super) struct Actor {
     pub(super) session: Option<SessionId>,
     pub(super) user: String,
@@ -74,6 +81,7 @@ pub(super) fn user_field(identities: &[Id]) -> String {
 
 /// The events of a client's request. A successful multi has one for each of its operations.
 pub(super) fn of_request<'a>(action: &'a Action, outcome: &'a Outcome) -> Vec<AuditEvent<'a>> {
+    // The only other outcome that gets here is a reconfig that has started.
     let Outcome::Answered { result, .. } = outcome else { return vec![reconfig(AuditResult::Invoked)] };
     match action {
         Action::Write { operation: Operation { write: Some(write), .. }, .. } => match (write, result) {
@@ -180,15 +188,22 @@ fn write_field(out: &mut String, name: &str, value: &str) {
     out.extend([name, "="]);
     let mut chars = value.chars();
     for c in chars.by_ref().take(FIELD_CHARS_MAX) {
-        let is_invisible = matches!(c, '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}');
         let is_unusual_space = c.is_whitespace() && c != ' ';
-        if c == '\\' || is_invisible || c.is_control() || is_unusual_space {
+        if c == '\\' || is_invisible(c) || c.is_control() || is_unusual_space {
             out.extend(c.escape_default());
         } else {
             out.push(c);
         }
     }
     out.push_str(if chars.next().is_some() { "…\t" } else { "\t" });
+}
+
+/// Whether a character has no width, or changes the direction of the text.
+const fn is_invisible(c: char) -> bool {
+    matches!(
+    c,
+    '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}'
+    )
 }
 
 /// `2027-01-31 09:00:00,000`, in UTC.

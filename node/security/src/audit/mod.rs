@@ -57,6 +57,7 @@ impl fmt::Display for AdminCommand {
 /// Collects lines during apply, and writes them in the background.
 pub struct AuditLog {
     member: MemberId,
+    /// Identifies this run of the process.
     boot: u64,
     auth: AuthConfig,
     /// The user of the process.
@@ -64,8 +65,10 @@ pub struct AuditLog {
     /// A member replays part of its log after a crash. Commands before this time were recorded
     /// already.
     recorded_until: Millis,
+    /// The lines that are not written yet.
     pending: Mutex<String>,
     file: Mutex<AuditFile>,
+    /// Measures how long the current write to the file has been running.
     writes: WorkClock,
     lines_lost: Counter,
     log_limiter: LogLimiter<()>,

@@ -45,12 +45,13 @@ impl TlsContext {
         let lists = RevocationLists::load(&config.revocation_lists)?;
         let Identity { chain, certified_key } = key_store::identity(&config.key_store)?;
         let expiry = Expiry::of(&chain, &lists);
-        let verifier = match config.trust_store.as_ref().filter(|_| config.client_auth != ClientAuth::None) {
-            Some(store) => Some(Verifier::new(
-                TrustStore::new(key_store::certificates(store)?, lists)?,
-                config.client_auth,
-            )),
-            None => None,
+        let asks_for_certificates = config.client_auth != ClientAuth::None;
+        let verifier = match &config.trust_store {
+            Some(store) if asks_for_certificates => {
+                let trust = TrustStore::new(key_store::certificates(store)?, lists)?;
+                Some(Verifier::new(trust, config.client_auth))
+            }
+            _ => None,
         };
 
         let server = match verifier.clone() {

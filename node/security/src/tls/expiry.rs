@@ -8,11 +8,15 @@ use super::trust::unix_seconds;
 
 const DAY_SECONDS: i64 = 86_400;
 
+/// A warning is logged when this many days are left. 0 means that the certificate has expired.
+const WARNING_DAYS: [i64; 3] = [0, 7, 30];
+
 /// When a certificate chain and the revocation lists expire, and which warnings were logged.
 #[derive(Debug, Default)]
 pub(super) struct Expiry {
+    /// When the first certificate of the chain expires.
     chain_end: Option<SystemTime>,
-    /// Set to `None` once its warning is logged.
+    /// When the first revocation list becomes outdated. Set to `None` once its warning is logged.
     lists_end: Option<SystemTime>,
     /// The days left at the last warning about the chain, rounded up to its threshold.
     warned_at: Option<i64>,
@@ -40,8 +44,8 @@ impl Expiry {
             Some(0) => {
                 tracing::error!(
                     port,
-                    "certificate has expired: new connections fail until it is renewed, unless the caller has this \
-                     very certificate in its trust store"
+                    "certificate has expired: new connections fail until it is renewed, unless the caller \
+                     has this very certificate in its trust store"
                 );
             }
             Some(days) => tracing::warn!(port, "certificate expires within {days} days: renew the key store"),
@@ -56,10 +60,14 @@ impl Expiry {
         }
     }
 
+    /// Returns the entry of [`WARNING_DAYS`] that has been reached, the first time only.
     fn next_warning(&mut self, now: SystemTime) -> Option<i64> {
         let left = self.seconds_left(now)?;
-        let days = [0, 7, 30].into_iter().find(|days| left <= days * DAY_SECONDS)?;
-        (self.warned_at.replace(days) != Some(days)).then_some(days)
+        let days = WARNING_DAYS.into_iter().find(|days| left <= days * DAY_SECONDS)?;
+
+        let is_new = self.warned_at != Some(days);
+        self.warned_at = Some(days);
+        is_new.then_some(days)
     }
 }
 

@@ -1,4 +1,9 @@
 //! Compares the names in a certificate with a host.
+//!
+//! A certificate names its hosts in its subject alternative names, or else in the common name (CN)
+//! of its subject. An issuer may have *name constraints*, which limit the hosts that it can
+//! certify. OpenSSL does not apply them to every common name, so under such an issuer, a common
+//! name counts only if OpenSSL has checked it.
 use std::fmt;
 use std::net::IpAddr;
 
@@ -42,11 +47,12 @@ impl CertificateNames {
         let mut names: Vec<_> = alternative.iter().flatten().filter_map(alternative_name).collect();
 
         if names.is_empty() {
-            let path = trust.and_then(|trust| trust.path(chain).ok()).unwrap_or_default();
-            let is_constrained = path.iter().skip(1).any(|issuer| has_name_constraints(issuer));
+            let verified_chain = trust.and_then(|trust| trust.path(chain).ok()).unwrap_or_default();
+            let is_constrained = verified_chain.iter().skip(1).any(|issuer| has_name_constraints(issuer));
             let common = own.subject_name().entries_by_nid(Nid::COMMONNAME);
             let common = common.filter_map(|entry| entry.data().to_string().ok());
-            names.extend(common.filter(|name| !is_constrained || obeys_constraints(name)).map(common_name));
+            let usable = common.filter(|name| !is_constrained || is_checked_by_openssl(name));
+            names.extend(usable.map(common_name));
         }
         Self(names)
     }
@@ -59,12 +65,13 @@ impl CertificateNames {
         }
 
         for name in &self.0 {
-            if let Name::Host(host) = name
-                && host.parse::<IpAddr>().is_err()
-                && lookup_host((host.as_str(), 0))
-                    .await
-                    .is_ok_and(|mut resolved| resolved.any(|socket| socket.ip() == address))
-            {
+            let Name::Host(host) = name else { continue };
+            if host.parse::<IpAddr>().is_ok() {
+                continue;
+            }
+
+            let resolved = lookup_host((host.as_str(), 0)).await;
+            if resolved.is_ok_and(|mut sockets| sockets.any(|socket| socket.ip() == address)) {
                 return true;
             }
         }
@@ -83,7 +90,10 @@ impl HostNames for CertificateNames {
     fn contains(&self, host: &str) -> bool {
         match host.parse() {
             Ok(address) => self.0.contains(&Name::Address(address)),
-            Err(_) => self.0.iter().any(|name| matches!(name, Name::Host(pattern) if matches(pattern, host))),
+            Err(_) => self.0.iter().any(|name| match name {
+                Name::Host(pattern) => matches_pattern(pattern, host),
+                Name::Address(_) => false,
+            }),
         }
     }
 }
@@ -111,7 +121,7 @@ impl fmt::Display for Name {
 }
 
 /// As in ZooKeeper, a wildcard stands for any text without a dot: `*.example` or `zoo*.example`.
-fn matches(pattern: &str, host: &str) -> bool {
+fn matches_pattern(pattern: &str, host: &str) -> bool {
     let [pattern, host] = [pattern, host].map(|name| name.trim_end_matches('.').to_ascii_lowercase());
     let Some((before, after)) = pattern.split_once('*') else { return pattern == host };
     host.strip_prefix(before)
@@ -132,6 +142,7 @@ fn common_name(text: String) -> Name {
     text.parse().map_or(Name::Host(text), Name::Address)
 }
 
+/// An issuer that cannot be decoded counts as constrained.
 fn has_name_constraints(issuer: &X509Ref) -> bool {
     let decoded = issuer.to_der().ok().and_then(|der| CertificateInner::<Raw>::from_der(&der).ok());
     decoded.is_none_or(|issuer| {
@@ -142,7 +153,7 @@ fn has_name_constraints(issuer: &X509Ref) -> bool {
 
 /// Whether OpenSSL has compared this common name with the name constraints. It does so only for a
 /// plain host name with a dot, and would let `zoo2` or `*.example` pass.
-fn obeys_constraints(name: &str) -> bool {
+fn is_checked_by_openssl(name: &str) -> bool {
     let is_label = |label: &str| {
         let is_plain = label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         is_plain && !label.is_empty() && !label.starts_with('-') && !label.ends_with('-')

@@ -3,6 +3,10 @@
 //! The files are polled and compared by content. Notifications and modification times would miss a
 //! symlink that is swapped further up the path, which is how Kubernetes renews a secret.
 //!
+//! Changed files are first checked for *defects*: reasons why handshakes would fail, such as an
+//! expired certificate ([`super::self_check`]). They replace the current certificates unless they
+//! add a defect, or lack the revocation list of a trusted authority.
+//!
 //! The last good files are not copied to `dataDir` for the next start, because that would leave
 //! another copy of the private key.
 use std::sync::Arc;
@@ -32,11 +36,13 @@ pub struct ReloadingTls {
     /// The name of the port in logs and metrics.
     port: &'static str,
     config: TlsConfig,
+    /// Who verifies this port's certificate, which decides what counts as a defect.
     audience: Audience,
+    /// The certificates in use.
     context: Mutex<TlsContext>,
     /// Newer files that were held back for a defect that the current ones lack. They are checked
     /// again at each interval, because a defect such as "not valid yet" passes with time.
-    waiting: Mutex<Option<TlsContext>>,
+    held_back: Mutex<Option<TlsContext>>,
     /// Whether the files, which the next start would use, are unreadable or have a defect.
     are_files_faulty: AtomicBool,
     /// The hash of the files before they were last read, with or without success.
@@ -59,10 +65,10 @@ impl ReloadingTls {
         warn_of_missing_lists(port, &context);
 
         let context = Mutex::new(context);
-        let waiting = Mutex::default();
+        let held_back = Mutex::default();
         let are_files_faulty = AtomicBool::default();
         let tls =
-            Self { port, config: config.clone(), audience, context, waiting, are_files_faulty, last_read };
+            Self { port, config: config.clone(), audience, context, held_back, are_files_faulty, last_read };
         tls.report_loaded(&found);
         Ok(Arc::new(tls))
     }
@@ -106,38 +112,41 @@ impl ReloadingTls {
         anyhow::bail!("the certificate files of the {} port are faulty: {reason}", self.port)
     }
 
+    /// Loads the files if they have changed, and puts them into use unless they make things worse.
     fn reload_if_changed(&self) {
         let hash = hash_of_files(&self.config);
         let has_changed = std::mem::replace(&mut *self.last_read.lock(), hash) != hash;
-        let mut waiting = self.waiting.lock();
+        let mut held_back = self.held_back.lock();
         if has_changed {
             let loaded = TlsContext::load(&self.config);
-            *waiting = loaded.inspect_err(|error| self.report_unusable(&format!("{error:#}"))).ok();
+            *held_back = loaded.inspect_err(|error| self.report_unusable(&format!("{error:#}"))).ok();
         }
-        let Some(next) = waiting.take() else { return };
+        let Some(next) = held_back.take() else { return };
 
-        let mut present = self.context.lock();
+        let mut current = self.context.lock();
         let now = UnixTime::now();
-        let [known, found] = [&*present, &next].map(|context| defects(context, &self.audience, now));
+        let known = defects(&current, &self.audience, now);
+        let found = defects(&next, &self.audience, now);
 
         // A defect that both versions have must not block the renewal, because it makes nothing
         // worse.
-        let new = found.iter().find(|new| known.iter().all(|old| old.check != new.check));
-        if let Some(reason) = new.map(|defect| defect.reason.clone()).or_else(|| lost_list(&present, &next)) {
+        let new_defect = found.iter().find(|new| known.iter().all(|old| old.check != new.check));
+        let obstacle = new_defect.map(|defect| defect.reason.clone()).or_else(|| lost_list(&current, &next));
+        if let Some(reason) = obstacle {
             if has_changed {
                 self.report_unusable(&reason);
             }
-            *waiting = Some(next);
+            *held_back = Some(next);
             return;
         }
 
-        if let Some(reason) = risky_change(&present, &next) {
+        if let Some(reason) = risky_change(&current, &next) {
             tracing::warn!(port = self.port, reason, "callers may reject the new certificate");
         }
         warn_of_expired_anchors(self.port, &next);
         warn_of_missing_lists(self.port, &next);
 
-        *present = next;
+        *current = next;
         tracing::info!(port = self.port, "certificates reloaded");
         self.report_loaded(&found);
     }
@@ -166,6 +175,7 @@ impl fmt::Debug for ReloadingTls {
     }
 }
 
+/// An *anchor* is a certificate in the trust store.
 fn warn_of_expired_anchors(port: &str, context: &TlsContext) {
     let anchors = context.trust().into_iter().flat_map(|trust| &trust.anchors);
     let mut expired = anchors.filter(|anchor| check_dates(anchor, UnixTime::now()).is_err());

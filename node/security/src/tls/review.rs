@@ -1,4 +1,8 @@
 //! Predicts from the key and trust stores which clients ZooKeeper accepts but Corral would reject.
+//!
+//! A migration runs these checks before the switch. *Old* stores are those of the ZooKeeper server,
+//! and `config` has those of the member that replaces it. An *anchor* is a certificate in a trust
+//! store. A chain begins with its owner's certificate, which is followed by the issuers.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -36,8 +40,8 @@ pub fn weaknesses(config: &TlsConfig) -> Result<Vec<String>> {
             ));
         } else if signature.is_some_and(|algorithms| [Nid::SHA1, Nid::MD5].contains(&algorithms.digest)) {
             found.push(format!(
-                "{name} has a weak signature, and clients with such a signature by an authority will be rejected: \
-                 renew their certificates with SHA-256, or add --force if they have it"
+                "{name} has a weak signature, and clients with such a signature by an authority will be \
+                 rejected: renew their certificates with SHA-256, or add --force if they have it"
             ));
         }
     }
@@ -67,12 +71,13 @@ pub fn keeps_issuer(
 ) -> Result<bool> {
     let new = key_store::identity(&config.key_store)?.chain;
     let old = key_store::identity(old_keys)?.chain;
+    // Approximate the clients' trust store by the old trust store and the issuers of the old chain.
     let anchors = old_trust.map(key_store::certificates).transpose()?.unwrap_or_default();
     let trust = TrustStore::new([anchors, old[1..].to_vec()].concat(), RevocationLists::load(&[])?)?;
 
     let is_trusted = |chain| trust.validate(chain, None, UnixTime::now()).is_ok();
-    let is_issued = new[0].issuer_name_hash() != new[0].subject_name_hash();
-    let has_same_issuer = is_issued && new[0].issuer_name_hash() == old[0].issuer_name_hash();
+    let is_self_signed = new[0].issuer_name_hash() == new[0].subject_name_hash();
+    let has_same_issuer = !is_self_signed && new[0].issuer_name_hash() == old[0].issuer_name_hash();
 
     if new == old {
         return Ok(true);

@@ -1,5 +1,10 @@
 //! Reads revocation lists, and looks certificates up in them.
 //!
+//! An authority publishes a signed list (CRL) of the certificates that it has revoked. It may
+//! divide its certificates among several lists, each of which has its own *scope*. Only the newest
+//! list of each scope counts. Once any list is configured, a certificate whose issuer has none is
+//! rejected.
+//!
 //! The lists are local files, because a download during a handshake would make elections depend on
 //! a web server. For the same reason, an outdated list does not cause all certificates to be
 //! rejected.
@@ -26,7 +31,7 @@ use super::trust::unix_seconds;
 pub(super) struct RevocationLists(Vec<RevocationList>);
 
 struct RevocationList {
-    list: X509Crl,
+    crl: X509Crl,
     file: PathBuf,
     /// Identifies the partition, if an authority divides its certificates among several lists.
     scope: Option<Vec<u8>>,
@@ -40,17 +45,19 @@ impl RevocationLists {
             all.extend(read_file(file).with_context(|| format!("cannot open {}", file.display()))?);
         }
 
-        all.sort_by_cached_key(|one| (one.number(), unix_seconds(one.list.last_update())));
+        all.sort_by_cached_key(|list| (list.number(), unix_seconds(list.crl.last_update())));
         all.reverse();
         Ok(Self(all))
     }
 
-    /// Looks a certificate up in the newest list that its issuer has signed.
+    /// Looks a certificate up in the newest list of each scope that its issuer has signed.
     pub(super) fn check(&self, certificate: &X509, issuer: &X509Ref) -> Result<(), CertificateError> {
         let mut scopes = HashSet::new();
-        let signed = self.0.iter().filter(|one| one.names(issuer) && one.is_signed_by(issuer));
-        for newest in signed.filter(|one| scopes.insert(&one.scope)) {
-            if matches!(newest.list.get_by_cert(certificate), CrlStatus::Revoked(_)) {
+        let signed =
+            self.0.iter().filter(|list| list.is_issued_in_name_of(issuer) && list.is_signed_by(issuer));
+        for list in signed {
+            let is_newest = scopes.insert(&list.scope);
+            if is_newest && matches!(list.crl.get_by_cert(certificate), CrlStatus::Revoked(_)) {
                 return Err(CertificateError::Revoked);
             }
         }
@@ -63,21 +70,25 @@ impl RevocationLists {
 
     /// Whether certificates of this authority can pass [`Self::check`].
     pub(super) fn covers(&self, authority: &X509Ref) -> bool {
-        self.0.is_empty() || self.0.iter().any(|one| one.names(authority) && one.is_signed_by(authority))
+        self.0.is_empty()
+            || self.0.iter().any(|list| list.is_issued_in_name_of(authority) && list.is_signed_by(authority))
     }
 
-    /// Returns the reason if these lists do not match these authorities.
+    /// Returns the reason if these lists do not match these authorities: a list names one of them
+    /// but lacks its signature, or no list is from any of them.
     pub(super) fn mismatch(&self, authorities: &[&X509]) -> Option<String> {
         let mut is_any_signed = false;
-        for one in &self.0 {
-            let mut named = authorities.iter().filter(|authority| one.names(authority)).peekable();
-            if named.peek().is_some() {
-                if !named.any(|authority| one.is_signed_by(authority)) {
-                    let file = one.file.display();
-                    return Some(format!("a list in {file} is not signed by the authority that it names"));
-                }
-                is_any_signed = true;
+        for list in &self.0 {
+            let mut named =
+                authorities.iter().filter(|authority| list.is_issued_in_name_of(authority)).peekable();
+            if named.peek().is_none() {
+                continue;
             }
+            if !named.any(|authority| list.is_signed_by(authority)) {
+                let file = list.file.display();
+                return Some(format!("a list in {file} is not signed by the authority that it names"));
+            }
+            is_any_signed = true;
         }
 
         (!is_any_signed && !self.0.is_empty())
@@ -88,22 +99,23 @@ impl RevocationLists {
     pub(super) fn next_update(&self) -> Option<i64> {
         let mut seen = HashSet::new();
         let newest =
-            self.0.iter().filter(|one| seen.insert((one.list.issuer_name().to_der().ok(), &one.scope)));
-        newest.filter_map(|one| unix_seconds(one.list.next_update()?)).min()
+            self.0.iter().filter(|list| seen.insert((list.crl.issuer_name().to_der().ok(), &list.scope)));
+        newest.filter_map(|list| unix_seconds(list.crl.next_update()?)).min()
     }
 }
 
 impl RevocationList {
+    /// The sequence number, which the authority increases with each new list.
     fn number(&self) -> Option<BigNum> {
-        self.list.extension::<CrlNumber>().ok()??.1.to_bn().ok()
+        self.crl.extension::<CrlNumber>().ok()??.1.to_bn().ok()
     }
 
-    fn names(&self, issuer: &X509Ref) -> bool {
-        self.list.issuer_name().try_cmp(issuer.subject_name()).is_ok_and(std::cmp::Ordering::is_eq)
+    fn is_issued_in_name_of(&self, issuer: &X509Ref) -> bool {
+        self.crl.issuer_name().try_cmp(issuer.subject_name()).is_ok_and(std::cmp::Ordering::is_eq)
     }
 
     fn is_signed_by(&self, issuer: &X509Ref) -> bool {
-        issuer.public_key().and_then(|key| self.list.verify(&key)).unwrap_or(false)
+        issuer.public_key().and_then(|key| self.crl.verify(&key)).unwrap_or(false)
     }
 }
 
@@ -120,7 +132,7 @@ fn read_file(file: &Path) -> anyhow::Result<Vec<RevocationList>> {
     }
 
     let decode = |der: &CertificateRevocationListDer<'_>| {
-        let list = X509Crl::from_der(der).ok().context("it contains no revocation list")?;
+        let crl = X509Crl::from_der(der).ok().context("it contains no revocation list")?;
         // Version 1 lists fail to decode here, which is harmless because they have no extensions.
         let extensions = CertificateList::<Raw>::from_der(der)
             .ok()
@@ -129,7 +141,7 @@ fn read_file(file: &Path) -> anyhow::Result<Vec<RevocationList>> {
         ensure!(extension(ID_CE_DELTA_CRL_INDICATOR).is_none(), "it is a delta CRL: use the complete list");
         let scope =
             extension(ID_CE_ISSUING_DISTRIBUTION_POINT).map(|point| point.extn_value.as_bytes().to_vec());
-        Ok(RevocationList { list, file: file.to_owned(), scope })
+        Ok(RevocationList { crl, file: file.to_owned(), scope })
     };
     encoded.iter().map(decode).collect()
 }

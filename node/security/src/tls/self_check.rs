@@ -2,6 +2,10 @@
 //!
 //! Open connections hide a bad certificate until the next restart, and by then all members may have
 //! loaded one.
+//!
+//! [`defects`] examines one version of the files. [`lost_list`] and [`risky_change`] compare a new
+//! version with the one in use. In a chain, index 0 is the member's own certificate and the rest
+//! are its issuers. An *anchor* is a certificate in the trust store.
 use consensus::HostNames as _;
 use rustls::CertificateError;
 use rustls_pki_types::UnixTime;
@@ -33,10 +37,15 @@ pub(super) struct Defect {
 /// The kind of a defect, used to compare the defects of the old and the new files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Check {
+    /// The certificate has expired, or is not valid yet.
     Dates,
+    /// Its extended key usage does not allow this purpose.
     Purpose(Purpose),
+    /// Its chain does not pass validation against the trust store.
     Chain,
+    /// It does not name the member's host.
     Name,
+    /// The revocation lists do not match the authorities.
     Lists,
 }
 
@@ -50,13 +59,12 @@ pub(super) fn defects(context: &TlsContext, audience: &Audience, now: UnixTime) 
 
     // A certificate in the trust store needs no purpose.
     let is_anchor = trust.is_some_and(|trust| trust.anchors.contains(own));
-    let purpose =
-        |purpose| (Check::Purpose(purpose), rejected(check_purpose(own, purpose)).filter(|_| !is_anchor));
+    let wrong_purpose = |purpose| if is_anchor { None } else { rejected(check_purpose(own, purpose)) };
+    let wrong_dates = if context.is_self_trusted() { None } else { rejected(check_dates(own, now)) };
 
-    let mut results = vec![
-        (Check::Dates, rejected(check_dates(own, now)).filter(|_| !context.is_self_trusted())),
-        purpose(Purpose::Server),
-    ];
+    // Each check, with the reason if it fails.
+    let mut results =
+        vec![(Check::Dates, wrong_dates), (Check::Purpose(Purpose::Server), wrong_purpose(Purpose::Server))];
 
     if let Some(trust) = trust {
         let authorities: Vec<_> = trust.anchors.iter().chain(&context.chain[1..]).collect();
@@ -66,7 +74,7 @@ pub(super) fn defects(context: &TlsContext, audience: &Audience, now: UnixTime) 
         let names = context.names();
         let unnamed = host.as_ref().filter(|host| !names.contains(host));
         results.extend([
-            purpose(Purpose::Client),
+            (Check::Purpose(Purpose::Client), wrong_purpose(Purpose::Client)),
             (Check::Chain, trust.and_then(|trust| rejected(trust.validate(&context.chain, None, now)))),
             (Check::Name, unnamed.map(|host| format!("this member's certificate names {names}, not {host}"))),
         ]);

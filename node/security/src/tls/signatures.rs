@@ -1,4 +1,8 @@
 //! Creates and verifies handshake signatures with OpenSSL, which has more key types than `ring`.
+//!
+//! In a TLS handshake, each side proves that it has the key of its certificate by signing a
+//! message. The two sides agree on a *scheme* for that: a signature algorithm with a hash function.
+//! [`verify`] checks the peer's signature, and [`PrivateKey`] makes this member's.
 use std::sync::Arc;
 
 use anyhow::ensure;
@@ -20,7 +24,9 @@ const SUPPORTED_KEYS: &str = "RSA from 2048 bits, EC with P-256, P-384 or P-521,
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Algorithm {
+    /// With a key on this curve.
     Ecdsa(Nid),
+    /// With a key of this type.
     Eddsa(Id),
     /// With an ordinary RSA key, or one restricted to PSS.
     RsaPss(Id),
@@ -28,26 +34,32 @@ enum Algorithm {
     RsaPkcs1,
 }
 
-/// A signature scheme: its number in RFC 8446, its algorithm, and its hash function.
+/// A signature scheme of TLS.
 #[derive(Clone, Copy, Debug)]
-struct Scheme(u16, Algorithm, Option<Nid>);
+struct Scheme {
+    /// Its number in RFC 8446.
+    number: u16,
+    algorithm: Algorithm,
+    /// `None` for EdDSA, which does its own hashing.
+    hash: Option<Nid>,
+}
 
 /// The preferred schemes come first.
 const SCHEMES: [Scheme; 14] = [
-    Scheme(0x0403, Algorithm::Ecdsa(Nid::X9_62_PRIME256V1), Some(Nid::SHA256)),
-    Scheme(0x0503, Algorithm::Ecdsa(Nid::SECP384R1), Some(Nid::SHA384)),
-    Scheme(0x0603, Algorithm::Ecdsa(Nid::SECP521R1), Some(Nid::SHA512)),
-    Scheme(0x0807, Algorithm::Eddsa(Id::ED25519), None),
-    Scheme(0x0808, Algorithm::Eddsa(Id::ED448), None),
-    Scheme(0x0804, Algorithm::RsaPss(Id::RSA), Some(Nid::SHA256)),
-    Scheme(0x0805, Algorithm::RsaPss(Id::RSA), Some(Nid::SHA384)),
-    Scheme(0x0806, Algorithm::RsaPss(Id::RSA), Some(Nid::SHA512)),
-    Scheme(0x0809, Algorithm::RsaPss(Id::RSA_PSS), Some(Nid::SHA256)),
-    Scheme(0x080a, Algorithm::RsaPss(Id::RSA_PSS), Some(Nid::SHA384)),
-    Scheme(0x080b, Algorithm::RsaPss(Id::RSA_PSS), Some(Nid::SHA512)),
-    Scheme(0x0401, Algorithm::RsaPkcs1, Some(Nid::SHA256)),
-    Scheme(0x0501, Algorithm::RsaPkcs1, Some(Nid::SHA384)),
-    Scheme(0x0601, Algorithm::RsaPkcs1, Some(Nid::SHA512)),
+    Scheme::new(0x0403, Algorithm::Ecdsa(Nid::X9_62_PRIME256V1), Some(Nid::SHA256)),
+    Scheme::new(0x0503, Algorithm::Ecdsa(Nid::SECP384R1), Some(Nid::SHA384)),
+    Scheme::new(0x0603, Algorithm::Ecdsa(Nid::SECP521R1), Some(Nid::SHA512)),
+    Scheme::new(0x0807, Algorithm::Eddsa(Id::ED25519), None),
+    Scheme::new(0x0808, Algorithm::Eddsa(Id::ED448), None),
+    Scheme::new(0x0804, Algorithm::RsaPss(Id::RSA), Some(Nid::SHA256)),
+    Scheme::new(0x0805, Algorithm::RsaPss(Id::RSA), Some(Nid::SHA384)),
+    Scheme::new(0x0806, Algorithm::RsaPss(Id::RSA), Some(Nid::SHA512)),
+    Scheme::new(0x0809, Algorithm::RsaPss(Id::RSA_PSS), Some(Nid::SHA256)),
+    Scheme::new(0x080a, Algorithm::RsaPss(Id::RSA_PSS), Some(Nid::SHA384)),
+    Scheme::new(0x080b, Algorithm::RsaPss(Id::RSA_PSS), Some(Nid::SHA512)),
+    Scheme::new(0x0401, Algorithm::RsaPkcs1, Some(Nid::SHA256)),
+    Scheme::new(0x0501, Algorithm::RsaPkcs1, Some(Nid::SHA384)),
+    Scheme::new(0x0601, Algorithm::RsaPkcs1, Some(Nid::SHA512)),
 ];
 
 /// The TLS version of a handshake.
@@ -58,16 +70,21 @@ pub(super) enum Version {
 }
 
 impl Scheme {
+    const fn new(number: u16, algorithm: Algorithm, hash: Option<Nid>) -> Self {
+        Self { number, algorithm, hash }
+    }
+
     fn id(self) -> SignatureScheme {
-        self.0.into()
+        self.number.into()
     }
 
     fn digest(self) -> Option<MessageDigest> {
-        self.2.and_then(MessageDigest::from_nid)
+        self.hash.and_then(MessageDigest::from_nid)
     }
 
+    /// Whether this scheme can be used with the key.
     fn fits<T: HasPublic + HasParams>(self, key: &PKeyRef<T>) -> bool {
-        match self.1 {
+        match self.algorithm {
             Algorithm::Ecdsa(wanted) => curve(key) == Some(wanted),
             Algorithm::Eddsa(id) => key.id() == id,
             Algorithm::RsaPss(id) => key.id() == id && key.bits() >= RSA_BITS_MIN,
@@ -103,7 +120,7 @@ pub(super) fn verify(
         )));
     }
 
-    let is_allowed = |scheme: &Scheme| match (version, scheme.1) {
+    let is_allowed = |scheme: &Scheme| match (version, scheme.algorithm) {
         // TLS 1.2 allows each hash function with each curve.
         (Version::Tls12, Algorithm::Ecdsa(_)) => key.id() == Id::EC,
         (Version::Tls13, Algorithm::RsaPkcs1) => false,
@@ -116,7 +133,7 @@ pub(super) fn verify(
             Some(digest) => Verifier::new(digest, &key)?,
             None => Verifier::new_without_digest(&key)?,
         };
-        if matches!(scheme.1, Algorithm::RsaPss(_)) {
+        if matches!(scheme.algorithm, Algorithm::RsaPss(_)) {
             verifier.set_rsa_padding(Padding::PKCS1_PSS)?;
             verifier.set_rsa_pss_saltlen(RsaPssSaltlen::DIGEST_LENGTH)?;
         }
@@ -164,7 +181,7 @@ impl SigningKey for PrivateKey {
     }
 
     fn algorithm(&self) -> SignatureAlgorithm {
-        match self.signers[0].scheme.1 {
+        match self.signers[0].scheme.algorithm {
             Algorithm::Ecdsa(_) => SignatureAlgorithm::ECDSA,
             Algorithm::Eddsa(Id::ED448) => SignatureAlgorithm::ED448,
             Algorithm::Eddsa(_) => SignatureAlgorithm::ED25519,
@@ -179,7 +196,7 @@ impl SchemeSigner {
             Some(digest) => Signer::new(digest, &self.key)?,
             None => Signer::new_without_digest(&self.key)?,
         };
-        if matches!(self.scheme.1, Algorithm::RsaPss(_)) {
+        if matches!(self.scheme.algorithm, Algorithm::RsaPss(_)) {
             signer.set_rsa_padding(Padding::PKCS1_PSS)?;
             signer.set_rsa_pss_saltlen(RsaPssSaltlen::DIGEST_LENGTH)?;
         }

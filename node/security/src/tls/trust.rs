@@ -1,5 +1,9 @@
 //! Validates a certificate chain against a trust store and revocation lists, but not its names.
 //!
+//! A peer sends a *chain*: its own certificate (the *leaf*), followed by issuers. The chain is
+//! trusted if there is a *path* of signatures from the leaf to an *anchor*, a certificate in the
+//! trust store. The *purpose* of a certificate says whether servers or clients may use it.
+//!
 //! OpenSSL builds and verifies the path. Dates and purposes are checked here, because OpenSSL is
 //! stricter about them than Java, and ZooKeeper's users have certificates that rely on Java's
 //! rules:
@@ -62,28 +66,28 @@ impl TrustStore {
         purpose: Option<Purpose>,
         now: UnixTime,
     ) -> Result<(), CertificateError> {
-        let own = chain.first().ok_or(CertificateError::BadEncoding)?;
+        let leaf = chain.first().ok_or(CertificateError::BadEncoding)?;
         let validated = self.path(chain).and_then(|path| {
             for (certificate, issuer) in path.iter().zip(&path[1..]) {
                 self.lists.check(certificate, issuer)?;
             }
             path[..path.len() - 1].iter().try_for_each(|certificate| check_dates(certificate, now))?;
-            purpose.map_or(Ok(()), |purpose| check_purpose(own, purpose))
+            purpose.map_or(Ok(()), |purpose| check_purpose(leaf, purpose))
         });
 
         match validated {
-            Err(error) if error != CertificateError::Revoked && self.anchors.contains(own) => Ok(()),
+            Err(error) if error != CertificateError::Revoked && self.anchors.contains(leaf) => Ok(()),
             validated => validated,
         }
     }
 
     /// Returns the verified path from the first certificate of `chain` to an anchor, inclusive.
     pub(super) fn path(&self, chain: &[X509]) -> Result<Vec<X509>, CertificateError> {
-        let (own, issuers) = chain.split_first().ok_or(CertificateError::BadEncoding)?;
+        let (leaf, issuers) = chain.split_first().ok_or(CertificateError::BadEncoding)?;
         let verify = || {
             let mut untrusted = Stack::new()?;
             issuers.iter().try_for_each(|issuer| untrusted.push(issuer.clone()))?;
-            X509StoreContext::new()?.init(&self.store, own, &untrusted, |context| {
+            X509StoreContext::new()?.init(&self.store, leaf, &untrusted, |context| {
                 Ok(match (context.verify_cert()?, context.chain()) {
                     (true, Some(path)) => Ok(path.iter().map(X509Ref::to_owned).collect()),
                     _ => Err(rejection(context)),
@@ -134,10 +138,13 @@ pub(super) fn unix_seconds(time: &Asn1TimeRef) -> Option<i64> {
 /// Translates OpenSSL's verdict. The result determines which alert rustls sends to the peer.
 fn rejection(context: &X509StoreContextRef) -> CertificateError {
     let certificate = context.current_cert();
-    // The numbers are those of `X509_V_ERR_*`.
+    // The numbers are those of OpenSSL's `X509_V_ERR_*`.
     match context.error().as_raw() {
+        // The issuer is missing, or a self-signed certificate is not trusted.
         2 | 18..=21 => CertificateError::UnknownIssuer,
+        // `CERT_SIGNATURE_FAILURE`
         7 => CertificateError::BadSignature,
+        // `EE_KEY_TOO_SMALL` and `CA_KEY_TOO_SMALL`
         66 | 67 => {
             let key = certificate.and_then(|certificate| certificate.public_key().ok());
             other_error(format!(
@@ -145,6 +152,7 @@ fn rejection(context: &X509StoreContextRef) -> CertificateError {
                 key.map_or_else(String::new, |key| describe_key(&key))
             ))
         }
+        // `CA_MD_TOO_WEAK`
         68 => {
             let algorithm =
                 certificate.map(|certificate| certificate.signature_algorithm().object().to_string());

@@ -15,7 +15,7 @@ use super::trust::{self, Purpose, TrustStore};
 /// [`super::CertificateNames`].
 pub(super) struct Verifier {
     pub(super) trust: TrustStore,
-    /// The subjects of the anchors, by which a client selects its certificate.
+    /// The subjects of the trusted certificates, by which a client selects its certificate.
     subjects: Vec<DistinguishedName>,
     client_auth: ClientAuth,
 }
@@ -28,12 +28,12 @@ impl Verifier {
 
     fn validate(
         &self,
-        own: &CertificateDer<'_>,
+        leaf: &CertificateDer<'_>,
         issuers: &[CertificateDer<'_>],
         purpose: Purpose,
         now: UnixTime,
     ) -> Result<(), Error> {
-        let chain = trust::decode(iter::once(own).chain(issuers))?;
+        let chain = trust::decode(iter::once(leaf).chain(issuers))?;
         Ok(self.trust.validate(&chain, Some(purpose), now)?)
     }
 }
@@ -76,11 +76,11 @@ macro_rules! signature_methods {
 impl ClientCertVerifier for Verifier {
     fn verify_client_cert(
         &self,
-        own: &CertificateDer<'_>,
+        leaf: &CertificateDer<'_>,
         issuers: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.validate(own, issuers, Purpose::Client, now).map(|()| ClientCertVerified::assertion())
+        self.validate(leaf, issuers, Purpose::Client, now).map(|()| ClientCertVerified::assertion())
     }
 
     fn client_auth_mandatory(&self) -> bool {
@@ -97,13 +97,13 @@ impl ClientCertVerifier for Verifier {
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        own: &CertificateDer<'_>,
+        leaf: &CertificateDer<'_>,
         issuers: &[CertificateDer<'_>],
         _name: &ServerName<'_>,
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.validate(own, issuers, Purpose::Server, now).map(|()| ServerCertVerified::assertion())
+        self.validate(leaf, issuers, Purpose::Server, now).map(|()| ServerCertVerified::assertion())
     }
 
     signature_methods!();

@@ -1,4 +1,15 @@
 //! Authenticates and authorizes the callers of the AdminServer.
+//!
+//! As in ZooKeeper, the `Authorization` header names an ACL scheme and its credentials:
+//!
+//! | header | the caller is identified by |
+//! |---|---|
+//! | `digest USER:PASSWORD`, or HTTP's `Basic` | its password |
+//! | `x509` | its TLS certificate |
+//! | `ip` | its address |
+//! | `ip x509` | its address, and its certificate if it has one |
+//!
+//! An [`AdminRule`] then decides whether that identity is an administrator.
 use std::net::IpAddr;
 
 use axum::http::{HeaderMap, header};
@@ -37,6 +48,15 @@ pub(super) enum CredentialCheck {
     /// configuration. Otherwise it means anyone with all permissions on the root znode, as in
     /// ZooKeeper.
     Authorized,
+}
+
+/// Who counts as an administrator.
+#[derive(Clone, Copy)]
+enum AdminRule {
+    /// Anyone with all permissions on the root znode, as in ZooKeeper.
+    RootAcl,
+    /// The super user, and the users that the configuration names.
+    NamedUsers,
 }
 
 /// User names are truncated to this length in the log.
@@ -82,7 +102,9 @@ pub(super) fn authorize(
     headers: &HeaderMap,
     caller: &Caller,
 ) -> Result<(Text, Vec<proto::Id>), CredentialCheck> {
-    authorize_by(context, headers, caller, !context.config.admin_security.requires_login)
+    let requires_login = context.config.admin_security.requires_login;
+    let rule = if requires_login { AdminRule::NamedUsers } else { AdminRule::RootAcl };
+    authorize_by(context, headers, caller, rule)
 }
 
 /// Authorizes a command that disrupts clients. As with ZooKeeper's `reconfig`, an open root znode
@@ -92,18 +114,18 @@ pub(super) fn authorize_maintenance(
     headers: &HeaderMap,
     caller: &Caller,
 ) -> Result<(Text, Vec<proto::Id>), CredentialCheck> {
-    let as_named_user = authorize_by(context, headers, caller, false);
-    as_named_user
-        .or_else(|check| if caller.is_local { authorize(context, headers, caller) } else { Err(check) })
+    match authorize_by(context, headers, caller, AdminRule::NamedUsers) {
+        Err(_) if caller.is_local => authorize(context, headers, caller),
+        result => result,
+    }
 }
 
-/// Authorizes the caller against the root znode's ACL if `uses_root_acl` is set, and otherwise
-/// against the users in the configuration.
+/// Authenticates the caller, and checks that it is an administrator under `rule`.
 fn authorize_by(
     context: &ServerContext,
     headers: &HeaderMap,
     caller: &Caller,
-    uses_root_acl: bool,
+    rule: AdminRule,
 ) -> Result<(Text, Vec<proto::Id>), CredentialCheck> {
     let Some(authorization) = authorization(headers) else { return Err(CredentialCheck::Missing) };
     let (scheme, secret) = authorization.split_once(' ').unwrap_or((&authorization, ""));
@@ -111,7 +133,8 @@ fn authorize_by(
 
     let mut identities = Vec::new();
     // The console sends `ip x509`, because a script cannot know if its browser has a certificate.
-    if let (("x509", _) | ("ip", "x509"), Some(subject)) = ((scheme, secret), &caller.subject) {
+    let offers_certificate = matches!((scheme, secret), ("x509", _) | ("ip", "x509"));
+    if offers_certificate && let Some(subject) = &caller.subject {
         identities = auth::certificate_identities(subject.clone(), &context.config.auth);
     } else if auth::authenticate(&auth, &context.config.auth, &mut identities).is_err() {
         return Err(CredentialCheck::Invalid);
@@ -124,14 +147,17 @@ fn authorize_by(
     }
 
     let security = &context.config.admin_security;
-    let is_permitted = if uses_root_acl {
-        let identities = Identities { address: &address, authenticated: &identities };
-        context.consensus.read(|machine| machine.permits_all("/", identities, Permissions::ALL))
-    } else {
+    let is_permitted = match rule {
+        AdminRule::RootAcl => {
+            let identities = Identities { address: &address, authenticated: &identities };
+            context.consensus.read(|machine| machine.permits_all("/", identities, Permissions::ALL))
+        }
         // The ACL of the root proves nothing: while it was open, any client could have written it.
-        let is_named = |scheme: &str, id: &str| security.users.contains(&format!("{scheme}:{id}"));
-        is_named("ip", &address)
-            || identities.iter().any(|id| id.scheme == "super" || is_named(&id.scheme, &id.id))
+        AdminRule::NamedUsers => {
+            let is_named = |scheme: &str, id: &str| security.users.contains(&format!("{scheme}:{id}"));
+            is_named("ip", &address)
+                || identities.iter().any(|id| id.scheme == "super" || is_named(&id.scheme, &id.id))
+        }
     };
     if is_permitted { Ok((address, identities)) } else { Err(CredentialCheck::Unauthorized) }
 }

@@ -1,5 +1,14 @@
 //! Flattens all metrics into names and numbers, for `mntr` and the AdminServer's `monitor`.
 //!
+//! These formats have no labels or metric types, so one [`Sample`] may become several names:
+//!
+//! | sample | names |
+//! |---|---|
+//! | a counter (`Count`) or a gauge (`Level`) | `NAME` |
+//! | a *keyed* one, which has a value for each key | `KEY_NAME` |
+//! | a *summary* of a distribution | `avg_NAME`, `min_NAME`, `max_NAME`, `cnt_NAME`, `sum_NAME` |
+//! | an *advanced* summary | also `p50_NAME`, `p95_NAME`, `p99_NAME`, `p999_NAME` |
+//!
 //! See `proto/protocol.md`, "Kinds and naming".
 use node_telemetry::metrics::{Detail, Distribution, Quantiles, Sample, Unit, Value};
 
@@ -63,7 +72,7 @@ fn put_sample(all: &mut Vec<(String, GaugeValue)>, sample: &Sample) {
 fn with_prometheus_names(Sample { name, value, .. }: &Sample) -> Vec<(String, GaugeValue)> {
     let totals = |label: &str, unit: Unit, distribution: &Distribution| {
         [("count", distribution.count), ("sum", distribution.sum / divisor(unit))]
-            .map(|(form, amount)| (format!("{name}_{form}{label}"), integer(amount)))
+            .map(|(suffix, amount)| (format!("{name}_{suffix}{label}"), integer(amount)))
     };
     let keyed = |key: &str, value| (format!("{name}{}", key_label(key)), value);
 
@@ -112,8 +121,8 @@ fn put_distribution(
     let divisor = divisor(unit);
     #[expect(clippy::cast_precision_loss, reason = "the divisor is 1 or 1,000")]
     all.push((format!("avg_{name}"), GaugeValue::Float(distribution.mean() / divisor as f64)));
-    for (form, amount) in [("min", distribution.min_or_zero()), ("max", distribution.max)] {
-        all.push((format!("{form}_{name}"), integer(amount / divisor)));
+    for (prefix, amount) in [("min", distribution.min_or_zero()), ("max", distribution.max)] {
+        all.push((format!("{prefix}_{name}"), integer(amount / divisor)));
     }
     all.push((format!("cnt_{name}"), integer(distribution.count)));
     all.push((format!("sum_{name}"), integer(distribution.sum / divisor)));
@@ -121,8 +130,8 @@ fn put_distribution(
 
 fn put_quantiles(all: &mut Vec<(String, GaugeValue)>, name: &str, unit: Unit, quantiles: &Quantiles) {
     let Quantiles { p50, p90: _, p95, p99, p999 } = *quantiles;
-    for (form, amount) in [("p50", p50), ("p95", p95), ("p99", p99), ("p999", p999)] {
-        all.push((format!("{form}_{name}"), integer(amount / divisor(unit))));
+    for (prefix, amount) in [("p50", p50), ("p95", p95), ("p99", p99), ("p999", p999)] {
+        all.push((format!("{prefix}_{name}"), integer(amount / divisor(unit))));
     }
 }
 

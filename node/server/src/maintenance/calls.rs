@@ -43,9 +43,10 @@ impl Call {
         context: &ServerContext,
         member: MemberId,
     ) -> Result<T, InspectError> {
-        let reply = match member == context.config.member {
-            true => self.answer(context).await,
-            false => context.consensus.inspect(member, encode(&self)).await?,
+        let reply = if member == context.config.member {
+            self.answer(context).await
+        } else {
+            context.consensus.inspect(member, encode(&self)).await?
         };
         serde_json::from_slice(&reply).or(Err(InspectError::OtherVersion))
     }

@@ -1,7 +1,14 @@
 //! Drains a member: moves its leadership and its clients to the other members.
 //!
-//! [`begin`], [`undo`] and [`progress`] run on the member that received the admin command. [`run`]
-//! does the work on the draining member.
+//! A draining member does three things at once ([`run`]):
+//!
+//! * It closes its client connections at a limited rate, so that the clients reconnect elsewhere. A
+//!   client that finds no other member and comes back has *returned*, and may stay.
+//! * It transfers the leadership whenever it has it.
+//! * It suspends the drain while no other member accepts sessions.
+//!
+//! [`begin`], [`undo`] and [`progress`] run on the member that received the admin command, and send
+//! a [`Call`] to the draining member. [`set_own`] and [`own_progress`] handle those calls there.
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -239,10 +246,11 @@ pub(crate) async fn run(context: Arc<ServerContext>) {
 async fn suspend_while_alone(context: &ServerContext) {
     loop {
         let is_alone = !has_other_member(context, context.config.member).await;
-        match (context.drain.set_suspended(is_alone), is_alone) {
-            (true, true) => warn!("no other member accepts sessions; the drain is suspended"),
-            (true, false) => info!("another member accepts sessions; the drain continues"),
-            (false, _) => {}
+        let has_changed = context.drain.set_suspended(is_alone);
+        if has_changed && is_alone {
+            warn!("no other member accepts sessions; the drain is suspended");
+        } else if has_changed {
+            info!("another member accepts sessions; the drain continues");
         }
         sleep(CHECK_INTERVAL).await;
     }
@@ -274,12 +282,15 @@ async fn pass_leadership_on(context: &ServerContext) {
     }
 }
 
+/// Closes `rate` connections per second, in batches. A connection is closed through its mailbox,
+/// the queue of its replies.
 async fn close_connections(context: &ServerContext, rate: u32) {
     let ServerContext { consensus, drain, registry, .. } = context;
     let batch_size = rate.div_ceil(BATCHES_PER_SECOND);
     let mut waiting = Vec::new();
     loop {
         if waiting.is_empty() {
+            // Forget the sessions that have moved or ended, and begin another pass.
             drain.follow_sessions();
             waiting = registry.attached();
         }
@@ -290,7 +301,9 @@ async fn close_connections(context: &ServerContext, rate: u32) {
             && *context.serving.borrow() == Serving::ReadWrite
             && let Some((session, attachment, mailbox)) = waiting.pop()
         {
-            if let Some(mailbox) = mailbox.upgrade().filter(|_| drain.turn_away(session, attachment)) {
+            if let Some(mailbox) = mailbox.upgrade()
+                && drain.turn_away(session, attachment)
+            {
                 // The client then has its whole timeout to find another member.
                 consensus.touch(session);
                 mailbox.ask_to_leave();

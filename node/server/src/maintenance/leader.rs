@@ -1,4 +1,10 @@
 //! Transfers the leadership to the member that an operator has chosen.
+//!
+//! [`move_to`] runs on the member that received the command, and takes three steps:
+//!
+//! 1. It asks the successor for an *obstacle*: a reason why it should not lead ([`own_obstacle`]).
+//! 2. It asks the leader to hand over ([`transfer`]).
+//! 3. It waits for the next term, and checks who leads.
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -32,19 +38,7 @@ pub(crate) async fn move_to(
     let term = status.borrow().term;
     let refusal = match obstacle(context, successor).await {
         Some(obstacle) => Some(obstacle),
-        None => match (Call::TransferLeadership { successor, operator: operator.to_owned() })
-            .send(context, leader)
-            .await
-        {
-            Ok(refusal) => refusal,
-            Err(InspectError::OtherVersion) => {
-                bail!(
-                    "the leader, member {leader}, runs an older version, which hands over only when it stops"
-                )
-            }
-            // The transfer may have begun and outlasted the call's timeout.
-            Err(_) => None,
-        },
+        None => request_transfer(context, leader, successor, operator).await?,
     };
     if let Some(refusal) = refusal {
         bail!("member {successor} cannot take over from member {leader}, because {refusal}");
@@ -60,6 +54,24 @@ pub(crate) async fn move_to(
         None => {
             bail!("member {successor} has not taken over, and there is no leader yet: see `corral status`")
         }
+    }
+}
+
+/// Asks the leader to hand over. Returns its reason if it refuses.
+async fn request_transfer(
+    context: &ServerContext,
+    leader: MemberId,
+    successor: MemberId,
+    operator: &str,
+) -> Result<Option<String>> {
+    let call = Call::TransferLeadership { successor, operator: operator.to_owned() };
+    match call.send(context, leader).await {
+        Ok(refusal) => Ok(refusal),
+        Err(InspectError::OtherVersion) => {
+            bail!("the leader, member {leader}, runs an older version, which hands over only when it stops")
+        }
+        // The transfer may have begun and outlasted the call's timeout.
+        Err(_) => Ok(None),
     }
 }
 

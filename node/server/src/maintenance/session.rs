@@ -1,4 +1,7 @@
 //! Ends the session of a client, as if it had expired.
+//!
+//! Only the leader can propose the expiry. The proposal names the session's *attachment*, a number
+//! that grows with each new connection, so it has no effect if the client reconnects first.
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -37,7 +40,8 @@ pub(crate) async fn end(context: &ServerContext, id: SessionId, operator: &str) 
     catch_up(context).await.with_context(|| format!("session {id} may still be alive"))?;
     if attachment().is_some() {
         bail!(
-            "session {id} is still alive, because its client has reconnected or the leader has changed: try again"
+            "session {id} is still alive, because its client has reconnected or the leader has changed: \
+             try again"
         );
     }
     Ok(())

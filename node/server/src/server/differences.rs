@@ -1,4 +1,8 @@
 //! Updates the metrics that report diverged logs and diverged data.
+//!
+//! A member whose data has diverged from the ensemble's renames its directories (it *moves them
+//! aside*), and receives the leader's data. They may contain acknowledged writes, so they are
+//! reported until an operator deletes them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +21,7 @@ pub(super) async fn report(context: Arc<ServerContext>) {
     tokio::join!(follow_status(&context), follow_directories_aside(&context));
 }
 
+/// Sets the gauge `members_differ` while this member knows of members with different data.
 async fn follow_status(context: &ServerContext) {
     let mut status = context.consensus.status();
     let metrics = &context.metrics;
@@ -35,19 +40,22 @@ async fn follow_directories_aside(context: &ServerContext) {
     let mut is_logged = false;
     loop {
         let dirs = DataDirs::of(&context.config.consensus);
+        // `directories` lists all that were moved aside, and `diverged` only those with a diverged
+        // state.
         let listing = spawn_blocking(move || (dirs.histories_aside(), dirs.directories_aside()));
-        let (histories, directories) = listing.await.unwrap_or_default();
+        let (diverged, directories) = listing.await.unwrap_or_default();
 
         *context.metrics.directories_aside.lock() =
             directories.iter().map(|path| path.display().to_string()).collect();
-        context.metrics.histories_aside.set(histories.len().try_into().unwrap_or(i64::MAX));
+        context.metrics.histories_aside.set(diverged.len().try_into().unwrap_or(i64::MAX));
         if directories.is_empty() {
             return;
         }
 
-        if !histories.is_empty() && !std::mem::replace(&mut is_logged, true) {
+        if !diverged.is_empty() && !is_logged {
+            is_logged = true;
             tracing::warn!(
-                directories = ?histories,
+                directories = ?diverged,
                 "these directories may have acknowledged writes that the ensemble has lost: read them with \
                  `corral inspect state DIR`, and then delete them"
             );

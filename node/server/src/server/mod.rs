@@ -258,7 +258,8 @@ fn load_certificates(config: &Config) -> anyhow::Result<[Option<Arc<ReloadingTls
     ])
 }
 
-/// Binds whichever of the TLS port, the Keeper port and the plain port are configured.
+/// Binds whichever of the TLS port, the plain port and the Keeper port are configured. The Keeper
+/// port is for ClickHouse. Returns each listener with its address for the log.
 async fn bind_client_ports(
     config: &Config,
     certificates: Option<Arc<ReloadingTls>>,
@@ -274,9 +275,9 @@ async fn bind_client_ports(
         keeper.as_ref().is_some_and(|keeper| plain.is_none_or(|plain| plain.host != keeper.host));
 
     let mut sockets = Vec::new();
-    for (listen, is_secure, is_keeper) in
-        [(secure, true, false), (keeper.as_ref(), is_keeper_secure, true), (plain, false, false)]
-    {
+    // Each port has its address, whether it requires TLS, and whether it is the Keeper port.
+    let ports = [(secure, true, false), (keeper.as_ref(), is_keeper_secure, true), (plain, false, false)];
+    for (listen, is_secure, is_keeper) in ports {
         let Some(listen @ ListenAddress { host, port }) = listen else { continue };
 
         let socket = ClientListener::bind(listen, config.clients.backlog).await;

@@ -1,4 +1,9 @@
 //! Chooses TLS, the shared secret or plain text for each connection between members.
+//!
+//! TLS and the secret are each introduced by rolling restarts, in stages ([`RolloutStage`]). A
+//! member first *accepts* the feature from its peers, then also *sends* it on the connections that
+//! it opens, and finally *requires* it. So the caller chooses by its own stage, and the callee
+//! detects that choice from the first byte. The secret is used only on connections without TLS.
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -30,13 +35,14 @@ pub(super) fn configure(config: &Config, tls: Option<Arc<ReloadingTls>>) -> Opti
 
 /// How the other members verify this member's certificate.
 pub(super) fn audience(config: &Config) -> Audience {
+    // The host in this member's own server line.
     let own = [&config.consensus.members, &config.consensus.observers].map(|all| all.get(&config.member));
     let host = own.into_iter().flatten().find_map(|address| address.rsplit_once(':'));
     let host = host.map(|(host, _port)| host.trim_matches(['[', ']']));
 
     // A member that lists itself as `0.0.0.0` has a different name in the others' configurations.
     let is_known = |host: &&str| !host.parse().is_ok_and(|address: IpAddr| address.is_unspecified());
-    let host = host.filter(is_known).filter(|_| config.peer_security.checks_callees);
+    let host = if config.peer_security.checks_callees { host.filter(is_known) } else { None };
     Audience::Members { host: host.map(str::to_owned) }
 }
 

@@ -1,4 +1,10 @@
 //! Downloads one backup from an AdminServer and verifies it.
+//!
+//! 1. [`request`] asks one member after the other, and waits out an election.
+//! 2. [`receive`] writes the backup to a temporary file.
+//! 3. The file is verified, and then renamed ([`save`]) or copied to standard output ([`stream`]).
+//! 4. [`confirm`] tells the member that the backup is safe, so that its metrics count it. A *stale*
+//!    backup, which a member without a leader has sent, is not confirmed.
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IsTerminal as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -50,7 +56,9 @@ pub(super) async fn save(
     let member = download(options, staging_file, create).await?;
     let backup = offline::check_backup(staging_file)?;
     consensus::durable::rename(staging_file, file)?;
-    confirm(options, member.filter(|_| !backup.stale)).await;
+    if !backup.stale {
+        confirm(options, member).await;
+    }
     Ok(backup)
 }
 
@@ -68,11 +76,14 @@ pub(super) async fn stream(options: &BackupOptions) -> anyhow::Result<BackupDesc
         .and_then(|_| io::stdout().flush())
         .context("cannot write the backup")?;
 
-    confirm(options, member.filter(|_| !backup.stale)).await;
+    if !backup.stale {
+        confirm(options, member).await;
+    }
     Ok(backup)
 }
 
 /// Tells the member that sent the backup that it was saved, which resets the member's backup age.
+/// `member` is `None` if the sender expects no confirmation.
 async fn confirm(options: &BackupOptions, member: Option<String>) {
     let Some(address) = member else { return };
     let report = async {
@@ -113,6 +124,7 @@ async fn request(options: &BackupOptions) -> anyhow::Result<(String, Response<In
         anyhow::Ok(Err(anyhow::anyhow!("{address} answered {status}: {why}{remedy}")))
     };
 
+    // The wait for an election begins when a member first says that it has no leader.
     let mut deadline = None;
     loop {
         let answer = first_admin_server(options.server.as_deref(), &ask).await;

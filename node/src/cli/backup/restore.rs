@@ -14,9 +14,9 @@ use crate::cli::load_config::load_config;
 use crate::cli::output::{print, print_error};
 use crate::cli::{EXIT_FAILURE, EXIT_USAGE, scratch};
 
-const UNKNOWN_ZXID: &str = "warning     the old data is incomplete, so its last zxid is unknown. If the ensemble was \
-    restored or forced after this backup was made, repeat the command on all members with --zxids-above \
-    and the newest zxid that clients may have seen";
+const UNKNOWN_ZXID: &str = "warning     the old data is incomplete, so its last zxid is unknown. If the \
+    ensemble was restored or forced after this backup was made, repeat the command on all members with \
+    --zxids-above and the newest zxid that clients may have seen";
 
 /// Options of `corral restore`.
 #[derive(Debug, Args)]

@@ -59,7 +59,8 @@ fn docker_run(container: &str, arguments: &str) -> String {
     let group = getgid().as_raw();
     format!(
         "docker inspect -f '{variables}' {container} | docker run --rm --env-file /dev/stdin \
-         --volumes-from {container} --user {user}:{group} $(docker inspect -f '{image}' {container}) {arguments}"
+         --volumes-from {container} --user {user}:{group} \
+         $(docker inspect -f '{image}' {container}) {arguments}"
     )
 }
 

@@ -33,10 +33,14 @@ pub(crate) struct ImageUser {
 impl ImageUser {
     /// Returns the user to switch to, or `None` if this process should keep its user.
     pub(crate) fn find() -> Result<Option<Self>> {
-        let Some(value) = env::var(RUN_AS).ok().filter(|_| geteuid().is_root()) else { return Ok(None) };
+        let Ok(value) = env::var(RUN_AS) else { return Ok(None) };
+        if !geteuid().is_root() {
+            return Ok(None);
+        }
         let id = value.parse().with_context(|| format!("{RUN_AS} must be the number of a user"))?;
 
-        // With `user:`, the member runs as a different user than the image specifies.
+        // With `user:` in a compose file, the member runs as a different user than the image
+        // specifies. So prefer the user of the container's first process.
         let first_process =
             fs::metadata("/proc/1").ok().filter(|process| process.uid() != 0 && owns_first_process());
         let user = first_process

@@ -95,13 +95,15 @@ fn log(options: &DirectoryOptions) -> Result<(), Fault> {
 
     let LogDescription { member, cluster, purged, last, committed, vote, is_recovering } = summary;
     if options.json {
+        let vote =
+            vote.map(|(member, term, leads)| json!({"member": member.get(), "term": term, "leads": leads}));
         print_or_exit(json!({
             "member": member.map(proto::MemberId::get),
             "ensemble": cluster.map(|cluster| cluster.to_string()),
             "purged": position_json(purged),
             "last": position_json(last),
             "committed": position_json(committed),
-            "vote": vote.map(|(member, term, leads)| json!({"member": member.get(), "term": term, "leads": leads})),
+            "vote": vote,
             "has_no_vote_yet": is_recovering,
             "entries": entries,
             "acts": commands,

@@ -1,6 +1,9 @@
 //! Prints the transactions in a log, with their outcomes.
 //!
 //! The log does not store outcomes, so they are recomputed by replaying it.
+//!
+//! In the output, `act` is the kind of a transaction and `refusal` its error code. `reap` is the
+//! deletion of an expired znode, and `describe` an update of the member list.
 use std::path::Path;
 
 use consensus::Fault;

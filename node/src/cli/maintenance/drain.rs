@@ -1,4 +1,8 @@
 //! Drains a member and shows the progress, or undoes the drain.
+//!
+//! A drain moves the clients and the leadership of a member to the other members. The member does
+//! that by itself: this command only starts the drain, and polls until it is complete. A client
+//! that finds no other member and comes back has *returned*.
 use proto::MemberId;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -39,7 +43,11 @@ pub(in crate::cli) struct DrainOptions {
     member: MemberId,
 
     /// Connections to close in each second
-    #[arg(long, default_value_t = DRAIN_RATE_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=i64::from(DRAIN_RATE_MAX)))]
+    #[arg(
+        long,
+        default_value_t = DRAIN_RATE_DEFAULT,
+        value_parser = clap::value_parser!(u32).range(1..=i64::from(DRAIN_RATE_MAX))
+    )]
     rate: u32,
 
     /// Let the member accept clients again
@@ -55,7 +63,8 @@ pub(in crate::cli) fn run(options: &DrainOptions) -> ExitCode {
     let DrainOptions { member, rate, undo, .. } = *options;
     options.admin.run(async |admin| {
         if undo {
-            let progress: DrainProgress = serde_json::from_value(admin.execute(&format!("undo_drain?member={member}")).await?)?;
+            let answer = admin.execute(&format!("undo_drain?member={member}")).await?;
+            let progress: DrainProgress = serde_json::from_value(answer)?;
             options.admin.print(&json!(progress), &format!("Member {member} is not draining."));
             return Ok(ExitCode::SUCCESS);
         }
@@ -63,31 +72,41 @@ pub(in crate::cli) fn run(options: &DrainOptions) -> ExitCode {
         admin.execute(&format!("drain?member={member}&rate={rate}")).await?;
         let progress = wait_until_drained(admin, member).await?;
 
-        let (text, code) = match progress.returned {
-            0 if progress.is_needed => (
-                format!("Member {member} is drained, but do not stop it: too many other voters are down, faulty or drained, so all writes could stop. See `corral status`."),
-                EXIT_NEEDED,
-            ),
-            0 => (format!("Member {member} is drained: it has no clients, and does not lead."), 0),
-            returned => (
-                format!(
-                    "Member {member} is not empty. Clients that have found no other member and have returned: \
-                     {returned}.\n`corral sessions --member {member}` lists them. Their sessions expire if the member \
-                     stays down for their timeout."
-                ),
-                EXIT_NEEDED,
-            ),
-        };
-
+        let (text, code) = describe_result(member, progress);
         options.admin.print(&json!(progress), &text);
         Ok(ExitCode::from(code))
     })
 }
 
+/// The message and the exit code for a complete drain.
+fn describe_result(member: MemberId, progress: DrainProgress) -> (String, u8) {
+    let returned = progress.returned;
+    if returned > 0 {
+        let text = format!(
+            "Member {member} is not empty. Clients that have found no other member and have returned: \
+             {returned}.\n`corral sessions --member {member}` lists them. Their sessions expire if the \
+             member stays down for their timeout."
+        );
+        return (text, EXIT_NEEDED);
+    }
+
+    if progress.is_needed {
+        let text = format!(
+            "Member {member} is drained, but do not stop it: too many other voters are down, faulty or \
+             drained, so all writes could stop. See `corral status`."
+        );
+        return (text, EXIT_NEEDED);
+    }
+
+    (format!("Member {member} is drained: it has no clients, and does not lead."), 0)
+}
+
 /// Polls until the member is drained, and prints the progress to standard error.
 async fn wait_until_drained(admin: &Admin<'_>, member: MemberId) -> Result<DrainProgress> {
     let mut advanced_at = Instant::now();
+    // The progress that was printed last, and when.
     let mut reported = None::<(DrainProgress, Instant)>;
+    // The AdminServer to ask instead of `admin`, once a request has failed.
     let mut replacement = None;
     loop {
         let answer =
@@ -97,18 +116,21 @@ async fn wait_until_drained(admin: &Admin<'_>, member: MemberId) -> Result<Drain
             replacement = admin.find_again().await.ok().or(replacement);
         }
 
-        let obstacle = match answer
-            .and_then(|json| serde_json::from_value::<DrainProgress>(json).context("unexpected answer"))
-        {
+        // An obstacle is a reason why the drain is not advancing. It is an error only if it lasts.
+        let answer = answer
+            .and_then(|json| serde_json::from_value::<DrainProgress>(json).context("unexpected answer"));
+        let obstacle = match answer {
             Err(error) => Some(format!("it is unknown whether member {member} is still draining: {error:#}")),
             Ok(progress) => match progress.state {
                 DrainState::Drained => return Ok(progress),
                 DrainState::Off => bail!("member {member} has stopped or restarted, or its drain was undone"),
                 DrainState::Suspended => Some(format!(
-                    "member {member} is still draining, but it keeps its clients while no other member accepts them"
+                    "member {member} is still draining, but it keeps its clients while no other member \
+                     accepts them"
                 )),
                 DrainState::Leading => Some(format!(
-                    "member {member} is still draining, but it remains the leader: `corral leader MEMBER` says why another cannot"
+                    "member {member} is still draining, but it remains the leader: `corral leader MEMBER` \
+                     says why another cannot"
                 )),
                 DrainState::Draining => {
                     if reported.is_none_or(|(last, at)| last != progress && at.elapsed() >= REPORT_INTERVAL) {

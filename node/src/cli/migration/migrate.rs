@@ -1,4 +1,9 @@
 //! Implements `corral migrate`, which acts on one member or, with `--via`, on all of them.
+//!
+//! In a migration, each new member first follows the running ZooKeeper ensemble and copies its
+//! data. At the *switch*, ZooKeeper is stopped and the members take over. With `--via`, this
+//! process is the *coordinator*: it reaches each member through the operator's command, such as
+//! ssh, which starts `corral migrate --agent` there. [`node_migration`] describes the protocol.
 use proto::MemberId;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -127,6 +132,7 @@ fn load(zoo_cfg: Option<&Path>) -> Result<Config> {
     Ok(load_config(zoo_cfg)?.config)
 }
 
+/// Sends the command to the member on this host, and prints its report.
 fn control_one(options: &MigrateOptions) -> Result<()> {
     let config = load(options.zoo_cfg.as_deref())?;
     let report = match options {
@@ -144,7 +150,8 @@ fn control_one(options: &MigrateOptions) -> Result<()> {
     report.alarm().map_or(Ok(()), |alarm| bail!(alarm))
 }
 
-/// Returns whether the ensemble is in the state that the operator has asked for.
+/// Runs the command on all members. Returns whether the ensemble is in the state that the operator
+/// has asked for.
 fn control_all(options: &MigrateOptions, via: &CommandTemplate) -> Result<bool> {
     let members = if options.members.is_empty() {
         Host::members_of(&load(options.zoo_cfg.as_deref())?)?
@@ -176,7 +183,9 @@ fn control_all(options: &MigrateOptions, via: &CommandTemplate) -> Result<bool> 
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         tokio::select! {
             result = command => result,
-            Ok(()) = tokio::signal::ctrl_c() => bail!("interrupted: repeat the command, or ask with --status"),
+            Ok(()) = tokio::signal::ctrl_c() => {
+                bail!("interrupted: repeat the command, or ask with --status")
+            }
         }
     })
 }

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use node_config::DigestAlgorithm;
 use node_remote::text::visible;
 use proto::jute::reply;
-use proto::{Acl, Op};
+use proto::{Acl, Op, Version};
 use serde_json::json;
 
 use super::acl_subtree;
@@ -119,7 +119,8 @@ async fn set(options: &SetAclOptions) -> Result<()> {
     let paths = with_client(servers, async |client| {
         let root = client.full_path(&target.path);
         if !recursive {
-            client.session.call(&root, &Op::set_acl_entries(&root, acl, version.unwrap_or(-1))).await?;
+            let version = version.unwrap_or(Version::ANY.get());
+            client.session.call(&root, &Op::set_acl_entries(&root, acl, version)).await?;
             return Ok(Vec::new());
         }
         let paths = acl_subtree::set(client, &root, acl, *dry_run).await?;

@@ -1,4 +1,9 @@
 //! Sends a command's requests in pipelined batches, and moves its session if a server fails.
+//!
+//! A *window* is a group of separate requests that are sent before any reply is read. A *batch* is
+//! a group of writes that go into one multi. If the connection is lost, the whole window is sent
+//! again on a new one, so a write may arrive twice. Callers that use [`Client::session`] directly
+//! get no such retry.
 use std::iter::Peekable;
 use std::time::Duration;
 
@@ -47,7 +52,7 @@ pub(super) struct Client {
     pub(super) session: Session,
     /// The number of lost connections. If it grows during a write, the write may have been sent
     /// twice.
-    pub(super) losses: usize,
+    pub(super) lost_connections: usize,
     /// Describes what would be left behind if the command failed now. It is added to any error.
     pub(super) unfinished: Option<String>,
 }
@@ -64,7 +69,10 @@ pub(super) async fn with_client<T>(
     };
 
     client.session.close().await;
-    result.map_err(|error| client.unfinished.into_iter().fold(error, anyhow::Error::context))
+    match client.unfinished {
+        Some(unfinished) => result.context(unfinished),
+        None => result,
+    }
 }
 
 /// Completes at Ctrl-C or `SIGTERM`.
@@ -82,7 +90,7 @@ impl Client {
         let mut session = servers.open_session().await?;
         // Sync, because the previous command may have written through another server.
         session.call(servers.address(&session), &Op::sync("/")).await?;
-        Ok(Self { servers, session, losses: 0, unfinished: None })
+        Ok(Self { servers, session, lost_connections: 0, unfinished: None })
     }
 
     /// Prepends the chroot to a path from the command line.
@@ -159,12 +167,14 @@ impl Client {
         }
     }
 
+    /// Sends the requests together. Repeats them on a new connection, up to [`ATTEMPTS_MAX`] times
+    /// in all.
     async fn call_window(&mut self, requests: &[Op]) -> Result<Vec<Reply>> {
-        let last_loss = self.losses + ATTEMPTS_MAX - 1;
+        let losses_max = self.lost_connections + ATTEMPTS_MAX - 1;
         loop {
             match self.session.connection.call_all(requests).await {
                 Ok(replies) => return Ok(replies),
-                Err(_) if self.losses < last_loss => self.reconnect().await?,
+                Err(_) if self.lost_connections < losses_max => self.reconnect().await?,
                 Err(error) => {
                     return Err(error.context(Reason::ConnectionLoss.with("each connection is lost")));
                 }
@@ -175,7 +185,7 @@ impl Client {
     /// Resumes the session on any server. Afterwards, each request of the old connection has either
     /// been applied or never will be.
     async fn reconnect(&mut self) -> Result<()> {
-        self.losses += 1;
+        self.lost_connections += 1;
         let resume = self.session.connection.resume_request();
         let deadline = Instant::now() + RECONNECT_WAIT;
         let mut is_reported = false;

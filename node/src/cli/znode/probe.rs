@@ -4,6 +4,9 @@
 //! foreseen. It cannot evaluate ACLs itself, because servers mask hashes and may support more
 //! schemes. So it sends a probe: the write with a version that no znode has. Servers check the
 //! version last, so `BadVersion` means that the write is permitted.
+//!
+//! To save requests, a subtree is probed by *samples*: one znode for each distinct ACL. An ACL is
+//! *masked* if the server has replaced its password hashes by `x`.
 use std::collections::BTreeMap;
 
 use anyhow::Result;
@@ -42,17 +45,22 @@ pub(super) async fn list(
             .acl
             .iter()
             .any(|entry| entry.id == Id::anyone() && entry.permissions.intersects(permission));
-        let sample = match permission == Permissions::DELETE {
-            true => znode.children.first().map(|name| walk::child_path(&path, name)),
-            false => Some(path.clone()),
+        let sample = if permission == Permissions::DELETE {
+            znode.children.first().map(|name| walk::child_path(&path, name))
+        } else {
+            Some(path.clone())
         };
-        if let Some(sample) = sample.filter(|_| !is_open && is_wanted(&path)) {
+        if !is_wanted(&path) {
+            return;
+        }
+
+        if !is_open && let Some(sample) = sample {
             // Masked ACLs that look equal may differ, for example after a password change, so each
             // gets its own sample.
-            let own = is_masked(&znode.acl).then(|| path.clone());
-            samples.entry((znode.acl, own)).or_insert(sample);
+            let masked_at = is_masked(&znode.acl).then(|| path.clone());
+            samples.entry((znode.acl, masked_at)).or_insert(sample);
         }
-        paths.extend(Some(path).filter(|path| is_wanted(path)));
+        paths.push(path);
     };
 
     let mut unreadable =
@@ -110,6 +118,7 @@ pub(super) async fn refusals<'a, T: Ord>(
     for subjects in subjects.chunks(BATCH_OPERATIONS_MAX) {
         for (subject, reply) in subjects.iter().zip(client.call_all(subjects.iter().map(&probe)).await?) {
             let code = match reply {
+                // In the probe for a creation, only a failure of the first operation is a refusal.
                 Ok(body) if probe(subject).opcode == OpCode::Multi.to_wire() => {
                     read_multi_failure(body)?.filter(|(at, _)| *at == 0).map(|(_, code)| code)
                 }

@@ -1,6 +1,8 @@
 //! Implements `corral quota`, which lists, sets and deletes quotas.
 //!
-//! Quotas are stored in the same znodes that zkCli uses (`proto/protocol.md`, "Quotas").
+//! Quotas are stored in the same znodes that zkCli uses (`proto/protocol.md`, "Quotas"). The quota
+//! of `/app` consists of two znodes below `/zookeeper/quota/app`: `zookeeper_limits` has the
+//! limits, and `zookeeper_stats` has the usage, which the servers keep up to date.
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail, ensure};
@@ -24,7 +26,7 @@ const LIMITS: &str = "/zookeeper_limits";
 const USAGE: &str = "/zookeeper_stats";
 
 /// The value of a limit that is not set.
-const NONE: i64 = -1;
+const NO_LIMIT: i64 = -1;
 
 /// The commands of `corral quota`.
 #[derive(Debug, Subcommand)]
@@ -71,16 +73,16 @@ pub(crate) struct NewLimits {
 
 fn parse_limit(text: &str) -> Result<i64, &'static str> {
     if text == "none" {
-        return Ok(NONE);
+        return Ok(NO_LIMIT);
     }
     text.parse().ok().filter(|limit| *limit >= 0).ok_or("must be a number, or `none`")
 }
 
 /// The text of a znode with limits or usage, such as `count=5,bytes=-1=;countHardLimit=6`.
 #[derive(Default)]
-struct Numbers(String);
+struct QuotaText(String);
 
-impl Numbers {
+impl QuotaText {
     fn new(data: Option<&[u8]>) -> Self {
         Self(String::from_utf8_lossy(data.unwrap_or_default()).into_owned())
     }
@@ -89,13 +91,13 @@ impl Numbers {
     fn get(&self, name: &str) -> Option<i64> {
         let mut values =
             self.0.trim().rsplit([',', ';']).filter_map(|field| field.strip_prefix(name)?.strip_prefix('='));
-        values.next()?.trim_end_matches('=').parse().ok().filter(|number| *number > NONE)
+        values.next()?.trim_end_matches('=').parse().ok().filter(|number| *number > NO_LIMIT)
     }
 
     /// The text of these limits after applying `new`. The extra `=` hides the hard limits from
     /// ZooKeeper 3.6.
     fn with(&self, new: &NewLimits) -> String {
-        let limit = |new: Option<i64>, name| new.or_else(|| self.get(name)).unwrap_or(NONE);
+        let limit = |new: Option<i64>, name| new.or_else(|| self.get(name)).unwrap_or(NO_LIMIT);
         format!(
             "count={},bytes={}=;byteHardLimit={};countHardLimit={}",
             limit(new.znodes, "count"),
@@ -170,6 +172,7 @@ async fn list(path: &str, options: &ClientOptions) -> Result<()> {
     Ok(())
 }
 
+/// Updates the limits of an existing quota, or else creates its znodes.
 async fn set(client: &mut Client, path: &str, new: &NewLimits) -> Result<()> {
     ensure!(
         path != "/" && !is_reserved(path),
@@ -182,8 +185,9 @@ async fn set(client: &mut Client, path: &str, new: &NewLimits) -> Result<()> {
         return client.session.call(&limits_path, &request).await.map(drop);
     }
 
-    if let Some(code) =
-        client.call(&Op::exists(path, false)).await?.err().filter(|code| *code != Code::NoAuth.to_wire())
+    // A znode that this login may not read exists too.
+    if let Err(code) = client.call(&Op::exists(path, false)).await?
+        && code != Code::NoAuth.to_wire()
     {
         return Err(rejection(path, code));
     }
@@ -197,18 +201,19 @@ async fn set(client: &mut Client, path: &str, new: &NewLimits) -> Result<()> {
 
     // Create the usage znode after the limits: its creation makes the servers count the subtree.
     let files = [
-        (limits_path.clone(), Numbers::default().with(new)),
+        (limits_path.clone(), QuotaText::default().with(new)),
         (quota_znode(path, USAGE), "count=0,bytes=0".to_owned()),
     ];
 
     let mode = CreateMode { lifetime: Lifetime::Persistent, sequential: false };
     for (znode, data) in directories.chain(files) {
         let request = Op::create_znode(&znode, Some(data.as_bytes()), &acl, mode);
-        match client.session.try_call(&znode, &request).await? {
-            Err(code) if code != Code::NodeExists.to_wire() || znode == limits_path => {
+        if let Err(code) = client.session.try_call(&znode, &request).await? {
+            // Only the limits must be new.
+            let is_harmless = code == Code::NodeExists.to_wire() && znode != limits_path;
+            if !is_harmless {
                 return Err(rejection(&znode, code));
             }
-            _ => {}
         }
     }
     Ok(())
@@ -270,7 +275,7 @@ pub(super) async fn room_around(client: &mut Client, root: &str) -> Result<BTree
 }
 
 /// The paths in a subtree that have a quota, each with its limits.
-async fn find_below(client: &mut Client, root: &str) -> Result<Vec<(String, Numbers)>> {
+async fn find_below(client: &mut Client, root: &str) -> Result<Vec<(String, QuotaText)>> {
     let directory = join(QUOTAS, root);
     let mut quotas = Vec::new();
     if client.call(&Op::exists(&directory, false)).await? == Err(Code::NoNode.to_wire()) {
@@ -279,7 +284,7 @@ async fn find_below(client: &mut Client, root: &str) -> Result<Vec<(String, Numb
 
     let unreadable = walk(client, &directory, usize::MAX, Parts { data: true, acl: false }, |path, znode| {
         if let Some(subject) = path.strip_suffix(LIMITS).and_then(|directory| suffix(QUOTAS, directory)) {
-            quotas.push((join("/", subject), Numbers::new(znode.data.as_deref())));
+            quotas.push((join("/", subject), QuotaText::new(znode.data.as_deref())));
         }
     });
     unreadable.await?.check("the quotas cannot be read")?;
@@ -288,12 +293,12 @@ async fn find_below(client: &mut Client, root: &str) -> Result<Vec<(String, Numb
 }
 
 /// The limits or the usage of a path, with the version of their znode.
-async fn read(client: &mut Client, path: &str, name: &str) -> Result<Option<(Numbers, i32)>> {
+async fn read(client: &mut Client, path: &str, name: &str) -> Result<Option<(QuotaText, i32)>> {
     let znode = quota_znode(path, name);
     match client.call(&Op::get_data(&znode, false)).await? {
         Ok(body) => {
             let (data, stat) = reply::read_data(body)?;
-            Ok(Some((Numbers::new(data.as_deref()), stat.version)))
+            Ok(Some((QuotaText::new(data.as_deref()), stat.version)))
         }
         Err(code) if code == Code::NoNode.to_wire() => Ok(None),
         Err(code) => Err(rejection(&znode, code)),

@@ -1,8 +1,11 @@
 //! Implements `corral rm`, which deletes a znode, or a subtree in batches.
+//!
+//! Before it deletes a subtree, the command lists it and asks the server whether the ACLs permit
+//! the deletions ([`probe`]), so that it does not stop halfway.
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use node_remote::text::visible;
-use proto::{Code, Op, Permissions};
+use proto::{Code, Op, Permissions, Version};
 use serde_json::json;
 
 use super::client::{Client, next_batch, with_client};
@@ -42,7 +45,10 @@ pub(super) async fn run(RmOptions { path, options, recursive, dry_run, version }
             Reason::Refused.with(format_args!("nothing was deleted: {root} is built in, or the chroot"))
         );
         if !recursive {
-            client.session.call(&root, &Op::delete_version(&root, version.unwrap_or(-1))).await?;
+            client
+                .session
+                .call(&root, &Op::delete_version(&root, version.unwrap_or(Version::ANY.get())))
+                .await?;
             return Ok(Vec::new());
         }
 
@@ -85,14 +91,14 @@ async fn delete_all(client: &mut Client, paths: &[String]) -> Result<()> {
     let bytes_max = client.batch_bytes().await?;
     let progress = progress("deleting", Some(paths.len() as u64));
     let mut requests = paths.iter().rev().map(|path| Op::delete(path)).peekable();
-    let mut left = paths;
+    let mut remaining = paths;
 
     client.unfinished = paths.first().map(|root| format!("{root} may be partly deleted"));
     while let Some(batch) = next_batch(&mut requests, bytes_max) {
-        let (rest, own) = left.split_at(left.len() - batch.len());
-        delete_batch(client, batch, own).await?;
-        progress.inc(own.len() as u64);
-        left = rest;
+        let (rest, batch_paths) = remaining.split_at(remaining.len() - batch.len());
+        delete_batch(client, batch, batch_paths).await?;
+        progress.inc(batch_paths.len() as u64);
+        remaining = rest;
     }
     Ok(())
 }

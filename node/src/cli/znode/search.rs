@@ -140,6 +140,7 @@ pub(super) async fn du(DuOptions { target, depth }: &DuOptions) -> Result<()> {
     let unreadable = with_client(target.options.servers()?, async |client| {
         let root = client.full_path(&target.path);
         walk(client, &root, usize::MAX, Parts::default(), |path, znode| {
+            // Add the znode to the root's total, and to that of each subtree on the way down to it.
             let below = suffix(&root, &path).unwrap_or_default();
             let ends = below.match_indices('/').map(|(at, _)| at).chain([below.len()]);
             for end in ends.take(depth.saturating_add(1)) {
@@ -157,7 +158,14 @@ pub(super) async fn du(DuOptions { target, depth }: &DuOptions) -> Result<()> {
     sizes.sort_unstable_by(|(one, _), (other, _)| tree_order(one, other));
 
     if target.options.json {
-        let row = |(path, Size { znodes, ephemerals, bytes })| json!({"path": path, "znodes": znodes, "ephemerals": ephemerals, "bytes": bytes});
+        let row = |(path, Size { znodes, ephemerals, bytes })| {
+            json!({
+                "path": path,
+                "znodes": znodes,
+                "ephemerals": ephemerals,
+                "bytes": bytes,
+            })
+        };
         print_json(&sizes.into_iter().map(row).collect());
     } else {
         print("    ZNODES  EPHEMERALS         BYTES  PATH");

@@ -49,7 +49,7 @@ impl ClientOptions {
 pub(super) fn servers_to_change(server: Option<&str>, login: &LoginOptions) -> Result<Servers> {
     check_not_empty(server)?;
     let found = ConnectString::find(server)?;
-    ensure!(!found.has_open_chroot, Reason::Refused.with(format_args!("the chroot {ENDS_IN_SLASH}")));
+    ensure!(!found.chroot_ends_in_slash, Reason::Refused.with(format_args!("the chroot {ENDS_IN_SLASH}")));
     Ok(Servers::new(found, login))
 }
 

@@ -49,7 +49,8 @@ impl Unreadable {
         ensure!(
             self.0.is_empty(),
             Reason::NoAuth.with(format_args!(
-                "{consequence}, because the ACL of {} hides it or its children; znodes with such an ACL: {}. Log in as a user that this ACL names",
+                "{consequence}, because the ACL of {} hides it or its children; znodes with such an ACL: {}. \
+                 Log in as a user that this ACL names",
                 self.0[0],
                 self.0.len()
             ))
@@ -79,8 +80,10 @@ pub(super) async fn walk(
         for ((path, depth), znode) in paths.into_iter().zip(depths).zip(znodes) {
             match znode {
                 Ok(znode) => {
-                    let children = znode.children.iter().filter(|_| depth > 0);
-                    pending.extend(children.map(|name| (child_path(&path, name), depth - 1)));
+                    if depth > 0 {
+                        pending
+                            .extend(znode.children.iter().map(|name| (child_path(&path, name), depth - 1)));
+                    }
                     visit(path, znode);
                 }
                 Err(code) if code == Code::NoNode.to_wire() && path != root => {}
@@ -107,10 +110,12 @@ pub(super) async fn read_znodes(
     });
 
     let replies = client.call_all(requests).await?;
-    let each = 1 + usize::from(parts.data) + usize::from(parts.acl);
-    replies.chunks(each).map(|replies| decode(replies, parts)).collect()
+    let replies_per_znode = 1 + usize::from(parts.data) + usize::from(parts.acl);
+    replies.chunks(replies_per_znode).map(|replies| decode(replies, parts)).collect()
 }
 
+/// Decodes the replies for one znode. The outer error means that a reply is malformed, and the
+/// inner one is the error code of the server.
 fn decode(replies: &[Reply], parts: Parts) -> Result<Result<RemoteZnode, i32>> {
     let bodies = match replies.iter().cloned().collect::<Result<Vec<_>, _>>() {
         Ok(bodies) => bodies,

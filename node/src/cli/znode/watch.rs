@@ -14,7 +14,7 @@ use crate::cli::output::{self, print_note};
 use crate::cli::session::{Servers, Session};
 
 /// The session timeout to request. It is long, so that the session survives while the command is
-/// suspended, as in the tour. Servers grant at most their `maxSessionTimeout`.
+/// suspended. Servers grant at most their `maxSessionTimeout`.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// Options of `corral watch`.
@@ -65,39 +65,32 @@ async fn watch(servers: &Servers, session: &mut Session, options: &WatchOptions)
         );
     }
 
-    // After a reconnect, Corral resends the events of the last transaction. Count how many of them
-    // were printed, in order to skip as many.
-    let mut last = Zxid::ZERO;
-    let mut printed = 0;
-    let mut repeated = 0;
+    let mut repeats = RepeatFilter { zxid: Zxid::ZERO, printed: 0, to_skip: 0 };
     let mut left = count.unwrap_or(u64::MAX);
 
     while left > 0 {
-        let (zxid, kind, at) = match session.connection.next_event().await {
+        let (zxid, kind, event_path) = match session.connection.next_event().await {
             Ok(event) => event,
             Err(error) => {
                 print_note(format_args!("{}: {error:#}", servers.address(session)));
                 reconnect(servers, session, path, is_recursive).await?;
                 print_note(format_args!("session {id} continues on {}", servers.address(session)));
-                repeated = printed;
+                repeats.reconnected();
                 continue;
             }
         };
 
-        if zxid == last && zxid != Zxid::ZERO && repeated > 0 {
-            repeated -= 1;
+        if !repeats.admit(zxid) {
             continue;
         }
-        printed = if zxid == last { printed + 1 } else { 1 };
-        last = zxid;
-        repeated = 0;
         left -= 1;
 
         let zxid = (zxid != Zxid::ZERO).then(|| zxid.to_string());
-        let at = without_chroot(&servers.chroot, &at);
-        let line = match target.options.json {
-            true => visible_json(&json!({"zxid": zxid, "kind": kind.to_string(), "path": at}).to_string()),
-            false => format!("{}  {kind}  {}", zxid.as_deref().unwrap_or("-"), visible(at)),
+        let event_path = without_chroot(&servers.chroot, &event_path);
+        let line = if target.options.json {
+            visible_json(&json!({"zxid": zxid, "kind": kind.to_string(), "path": event_path}).to_string())
+        } else {
+            format!("{}  {kind}  {}", zxid.as_deref().unwrap_or("-"), visible(event_path))
         };
         if !output::record(writeln!(stdout(), "{line}")) {
             break;
@@ -106,12 +99,43 @@ async fn watch(servers: &Servers, session: &mut Session, options: &WatchOptions)
     Ok(())
 }
 
+/// Drops repeated events. After a reconnect, Corral resends the events of the last transaction, so
+/// as many of them are skipped as were printed before.
+struct RepeatFilter {
+    /// The zxid of the last printed event. It is zero if the server sent none.
+    zxid: Zxid,
+    /// The number of printed events with that zxid.
+    printed: u64,
+    /// The number of those events that may still arrive again.
+    to_skip: u64,
+}
+
+impl RepeatFilter {
+    fn reconnected(&mut self) {
+        self.to_skip = self.printed;
+    }
+
+    /// Records an event, and returns whether it is new.
+    fn admit(&mut self, zxid: Zxid) -> bool {
+        if zxid == self.zxid && zxid != Zxid::ZERO && self.to_skip > 0 {
+            self.to_skip -= 1;
+            return false;
+        }
+
+        self.printed = if zxid == self.zxid { self.printed + 1 } else { 1 };
+        self.zxid = zxid;
+        self.to_skip = 0;
+        true
+    }
+}
+
 /// Resumes the session on any server. Retries until one answers, because only a server knows
 /// whether the session has expired.
 async fn reconnect(servers: &Servers, session: &mut Session, path: &str, is_recursive: bool) -> Result<()> {
     let resume = session.connection.resume_request();
     let (persistent, recursive): (&[&str], &[&str]) =
         if is_recursive { (&[], &[path]) } else { (&[path], &[]) };
+    // The three empty lists are for one-shot watches.
     let list = Op::set_watches2(resume.last_zxid.to_wire(), [&[], &[], &[], persistent, recursive]);
 
     loop {

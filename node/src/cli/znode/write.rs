@@ -9,11 +9,11 @@ use node_remote::text::visible;
 use proto::jute::read::Reader;
 use proto::op::flags::PERSISTENT;
 use proto::request::{CreateMode, Lifetime};
-use proto::{Code, Op};
+use proto::{Code, Op, Version};
 use serde_json::json;
 
 use super::acl_text::{ACL_HELP, AclText};
-use super::client::with_client;
+use super::client::{Client, with_client};
 use super::target::{ChangeTarget, ClientOptions, ENDS_IN_SLASH, parse_prefix};
 use crate::cli::output::{print, print_json};
 use crate::cli::reason::{Reason, rejection};
@@ -58,7 +58,8 @@ pub(super) async fn set(SetOptions { target, data, version }: &SetOptions) -> Re
     let data = read_argument(data)?;
     with_client(servers, async |client| {
         let path = client.full_path(&target.path);
-        client.session.call(&path, &Op::set_data(&path, &data, version.unwrap_or(-1))).await.map(drop)
+        let version = version.unwrap_or(Version::ANY.get());
+        client.session.call(&path, &Op::set_data(&path, &data, version)).await.map(drop)
     })
     .await
 }
@@ -79,19 +80,8 @@ pub(super) async fn create(options: &CreateOptions) -> Result<()> {
         let mode = CreateMode { lifetime: Lifetime::Persistent, sequential: *sequential };
         let request = Op::create_znode(&path, Some(&data), acl, mode);
 
-        let ancestors =
-            Vec::from_iter(proto::path::ancestors(&path).filter(|ancestor| *parents && *ancestor != "/"));
-        for parent in ancestors.into_iter().rev() {
-            let created = client.session.try_call(parent, &Op::create(parent, b"", PERSISTENT)).await?;
-            // An ACL also rejects creating a parent that already exists, so check that it is
-            // missing.
-            if let Err(code) = created
-                && code != Code::NodeExists.to_wire()
-                && client.session.try_call(parent, &Op::exists(parent, false)).await?
-                    == Err(Code::NoNode.to_wire())
-            {
-                return Err(rejection(parent, code));
-            }
+        if *parents {
+            create_parents(client, &path).await?;
         }
 
         let created = Reader::new(client.session.call(&path, &request).await?).text()?;
@@ -103,6 +93,23 @@ pub(super) async fn create(options: &CreateOptions) -> Result<()> {
         print_json(&json!({"path": created}));
     } else {
         print(visible(&created));
+    }
+    Ok(())
+}
+
+/// Creates the missing ancestors of `path`, with an open ACL.
+async fn create_parents(client: &mut Client, path: &str) -> Result<()> {
+    let ancestors = Vec::from_iter(proto::path::ancestors(path).filter(|ancestor| *ancestor != "/"));
+    for parent in ancestors.into_iter().rev() {
+        let created = client.session.try_call(parent, &Op::create(parent, b"", PERSISTENT)).await?;
+        // An ACL also rejects creating a parent that already exists, so check that it is missing.
+        if let Err(code) = created
+            && code != Code::NodeExists.to_wire()
+            && client.session.try_call(parent, &Op::exists(parent, false)).await?
+                == Err(Code::NoNode.to_wire())
+        {
+            return Err(rejection(parent, code));
+        }
     }
     Ok(())
 }

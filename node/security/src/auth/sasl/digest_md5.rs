@@ -1,7 +1,14 @@
 //! Implements DIGEST-MD5: the challenge, the response, and the check of a response.
 //!
-//! See RFC 2831, sections 2.1.1 to 2.1.3. The set of accepted responses was checked against
-//! ZooKeeper 3.9.5 on Java 17.
+//! 1. The server sends a [`challenge`] with a random nonce.
+//! 2. The client answers with a hash of its password, that nonce and a nonce of its own
+//!    ([`respond`]).
+//! 3. The server computes the same hash ([`verify`]). It then sends a second hash, `rspauth`, which
+//!    proves that it knows the password too.
+//!
+//! Each message is a list of *directives* of the form `name=value`. The names `A1` and `A2` for the
+//! hashed strings come from RFC 2831, sections 2.1.1 to 2.1.3. The set of accepted responses was
+//! checked against ZooKeeper 3.9.5 on Java 17.
 use std::collections::BTreeMap;
 
 use md5::{Digest, Md5};
@@ -18,6 +25,10 @@ const DIGEST_URI: &str = "zookeeper/zk-sasl-md5";
 
 /// The nonce count: each nonce is used once.
 const NONCE_COUNT: &str = "00000001";
+
+/// The start of `A2` in the client's response, and in the server's `rspauth`.
+const CLIENT_A2_PREFIX: &str = "AUTHENTICATE:";
+const SERVER_A2_PREFIX: &str = ":";
 
 /// The known directives. Each may occur once. Others are ignored.
 const KNOWN_DIRECTIVES: &[&str] = &[
@@ -56,13 +67,13 @@ pub(super) fn verify(
     let no_password = Secret::default();
     let known = users.get(&user);
     let key = response.shared_secret(&user, REALM, &known.unwrap_or(&no_password).0, nonce);
-    let expected = response.response_value(&key, "AUTHENTICATE:", nonce);
+    let expected = response.response_value(&key, CLIENT_A2_PREFIX, nonce);
 
     let equal: bool = expected.as_bytes().ct_eq(&response.response).into();
     if !equal || known.is_none() {
         return None;
     }
-    Some((user, format!("rspauth={}", response.response_value(&key, ":", nonce))))
+    Some((user, format!("rspauth={}", response.response_value(&key, SERVER_A2_PREFIX, nonce))))
 }
 
 /// Answers a challenge as a client of `service`. Returns the response, and the token that the
@@ -82,7 +93,8 @@ pub fn respond(challenge: &[u8], service: &str, user: &str, password: &Secret) -
     let quoted =
         [("username", user), ("realm", realm), ("nonce", nonce), ("cnonce", &cnonce), ("digest-uri", &uri)]
             .map(|(name, value)| format!("{name}=\"{}\"", value.replace('\\', r"\\").replace('"', "\\\"")));
-    let [value, proof] = ["AUTHENTICATE:", ":"].map(|prefix| own.response_value(&key, prefix, nonce));
+    let value = own.response_value(&key, CLIENT_A2_PREFIX, nonce);
+    let proof = own.response_value(&key, SERVER_A2_PREFIX, nonce);
     let response = format!("charset=utf-8,{},nc={NONCE_COUNT},qop=auth,response={value}", quoted.join(","));
     Some((response, format!("rspauth={proof}")))
 }
@@ -91,9 +103,13 @@ pub fn respond(challenge: &[u8], service: &str, user: &str, password: &Secret) -
 #[derive(Default)]
 struct Response {
     username: Vec<u8>,
+    /// The client's nonce.
     cnonce: Vec<u8>,
+    /// The service and the server that the client means to reach.
     digest_uri: Vec<u8>,
+    /// The hash that proves knowledge of the password.
     response: Vec<u8>,
+    /// The authorization id: the user that the client asks to act as.
     authzid: Option<Vec<u8>>,
 }
 
@@ -107,9 +123,11 @@ impl Response {
             }
         }
 
-        let is =
+        let is_absent_or =
             |name: &str, expected: &str| given.get(name).is_none_or(|value| value == expected.as_bytes());
-        let has_supported_options = is("charset", "utf-8") && is("qop", "auth") && is("nc", NONCE_COUNT);
+        let has_supported_options = is_absent_or("charset", "utf-8")
+            && is_absent_or("qop", "auth")
+            && is_absent_or("nc", NONCE_COUNT);
         let matches_challenge =
             given.get("realm")? == REALM.as_bytes() && given.get("nonce")? == nonce.as_bytes();
         if !has_supported_options || !matches_challenge {

@@ -1,10 +1,16 @@
 //! Runs the server's side of SASL GSSAPI (RFC 4752) with Kerberos.
 //!
-//! | the client sends | the member answers |
-//! |---|---|
-//! | its ticket | the proof of its own identity if the client has asked for it, or else the offer |
-//! | an empty token, after a proof | the signed offer: no security layer |
-//! | its signed choice, with an authorization id | no token, which tells Java that it may proceed |
+//! After the ticket is checked, both sides negotiate a *security layer*, which would sign or
+//! encrypt all later traffic. The member's *offer* lists the layers that it supports, and its only
+//! entry is "no security layer". The [`TicketChecker`] does all cryptography.
+//!
+//! | step | the client sends | the member answers |
+//! |---|---|---|
+//! | 1 | its ticket | a proof of its own identity, if the client asks for one |
+//! | 2 | an empty token | the signed offer |
+//! | 3 | its signed choice of a layer | no token, which tells Java that it may proceed |
+//!
+//! If the client asks for no proof, the offer is the answer in step 1, and step 2 is skipped.
 use kerberos::protocol::{Accepted, Refusal};
 use node_config::SaslConfig;
 use proto::limits::KERBEROS_TOKEN_BYTES_MAX;
@@ -23,7 +29,9 @@ const OFFER: [u8; 4] = [NO_LAYER, 1, 0, 0];
 
 /// A login whose ticket is valid.
 pub struct Login {
+    /// The client's name in ACLs.
     user: String,
+    /// The exported security context, which is needed to verify the client's signature.
     context: Vec<u8>,
     /// The offer, until it is sent.
     offer: Option<Vec<u8>>,
@@ -42,6 +50,8 @@ pub(super) async fn step(
 
     let continue_with =
         |login, token| Ok((SaslExchange::Gssapi(login), SaslAnswer { token: Some(token), user: None }));
+
+    // Step 1.
     let Some(mut login) = login else {
         let Accepted { client, default_realm, proof, offer, context } = checker.accept(token, &OFFER).await?;
         let configured_realm =
@@ -51,11 +61,13 @@ pub(super) async fn step(
         return continue_with(Box::new(Login { user, context, offer }), token);
     };
 
+    // Step 2.
     if let Some(offer) = login.offer.take() {
         return continue_with(login, offer);
     }
 
-    // The buffer size is meaningless without a security layer, but kazoo sends one anyway. The
+    // Step 3. The choice consists of the layer, three bytes of buffer size, and an authorization
+    // id. The buffer size is meaningless without a security layer, but kazoo sends one anyway. The
     // authorization id is ignored, because only the ticket proves an identity.
     match *checker.unwrap(login.context, token).await? {
         [NO_LAYER, _, _, _, ..] => {

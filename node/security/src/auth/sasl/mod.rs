@@ -4,6 +4,9 @@
 //! passwords. The first token shows which one a client uses, so a member can offer both. Only the
 //! features that ZooKeeper uses are implemented: quality of protection `auth`, and one exchange per
 //! connection. SASL crates have dropped DIGEST-MD5, because RFC 6331 moved it to historic status.
+//!
+//! A *token* is one message of the exchange. Users and the keytab are configured in a section of a
+//! JAAS file, as in ZooKeeper.
 
 pub(super) mod digest_md5;
 mod directives;
@@ -129,8 +132,8 @@ mod tests {
     const NONCE: &str = "OA6MG9tEQGm2hh";
     const WRONG: &str = "unknown user or wrong password";
     const ENDED: &str = "the exchange has ended";
-    const GOOD: &str = "username=\"bob\",realm=\"zk-sasl-md5\",nonce=\"OA6MG9tEQGm2hh\",nc=00000001,cnonce=\"c\",\
-        digest-uri=\"zookeeper/zk-sasl-md5\",qop=auth,response=c52340f10cf8afe7ec6cbef8603cc0ef";
+    const GOOD: &str = "username=\"bob\",realm=\"zk-sasl-md5\",nonce=\"OA6MG9tEQGm2hh\",nc=00000001,\
+        cnonce=\"c\",digest-uri=\"zookeeper/zk-sasl-md5\",qop=auth,response=c52340f10cf8afe7ec6cbef8603cc0ef";
 
     /// Sends the tokens. Returns the user or the cause of the failure for each.
     async fn exchange(nonce: &str, tokens: &[&str]) -> Vec<String> {

@@ -1,6 +1,8 @@
 //! Starts the child process `corral-kerberos`, and exchanges messages with it.
 //!
-//! All calls block.
+//! The child loads the Kerberos library. Messages travel over a Unix socket, which is the child's
+//! standard input. The server uses a [`Child`] to check tickets, and the command line uses a
+//! [`TicketLogin`] to log in with one. All calls block.
 use std::io::{self, BufReader, ErrorKind};
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
@@ -19,6 +21,7 @@ const PROGRAM: &str = "corral-kerberos";
 
 /// A running child. It is killed on drop, and exits on its own if the server is killed.
 pub(super) struct Child {
+    /// `None` only during the drop.
     process: Option<process::Child>,
     socket: BufReader<UnixStream>,
 }
@@ -34,7 +37,7 @@ pub(super) enum NoAnswer {
 
 impl Child {
     /// Starts a child, and waits until it has found the member's key. The child inherits
-    /// `replay_cache`.
+    /// `replay_cache`, the file in which the library records tokens so that none is accepted twice.
     ///
     /// # Errors
     /// Names what is missing: the program, the library, the keytab or the key.
@@ -50,22 +53,24 @@ impl Child {
             command.env("KRB5_KTNAME", format!("FILE:{}", absolute(keytab)?.display()));
         }
 
+        // The child reads `krb5.conf`, or a corrected copy that it inherits as a file descriptor.
         let named = config.krb5_conf.clone().or_else(|| std::env::var_os("KRB5_CONFIG").map(PathBuf::from));
         let krb5_conf = named.unwrap_or_else(|| "/etc/krb5.conf".into());
         let copy = super::krb5_conf::corrected_copy(&krb5_conf);
         let krb5_conf = krb5_conf.display().to_string();
-        let passed = copy
+        let path_for_child = copy
             .as_ref()
             .map_or_else(|| krb5_conf.clone(), |file| format!("/proc/self/fd/{}", file.as_raw_fd()));
-        command.env("KRB5_CONFIG", &passed);
+        command.env("KRB5_CONFIG", &path_for_child);
 
         if let Some(file) = replay_cache {
             command.env("KRB5RCACHENAME", format!("file2:/proc/self/fd/{}", file.as_raw_fd()));
         }
 
         let mut child = Self::spawn(command)?;
+        // The child speaks first. Its errors must name the operator's file, not the copy.
         let greeting: Greeting = child.exchange(KERBEROS_START_TIMEOUT, None::<&Request>)?;
-        Ok((child, greeting.map_err(|reason| anyhow!(reason.replace(&passed, &krb5_conf)))?))
+        Ok((child, greeting.map_err(|reason| anyhow!(reason.replace(&path_for_child, &krb5_conf)))?))
     }
 
     /// Consumes the command, because it holds the child's end of the socket. While that stays open
@@ -91,6 +96,7 @@ impl Child {
         self.exchange(KERBEROS_TIMEOUT, Some(request))
     }
 
+    /// Sends the request, if there is one, and waits for the next message of the child.
     fn exchange<T: DeserializeOwned>(
         &mut self,
         limit: Duration,

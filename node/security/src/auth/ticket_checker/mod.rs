@@ -7,6 +7,14 @@
 //! A token that cannot be checked is retried until its client times out and moves to another
 //! member. No other response is safe: clients abandon their session after an authentication error,
 //! and kazoo does so even if the connection merely closes during its login.
+//!
+//! A check takes this path:
+//!
+//! 1. [`TicketChecker::ask`] makes attempts until the child accepts or refuses the token.
+//! 2. Each attempt queues a [`Job`] for the thread, and waits for its result.
+//! 3. The thread ([`run`]) makes sure that a child is running, and executes the job.
+//!
+//! The Kerberos library records each token in a *replay cache*, and refuses one that it has seen.
 mod child;
 mod krb5_conf;
 
@@ -40,6 +48,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// Checks tokens. The thread and its child end when this is dropped.
 pub struct TicketChecker {
     jobs: mpsc::Sender<Job>,
+    /// Counts the attempts that could neither accept nor refuse a token.
     unchecked: Counter,
     /// When the current run of failed attempts began. An answer from the child resets it.
     failing_since: Mutex<Option<Instant>>,
@@ -50,7 +59,8 @@ pub struct TicketChecker {
 /// receives the reason instead.
 type Job = Box<dyn FnOnce(Result<&mut Child, &str>) -> Result<(), NoAnswer> + Send>;
 
-/// The child's answer, or why it did not answer this request.
+/// The result of one attempt. The outer error means that the child did not answer. The inner one is
+/// its answer that the token is invalid, or cannot be checked now.
 type Attempt<T> = Result<Result<T, Failure>, NoAnswer>;
 
 impl TicketChecker {
@@ -87,9 +97,9 @@ impl TicketChecker {
         let needs_realm = (sasl.strip_host || sasl.strip_realm) && sasl.auth_to_local.has_default_rule();
         ensure!(
             default_realm.is_some() || !needs_realm,
-            "the library finds no `default_realm` in krb5.conf, so the rule DEFAULT would shorten no principal: \
-             set `java.security.krb5.conf` or `java.security.krb5.realm`. `[libdefaults]` must begin its line, \
-             without a byte order mark"
+            "the library finds no `default_realm` in krb5.conf, so the rule DEFAULT would shorten no \
+             principal: set `java.security.krb5.conf` or `java.security.krb5.realm`. `[libdefaults]` must \
+             begin its line, without a byte order mark"
         );
 
         Ok(Some(Service { principal, default_realm }))
@@ -127,7 +137,8 @@ impl TicketChecker {
         self.failing_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Checks the client's first token, and signs `offer` for it.
+    /// Checks the client's first token, and signs `offer`, the list of SASL security layers, for
+    /// it.
     pub(super) async fn accept(&self, token: &[u8], offer: &[u8]) -> Result<Accepted, Refusal> {
         self.ask(Request::Accept { token: token.to_vec(), offer: offer.to_vec() }).await
     }
@@ -137,6 +148,7 @@ impl TicketChecker {
         self.ask(Request::Unwrap { context, token: token.to_vec() }).await
     }
 
+    /// Repeats the request, with growing pauses, until the child accepts or refuses it.
     async fn ask<T: DeserializeOwned + Send + 'static>(&self, request: Request) -> Result<T, Refusal> {
         let request = Arc::new(request);
         let mut pause = FIRST_PAUSE;
@@ -173,6 +185,7 @@ impl TicketChecker {
         }
     }
 
+    /// Passes the request to the child once.
     async fn attempt<T: DeserializeOwned + Send + 'static>(&self, request: Arc<Request>) -> Attempt<T> {
         let unchecked = |reason: &str| Ok(Err(Failure::Unchecked(reason.to_owned())));
         let (sender, attempt) = oneshot::channel();
@@ -193,6 +206,7 @@ impl TicketChecker {
     }
 }
 
+/// Executes the jobs one at a time. A child that fails a job is replaced before the next one.
 fn run(config: &KerberosConfig, mut jobs: mpsc::Receiver<Job>) {
     let replay_cache = create_replay_cache();
     let start = || Child::start(config, replay_cache.as_ref()).map(|(child, _)| child);
@@ -201,13 +215,17 @@ fn run(config: &KerberosConfig, mut jobs: mpsc::Receiver<Job>) {
     while let Some(job) = jobs.blocking_recv() {
         let live_child = running.take().and_then(|mut child| child.is_running().then_some(child));
         match live_child.map_or_else(start, Ok) {
-            Ok(mut child) => running = job(Ok(&mut child)).is_ok().then_some(child),
+            Ok(mut child) => {
+                if job(Ok(&mut child)).is_ok() {
+                    running = Some(child);
+                }
+            }
             // One failed start fails the current attempt of every queued token.
             Err(error) => {
                 let reason = format!("{error:#}");
                 let waiting = jobs.len();
-                for job in [job].into_iter().chain(std::iter::from_fn(|| jobs.try_recv().ok()).take(waiting))
-                {
+                let queued = std::iter::from_fn(|| jobs.try_recv().ok()).take(waiting);
+                for job in [job].into_iter().chain(queued) {
                     let _ = job(Err(&reason));
                 }
             }

@@ -77,6 +77,8 @@ impl KeyEntry<'_> {
         let (salt, rest) = info.encrypted_data.as_bytes().split_first_chunk().context(DAMAGED)?;
         let (masked, expected) = rest.split_last_chunk().context(DAMAGED)?;
 
+        // The first block of the mask is the hash of the password and the salt. Each further block
+        // is the hash of the password and the previous block.
         let mask =
             std::iter::successors(Some(*salt), |block| Some(hash(password, &[block]))).skip(1).flatten();
         let key: Vec<u8> = masked.iter().zip(mask).map(|(byte, mask)| byte ^ mask).collect();
@@ -96,6 +98,7 @@ fn read_field<'a>(rest: &mut &'a [u8], length_bytes: usize) -> Option<&'a [u8]> 
     rest.split_off(..length)
 }
 
+/// The SHA-1 hash of the password in UTF-16, followed by `parts`.
 fn hash(password: &str, parts: &[&[u8]]) -> [u8; HASH_BYTES] {
     let keyed = password.encode_utf16().map(u16::to_be_bytes).fold(Sha1::new(), Sha1::chain_update);
     parts.iter().fold(keyed, Sha1::chain_update).finalize().into()

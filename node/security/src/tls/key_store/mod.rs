@@ -1,5 +1,8 @@
 //! Reads keys and certificates from PEM, PKCS#12 and JKS files.
 //!
+//! As in Java, a *key store* holds the member's private key with its certificate chain
+//! ([`identity`]), and a *trust store* holds the certificates that it trusts ([`certificates`]).
+//!
 //! OpenSSL does not read the PKCS#12 files, although it is linked. Archives that use RC2, such as
 //! those of cert-manager, need its legacy provider, which a static binary does not contain.
 mod jks;
@@ -44,6 +47,8 @@ pub(super) fn certificates(store: &KeyStoreConfig) -> anyhow::Result<Vec<X509>> 
         at_least_one(match format {
             KeyStoreFormat::Pem => pem::certificates(&normalize_pem(bytes))?,
             KeyStoreFormat::Pkcs12 => {
+                // A *bag* is PKCS#12's term for an entry. Only the certificate of a key has a
+                // `local_key_id`.
                 let mut bags = Pkcs12Archive::from_pkcs12(bytes, password).map_err(pkcs12_error)?.certs;
                 // As in Java, the issuers of a key are not trusted. But `openssl` marks nothing as
                 // trusted, so in an archive without such marks, all certificates are trusted.
@@ -93,7 +98,8 @@ impl Identity {
 
         // Some tools write the CA's certificate first, so move the key's own to the front.
         let own = chain.iter().position(|one| one.public_key().is_ok_and(|public| public.public_eq(key)));
-        chain[..=own.context("the private key does not match its certificate")?].rotate_right(1);
+        let own = own.context("the private key does not match its certificate")?;
+        chain[..=own].rotate_right(1);
 
         let encoded = chain.iter().map(|one| one.to_der().map(Into::into)).collect::<Result<_, _>>()?;
         Ok(Self { chain, certified_key: Arc::new(CertifiedKey::new(encoded, signing_key)) })
@@ -155,6 +161,7 @@ fn at_least_one(certificates: Vec<X509>) -> anyhow::Result<Vec<X509>> {
 /// Detects the format from the content. The file name is unreliable: since Java 9, `keytool` writes
 /// PKCS#12 into `.jks` files.
 fn detect_format(bytes: &[u8]) -> Option<KeyStoreFormat> {
+    // A PKCS#12 file is an ASN.1 sequence, whose length is followed by the integer 3.
     const SEQUENCE: u8 = 0x30;
     const VERSION_3: [u8; 3] = [2, 1, 3];
 

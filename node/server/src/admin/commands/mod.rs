@@ -194,6 +194,7 @@ pub(super) fn answer(name: &str, request: CommandRequest<'_>, report: &Report<'_
         return answer_privileged(*command, primary, request, report);
     }
 
+    // Maintenance tasks that change something need POST. All other commands here need GET.
     let needs_post = matches!(command, Command::Maintenance(task) if *task != Task::DrainProgress);
     if request.is_post != needs_post {
         return CommandAnswer::MethodNotAllowed;
@@ -310,7 +311,7 @@ impl Command {
     }
 }
 
-/// Answers a command that requires all permissions on the root znode.
+/// Answers `snapshot`, `restore` or `raise_feature_level`, which need an administrator.
 fn answer_privileged(
     command: Command,
     name: &'static str,
@@ -318,26 +319,23 @@ fn answer_privileged(
     report: &Report<'_>,
 ) -> CommandAnswer {
     match request.credentials {
-        CredentialCheck::Missing => rejected(401, name, "Auth info is missing for the command"),
-        CredentialCheck::Invalid => login_needed(401, name, "Not authenticated"),
-        CredentialCheck::Unauthorized => login_needed(403, name, "Not authorized"),
-        CredentialCheck::Authorized if request.is_post == (command == Command::Snapshot) => {
-            CommandAnswer::MethodNotAllowed
-        }
-        CredentialCheck::Authorized if command == Command::Restore => {
-            rejected(503, name, "disabled: stop the members and use `corral restore FILE`")
-        }
-        CredentialCheck::Authorized if command == Command::RaiseFeatureLevel => {
-            CommandAnswer::FeatureLevels(name, true)
-        }
-        CredentialCheck::Authorized
-            if !report.config.admin.as_ref().is_some_and(|admin| admin.backups_enabled) =>
-        {
-            rejected(503, name, "disabled: admin.snapshot.enabled=false")
-        }
-        CredentialCheck::Authorized => {
-            CommandAnswer::Snapshot(name, request.streaming.is_none_or(is_true), request.leaderless())
-        }
+        CredentialCheck::Missing => return rejected(401, name, "Auth info is missing for the command"),
+        CredentialCheck::Invalid => return login_needed(401, name, "Not authenticated"),
+        CredentialCheck::Unauthorized => return login_needed(403, name, "Not authorized"),
+        CredentialCheck::Authorized => {}
+    }
+
+    let needs_post = command != Command::Snapshot;
+    if request.is_post != needs_post {
+        return CommandAnswer::MethodNotAllowed;
+    }
+
+    let allows_backups = report.config.admin.as_ref().is_some_and(|admin| admin.backups_enabled);
+    match command {
+        Command::Restore => rejected(503, name, "disabled: stop the members and use `corral restore FILE`"),
+        Command::RaiseFeatureLevel => CommandAnswer::FeatureLevels(name, true),
+        _ if !allows_backups => rejected(503, name, "disabled: admin.snapshot.enabled=false"),
+        _ => CommandAnswer::Snapshot(name, request.streaming.is_none_or(is_true), request.leaderless()),
     }
 }
 

@@ -1,4 +1,7 @@
 //! Lists sessions, ephemeral znodes and connections for the word `dump` and the AdminServer.
+//!
+//! The formats are ZooKeeper's. The text is produced lazily, as an iterator of lines, and is sent
+//! in chunks. The files in `snapshots/` show it.
 use std::collections::BTreeMap;
 use std::iter::once;
 use std::time::{Duration, UNIX_EPOCH};
@@ -19,6 +22,7 @@ pub(crate) struct SessionDump {
     sessions: Sessions,
     /// Ephemeral znodes, sorted by session.
     ephemerals: Vec<(SessionId, Vec<ZnodePath>)>,
+    /// Connections by the time at which they would time out, in seconds since 1970.
     connections: BTreeMap<u64, Vec<ConnectionStats>>,
 }
 
@@ -62,7 +66,9 @@ impl SessionDump {
         let mut ephemerals = Vec::new();
         for (session, _) in &timeouts {
             let paths = ephemerals_of(context, *session);
-            ephemerals.extend((!paths.is_empty()).then_some((*session, paths)));
+            if !paths.is_empty() {
+                ephemerals.push((*session, paths));
+            }
         }
 
         let sessions = match context.consensus.session_deadlines() {
@@ -70,13 +76,13 @@ impl SessionDump {
             None => Sessions::WithTimeouts(timeouts),
         };
 
-        let due = |connection: ConnectionStats| {
+        let with_time_left = |connection: ConnectionStats| {
             let timeout = connection
                 .session
                 .map_or(CONNECT_TIMEOUT, |session| Duration::from_millis(session.timeout_ms.into()));
             (timeout.saturating_sub(connection.silent), connection)
         };
-        let connections = group_by_second(wall, context.stats.connections().into_iter().map(due));
+        let connections = group_by_second(wall, context.stats.connections().into_iter().map(with_time_left));
 
         Self { sessions, ephemerals, connections }
     }
@@ -98,12 +104,12 @@ impl SessionDump {
             }
         };
 
-        let with_ephemerals = format!("Sessions with Ephemerals ({}):\n", ephemerals.len());
+        let ephemerals_heading = format!("Sessions with Ephemerals ({}):\n", ephemerals.len());
         let ephemerals = ephemerals.into_iter().flat_map(|(session, paths)| {
             once(format!("{session}:\n")).chain(paths.into_iter().map(|path| format!("\t{path}\n")))
         });
 
-        let sets = heading("Connections Sets", &connections);
+        let connections_heading = heading("Connections Sets", &connections);
         let connections = connections.into_iter().flat_map(|(second, group)| {
             once(expiry_heading(group.len(), second)).chain(group.into_iter().map(|connection| {
                 let session = connection.session.map_or(SessionId::NONE, |session| session.id);
@@ -115,10 +121,10 @@ impl SessionDump {
             once("SessionTracker dump:\n".to_owned())
                 .chain(sessions)
                 .chain(once("ephemeral nodes dump:\n".to_owned()))
-                .chain(once(with_ephemerals))
+                .chain(once(ephemerals_heading))
                 .chain(ephemerals)
                 .chain(once("Connections dump:\n".to_owned()))
-                .chain(once(sets))
+                .chain(once(connections_heading))
                 .chain(connections),
         )
     }
@@ -151,7 +157,8 @@ impl SessionDump {
     }
 }
 
-/// Groups values by the second in which they expire, counted from 1970.
+/// Groups values by the second in which they expire, counted from 1970. `wall` is the current time
+/// in milliseconds, and `due` pairs each value with the time that it has left.
 fn group_by_second<T>(wall: i64, due: impl IntoIterator<Item = (Duration, T)>) -> BTreeMap<u64, Vec<T>> {
     let now = Duration::from_millis(u64::try_from(wall).unwrap_or(0));
     let mut rows: BTreeMap<u64, Vec<T>> = BTreeMap::new();

@@ -52,7 +52,8 @@ async fn write_answer(
 
     let mut answer = answer_word(word, &Report::collect(context));
     let mut _permit = None;
-    if matches!(&answer, WordAnswer::Text(text) if text.len() > LISTING_CHUNK_BYTES) {
+    let is_large = matches!(&answer, WordAnswer::Text(text) if text.len() > LISTING_CHUNK_BYTES);
+    if is_large {
         // The answer lists many connections, and every one of them could request it and never read.
         // A permit bounds the number of such answers in memory.
         drop(answer);
@@ -60,25 +61,32 @@ async fn write_answer(
         answer = answer_word(word, &Report::collect(context));
     }
 
-    let answer = match answer {
-        WordAnswer::Text(text) => return stream.write_all(text.as_bytes()).await,
+    match answer {
+        WordAnswer::Text(text) => stream.write_all(text.as_bytes()).await,
         WordAnswer::Action(action, text) => {
             action.perform(context);
-            return stream.write_all(text.as_bytes()).await;
+            stream.write_all(text.as_bytes()).await
         }
         WordAnswer::TraceMask => {
             let mask = stream.read_i64().await?;
             OperatorAction::SetTraceMask(mask).perform(context);
-            return stream.write_all(mask.to_string().as_bytes()).await;
+            stream.write_all(mask.to_string().as_bytes()).await
         }
         WordAnswer::InSync(scope) => {
             let text =
                 text::isyn(check_in_sync(context, scope).await.and_then(|()| check_drain(context, scope)));
-            return stream.write_all(text.as_bytes()).await;
+            stream.write_all(text.as_bytes()).await
         }
-        answer @ (WordAnswer::Watching(_) | WordAnswer::Dump) => answer,
-    };
+        answer @ (WordAnswer::Watching(_) | WordAnswer::Dump) => write_listing(context, answer, stream).await,
+    }
+}
 
+/// Collects the list of all watches or all sessions, and sends it in chunks.
+async fn write_listing(
+    context: &Arc<AdminState>,
+    answer: WordAnswer,
+    stream: &mut (impl AsyncWrite + Unpin),
+) -> io::Result<()> {
     let listing = async {
         let chunks = stream_listing(context.clone(), move |context| match answer {
             WordAnswer::Watching(format) => WatchListing::of_replica(context).text(format),
@@ -98,10 +106,12 @@ async fn write_answer(
 
 /// Fails if the check for `scope` should report that this member is draining.
 ///
-/// `corral health` always reports a drain. A rolling restart does not wait for one, because the
-/// member still votes. The readiness probe fails only after the last session has left: the load
-/// balancer then stops forwarding, and it may be a client's only way back, as with the Service of a
-/// pod.
+/// * [`SyncScope::Differences`], which `corral health` asks for, always reports a drain.
+/// * [`SyncScope::Own`], the readiness probe, fails only after the last session has left. The load
+///   balancer then stops forwarding, and it may be a client's only route to this member, as with
+///   the Service of a pod.
+/// * The other scopes are for rolling restarts, which do not wait for a drain, because the member
+///   still votes.
 fn check_drain(context: &AdminState, scope: SyncScope) -> Result<(), String> {
     let drain = &context.drain;
     let is_reported =

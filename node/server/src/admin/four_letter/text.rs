@@ -52,8 +52,8 @@ pub(crate) fn cons(report: &Report<'_>) -> String {
         line(
             &mut text,
             format_args!(
-                "{},sid={},lop={},est={},to={}{cxid},lzxid={:#x},lresp={},llat={last},minlat={min},avglat={mean},\
-                 maxlat={max})",
+                "{},sid={},lop={},est={},to={}{cxid},lzxid={:#x},lresp={},\
+                 llat={last},minlat={min},avglat={mean},maxlat={max})",
                 connection_prefix(connection),
                 session.id,
                 session.last_op,

@@ -1,4 +1,13 @@
 //! Decides which callers of the AdminServer may use which commands.
+//!
+//! A request must pass these checks, in this order:
+//!
+//! 1. It comes from this host, unless the AdminServer is configured to serve other hosts.
+//! 2. It was not sent by a foreign web page through an operator's browser ([`super::browsers`]).
+//! 3. It has the TLS, the client certificate and the login that the configuration requires.
+//!
+//! The [`OPEN_COMMANDS`] and `/metrics` skip step 2, and need no certificate or login. `ruok` also
+//! skips step 1.
 use std::sync::Arc;
 
 use axum::Extension;
@@ -63,7 +72,7 @@ pub(super) async fn restrict(
     }
 
     let user = claimed_user(request.headers(), &caller);
-    let response = match check(&context, &caller, &request, is_open) {
+    let response = match check_authentication(&context, &caller, &request, is_open) {
         Ok(()) => next.run(request).await,
         Err(rejection) => failure(rejection),
     };
@@ -79,7 +88,13 @@ pub(super) async fn restrict(
     response
 }
 
-fn check(context: &AdminState, caller: &Caller, request: &Request, is_open: bool) -> Result<(), Rejection> {
+/// Checks that the caller has the TLS, the certificate and the login that are required.
+fn check_authentication(
+    context: &AdminState,
+    caller: &Caller,
+    request: &Request,
+    is_open: bool,
+) -> Result<(), Rejection> {
     let security = &context.config.admin_security;
     if security.requires_tls && !caller.uses_tls {
         return Err(Rejection::invalid("HTTPS is required"));

@@ -36,8 +36,10 @@ pub(super) struct BackupRequest {
     pub(super) name: &'static str,
     /// Whether the data is wanted, or only the headers.
     pub(super) streaming: bool,
+    /// Whether a member without a leader may send its possibly stale state.
     pub(super) leaderless: StaleBackup,
     pub(super) step: BackupStep,
+    /// The caller's address and user name, for the log.
     pub(super) from: IpAddr,
     pub(super) user: Option<String>,
 }

@@ -1,4 +1,8 @@
 //! Accepts HTTP and HTTPS connections, and answers one request on each.
+//!
+//! One port serves both protocols, and the first byte tells them apart. Each connection occupies a
+//! [`Slot`], of which there is a limited number. The slot records the [`Stage`] of the connection,
+//! which determines its time limit: for the request to arrive, for an answer, or for a backup.
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -88,7 +92,7 @@ impl HttpServer {
             let handshake_log = handshake_log.clone();
             tasks.spawn(slot.closed.clone().run_until_cancelled_owned(async move {
                 let _permit = permit;
-                let _closes = slot.closed.clone().drop_guard();
+                let _close_on_exit = slot.closed.clone().drop_guard();
                 let started = Instant::now();
                 match timeout_at(started + ADMIN_HEAD_TIMEOUT, handshake(stream, from, tls)).await {
                     Ok(Ok((stream, caller))) => serve(stream, caller, routes, slot, started).await,
@@ -108,11 +112,11 @@ async fn handshake(
     address: IpAddr,
     tls: Option<Arc<ReloadingTls>>,
 ) -> io::Result<(HttpStream, Caller)> {
-    let own = stream.local_addr()?.ip().to_canonical();
-    let is_local = LOCALHOST.contains(&own);
-    // Debian maps the host's own name to 127.0.1.1.
-    let is_loopback_pair = own.is_loopback() && LOCALHOST.contains(&address);
-    let is_on_own_host = is_local || own == address || is_loopback_pair;
+    let own_address = stream.local_addr()?.ip().to_canonical();
+    let is_local = LOCALHOST.contains(&own_address);
+    // Debian maps the host's own_address name to 127.0.1.1.
+    let is_loopback_pair = own_address.is_loopback() && LOCALHOST.contains(&address);
+    let is_on_own_host = is_local || own_address == address || is_loopback_pair;
 
     let caller = Caller { address, is_local, is_on_own_host, uses_tls: false, subject: None };
     match tls {
@@ -141,6 +145,8 @@ async fn serve(stream: HttpStream, caller: Caller, routes: Router, slot: Slot, s
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
 
+    // All limits count from the start of the connection. When one expires, the connection continues
+    // only if it has reached a later stage.
     let limits = [
         (Stage::Waiting, ADMIN_HEAD_TIMEOUT),
         (Stage::Answering, ADMIN_REQUEST_TIMEOUT),

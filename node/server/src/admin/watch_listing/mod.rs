@@ -6,6 +6,10 @@
 //!
 //! Corral also reports the member of each session, but only where that cannot break a parser of
 //! ZooKeeper's formats: in extra lines of `wchs`, and in extra keys of the JSON.
+//!
+//! There may be millions of watches. So [`WatchListing::collect`] takes the lock for a limited
+//! number at a time, and the output is an iterator of strings. That is why the JSON lists are
+//! written by hand. The files in `snapshots/` show each format.
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::iter::once;
@@ -30,9 +34,20 @@ struct SessionWatches {
     session: SessionId,
     /// The member that the client is, or was last, connected to.
     member: MemberId,
+    /// The number of watches. One path may have several.
     watches: usize,
     /// The watched paths, sorted and without duplicates.
     paths: Vec<ZnodePath>,
+}
+
+/// The totals of a listing.
+struct WatchCounts {
+    sessions: usize,
+    /// The number of distinct paths.
+    paths: usize,
+    watches: usize,
+    /// The number of sessions and the number of watches on each member.
+    members: BTreeMap<MemberId, [usize; 2]>,
 }
 
 /// The format of the list.
@@ -70,16 +85,20 @@ impl WatchListing {
             read_state(&mut |machine| {
                 let mut budget = limits::LISTING_WATCHES_PER_LOCK_MAX;
                 while budget > 0 {
-                    let next = unfinished.take().map(|(watcher, after)| (watcher, Some(after)));
-                    let next =
-                        next.or_else(|| rest.next().map(|session| (SessionWatches::new(session), None)));
-                    let Some((mut watcher, after)) = next else { break };
+                    let (mut watcher, after) = if let Some((watcher, after)) = unfinished.take() {
+                        (watcher, Some(after))
+                    } else if let Some(session) = rest.next() {
+                        (SessionWatches::new(session), None)
+                    } else {
+                        break;
+                    };
 
                     // Looking up a session without watches counts too.
                     budget -= 1;
                     match watcher.visit(machine, after.as_ref(), &mut budget) {
                         Some(after) => unfinished = Some((watcher, after)),
-                        None => listing.sessions.extend((watcher.watches > 0).then_some(watcher)),
+                        None if watcher.watches > 0 => listing.sessions.push(watcher),
+                        None => {}
                     }
                 }
             });
@@ -126,12 +145,12 @@ impl WatchListing {
                 let members = self.members_json();
                 let sessions = self.sessions.into_iter().enumerate().flat_map(|(n, watcher)| {
                     let SessionWatches { session, paths, .. } = watcher;
-                    let before = if n == 0 { "\n" } else { "\n    ],\n" };
+                    let separator = if n == 0 { "\n" } else { "\n    ],\n" };
                     let paths = paths.into_iter().enumerate().map(|(n, path)| {
-                        let before = if n == 0 { "" } else { "," };
-                        format!("{before}\n      {}", Value::from(path.as_str()))
+                        let separator = if n == 0 { "" } else { "," };
+                        format!("{separator}\n      {}", Value::from(path.as_str()))
                     });
-                    once(format!("{before}    \"{}\": [", session.to_wire())).chain(paths)
+                    once(format!("{separator}    \"{}\": [", session.to_wire())).chain(paths)
                 });
                 let open = once(format!("{head}{members}  \"session_id_to_watched_paths\": {{"));
                 in_chunks(close_lists(open, sessions))
@@ -142,8 +161,8 @@ impl WatchListing {
                     let session = session.to_wire();
                     match path {
                         Some(path) => {
-                            let before = if n == 0 { "\n" } else { "\n    ],\n" };
-                            format!("{before}    {}: [\n      {session}", Value::from(path.as_str()))
+                            let separator = if n == 0 { "\n" } else { "\n    ],\n" };
+                            format!("{separator}    {}: [\n      {session}", Value::from(path.as_str()))
                         }
                         None => format!(",\n      {session}"),
                     }
@@ -154,9 +173,7 @@ impl WatchListing {
         }
     }
 
-    /// The number of sessions, distinct paths and watches, and the sessions and watches of each
-    /// member.
-    fn summary(&self) -> (usize, usize, usize, BTreeMap<MemberId, [usize; 2]>) {
+    fn summary(&self) -> WatchCounts {
         let paths: HashSet<&ZnodePath, foldhash::fast::RandomState> =
             self.sessions.iter().flat_map(|watcher| &watcher.paths).collect();
 
@@ -167,11 +184,12 @@ impl WatchListing {
             *watches += watcher.watches;
         }
 
-        (self.sessions.len(), paths.len(), members.values().map(|[_, watches]| watches).sum(), members)
+        let watches = members.values().map(|[_, watches]| watches).sum();
+        WatchCounts { sessions: self.sessions.len(), paths: paths.len(), watches, members }
     }
 
     fn summary_text(&self) -> String {
-        let (sessions, paths, watches, members) = self.summary();
+        let WatchCounts { sessions, paths, watches, members } = self.summary();
         let mut text = format!("{sessions} connections watching {paths} paths\nTotal watches:{watches}\n");
         for (member, [sessions, watches]) in members {
             // Writing to a String cannot fail.
@@ -181,7 +199,7 @@ impl WatchListing {
     }
 
     fn summary_json(&self, command: &str) -> String {
-        let (sessions, paths, watches, members) = self.summary();
+        let WatchCounts { sessions, paths, watches, members } = self.summary();
         let members: serde_json::Map<String, Value> = members
             .into_iter()
             .map(|(member, [sessions, watches])| {
@@ -200,6 +218,7 @@ impl WatchListing {
         format!("{answer:#}\n")
     }
 
+    /// The JSON field that maps each session to its member, followed by a comma.
     fn members_json(&self) -> String {
         let members: Vec<String> = self
             .sessions

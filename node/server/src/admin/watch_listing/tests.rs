@@ -176,7 +176,7 @@ fn each_lock_covers_a_limited_number_of_watches() {
         read(&state.machine);
     });
 
-    assert_eq!((listing.sessions.len(), listing.summary().2), (10, 10 * each));
+    assert_eq!((listing.sessions.len(), listing.summary().watches), (10, 10 * each));
     // One step for the ids, then steps for the watches and for the lookup of each session.
     let work = 10 * each + 10 + limits::LISTING_WATCHES_PER_LOCK_MAX + 1;
     assert_eq!(locks.get(), 1 + work.div_ceil(limits::LISTING_WATCHES_PER_LOCK_MAX));

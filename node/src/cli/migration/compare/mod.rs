@@ -71,10 +71,12 @@ pub(crate) fn run(options: &CompareOptions) -> ExitCode {
         Err(code) => return code,
     };
 
-    let Ok(Tally { equal, different, unreadable }) =
-        runtime.block_on(compare(options)).map_err(|error| print_error(format_args!("{error:#}")))
-    else {
-        return ExitCode::from(EXIT_INCOMPLETE);
+    let Tally { equal, different, unreadable } = match runtime.block_on(compare(options)) {
+        Ok(tally) => tally,
+        Err(error) => {
+            print_error(format_args!("{error:#}"));
+            return ExitCode::from(EXIT_INCOMPLETE);
+        }
     };
 
     let rest = if different == options.limit { "; the rest was not compared" } else { "" };
@@ -94,6 +96,7 @@ async fn compare(options: &CompareOptions) -> Result<Tally> {
     tally
 }
 
+/// Compares the trees in batches of paths, and descends into the znodes that both servers can read.
 async fn walk(options: &CompareOptions, first: &mut RemoteTree, second: &mut RemoteTree) -> Result<Tally> {
     let mut pending = vec![options.path.to_string()];
     let mut tally = Tally::default();

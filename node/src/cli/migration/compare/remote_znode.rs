@@ -94,6 +94,7 @@ impl RemoteZnode {
                 znode.data.as_ref().map_or_else(|| "null".to_owned(), |data| format!("{} bytes", data.len()))
             };
             let pairs = self.data.iter().flatten().zip(other.data.iter().flatten());
+            // The length of the common prefix.
             let equal = pairs.take_while(|(one, other)| one == other).count();
             found.push(format!(
                 "{}, and differs from byte {equal}",
@@ -109,12 +110,12 @@ impl RemoteZnode {
             ));
         }
 
-        for ((name, one), (_, other)) in self
-            .stat_fields()
-            .into_iter()
-            .zip(other.stat_fields())
-            .filter(|(one, other)| !ignores_stats && one != other)
-        {
+        if ignores_stats {
+            return found;
+        }
+
+        let fields = self.stat_fields().into_iter().zip(other.stat_fields());
+        for ((name, one), (_, other)) in fields.filter(|(one, other)| one != other) {
             let is_id = name.ends_with("zxid") || name.ends_with("Owner");
             found.push(contrast(
                 name,

@@ -1,15 +1,17 @@
 //! Keeps the loader from locking itself out of a parent that it has just created.
 //!
-//! A parent's ACL may forbid the loader to create its children, and a temporarily open ACL would
-//! expose the data to every client. So the parent gets its real ACL at once, plus a temporary entry
-//! for the loader alone, which is removed at the end. That entry has an unused permission bit set,
-//! so a second run can tell it from an entry that somebody else added.
+//! The *loader* is the client that writes a subtree for `corral load` or `corral copy`. A parent's
+//! ACL may forbid it to create the children, and a temporarily open ACL would expose the data to
+//! every client. So the parent gets its real ACL at once, plus a *temporary entry* for the loader
+//! alone, which is removed at the end. That entry has an unused permission bit set, so a second run
+//! can tell it from an entry that somebody else added.
 use anyhow::Result;
 use proto::jute::reply::read_identities;
 use proto::{Acl, Id, Op, Permissions};
 
 use crate::cli::znode::client::Client;
 
+/// The permissions of a temporary entry: all of them, and the unused bit.
 const TEMPORARY: Permissions = Permissions::from_bits(Permissions::ALL.bits() | 1 << 30);
 
 /// Whether a loader has added this entry.
@@ -19,9 +21,9 @@ pub(super) fn is_temporary(entry: &Acl) -> bool {
 
 /// The permissions that an ACL gives to every client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli::znode) struct Public(u8);
+pub(in crate::cli::znode) struct PublicPermissions(u8);
 
-impl Public {
+impl PublicPermissions {
     pub(in crate::cli::znode) fn of(acl: &[Acl]) -> Self {
         let entries = acl.iter().filter(|entry| entry.id.scheme == "world" && entry.id.id == "anyone");
         Self(entries.fold(0, |bits, entry| bits | entry.permissions.bits() as u8))
@@ -33,7 +35,7 @@ impl Public {
     }
 
     /// Whether every client may read such a parent, and create and delete its children.
-    pub(super) fn may_fill(self) -> bool {
+    pub(super) fn may_manage_children(self) -> bool {
         [Permissions::READ, Permissions::CREATE, Permissions::DELETE]
             .into_iter()
             .all(|permission| self.may(permission))

@@ -1,12 +1,14 @@
 //! Restores the counters by which parents number their sequential children.
 //!
-//! Suppose a queue is restored with the single item `item-0000000500`, which leaves its counter at
-//! 1. New items would sort before the old one. And creating number 500 would fail for as long as
-//!    the old item exists, because a failed create does not advance the counter.
+//! Suppose a queue is restored with the single item `item-0000000500`. Its counter is then at 1, so
+//! new items would sort before the old one. And creating number 500 would fail for as long as the
+//! old item exists, because a failed create does not advance the counter.
 //!
-//! Corral has a request that raises counters. On other servers, the loader repeatedly creates and
-//! deletes a placeholder, both in one multi, until the counter matches the source. No read ever
-//! sees the placeholder, but watches fire.
+//! Corral has a request that raises counters. On other servers, [`advance`] repeatedly creates and
+//! deletes a *placeholder* child, both in one multi, until the counter matches the source. No read
+//! ever sees the placeholder, but watches fire.
+//!
+//! An [`Image`] is the copy of the subtree that is being restored.
 use anyhow::Result;
 use clap::ValueEnum;
 use proto::jute::reply::read_stat;
@@ -46,7 +48,9 @@ impl Counters {
         let mut selected = vec![self == Self::All; image.znodes.len()];
         if self == Self::Numbered {
             for (index, child) in image.znodes.iter().enumerate() {
-                if let Some(parent) = image.parent(index).filter(|_| child.lifetime != Lifetime::Ephemeral) {
+                if child.lifetime != Lifetime::Ephemeral
+                    && let Some(parent) = image.parent(index)
+                {
                     // A number at or above the counter was not issued by it, and may be a
                     // timestamp.
                     selected[parent] |= sequence_number(&child.suffix)
@@ -73,7 +77,10 @@ pub(super) fn raise_above_children(image: &mut Image) {
 /// The number at the end of a path that looks sequential.
 pub(super) fn sequence_number(path: &str) -> Option<u32> {
     let digits = path.get(path.len().checked_sub(DIGITS)?..)?;
-    digits.parse().ok().filter(|_| !digits.starts_with('+'))
+    if digits.starts_with('+') {
+        return None;
+    }
+    digits.parse().ok()
 }
 
 /// The counter in a stat: `cversion = 2 × counter - children` (`proto/protocol.md`, "Stat rules").

@@ -11,6 +11,9 @@
 //! covers all earlier lines without their line endings, which Git or Windows may convert. A dump
 //! that lacks its last line is truncated. Znode versions of 0 are omitted, and format 1 has no
 //! versions at all.
+//!
+//! The first line is the [`Head`], and the last one the [`Tail`]. A znode's `counter` is the number
+//! of its next sequential child. In memory, the content of a dump is an [`Image`].
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read as _, Write};
 
@@ -45,6 +48,7 @@ struct Head<Rest> {
     rest: Rest,
 }
 
+/// The line of one znode.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line<'a> {
@@ -77,6 +81,7 @@ struct Decoder {
     values: Values,
 }
 
+/// How a [`Lifetime`] is written in a dump.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Lifetime", rename_all = "snake_case")]
 enum Kind {
@@ -87,6 +92,7 @@ enum Kind {
     Ttl(i64),
 }
 
+/// The last line: the number of znodes, and the checksum.
 #[derive(PartialEq, Serialize, Deserialize)]
 struct Tail {
     znodes: usize,
@@ -118,7 +124,7 @@ fn encode<'a>(root: &str, znode: &'a ImageZnode, data: Option<&'a [u8]>) -> Line
     Line {
         path: join(root, &znode.suffix),
         data: text.map(Cow::from),
-        data_base64: data.filter(|_| text.is_none()).map(|data| BASE64_STANDARD.encode(data)),
+        data_base64: if text.is_some() { None } else { data.map(|data| BASE64_STANDARD.encode(data)) },
         acl: znode.acl.iter().map(entry).collect(),
         kind: znode.lifetime,
         counter: znode.counter,
@@ -269,7 +275,8 @@ impl Decoder {
             permissions: Permissions::from_bits(*bits),
             id: Id::new(&**scheme, &**id),
         }));
-        self.znodes.extend(suffix(root, &path).map(|suffix| ImageZnode {
+        let Some(suffix) = suffix(root, &path) else { return Ok(()) };
+        self.znodes.push(ImageZnode {
             suffix: suffix.into(),
             data: self.values.push(data.as_deref()),
             acl: self.acls.share(&acl),
@@ -277,7 +284,7 @@ impl Decoder {
             counter,
             version: version.unwrap_or(0),
             aversion: aversion.unwrap_or(0),
-        }));
+        });
         Ok(())
     }
 

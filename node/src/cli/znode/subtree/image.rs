@@ -1,4 +1,8 @@
 //! Holds an image: a copy of a subtree that is independent of its source and its path.
+//!
+//! `corral dump`, `load` and `copy` first read a subtree into an [`Image`], and then write that to
+//! a file or a server. Paths are relative to the subtree's root, so the image can be loaded
+//! anywhere.
 use std::collections::HashSet;
 
 use anyhow::{Context as _, Result, ensure};
@@ -31,6 +35,7 @@ pub(super) struct Origin {
 pub(super) struct ImageZnode {
     /// Its path below the root; empty for the root.
     pub(super) suffix: Box<str>,
+    /// Where its data is stored in [`Image::values`].
     pub(super) data: Value,
     pub(super) acl: ArcSlice<Acl>,
     pub(super) lifetime: Lifetime,
@@ -49,7 +54,9 @@ pub(super) struct ImageZnode {
 pub(super) struct Image {
     pub(super) origin: Origin,
     pub(super) znodes: Vec<ImageZnode>,
+    /// The data of all znodes, which may be in a temporary file.
     pub(super) values: Values,
+    /// For each znode, the index of its parent. The root's entry is unused.
     parents: Vec<u32>,
 }
 
@@ -101,9 +108,15 @@ impl SharedAcls {
         let copied = |text: &Text| Text::from(&**text);
         let copy =
             |entry: &Acl| Acl { id: Id::new(copied(&entry.id.scheme), copied(&entry.id.id)), ..*entry };
+        // Leave out duplicates, and the entry that an interrupted load may have left behind.
         let mut seen = HashSet::new();
-        let entries = acl.iter().filter(|entry| !is_temporary(entry) && seen.insert(*entry));
-        let mut entries = Vec::from_iter(entries.map(copy));
+        let mut entries = Vec::new();
+        for entry in acl {
+            if !is_temporary(entry) && seen.insert(entry) {
+                entries.push(copy(entry));
+            }
+        }
+
         // An empty ACL permits everything, but no client can set it.
         if entries.is_empty() {
             entries.push(Acl::open());

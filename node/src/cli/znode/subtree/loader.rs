@@ -1,4 +1,8 @@
-//! Sends the writes of a plan.
+//! Sends the writes that restore a subtree on a server.
+//!
+//! A [`Plan`] has compared the subtree to restore (the *image*) with the server, and [`Writes`] has
+//! divided the changes into [`Step`]s. [`Loader::prepare`] checks them, and [`Loader::run`]
+//! performs one step after the other. A znode is identified by its index in the image.
 //!
 //! Each write either creates a znode or is conditional on the version that the plan saw, so it
 //! never overwrites what another client has written since. Only one batch is in flight at a time.
@@ -21,6 +25,7 @@ use crate::cli::znode::walk::{Parts, read_znodes};
 pub(super) struct Loader<'a> {
     client: &'a mut Client,
     writes: Writes<'a>,
+    /// The size limit of one multi.
     batch_bytes: usize,
 }
 
@@ -48,9 +53,10 @@ impl<'a> Loader<'a> {
         self.perform(Step::Protect, "protecting znodes").await?;
         self.perform(Step::SetData, "replacing data").await?;
         self.perform(Step::Create, "creating znodes").await?;
-        match self.writes.plan.raises_counters() {
-            true => self.perform(Step::RaiseCounters, "raising versions and counters").await?,
-            false => self.advance_counters().await?,
+        if self.writes.plan.raises_counters() {
+            self.perform(Step::RaiseCounters, "raising versions and counters").await?;
+        } else {
+            self.advance_counters().await?;
         }
         self.perform(Step::SetAcl, "setting ACLs").await?;
 
@@ -58,23 +64,33 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
+    /// Performs one step for all znodes that need it, in batches. `work` labels the progress bar.
     async fn perform(&mut self, step: Step, work: &'static str) -> Result<()> {
         let Self { client, writes, batch_bytes } = self;
         let znodes = writes.znodes(step);
         let progress = progress(work, Some(znodes.len() as u64));
 
+        // The requests are built lazily, because their data may come from a temporary file. A
+        // failed read ends them, and is returned after the earlier ones are sent.
         let has_data = matches!(step, Step::SetData | Step::Create);
-        let mut read = Ok(());
+        let mut read_result = Ok(());
         let request = |index: &usize| {
             let data = if has_data { writes.plan.image.data(*index) } else { Ok(None) };
-            Some(writes.request(step, *index, data.map_err(|error| read = Err(error)).ok()?.as_deref()))
+            match data {
+                Ok(data) => Some(writes.request(step, *index, data.as_deref())),
+                Err(error) => {
+                    read_result = Err(error);
+                    None
+                }
+            }
         };
         let mut requests = znodes.iter().map_while(request).fuse().peekable();
 
-        let mut left = &znodes[..];
+        let mut remaining = &znodes[..];
         while let Some(batch) = next_batch(&mut requests, *batch_bytes) {
-            let (own, rest) = left.split_at(batch.len());
-            let losses = client.losses;
+            let (batch_znodes, rest) = remaining.split_at(batch.len());
+            let losses_before = client.lost_connections;
+            // The position of the first failed write in the batch, and its error code.
             let failure = match step {
                 Step::SetData | Step::Create => client.transact(&batch).await?,
                 Step::RaiseCounters => client.transact(&[Op::raise_all_counters(&batch)]).await?,
@@ -85,20 +101,23 @@ impl<'a> Loader<'a> {
                 }
             };
 
-            // A batch that was sent twice fails if its first copy was applied.
-            if let Some((at, code)) = failure
-                && (client.losses == losses || !are_done(client, writes, step, own).await?)
-            {
-                return Err(failure_of(writes.plan, own[at], code));
+            if let Some((at, code)) = failure {
+                // A batch that was sent twice fails if its first copy was applied.
+                let was_resent = client.lost_connections != losses_before;
+                let is_applied = was_resent && are_done(client, writes, step, batch_znodes).await?;
+                if !is_applied {
+                    return Err(failure_of(writes.plan, batch_znodes[at], code));
+                }
             }
-            progress.inc(own.len() as u64);
-            left = rest;
+            progress.inc(batch_znodes.len() as u64);
+            remaining = rest;
         }
 
         drop(requests);
-        read
+        read_result
     }
 
+    /// Advances the sequence counters on a server that cannot set them: see [`counters`].
     async fn advance_counters(&mut self) -> Result<()> {
         let plan = self.writes.plan;
         let progress = progress("advancing sequence counters", Some(plan.placeholders()));
@@ -128,10 +147,14 @@ async fn check_parent(client: &mut Client, plan: &Plan<'_>) -> Result<()> {
         Ok(body) => counters::counter_of(&read_stat(&body)?),
     };
 
-    let number = counters::sequence_number(&plan.root)
-        .filter(|number| counter < *number && *number < counters::TIME_LIKE_MIN);
+    // If the root has a sequence number that the parent has not reached, the parent would issue it
+    // again.
+    let is_ahead_of_parent = counters::sequence_number(&plan.root)
+        .is_some_and(|number| counter < number && number < counters::TIME_LIKE_MIN);
+    let is_confirmed = plan.options.counters.is_some();
+    let root_exists = plan.presences[0] != Presence::Missing;
     ensure!(
-        number.is_none() || plan.options.counters.is_some() || plan.presences[0] != Presence::Missing,
+        !is_ahead_of_parent || is_confirmed || root_exists,
         Reason::Refused.with(format_args!(
             "{parent} would give the number of {} again: load that parent, or confirm with --counters all",
             plan.root
@@ -152,7 +175,8 @@ async fn are_done(client: &mut Client, writes: &Writes<'_>, step: Step, znodes: 
             | (_, Step::RaiseCounters)
             | (Presence::Unreadable, Step::Protect) => false,
             (Presence::Present(found), Step::Protect) => {
-                found.aversion == writes.versions(*index).1.wrapping_add(1)
+                let (_, planned_aversion) = writes.versions(*index);
+                found.aversion == planned_aversion.wrapping_add(1)
                     && !found.public.may(proto::Permissions::READ)
             }
             (Presence::Unreadable, _) => true,

@@ -37,7 +37,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-pub(super) use access::Public;
+pub(super) use access::PublicPermissions;
 use anyhow::{Context as _, Result, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};

@@ -1,10 +1,17 @@
-//! Compares an image with its target, and decides what to write.
+//! Compares a subtree that is to be restored with its target, and decides what to write.
+//!
+//! The *image* is the subtree from a dump, a backup or another server, and the *target* is the
+//! server that receives it. [`compare`] records a [`Presence`] for each znode of the image.
+//!
+//! A znode's *counter* is the number of its next sequential child. Corral can raise counters and
+//! versions directly. On other servers, each step of a counter takes the creation and deletion of a
+//! *placeholder* child ([`super::counters`]).
 use anyhow::{Result, bail, ensure};
 use proto::jute::reply::read_data;
 use proto::request::{Lifetime, SERVER_FACTS, ServerFacts};
 use proto::{Acl, Code, Op};
 
-use super::access::{Public, is_temporary};
+use super::access::{PublicPermissions, is_temporary};
 use super::counters::{Counters, PLACEHOLDERS_DEFAULT_MAX, counter_of};
 use super::image::Image;
 use super::{Existing, WriteOptions};
@@ -26,13 +33,14 @@ pub(super) enum Presence {
     Present(Comparison),
 }
 
-/// How a znode of the target compares with that of the image.
+/// How a znode of the target compares with that of the image. The numbers are those of the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Comparison {
     pub(super) has_other_data: bool,
     pub(super) acl: AclMatch,
     pub(super) is_ephemeral: bool,
-    pub(super) public: Public,
+    /// The permissions that the target's ACL gives to every client.
+    pub(super) public: PublicPermissions,
     pub(super) data_bytes: i32,
     pub(super) version: i32,
     pub(super) aversion: i32,
@@ -43,7 +51,7 @@ pub(super) struct Comparison {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AclMatch {
     Equal,
-    /// Equal, except for the temporary entry of a loader.
+    /// Equal, except for the temporary entry that an interrupted load has left ([`super::access`]).
     Unfinished,
     /// Equal, except for hashes that the server does not show.
     Masked,
@@ -67,7 +75,7 @@ impl Presence {
         Ok(Self::Present(Comparison {
             has_other_data: data.as_deref() != image.data(index)?.as_deref(),
             acl: compare_acls(acl, &image.znodes[index].acl),
-            public: Public::of(acl),
+            public: PublicPermissions::of(acl),
             data_bytes: stat.data_length,
             is_ephemeral: stat.ephemeral_owner != 0,
             version: stat.version,
@@ -78,7 +86,8 @@ impl Presence {
 
     /// Whether a znode exists that is known to differ.
     pub(super) fn differs(self) -> bool {
-        matches!(self, Self::Present(found) if found.has_other_data || found.acl == AclMatch::Other || found.is_ephemeral)
+        let Self::Present(found) = self else { return false };
+        found.has_other_data || found.acl == AclMatch::Other || found.is_ephemeral
     }
 
     /// Whether a znode exists that may differ.
@@ -117,9 +126,11 @@ fn compare_acls(found: &[Acl], wanted: &[Acl]) -> AclMatch {
 pub(super) struct Plan<'a> {
     pub(super) image: &'a Image,
     pub(super) options: &'a WriteOptions,
+    /// What the target supports, and how much memory it has left.
     pub(super) server: ServerFacts,
     /// The full path of the image's root in the target.
     pub(super) root: String,
+    /// For each znode, what the target has at its path.
     pub(super) presences: Vec<Presence>,
     /// The subtrees that only the target has.
     pub(super) extra: Vec<String>,
@@ -147,18 +158,7 @@ pub(super) async fn compare<'a>(
     };
 
     while next < image.znodes.len() {
-        let mut window = Vec::new();
-        while next < image.znodes.len() && window.len() < WINDOW_ZNODES {
-            let is_missing = |at| presences[at] == Presence::Missing && window.binary_search(&at).is_err();
-            let lacks_parent = image.parent(next).is_some_and(is_missing);
-            match image.znodes[next].lifetime {
-                Lifetime::Ephemeral => presences[next] = Presence::Skipped,
-                _ if lacks_parent => {}
-                _ => window.push(next),
-            }
-            next += 1;
-        }
-
+        let window = next_window(image, &mut presences, &mut next);
         let paths = Vec::from_iter(window.iter().map(|index| join(&root, &image.znodes[*index].suffix)));
         let found = read_znodes(client, &paths, Parts::ALL).await?;
         for ((index, path), found) in window.into_iter().zip(&paths).zip(found) {
@@ -180,6 +180,28 @@ pub(super) async fn compare<'a>(
     Ok(Plan { image, options, server, root, presences, extra, counter_lags, advances_counter })
 }
 
+/// Chooses the znodes to look up together, beginning at the index `next`, and advances `next` past
+/// them. Marks ephemeral znodes as skipped, and leaves the children of a missing parent as missing.
+fn next_window(image: &Image, presences: &mut [Presence], next: &mut usize) -> Vec<usize> {
+    let mut window: Vec<usize> = Vec::new();
+    while *next < image.znodes.len() && window.len() < WINDOW_ZNODES {
+        let index = *next;
+        *next += 1;
+
+        // A parent in this window has not been looked up yet, so it may exist.
+        let is_missing = |at: usize| presences[at] == Presence::Missing && window.binary_search(&at).is_err();
+        let lacks_parent = image.parent(index).is_some_and(is_missing);
+        if image.znodes[index].lifetime == Lifetime::Ephemeral {
+            presences[index] = Presence::Skipped;
+        } else if !lacks_parent {
+            window.push(index);
+        }
+    }
+    window
+}
+
+/// Computes [`Plan::counter_lags`]. Each child that is created advances its parent's counter by
+/// one.
 fn counter_lags(image: &Image, presences: &[Presence]) -> Vec<u32> {
     let mut lags =
         Vec::from_iter(image.znodes.iter().zip(presences).map(|(znode, presence)| match presence {
@@ -256,12 +278,16 @@ impl Plan<'_> {
             self.select(|presence| matches!(presence, Presence::Present(found) if found.is_ephemeral));
         match (self.options.existing, &different[..], &ephemeral[..]) {
             (Existing::Refuse, [first, ..], _) => bail!(Reason::NodeExists.with(format_args!(
-                "{} exists and differs; such znodes: {}. See them with --dry-run, and choose --existing keep or overwrite",
+                "{} exists and differs; such znodes: {}. See them with --dry-run, and choose --existing keep \
+                 or overwrite",
                 self.path(*first),
                 different.len()
             ))),
             (Existing::Overwrite, _, [first, ..]) => {
-                bail!(refusal(format!("{} exists as an ephemeral znode, which cannot become persistent", self.path(*first))));
+                let path = self.path(*first);
+                bail!(refusal(format!(
+                    "{path} exists as an ephemeral znode, which cannot become persistent"
+                )));
             }
             _ => {}
         }
@@ -269,7 +295,9 @@ impl Plan<'_> {
         ensure!(
             self.options.counters.is_some() || self.placeholders() <= PLACEHOLDERS_DEFAULT_MAX,
             refusal(format!(
-                "this server cannot set sequence counters, as Corral can from feature level 3 on. Advancing them takes {} creations and deletions, which watchers and the audit log see: confirm with --counters all, or let numbers repeat with --counters numbered or none",
+                "this server cannot set sequence counters, as Corral can from feature level 3 on. Advancing \
+                 them takes {} creations and deletions, which watchers and the audit log see: confirm with \
+                 --counters all, or let numbers repeat with --counters numbered or none",
                 self.placeholders()
             ))
         );

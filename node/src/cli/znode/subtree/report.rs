@@ -1,4 +1,8 @@
 //! Prints what a dump, load or copy did or would do, and what it could not restore.
+//!
+//! The [`Plan`] has compared each znode of the source (the *image*) with the target. Each znode
+//! gets one [`Finding`] for its content, and may get others for its sequence counter and its
+//! version. The report counts the findings, and a dry run also lists them.
 use std::collections::BTreeMap;
 use std::fmt;
 use std::process::ExitCode;
@@ -16,7 +20,7 @@ use crate::cli::znode::target::without_chroot;
 /// uses the same code.
 const EXIT_INCOMPLETE: u8 = 3;
 
-/// What the comparison found for a znode.
+/// What the comparison found for a znode. [`Finding::describe`] has the meaning of each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Finding {
     Missing,
@@ -91,11 +95,12 @@ impl<'a> Report<'a> {
 
     /// Warns about what the server cannot restore. Call this before the first write.
     pub(super) fn warn(&self) {
-        if let Some(count) =
-            self.counts.get(&Finding::VersionBehind).filter(|_| !self.plan.server.raises_counters)
+        if !self.plan.server.raises_counters
+            && let Some(count) = self.counts.get(&Finding::VersionBehind)
         {
             print_note(format_args!(
-                "this server cannot set versions, as Corral can from feature level 3 on; znodes that get a lower one: {count}"
+                "this server cannot set versions, as Corral can from feature level 3 on; znodes that get a \
+                 lower one: {count}"
             ));
         }
     }
@@ -103,10 +108,12 @@ impl<'a> Report<'a> {
     /// Prints the report, and returns the exit code.
     pub(super) fn print(&self, is_json: bool) -> ExitCode {
         let mut notes = notes(&self.plan.image.origin);
-        notes.push(match self.plan.raises_counters() {
-            true => "Zxids, times and quotas are not restored.".to_owned(),
-            false => "Versions, zxids, times and quotas are not restored.".to_owned(),
-        });
+        let not_restored = if self.plan.raises_counters() {
+            "Zxids, times and quotas are not restored."
+        } else {
+            "Versions, zxids, times and quotas are not restored."
+        };
+        notes.push(not_restored.to_owned());
 
         if is_json {
             self.print_json(&notes);
@@ -169,6 +176,7 @@ impl<'a> Report<'a> {
     }
 }
 
+/// The findings for each znode of the image, followed by the subtrees that only the target has.
 fn findings(plan: &Plan<'_>) -> impl Iterator<Item = Difference> {
     let of_image = plan.presences.iter().enumerate().flat_map(move |(index, presence)| {
         let finding = match presence {
@@ -183,13 +191,15 @@ fn findings(plan: &Plan<'_>) -> impl Iterator<Item = Difference> {
         let counter =
             if plan.advances_counter[index] { Finding::CounterAdvanced } else { Finding::CounterBehind };
         let version = if plan.raises_counters() { Finding::VersionRaised } else { Finding::VersionBehind };
-        let numbers = [
+        let counter_and_version = [
             (plan.counter_lags[index] > 0).then_some(counter),
             plan.has_lower_version(index).then_some(version),
         ];
-        let numbers =
-            numbers.into_iter().flatten().map(move |finding| (finding, plan.path(index), Vec::new()));
-        [(finding, plan.path(index), different_parts(*presence))].into_iter().chain(numbers)
+        let counter_and_version = counter_and_version
+            .into_iter()
+            .flatten()
+            .map(move |finding| (finding, plan.path(index), Vec::new()));
+        [(finding, plan.path(index), different_parts(*presence))].into_iter().chain(counter_and_version)
     });
     of_image.chain(plan.extra.iter().map(|path| (Finding::Extra, path.clone(), Vec::new())))
 }

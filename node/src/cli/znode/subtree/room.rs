@@ -1,4 +1,7 @@
 //! Checks that the writes of a plan fit within the request size, the memory limit and the quotas.
+//!
+//! The *plan* lists the changes that restore a subtree, whose znodes are identified by index. These
+//! checks run before the first write, so that a load does not stop halfway.
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail, ensure};
@@ -46,6 +49,8 @@ fn additions(writes: &Writes<'_>) -> impl Iterator<Item = (Step, usize, i64)> {
     [Step::SetData, Step::Create].into_iter().flat_map(of_step)
 }
 
+/// Estimates how much the server's memory grows at its peak. Overwriting a znode may also free
+/// memory.
 fn check_memory(writes: &Writes<'_>) -> Result<()> {
     let plan = writes.plan;
     let Some(left) = plan.server.memory_left else { return Ok(()) };
@@ -55,11 +60,13 @@ fn check_memory(writes: &Writes<'_>) -> Result<()> {
     let mut acls = BTreeSet::new();
     for (step, index, data_bytes) in additions(writes) {
         let znode = &plan.image.znodes[index];
+        // Each ACL is counted only once, because znodes share it.
+        let is_new_acl = acls.insert(&znode.acl[..]);
         let overhead = ZNODE_BYTES
             + (plan.root.len() + znode.suffix.len()) as u64
             + PARENT_BYTES * u64::from(writes.gets_child[index])
             + INDEXED_BYTES * u64::from(znode.lifetime != Lifetime::Persistent)
-            + acl_bytes(&znode.acl) * u64::from(acls.insert(&znode.acl[..]));
+            + acl_bytes(&znode.acl) * u64::from(is_new_acl);
         sum += data_bytes + if step == Step::Create { overhead as i64 } else { 0 };
         peak = peak.max(sum.max(0) as u64);
     }
@@ -67,7 +74,8 @@ fn check_memory(writes: &Writes<'_>) -> Result<()> {
     ensure!(
         peak <= left,
         Reason::Refused.with(format_args!(
-            "the znodes need {} KiB of the servers' memory, and {} KiB are left: delete znodes, or raise `corral.memoryMaxMiB`",
+            "the znodes need {} KiB of the servers' memory, and {} KiB are left: delete znodes, or raise \
+             `corral.memoryMaxMiB`",
             peak.div_ceil(1024),
             left / 1024
         ))
@@ -75,6 +83,8 @@ fn check_memory(writes: &Writes<'_>) -> Result<()> {
     Ok(())
 }
 
+/// Charges each write to the nearest hard quota. Exceeding one is an error if the server says that
+/// it enforces quotas, and a warning if it does not say.
 async fn check_quotas(client: &mut Client, writes: &Writes<'_>) -> Result<()> {
     let plan = writes.plan;
     if plan.server.enforces_quotas == Some(false) {
@@ -96,14 +106,11 @@ async fn check_quotas(client: &mut Client, writes: &Writes<'_>) -> Result<()> {
             .into_iter()
             .chain(ancestors(&path))
             .find(|candidate| quotas.contains_key(*candidate));
-        let Some((subject, left)) = nearest.and_then(|subject| Some((subject, quotas.get_mut(subject)?)))
-        else {
-            continue;
-        };
+        let Some(subject) = nearest else { continue };
+        let Some([znodes_left, bytes_left]) = quotas.get_mut(subject) else { continue };
 
-        for (left, (added, unit)) in
-            left.iter_mut().zip([((step == Step::Create).into(), "znodes"), (bytes, "bytes")])
-        {
+        let znodes = i64::from(step == Step::Create);
+        for (left, added, unit) in [(znodes_left, znodes, "znodes"), (bytes_left, bytes, "bytes")] {
             *left = left.saturating_sub(added);
             if added > 0 && *left < 0 {
                 let text = format!("{path} would exceed the hard quota of {subject} for {unit}");

@@ -1,4 +1,8 @@
 //! Reads the image of a subtree from a server, a backup or a dump.
+//!
+//! An [`Image`] is a complete copy of the subtree, in which each path is a *suffix* below the root.
+//! A server *masks* an ACL for a client without the permission `a`: it shows `x` for each password
+//! hash. Such znodes count as unreadable.
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
@@ -149,5 +153,6 @@ pub(super) fn read_backup(file: &Path, chroot: &str, path: &str) -> Result<Image
 /// The suffix of a path, if it belongs to the subtree. `/zookeeper` is not part of `/`, because
 /// each ensemble has its own.
 fn part_of<'a>(root: &str, path: &'a str) -> Option<&'a str> {
-    suffix(root, path).filter(|_| root != "/" || !is_reserved(path))
+    let is_excluded = root == "/" && is_reserved(path);
+    if is_excluded { None } else { suffix(root, path) }
 }

@@ -1,4 +1,4 @@
-//! Spills the data of an image's znodes to a temporary file, to keep memory use low.
+//! Spills the data of a subtree's znodes to a temporary file, to keep memory use low.
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
@@ -27,6 +27,7 @@ impl Value {
 /// All values, concatenated: the older ones in the file, and the newest in the buffer.
 #[derive(Debug, Default)]
 pub(super) struct Values {
+    /// `None` until the buffer first overflows. An error means that no file could be created.
     file: Option<io::Result<File>>,
     file_bytes: u64,
     buffer: Vec<u8>,

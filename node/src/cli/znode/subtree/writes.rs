@@ -1,12 +1,21 @@
-//! Turns a plan into writes, ordered so that it is safe to stop after any of them.
+//! Turns the plan for restoring a subtree into writes, in an order that is safe to interrupt.
+//!
+//! The [`Plan`] has compared the subtree to restore (the *image*) with the server. The *loader*,
+//! which is this client, performs each [`Step`] for all znodes before it begins the next one. A
+//! znode is identified by its index in the image.
 //!
 //! At no point can anyone but the loader read data that its own ACL would hide from them. This
 //! holds for a znode's old data as well as its new data.
+//!
+//! For example, take a new parent whose ACL admits only Alice. It is created with an *interim ACL*:
+//! its own, plus a *temporary entry* for the loader ([`access`]). Its children are created next,
+//! and then its versions and its sequence counter are raised. The last step removes the temporary
+//! entry.
 use anyhow::Result;
 use proto::request::{CreateMode, ZnodeCounters};
 use proto::{Acl, Id, Op, Permissions};
 
-use super::access::{self, Public};
+use super::access::{self, PublicPermissions};
 use super::plan::{AclMatch, Plan, Presence};
 use crate::cli::znode::client::Client;
 use crate::cli::znode::probe;
@@ -16,11 +25,14 @@ use crate::cli::znode::probe;
 pub(super) enum Step {
     /// Gives an existing znode an ACL that hides what the next steps write.
     Protect,
+    /// Overwrites the data of an existing znode.
     SetData,
+    /// Creates a missing znode.
     Create,
-    /// Runs after the children are created, because an empty container with a nonzero counter is
-    /// deleted.
+    /// Raises the versions and the sequence counter to those of the image. Runs after the children
+    /// are created, because an empty container with a nonzero counter is deleted.
     RaiseCounters,
+    /// Gives a znode its final ACL.
     SetAcl,
 }
 
@@ -35,10 +47,11 @@ pub(super) struct Writes<'a> {
     needs_entry: Vec<bool>,
     /// The unreadable znodes whose versions or counters an interrupted run may have left too low,
     /// sorted.
-    hidden_to_raise: Vec<usize>,
+    unreadable_to_raise: Vec<usize>,
 }
 
 impl<'a> Writes<'a> {
+    /// Decides which steps each znode needs. Asks the server where that depends on an ACL.
     pub(super) async fn new(client: &mut Client, plan: &'a Plan<'a>) -> Result<Self> {
         let none = vec![false; plan.presences.len()];
         let mut writes = Self {
@@ -46,7 +59,7 @@ impl<'a> Writes<'a> {
             temporary_entry: None,
             gets_child: none.clone(),
             needs_entry: none,
-            hidden_to_raise: Vec::new(),
+            unreadable_to_raise: Vec::new(),
         };
 
         for parent in writes.znodes(Step::Create).into_iter().filter_map(|index| plan.image.parent(index)) {
@@ -61,35 +74,41 @@ impl<'a> Writes<'a> {
             writes.needs_entry.fill(false);
         }
 
-        let mut hidden = plan.select(|presence| presence == Presence::Unreadable && plan.raises_counters());
-        hidden.retain(|index| {
+        // The counters of an unreadable znode are unknown, so raise them wherever the server
+        // permits it.
+        let mut unreadable =
+            plan.select(|presence| presence == Presence::Unreadable && plan.raises_counters());
+        unreadable.retain(|index| {
             let znode = &plan.image.znodes[*index];
             znode.counter > 0 || znode.version > 0 || znode.aversion > 0
         });
-        let refused = probe::refusals(client, &hidden, |index| probe::raise(&plan.path(*index))).await?;
-        let hidden_to_raise = hidden.iter().filter(|index| !refused.contains_key(index)).copied().collect();
-        Ok(Self { hidden_to_raise, ..writes })
+        let refused = probe::refusals(client, &unreadable, |index| probe::raise(&plan.path(*index))).await?;
+        let unreadable_to_raise =
+            unreadable.iter().filter(|index| !refused.contains_key(index)).copied().collect();
+        Ok(Self { unreadable_to_raise, ..writes })
     }
 
-    /// Finds the new znodes that the loader could not finish under their own ACL.
+    /// Finds the new znodes that the loader could not finish under their own ACL, and sets
+    /// `needs_entry` for them.
     async fn find_locked_znodes(&mut self, client: &mut Client) -> Result<()> {
         let plan = self.plan;
         let mut leaves = Vec::new();
         for index in self.znodes(Step::Create) {
-            let public = Public::of(&plan.image.znodes[index].acl);
+            let public = PublicPermissions::of(&plan.image.znodes[index].acl);
             let needs_placeholders = plan.advances_counter[index] && !plan.raises_counters();
-            let is_filled = self.gets_child[index] || needs_placeholders;
+            let creates_below = self.gets_child[index] || needs_placeholders;
             let lacks_admin = self.needs(Step::RaiseCounters, index) && !public.may(Permissions::ADMIN);
-            self.needs_entry[index] = is_filled && (lacks_admin || !public.may_fill());
-            let has_old_parent =
+            self.needs_entry[index] = creates_below && (lacks_admin || !public.may_manage_children());
+            let parent_exists =
                 plan.image.parent(index).is_none_or(|parent| plan.presences[parent] != Presence::Missing);
-            leaves.extend((lacks_admin && !is_filled && has_old_parent).then_some(index));
+            if lacks_admin && !creates_below && parent_exists {
+                leaves.push(index);
+            }
         }
 
         // A client may raise the versions and the counter of a leaf that it could delete.
-        for index in
-            probe::refusals(client, &leaves, |leaf| probe::deletion(&plan.path(*leaf))).await?.into_keys()
-        {
+        let refused = probe::refusals(client, &leaves, |leaf| probe::deletion(&plan.path(*leaf))).await?;
+        for index in refused.into_keys() {
             self.needs_entry[*index] = true;
         }
         Ok(())
@@ -116,11 +135,13 @@ impl<'a> Writes<'a> {
             (Step::Protect, _) => {
                 gets_acl
                     && (gets_data || self.gets_child[index])
-                    && !Public::of(&znode.acl).may(Permissions::READ)
+                    && !PublicPermissions::of(&znode.acl).may(Permissions::READ)
             }
             (Step::SetData, _) => gets_data,
             (Step::Create, presence) => presence == Presence::Missing,
-            (Step::RaiseCounters, Presence::Unreadable) => self.hidden_to_raise.binary_search(&index).is_ok(),
+            (Step::RaiseCounters, Presence::Unreadable) => {
+                self.unreadable_to_raise.binary_search(&index).is_ok()
+            }
             (Step::RaiseCounters, _) => {
                 plan.raises_counters()
                     && (plan.advances_counter[index]
@@ -139,7 +160,7 @@ impl<'a> Writes<'a> {
         let znode = &plan.image.znodes[index];
         let (version, aversion) = self.versions(index);
         let mode = CreateMode { lifetime: znode.lifetime, sequential: false };
-        let is_hidden = plan.presences[index] == Presence::Unreadable;
+        let is_unreadable = plan.presences[index] == Presence::Unreadable;
 
         match step {
             Step::Protect => Op::set_acl_entries(&path, &self.interim_acl(index), aversion),
@@ -148,11 +169,16 @@ impl<'a> Writes<'a> {
                 Op::create_znode(&path, data, &self.interim_acl(index), mode)
             }
             Step::Create => Op::create_znode(&path, data, &znode.acl, mode),
+            // The server never lowers a number, so 0 leaves it unchanged.
             Step::RaiseCounters => Op::raise_counters(&ZnodeCounters {
                 path: path.into(),
-                version: if is_hidden || plan.has_lower_version(index) { znode.version.max(0) } else { 0 },
+                version: if is_unreadable || plan.has_lower_version(index) {
+                    znode.version.max(0)
+                } else {
+                    0
+                },
                 aversion: self.raised_aversion(index).unwrap_or(0),
-                sequence: if is_hidden || plan.advances_counter[index] {
+                sequence: if is_unreadable || plan.advances_counter[index] {
                     znode.counter.cast_signed()
                 } else {
                     0
@@ -175,6 +201,8 @@ impl<'a> Writes<'a> {
 
     /// The ACL of a znode until its last step.
     fn interim_acl(&self, index: usize) -> Vec<Acl> {
+        // If the old data is secret, the znode's new ACL must not expose it before it is
+        // overwritten.
         let has_old_secret = self
             .plan
             .overwritten(index)
@@ -185,12 +213,15 @@ impl<'a> Writes<'a> {
         own.iter().chain(&self.temporary_entry).cloned().collect()
     }
 
+    /// The ACL version of a znode after [`Step::Protect`].
     fn interim_aversion(&self, index: usize) -> i32 {
-        self.versions(index).1.wrapping_add(self.needs(Step::Protect, index).into())
+        let (_, aversion) = self.versions(index);
+        aversion.wrapping_add(self.needs(Step::Protect, index).into())
     }
 
     /// The value to raise the ACL version to, if any, so that it ends up as in the image.
     fn raised_aversion(&self, index: usize) -> Option<i32> {
+        // The final `SetAcl` adds one.
         let wanted =
             self.plan.image.znodes[index].aversion.saturating_sub(self.needs(Step::SetAcl, index).into());
         let is_kept = self.plan.presences[index].differs() && self.plan.overwritten(index).is_none();

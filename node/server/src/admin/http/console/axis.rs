@@ -19,9 +19,10 @@ pub(super) struct Tick {
 }
 
 /// Returns the ticks from 0 up to the first one at or above `highest`, and the value of that top
-/// tick. `cell` determines the unit.
-pub(super) fn values(highest: f32, cell: fn(f32) -> Cell) -> (Vec<Tick>, f32) {
-    let units: &[(f64, &str)] = match cell(0.0) {
+/// tick. `with_unit` converts a value to a [`Cell`], whose variant determines the unit.
+pub(super) fn values(highest: f32, with_unit: fn(f32) -> Cell) -> (Vec<Tick>, f32) {
+    // The units to choose from, each with its size.
+    let units: &[(f64, &str)] = match with_unit(0.0) {
         Cell::Bytes(_) => &[(1.0, " B"), (1_024.0, " KiB"), (1_048_576.0, " MiB"), (1_073_741_824.0, " GiB")],
         Cell::Micros(_) => &[(1.0, " µs"), (1e3, " ms"), (1e6, " s")],
         Cell::Rate(_) => &[(1.0, "/s"), (1e3, "k/s"), (1e6, "M/s")],
@@ -32,9 +33,10 @@ pub(super) fn values(highest: f32, cell: fn(f32) -> Cell) -> (Vec<Tick>, f32) {
     let highest = f64::from(highest).max(VALUE_STEPS_MAX);
     let (size, unit) = units.iter().rfind(|(size, _)| highest >= *size).unwrap_or(&units[0]);
 
-    let shortest = highest / size / VALUE_STEPS_MAX;
-    let power = 10_f64.powf(shortest.log10().floor());
-    let round = [1.0, 2.0, 5.0].map(|factor| factor * power).into_iter().find(|step| *step >= shortest);
+    // The step is the first of 1, 2, 5 or 10 times a power of ten that needs few enough ticks.
+    let step_min = highest / size / VALUE_STEPS_MAX;
+    let power = 10_f64.powf(step_min.log10().floor());
+    let round = [1.0, 2.0, 5.0].map(|factor| factor * power).into_iter().find(|step| *step >= step_min);
     let step = round.unwrap_or(10.0 * power);
     let steps = (highest / size / step).ceil();
 
@@ -52,10 +54,11 @@ pub(super) fn times(first: Millis, last: Millis) -> Vec<Tick> {
     let step = TIME_STEPS.iter().map(|seconds| seconds * 1_000).find(|step| span / step < TIME_STEPS_MAX);
     let step = step.unwrap_or(span);
 
-    let digits = if step < 60_000 { "00:00:00" } else { "00:00" }.len();
+    let label_length = if step < 60_000 { "00:00:00" } else { "00:00" }.len();
+    // A tick stands at each multiple of the step between `first` and `last`.
     let ticks = ((first + step - 1) / step..=last / step).map(|at| Tick {
         position: (at * step - first) as f64 / span as f64 * 100.0,
-        label: clock(at * step)[..digits].to_owned(),
+        label: clock(at * step)[..label_length].to_owned(),
     });
     ticks.collect()
 }

@@ -1,6 +1,8 @@
 // @ts-check
-// Loads the view named by the URL's fragment, refreshes it, and submits its forms. All HTML is
-// rendered by the member.
+// Loads the view named by the URL's fragment, refreshes it every second, and submits its forms.
+//
+// A view is one page of the console. Its route, such as `znode?path=/a`, is both the fragment of the URL
+// and the path below `/api/v1/` from which it is fetched. All HTML is rendered by the member.
 import { showCursor } from "./cursor.js";
 import { arrangeTables, fitTables, forgetLayouts, forgetOrders } from "./table.js";
 import { loadTree, selectInTree } from "./tree.js";
@@ -13,7 +15,9 @@ const pause = /** @type {HTMLElement} */ (document.getElementById("pause"));
 const user = /** @type {HTMLElement} */ (document.getElementById("user"));
 
 let loginName = "";
+// The selected entry of the navigation bar.
 let shownView = "";
+// Requests are numbered, so that the response to an older one can be ignored.
 let newestRequest = 0;
 let isLoading = false;
 // Whether the view may be refreshed. The result of a change and a preview must stay on screen.
@@ -26,7 +30,11 @@ function isInUse() {
   return main.querySelector("form[data-edited], form:focus-within") || !getSelection()?.isCollapsed;
 }
 
-/** @param {boolean} isRefresh */
+/**
+ * Fetches the current route and shows it. A refresh updates the page in place, and is dropped if the
+ * member is busy (status 429) or the operator is using the page.
+ * @param {boolean} isRefresh
+ */
 async function load(isRefresh) {
   const number = ++newestRequest;
   isLoading = true;
@@ -40,6 +48,7 @@ async function load(isRefresh) {
     else main.replaceChildren(content);
     fitTables();
 
+    // The footer says whether the view is too expensive to refresh, and names the caller's certificate.
     const { costly, certificate } = main.querySelector("footer")?.dataset ?? {};
     isLive = costly === undefined && !route().startsWith("preview") && ![400, 401, 403].includes(status);
     user.textContent = loginName || certificate || "Log in";
@@ -77,6 +86,7 @@ const VIEW_OF = {
   "search?q=/": "znode",
 };
 
+/** Shows the current route, and selects it in the navigation bar and in the znode tree. */
 async function navigate() {
   const view = (/** @type {string} */ target) => target.split(/[?/]/)[0];
   const current = Object.entries(VIEW_OF).find(([start]) => route().startsWith(start))?.[1] ?? view(route());
@@ -105,7 +115,10 @@ function recoverFocus() {
   if (editor instanceof HTMLInputElement) editor.selectionStart = editor.value.length;
 }
 
-/** @param {HTMLFormElement} form */
+/**
+ * Submits a form. A `GET` navigates to another view. Any other method is a change, whose result is shown.
+ * @param {HTMLFormElement} form
+ */
 async function submit(form) {
   const { method, target: formTarget = "" } = form.dataset;
   const [path, query] = formTarget.split("?");
@@ -155,6 +168,7 @@ addEventListener("submit", (event) => {
   if (event.target === login) logIn();
   else if (event.target instanceof HTMLFormElement) submit(event.target);
 });
+// A link to the current route causes no `hashchange`, so reload the view here.
 addEventListener("click", ({ target, defaultPrevented }) => {
   if (defaultPrevented) return;
   if (target instanceof Element && target.closest("a")?.hash === `#${route()}`) navigate();

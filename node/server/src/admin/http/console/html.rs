@@ -1,6 +1,12 @@
 //! Renders an answer as an HTML fragment.
 //!
-//! `maud` escapes all text, and nothing here bypasses that.
+//! An [`Answer`] is the content of one page of the console, in a form that is independent of HTML.
+//! It has a title, an optional *conclusion* (a verdict with its evidence and advice), and a list of
+//! *blocks* such as tables, plots and forms. A [`Cell`] is one value with its unit.
+//!
+//! `maud` escapes all text, and nothing here bypasses that. In its templates, `p.caveat { … }` is
+//! an element with a class, and `(value)` inserts a value. [`visible`] also escapes the characters
+//! that could hide or reorder text.
 use maud::{Markup, html};
 use node_explain::Rejection;
 use node_explain::answer::{Answer, Block, Cell, Conclusion, Form, Link, Panel, Tile, Tone};
@@ -17,6 +23,7 @@ pub(super) fn answer(answer: &Answer, certificate: Option<&str>) -> Markup {
     let source = &answer.source;
     let has_headline = answer.conclusion.as_ref().is_some_and(|found| found.headline.is_some());
     let command = shlex::try_join(answer.command.iter().map(String::as_str)).unwrap_or_default();
+    let next_page = answer.next.as_ref().filter(|next| next.route != "znode" && next.route != "children");
 
     html! {
         h1 { @match &answer.path {
@@ -24,16 +31,22 @@ pub(super) fn answer(answer: &Answer, certificate: Option<&str>) -> Markup {
             None => (visible(&answer.title)),
         } }
         // Optional parts sit in permanent containers, so that a refresh keeps the focus.
-        div { @if let Some(old) = source.old_state.filter(|_| !has_headline) { p.stale role="alert" { (old) } } }
+        div {
+            @if !has_headline {
+                @if let Some(staleness) = source.old_state { p.stale role="alert" { (staleness) } }
+            }
+        }
         div.controls { @for control in &answer.controls { (block(control)) } }
         div { @if let Some(found) = &answer.conclusion { (conclusion(found)) } }
         div {
             // The headline already names the cause, and must stay the most prominent part.
-            @if let Some(old) = source.old_state.filter(|_| has_headline) { p.caveat { (old) } }
+            @if has_headline {
+                @if let Some(staleness) = source.old_state { p.caveat { (staleness) } }
+            }
             @for caveat in answer.caveats() { p.caveat { (visible(&caveat)) } }
         }
         @for part in &answer.blocks { (block(part)) }
-        @if let Some(next) = answer.next.as_ref().filter(|next| next.route != "znode" && next.route != "children") {
+        @if let Some(next) = next_page {
             p.links { (link("Next page", next)) }
         }
         footer data-costly[answer.is_costly] data-certificate=[certificate.map(visible)] {
@@ -72,7 +85,10 @@ fn breadcrumbs(path: &ZnodePath) -> Markup {
 
     html! { span.breadcrumbs {
         a href={ "#" (to("/").url()) } title="Root" { "/" }
-        @for parent in parents { (link(parent.rsplit('/').next().unwrap_or_default(), &to(parent))) span { "/" } }
+        @for parent in parents {
+            (link(parent.rsplit('/').next().unwrap_or_default(), &to(parent)))
+            span { "/" }
+        }
         (visible(path.name()))
     } }
 }
@@ -92,8 +108,11 @@ fn conclusion(Conclusion { verdict, tone, headline, text, evidence, advice }: &C
                 ol.evidence { @for fact in evidence {
                     li {
                         @if let Some(at) = fact.time { time { (Cell::Time(at)) } }
-                        span { (visible(&fact.text)) " " small { (fact.source()) }
-                            @if let Some(session) = fact.session.and_then(|id| Cell::Session(id).link()) { " " (link("session", &session)) }
+                        span {
+                            (visible(&fact.text)) " " small { (fact.source()) }
+                            @if let Some(session) = fact.session.and_then(|id| Cell::Session(id).link()) {
+                                " " (link("session", &session))
+                            }
                         }
                     }
                 } }
@@ -139,6 +158,7 @@ fn block(block: &Block) -> Markup {
     } }
 }
 
+/// Renders blocks under one shared heading, so that tables and code get none of their own.
 fn panel(Panel { name, controls, blocks }: &Panel) -> Markup {
     html! { section.panel {
         div.heading { h2 { (label(name)) } @for control in controls { (block(control)) } }

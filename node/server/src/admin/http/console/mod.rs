@@ -6,6 +6,11 @@
 //! There are no cookies. Instead, every route that returns data requires an `Authorization` header,
 //! which the script sends and pages of other sites cannot add. A client certificate is no
 //! substitute, because a browser presents it no matter which site made the request.
+//!
+//! An API request passes [`Console::check_reachable`] and gets a [`Viewer`], which says what its
+//! caller may see and do. `node_explain` then answers a `GET`, and [`mod@write`] performs any other
+//! method. An *overview* is a route such as `ensemble`, which anonymous callers may read too: it
+//! shows paths, sessions and client addresses only to operators.
 
 mod axis;
 mod html;
@@ -31,7 +36,8 @@ use super::browsers::{is_from_another_origin, names_this_member};
 use crate::admin::AdminState;
 use crate::admin::credentials::{Caller, CredentialCheck, authorize, claimed_user};
 
-/// Marks a response as coming from the console's routes. The value is the verdict, if any.
+/// Marks a response as coming from the console's routes. The value is the keyword of the answer's
+/// conclusion, such as `degraded`, or `none`.
 const VERDICT: HeaderName = HeaderName::from_static("corral-verdict");
 
 /// Marks an answer that is based on possibly stale state. The value is that state's last zxid.
@@ -62,6 +68,7 @@ const FILES: [(&str, &str, &str); 8] = [
 #[derive(Clone)]
 pub(super) struct Console {
     context: Arc<AdminState>,
+    /// Limits the number of requests that are answered at once.
     permits: Arc<Semaphore>,
 }
 
@@ -107,7 +114,7 @@ impl Console {
             return StatusCode::NOT_FOUND.into_response();
         }
 
-        match (reachable.and_then(|()| self.check_on()), file) {
+        match (reachable.and_then(|()| self.check_enabled()), file) {
             (Err(rejection), _) => respond(Err(rejection), Format::Text, None),
             (Ok(()), Some((_, kind, content))) => ([(header::CONTENT_TYPE, *kind)], *content).into_response(),
             (Ok(()), None) => Redirect::temporary("console/").into_response(),
@@ -128,17 +135,17 @@ impl Console {
         let busy = |_| Rejection::new(429, "This member is busy with other queries. Try again.");
         let permit = self.permits.clone().try_acquire_owned().map_err(busy)?;
 
-        let given = Parameters::parse(request.uri().query().unwrap_or_default());
+        let parameters = Parameters::parse(request.uri().query().unwrap_or_default());
         if !is_read {
-            return write::perform(self, route, &given, request, caller, &viewer).await;
+            return write::perform(self, route, &parameters, request, caller, &viewer).await;
         }
 
         let context = self.context.clone();
         let route = route.to_owned();
         let answer = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            let mut answer = node_explain::answer(Inquiry::new(&context, &viewer), &route, &given)?;
-            if answer.next.is_some() || given.get("after").is_some() || answer.source.is_partial {
+            let mut answer = node_explain::answer(Inquiry::new(&context, &viewer), &route, &parameters)?;
+            if answer.next.is_some() || parameters.get("after").is_some() || answer.source.is_partial {
                 answer.mark_excerpts();
             }
             Ok(answer)
@@ -164,7 +171,8 @@ impl Console {
         if !caller.uses_tls && !names_this_member(headers, config) {
             return Err(Rejection::new(
                 421,
-                "The request names another host. If this is a name of the member, add it to `corral.adminHosts`.",
+                "The request names another host. If this is a name of the member, add it to \
+                 `corral.adminHosts`.",
             ));
         }
         if security.requires_tls && !caller.uses_tls {
@@ -180,7 +188,7 @@ impl Console {
         self.context.config.admin.as_ref().map_or(ConsoleAccess::Off, |admin| admin.console)
     }
 
-    fn check_on(&self) -> Result<(), Rejection> {
+    fn check_enabled(&self) -> Result<(), Rejection> {
         let text = "The console is off. `corral.console=read` turns it on, also where backups are disabled.";
         if self.access() == ConsoleAccess::Off { Err(Rejection::new(403, text)) } else { Ok(()) }
     }
@@ -208,7 +216,7 @@ impl Console {
             )),
             Ok(_) if is_overview && self.access() == ConsoleAccess::Off => Ok(anonymous),
             Ok((address, mut identities)) => {
-                self.check_on()?;
+                self.check_enabled()?;
                 identities.extend(auth::initial_identities(&context.config.auth));
                 Ok(Viewer {
                     address,
@@ -219,30 +227,32 @@ impl Console {
                 })
             }
             Err(_) if is_open => Ok(anonymous),
-            Err(check) => {
-                if context.rejected_login_log.allows(&caller.address) {
-                    tracing::warn!(
-                        from = %caller.address, user = claimed_user(headers, caller),
-                        "AdminServer login rejected; further ones from this address are not logged for a minute"
-                    );
-                }
-
-                let needed = if context.config.admin_security.requires_login {
-                    "an administrator"
-                } else {
-                    "a user with all permissions on `/`"
-                };
-                // A browser may have chosen the certificate without asking.
-                let is_certificate = |user: &String| caller.subject.is_some() && user.starts_with("x509:");
-                let who = claimed_user(headers, caller).filter(is_certificate);
-                let who = who.map(|user| format!(" `{user}` is not one.")).unwrap_or_default();
-
-                Err(Rejection::login_needed(
-                    if check == CredentialCheck::Invalid { 401 } else { 403 },
-                    format!("Log in as {needed}.{who}"),
-                ))
-            }
+            Err(check) => Err(self.reject_login(check, headers, caller)),
         }
+    }
+
+    /// Logs a failed login, and returns the rejection that tells the caller which login is needed.
+    fn reject_login(&self, check: CredentialCheck, headers: &HeaderMap, caller: &Caller) -> Rejection {
+        let context = &self.context;
+        if context.rejected_login_log.allows(&caller.address) {
+            tracing::warn!(
+                from = %caller.address, user = claimed_user(headers, caller),
+                "AdminServer login rejected; further ones from this address are not logged for a minute"
+            );
+        }
+
+        let needed = if context.config.admin_security.requires_login {
+            "an administrator"
+        } else {
+            "a user with all permissions on `/`"
+        };
+        // A browser may have chosen the certificate without asking.
+        let is_certificate = |user: &String| caller.subject.is_some() && user.starts_with("x509:");
+        let who = claimed_user(headers, caller).filter(is_certificate);
+        let who = who.map(|user| format!(" `{user}` is not one.")).unwrap_or_default();
+
+        let status = if check == CredentialCheck::Invalid { 401 } else { 403 };
+        Rejection::login_needed(status, format!("Log in as {needed}.{who}"))
     }
 }
 
@@ -259,7 +269,7 @@ fn respond(answer: Result<Answer, Rejection>, format: Format, certificate: Optio
     let refusal = answer.as_ref().err().map(|rejection| RefusalReason::of_rejection(rejection).header());
 
     let json = |value: serde_json::Value| format::visible_json(&format!("{value:#}\n"));
-    let (kind, body) = match (format, answer) {
+    let (content_type, body) = match (format, answer) {
         (Format::Json, Ok(answer)) => ("application/json", json(answer.json())),
         (Format::Json, Err(rejection)) => {
             ("application/json", json(serde_json::json!({"error": rejection.text})))
@@ -279,6 +289,6 @@ fn respond(answer: Result<Answer, Rejection>, format: Format, certificate: Optio
     // A `Basic` challenge would make the browser prompt for a password on top of the page's own
     // form.
     let challenge = (status == StatusCode::UNAUTHORIZED).then_some([(header::WWW_AUTHENTICATE, "Corral")]);
-    (status, [(header::CONTENT_TYPE, kind), (VERDICT, verdict)], challenge, old_state, refusal, body)
+    (status, [(header::CONTENT_TYPE, content_type), (VERDICT, verdict)], challenge, old_state, refusal, body)
         .into_response()
 }

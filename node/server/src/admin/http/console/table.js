@@ -1,6 +1,9 @@
 // @ts-check
 // Sorts tables, and fits them into the window. Order and layout are applied to each new answer
 // before it is shown, so they survive a refresh.
+//
+// Each row stores its position in the member's answer as `data-place`, so that the original order can be
+// restored. A table that is too wide moves on to the next of the `LAYOUTS`.
 
 /** @typedef {{ column: string, isDescending: boolean }} Order */
 
@@ -49,7 +52,10 @@ export function fitTables() {
   }
 }
 
-/** @param {HTMLElement} table */
+/**
+ * Sorts the rows by the column that the user has chosen, or else restores the member's order.
+ * @param {HTMLElement} table
+ */
 function sort(table) {
   const order = orders.get(table.dataset.name ?? "");
   const headers = [...table.querySelectorAll("th")];
@@ -66,6 +72,7 @@ function sort(table) {
   const compare = header?.matches(".number") ? (one, other) => +one - +other : collator.compare;
   const direction = order?.isDescending ? -1 : 1;
   // Empty cells come last in both directions, and equal rows keep the member's order.
+  // `+!key` is 1 for an empty cell, and otherwise 0.
   rows.sort((one, other) =>
     +!one.key - +!other.key || direction * compare(one.key, other.key) || one.place - other.place
   );

@@ -10,6 +10,7 @@ const UNBROKEN_CHARS_MAX: usize = 24;
 
 /// Renders the table, or a note if it is empty.
 pub(super) fn table(table: &Table) -> Markup {
+    // The heading of each column, and whether it contains numbers.
     let columns = table.columns.iter().enumerate();
     let columns: Vec<_> = columns.map(|(at, key)| (label(key), table.has_numbers(at))).collect();
 
@@ -17,7 +18,10 @@ pub(super) fn table(table: &Table) -> Markup {
         @if table.rows.is_empty() { p.caveat { "None." } } @else {
             div.table data-name=(table.name) {
                 @if table.is_excerpt {
-                    p.caveat.excerpt { "Only these " (Cell::Count(table.rows.len() as i64)) " rows are sorted, not the whole list." }
+                    p.caveat.excerpt {
+                        "Only these " (Cell::Count(table.rows.len() as i64))
+                        " rows are sorted, not the whole list."
+                    }
                 }
                 div.scroll tabindex="0" role="group" aria-label=(label(table.name)) { table {
                     thead { tr { @for (name, is_number) in &columns {
@@ -25,13 +29,21 @@ pub(super) fn table(table: &Table) -> Markup {
                             th.number[*is_number] scope="col" { button type="button" { (name) } }
                         }
                     } } }
-                    tbody { @for row in &table.rows { tr { @for (value, (name, is_number)) in row.iter().zip(&columns) {
-                        @let is_long = value.to_string().chars().nth(UNBROKEN_CHARS_MAX).is_some();
-                        td.number[*is_number].long[is_long] data-label=(name) data-sort=[sort_key(value)] { (cell(value)) }
-                    } } } }
+                    tbody { @for row in &table.rows { (table_row(row, &columns)) } }
                 } }
             }
         }
+    }
+}
+
+fn table_row(row: &[Cell], columns: &[(String, bool)]) -> Markup {
+    html! {
+        tr { @for (value, (name, is_number)) in row.iter().zip(columns) {
+            @let is_long = value.to_string().chars().nth(UNBROKEN_CHARS_MAX).is_some();
+            td.number[*is_number].long[is_long] data-label=(name) data-sort=[sort_key(value)] {
+                (cell(value))
+            }
+        } }
     }
 }
 

@@ -1,6 +1,9 @@
 // @ts-check
 // Shows the znode tree next to the znode pages, and remembers which znodes are expanded. The
 // keyboard controls follow WAI-ARIA's tree view.
+//
+// The member renders the tree as a flat list of links, called lines here, whose depth is their
+// `aria-level`. To expand or collapse a znode, the script changes `open` and fetches the tree again.
 import { request, update } from "./view.js";
 
 // The member accepts this many open branches. Opening another one closes the oldest.
@@ -11,10 +14,12 @@ const drawer = /** @type {HTMLDetailsElement} */ (aside.querySelector("details")
 const frame = /** @type {HTMLElement} */ (document.getElementById("tree"));
 const isWide = matchMedia("(width >= 60rem)");
 
-/** @type {string[]} The expanded znodes. All their ancestors are expanded too. */
+/** @type {string[]} The deepest expanded znode of each open branch. Its ancestors are expanded too. */
 let open = [];
+// The path of the znode that the page shows, and whether it has yet to be scrolled into view.
 let selected = "";
 let isSelectionNew = false;
+// Requests are numbered, so that the response to an older one can be ignored.
 let newestRequest = 0;
 
 const lines = () => [...frame.querySelectorAll("a")];
@@ -23,12 +28,18 @@ const pathOf = (/** @type {HTMLAnchorElement} */ line) =>
 const isWithin = (/** @type {string} */ path, /** @type {string} */ root) =>
   root === "/" || `${path}/`.startsWith(`${root}/`);
 
-/** @param {string} path */
+/**
+ * Expands a znode. Its ancestors leave the list, because they are implied.
+ * @param {string} path
+ */
 function openBranch(path) {
   open = [...open.filter((other) => !isWithin(path, other)), path].slice(-OPEN_MAX);
 }
 
-/** @param {string} path */
+/**
+ * Collapses a znode with its subtree, and keeps its parent expanded.
+ * @param {string} path
+ */
 function closeBranch(path) {
   open = open.filter((other) => !isWithin(other, path));
   if (path !== "/") openBranch(path.slice(0, path.lastIndexOf("/")) || "/");
@@ -65,6 +76,7 @@ export async function loadTree() {
   const all = lines();
   const current = all.find((line) => line.matches(":not(.omitted)") && pathOf(line) === selected);
   current?.setAttribute("aria-selected", "true");
+  // Only one line can be reached by Tab. The arrow keys move between the lines.
   const entry = all.find((line) => line.hash === focused) ?? current ?? all[0];
   entry?.setAttribute("tabindex", "0");
   if (focused) entry?.focus({ preventScroll: true });

@@ -11,19 +11,21 @@ pub(super) fn tree(rows: &[TreeRow]) -> Markup {
     html! { div role="tree" aria-label="Znodes" { @for row in rows { (line(row)) } } }
 }
 
+/// Renders one line: a znode, or a link to the children that are not listed. The root has level 1.
 fn line(TreeRow { path, level, kind }: &TreeRow) -> Markup {
     let href = |route| format!("#{}", Link::to(route).with("path", path).url());
     let indent = html! { @for _ in 1..(*level).min(INDENT_MAX) { span.indent {} } span.toggle {} };
     let count = |count: usize| Cell::Count(count as i64);
 
     html! { @match *kind {
+        // `children` is `None` if the viewer may not read the znode.
         TreeRowKind::Znode { children, is_open } => {
             @let name = visible(if *level == 1 { "/" } else { path.name() });
-            @let parent_of = children.filter(|children| *children > 0);
+            @let child_count = children.filter(|children| *children > 0);
             a role="treeitem" href=(href("znode")) tabindex="-1" title=(name) aria-level=(level)
-                aria-expanded=[(is_open || parent_of.is_some()).then_some(is_open)] {
+                aria-expanded=[(is_open || child_count.is_some()).then_some(is_open)] {
                 (indent) span.name { (name) }
-                @if let Some(children) = parent_of { small { (count(children)) } }
+                @if let Some(children) = child_count { small { (count(children)) } }
                 @if children.is_none() { small { "no access" } }
             }
         },

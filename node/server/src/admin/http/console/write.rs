@@ -21,7 +21,7 @@ use crate::maintenance::session::request_end;
 pub(super) async fn perform(
     console: &Console,
     route: &str,
-    given: &Parameters,
+    parameters: &Parameters,
     request: Request,
     caller: &Caller,
     viewer: &Viewer,
@@ -33,7 +33,7 @@ pub(super) async fn perform(
     let method = request.method().clone();
     let operator = describe_operator(request.headers(), caller);
     let (text, link) = match (route, route.strip_prefix("sessions/")) {
-        ("znode", _) => change_znode(console, given, request, caller, viewer).await?,
+        ("znode", _) => change_znode(console, parameters, request, caller, viewer).await?,
         (_, Some(id)) if method == Method::DELETE => {
             let id = session_id(id)?;
             let identities =
@@ -41,7 +41,7 @@ pub(super) async fn perform(
             if let Some(audit) = &console.context.audit {
                 audit.operator_ends(id, &caller.address.to_string().into(), &identities);
             }
-            end(console, id, operator).await?
+            end_session(console, id, operator).await?
         }
         _ => return Err(Rejection::new(405, "This route has no such method.")),
     };
@@ -55,17 +55,19 @@ pub(super) async fn perform(
     }))
 }
 
+/// Creates (`POST`), changes (`PUT`) or deletes (`DELETE`) a znode. Returns the message for the
+/// operator, and the page to continue on.
 async fn change_znode(
     console: &Console,
-    given: &Parameters,
+    parameters: &Parameters,
     request: Request,
     caller: &Caller,
     viewer: &Viewer,
 ) -> Result<(String, Link), Rejection> {
-    let path = given.path()?;
+    let path = parameters.path()?;
     let method = request.method().clone();
     let version = || {
-        let version = given.number("version", i32::MIN.into()..=i32::MAX.into())?;
+        let version = parameters.number("version", i32::MIN.into()..=i32::MAX.into())?;
         version.map(|version| version as i32).ok_or_else(|| Rejection::invalid("`version` is missing."))
     };
 
@@ -74,7 +76,7 @@ async fn change_znode(
     let data = axum::body::to_bytes(request.into_body(), bytes_max).await;
     let data = data.map_err(|_| Rejection::new(413, "The data is larger than `jute.maxbuffer` allows."))?;
 
-    let (write, done, shown) = match method {
+    let (write, done, next_page) = match method {
         Method::POST => (Op::create(&path, &data, PERSISTENT), "created", path.as_str()),
         Method::PUT => (Op::set_data(&path, &data, version()?), "saved", path.as_str()),
         Method::DELETE => (Op::delete_version(&path, version()?), "deleted", path.parent().unwrap_or("/")),
@@ -91,7 +93,7 @@ async fn change_znode(
     let _ = session.call(&Op::close_session()).await;
 
     match result {
-        Ok(Ok(_)) => Ok((format!("{path} was {done}."), Link::to("znode").with("path", shown))),
+        Ok(Ok(_)) => Ok((format!("{path} was {done}."), Link::to("znode").with("path", next_page))),
         Ok(Err(code)) => Err(Rejection::new(
             if code == Code::NoAuth.to_wire() { 403 } else { 409 },
             format!("{path} was not {done}, because {}.", explain_error(code)),
@@ -100,7 +102,11 @@ async fn change_znode(
     }
 }
 
-async fn end(console: &Console, id: SessionId, operator: String) -> Result<(String, Link), Rejection> {
+async fn end_session(
+    console: &Console,
+    id: SessionId,
+    operator: String,
+) -> Result<(String, Link), Rejection> {
     tracing::warn!(session = %id, operator, "ending a session at an operator's request");
     match request_end(&console.context, id, operator).await {
         Ok(true) => Ok((format!("The leader is ending session {id}."), Link::to(format!("sessions/{id}")))),
