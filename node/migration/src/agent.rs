@@ -1,7 +1,14 @@
 //! Executes one command of the coordinator on the host of a member or of a ZooKeeper server.
 //!
+//! The [coordinator](crate::coordinator) drives a migration from one host. For each command, it
+//! starts this *agent* on another host, as `corral migrate --agent` behind ssh or a similar tool.
+//! The agent passes requests to the member on its host. During a rollback to ZooKeeper, it also
+//! replaces the data of an *old server*, that is, a ZooKeeper server, with an *export*: a member's
+//! state as a ZooKeeper snapshot.
+//!
 //! The command is one line of JSON on standard input, so none of its text passes through a shell. A
 //! snapshot may follow that line. The reply on standard output is one line of JSON, or a snapshot.
+//! The two sides may be different builds, so the serialized names must not change.
 use proto::MemberId;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
@@ -23,8 +30,8 @@ use super::{export, old_servers};
 /// How long to wait for ZooKeeper to lose its majority. It outlasts the operator's stop command.
 pub(super) const DRAIN_WAIT: Duration = Duration::from_secs(150);
 
-/// How long to wait for a retiring member to close the client port that it took over from
-/// ZooKeeper.
+/// How long to wait for a member that has stopped serving to close the client port that it took
+/// over from ZooKeeper.
 const CLOSE_WAIT: Duration = Duration::from_secs(3);
 
 /// A command from the coordinator to the agent on one host.
@@ -34,13 +41,20 @@ pub(super) enum AgentCommand {
     Report,
     /// Send this request to the member, and return its report afterwards.
     Request(Request),
-    /// Return the report as soon as the member has left the phase `Ready`.
+    /// Return the report as soon as the member has left the phase `Ready`. Normally it has then
+    /// *drained* ZooKeeper's leader, that is, has received its last commit.
     AwaitDrain,
-    /// Return the snapshot of the retired member.
+    /// Return the export that the member has written for a rollback.
     SendExport,
-    /// Act on the data of an old server, and return its id and the export that it has. `is_member`
-    /// tells whether the agent's `zoo.cfg` is that of a member or of the old server.
-    Install { installation: Installation, is_member: bool },
+    /// Inspect or replace the data of the old server on this host. The reply is an
+    /// [`InstallReply`].
+    Install {
+        installation: Installation,
+        /// Whether the agent was started with the `zoo.cfg` of a member (`--via`), whose record
+        /// then names that of the old server. Otherwise it was started with the latter
+        /// (`--old-via`).
+        is_member: bool,
+    },
 }
 
 /// The reply to [`AgentCommand::Install`]. Older builds know only the first variant.
@@ -65,14 +79,18 @@ pub(super) fn ttl_refusal(zoo_cfg: &str) -> String {
 /// What to do with the data of an old server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Installation {
-    /// Change nothing, and only report the export that is installed.
+    /// Change nothing, and only report which export is installed, if any.
     Look,
-    /// Check that a state of this epoch could replace the data.
+    /// Change nothing, and check that Corral's state could replace the data.
     Check {
+        /// The epoch of that state. The server's own epoch must not be later.
         epoch: Option<u64>,
+        /// Whether that state has TTL znodes, which ZooKeeper keeps only with
+        /// `extendedTypesEnabled`.
         #[serde(default)]
         has_ttl_znodes: bool,
-        /// Whether the coordinator understands every variant of [`InstallReply`].
+        /// Whether the coordinator can parse [`InstallReply::DeletesTtlZnodes`]. An older one
+        /// cannot, and gets an error message instead.
         #[serde(default)]
         reads_refusal: bool,
     },
@@ -102,7 +120,8 @@ pub fn request(config: &Config, request: &Request) -> Result<Report> {
     }
 
     let report = control.request(request)?;
-    if is_switch && !matches!(report.phase, Phase::Ready | Phase::Drained | Phase::Deciding) {
+    let is_armed = matches!(report.phase, Phase::Ready | Phase::Drained | Phase::Deciding);
+    if is_switch && !is_armed {
         bail!("no switch   {}", report.refusal.as_deref().unwrap_or("the member has restarted"));
     }
 
@@ -126,12 +145,13 @@ pub fn run(
     let mut line = String::new();
     input.read_line(&mut line)?;
     let command = serde_json::from_str(&line).context(
-        "no command on standard input. The command of --via must pass it on, and all hosts need the same Corral",
+        "no command on standard input. The command of --via must pass it on, and all hosts need the \
+         same Corral",
     )?;
 
     let answer = match command {
         AgentCommand::Report => serde_json::to_string(&with_old_servers(report(&load()?)?)?),
-        AgentCommand::Request(wanted) => serde_json::to_string(&request(&load()?, &wanted)?),
+        AgentCommand::Request(member_request) => serde_json::to_string(&request(&load()?, &member_request)?),
         AgentCommand::AwaitDrain => serde_json::to_string(&await_drain(&Control::of(&load()?))?),
         AgentCommand::SendExport => {
             return Ok(output.write_all(&export::read_retired_snapshot(&Control::of(&load()?))?)?);
@@ -173,6 +193,8 @@ fn await_drain(control: &Control) -> Result<Report> {
     }
 }
 
+/// Applies `installation` to the old server with this `zoo.cfg`. `known` has the addresses of the
+/// old servers, if the agent belongs to a member, and `input` has the snapshot for a `Write`.
 fn install(
     zoo_cfg: &Path,
     known: &BTreeMap<MemberId, OldServer>,
@@ -193,9 +215,10 @@ fn install(
                 return Ok(InstallReply::DeletesTtlZnodes { zoo_cfg });
             }
         }
-        Installation::Write(export) if installed.as_ref().is_some_and(|own| own.has_same_state(export)) => {}
+        Installation::Write(export)
+            if installed.as_ref().is_some_and(|present| present.has_same_state(export)) => {}
         Installation::Write(export) => {
-            export::check_installable(&server, Some(export.zxid >> 32))?;
+            export::check_installable(&server, Some(export.epoch()))?;
             let mut snapshot = Vec::new();
             input.read_to_end(&mut snapshot)?;
             runtime()?.block_on(ensure_stopped(&server, id.and_then(|id| known.get(&id))))?;

@@ -1,7 +1,14 @@
 //! Passes requests and reports between the operator's commands and the process of a member.
 //!
-//! They are exchanged as files in `dataDir`, so only a user who may change the member's data can
-//! switch it.
+//! They are exchanged as files in `dataDir/migration`, so only a user who may change the member's
+//! data can switch it. One request goes like this:
+//!
+//! 1. The command creates the file `request`.
+//! 2. The process polls for that file, acts on it, and replaces the file `report` with its new
+//!    state. What it must remember across restarts goes into the file `record`.
+//! 3. The process deletes `request`, which tells the command that the report is current.
+//!
+//! The process holds a lock on the directory, from which a command can tell whether it runs.
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt as _;
@@ -30,12 +37,15 @@ const TAKEN_OVER: &str = "taken-over";
 
 /// How often to poll a file.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long a starting process waits for the lock.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
+/// How long a command waits for the answer to its request.
 const ANSWER_WAIT: Duration = Duration::from_secs(15);
 
 /// The directory `dataDir/migration`. The member's process holds a lock on it.
 pub(super) struct Control {
     pub(super) directory: PathBuf,
+    /// The member's log and state.
     pub(super) data: DataDirs,
     /// The report to return when the member has no process.
     stopped: Report,
@@ -124,6 +134,8 @@ impl Control {
         let record = self.record()?;
         let has_data = self.has_begun() && self.data.exist() && !record.discards_data;
 
+        // A process that has published nothing yet is in its first phase. Of a process that has
+        // exited, only its last error is still of interest.
         let first_phase = if has_data { Phase::Starting } else { Phase::Searching };
         let report = match published {
             Some(report) if is_running => report,
@@ -143,18 +155,20 @@ impl Control {
         let staged = self.write_staged(&format!("{REQUEST}.{}", std::process::id()), request);
         let staged = staged.with_context(|| format!("cannot write to {}", self.directory.display()))?;
 
-        let is_answered = || {
+        // Waits until no request is pending. Returns `false` after a timeout.
+        let wait_for_answer = || {
             while file.exists() && start.elapsed() < ANSWER_WAIT {
                 sleep(POLL_INTERVAL);
             }
             !file.exists()
         };
 
-        // A hard link, unlike a rename, does not replace the pending request of another command.
-        let is_sent = is_answered() && fs::hard_link(&staged, &file).is_ok();
+        // Another command's request may still be pending. A hard link, unlike a rename, does not
+        // replace it.
+        let is_sent = wait_for_answer() && fs::hard_link(&staged, &file).is_ok();
         fs::remove_file(staged)?;
 
-        if !is_sent || !is_answered() {
+        if !is_sent || !wait_for_answer() {
             self.remove(REQUEST)?;
             bail!("the member does not answer");
         }

@@ -3,12 +3,12 @@
 //! ZooKeeper keeps its files in a directory named `version-2`. An export is such a directory with
 //! one snapshot. It is written under a staging name, and then renamed.
 //!
-//! [`run`] is the command `corral export`. The other entry points serve the return from Corral to
+//! [`run`] is the command `corral export`. The other entry points serve a rollback from Corral to
 //! ZooKeeper:
 //!
-//! 1. A *retired member* is one that has stopped serving for that return. It exports its state with
-//!    `write_retired_snapshot` into `dataDir/migration`. `Control` is the handle of that directory,
-//!    through which the operator's commands talk to the member's process.
+//! 1. A *retired member* is one that has stopped serving for the rollback. It exports its state
+//!    with `write_retired_snapshot` into `dataDir/migration`. `Control` is the handle of that
+//!    directory, through which the operator's commands talk to the member's process.
 //! 2. On each ZooKeeper server, `check_installable` and `install` replace the data with the export.
 //! 3. `installed` and `installed_zxid` recognize such data afterwards.
 
@@ -120,6 +120,7 @@ pub(super) fn check_installable(server: &ZooKeeperConfig, epoch: Option<u64>) ->
         server.data_dir.display()
     );
 
+    // This user must be able to replace both directories.
     let user = rustix::process::geteuid();
     for directory in [&server.data_dir, &server.log_dir] {
         let owner =
@@ -127,6 +128,7 @@ pub(super) fn check_installable(server: &ZooKeeperConfig, epoch: Option<u64>) ->
         ensure!(user.is_root() || user.as_raw() == owner, "{} belongs to another user", directory.display());
     }
 
+    // The server must not have reached a later epoch than Corral's state.
     let directory = server.data_dir.join(DIRECTORY);
     let server_epoch = fs::read_to_string(directory.join("currentEpoch")).unwrap_or_default().trim().parse();
     ensure!(
@@ -146,6 +148,7 @@ pub(super) fn install(server: &ZooKeeperConfig, export: &Export, snapshot: &[u8]
     let staged =
         write_staged(&server.data_dir, Zxid::new(export.zxid), Some(&serde_json::to_string(export)?), write)?;
 
+    // If root installs the files, ZooKeeper's user must still own them.
     let owner = fs::metadata(&server.data_dir)?;
     if rustix::process::geteuid().is_root() {
         let files = fs::read_dir(&staged)?.flatten().map(|entry| entry.path());
@@ -154,6 +157,7 @@ pub(super) fn install(server: &ZooKeeperConfig, export: &Export, snapshot: &[u8]
             .try_for_each(|path| chown(path, Some(owner.uid()), Some(owner.gid())))?;
     }
 
+    // Keep the old directories under another name.
     let aside = format!("{DIRECTORY}.aside-{}", consensus::wall());
     for parent in [&server.log_dir, &server.data_dir] {
         if parent.join(DIRECTORY).exists() {
@@ -177,6 +181,7 @@ fn warnings(config: &Config, machine: &Machine) -> Vec<String> {
 }
 
 /// Writes a `version-2` under a staging name, and returns its path. Only its owner can read it.
+/// `write` fills its snapshot, and `description` is the content of the file [`INSTALLED`].
 fn write_staged(
     parent: &Path,
     zxid: Zxid,

@@ -5,6 +5,9 @@
 //! copy has the last acknowledged write. It then *takes over*: it turns the copy into the first
 //! state of the new ensemble. Raft and the state machine therefore have no part in a migration.
 //!
+//! Throughout this crate, a *member* is a Corral process, and an *old server* is a ZooKeeper
+//! server. A configuration named `old` is ZooKeeper's, and one named `new` is the member's.
+//!
 //! Two rules hold at all times: at most one ensemble accepts writes, and no acknowledged write is
 //! lost. Three pure functions make the decisions, and `model` tests them together against these
 //! rules:
@@ -28,12 +31,17 @@
 //!    joins the others.
 //! 5. While a member serves, [`Supervision`] raises an alarm if ZooKeeper serves again.
 //!
-//! # The way back
+//! # A rollback to ZooKeeper
 //!
-//! A rollback to ZooKeeper uses the same parts. The members stop serving (`retirement`) and
-//! [`export`] their state, and a majority promises not to serve again. The agents then install the
-//! newest export on ZooKeeper's servers. [`finish`] gives up the option to go back, and frees the
-//! member from ZooKeeper's package.
+//! The command `corral migrate --back` uses the same parts. Messages call it "the way back".
+//!
+//! 1. The members *retire*: they stop serving (`retirement`), and [`export`] their state as a
+//!    ZooKeeper snapshot.
+//! 2. A majority promises not to serve again.
+//! 3. The agents install the newest export on the old servers, and the members discard their data.
+//! 4. The coordinator starts ZooKeeper.
+//!
+//! [`finish`] gives up the option to roll back, and frees the member from ZooKeeper's package.
 //!
 //! # Without following
 //!

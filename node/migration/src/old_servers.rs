@@ -1,4 +1,4 @@
-//! Queries the state of ZooKeeper's servers on their client ports.
+//! Queries the state of ZooKeeper's servers, the *old servers*, on their client ports.
 //!
 //! It uses `srvr`, the only four-letter word that all versions allow by default.
 use proto::MemberId;
@@ -17,6 +17,9 @@ use super::record::OldServer;
 
 /// The timeout of one query.
 pub(super) const ANSWER_WAIT: Duration = Duration::from_secs(2);
+
+/// The client port of a server whose configuration names none.
+const DEFAULT_CLIENT_PORT: u16 = 2181;
 
 /// What `srvr` shows about the program at an old address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,31 +114,32 @@ pub(super) async fn running_at(server: &ZooKeeperConfig) -> Option<String> {
     (state != ServerState::Closed && state != ServerState::Corral).then_some(address)
 }
 
-/// The addresses at which a server's client port may be reachable.
+/// The addresses at which the client port of the server with this `line` may be reachable.
 ///
-/// These are the host of its quorum port, and also the host of its client port if the line names a
-/// different one. A loopback address is skipped there, because it would lead to this host. `port`
-/// applies if the line has no client port.
-///
-/// A wildcard host means the server on this host, whose client port may be bound to `bound_host`.
+/// For `zoo1:2888:3888;front1:2182`, these are `zoo1:2182` and `front1:2182`. `port` and
+/// `bound_host` are `clientPort` and `clientPortAddress`, which apply if the line names neither.
 pub(super) fn client_addresses(
     line: &ServerLine,
     port: Option<u16>,
     bound_host: Option<&str>,
 ) -> Vec<String> {
     let client = line.client.as_ref().or(line.secure.as_ref());
-    let host = &line.address().host;
-    let port = client.map(|client| client.port).or(port).unwrap_or(2181);
-    let own_host = client.map(|client| &client.host);
+    let quorum_host = line.address().host.as_str();
+    let client_host = client.map(|client| client.host.as_str());
+    let port = client.map(|client| client.port).or(port).unwrap_or(DEFAULT_CLIENT_PORT);
+    let with_port = |host: &str| format!("{}:{port}", with_brackets(host));
 
-    let bound_host =
-        own_host.map(String::as_str).into_iter().chain(bound_host).find(|name| !is_wildcard(name));
-    if let Some(bound_host) = bound_host.filter(|_| is_wildcard(host)) {
-        return vec![format!("{}:{port}", with_brackets(bound_host))];
+    // A wildcard means the server on this host, whose client port may be bound to one address.
+    if is_wildcard(quorum_host)
+        && let Some(host) = client_host.into_iter().chain(bound_host).find(|host| !is_wildcard(host))
+    {
+        return vec![with_port(host)];
     }
 
-    let own_host = own_host.filter(|own| *own != host && !is_wildcard(own) && !is_loopback(own));
-    [host].into_iter().chain(own_host).map(|host| format!("{}:{port}", with_brackets(host))).collect()
+    // A loopback address is skipped, because it would lead to this host.
+    let second_host =
+        client_host.filter(|host| *host != quorum_host && !is_wildcard(host) && !is_loopback(host));
+    [quorum_host].into_iter().chain(second_host).map(with_port).collect()
 }
 
 /// Whether a host name is `localhost` or a loopback address.

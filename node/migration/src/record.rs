@@ -1,7 +1,14 @@
 //! Defines what a member must remember about its migration across restarts.
 //!
-//! The record holds the member's promises to the operator. From them, the member decides whether to
-//! join the takeover of another member.
+//! The record holds the member's promises to the operator, which keep ZooKeeper and Corral from
+//! serving at the same time:
+//!
+//! * In a switch, members *take over*: they make their copies of ZooKeeper's tree the data of a new
+//!   ensemble. [`Consent`] says whether this member will join the takeover of another one.
+//! * In a rollback to ZooKeeper, the member *retires*: it stops serving, and writes its state as a
+//!   ZooKeeper snapshot, its [`Export`]. It is then *released*: it promises not to serve again.
+//!
+//! The methods only change the record in memory, so the model test can use them too.
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -25,20 +32,22 @@ pub(super) struct MigrationRecord {
     pub(super) consent: Consent,
     /// Where log and state come from; `None` after an import, and without data.
     pub(super) origin: Option<Origin>,
-    /// Whether the member has stopped serving for the way back.
+    /// Whether the member has stopped serving for a rollback.
     pub(super) is_retired: bool,
     /// Whether the retired member has promised not to serve again on its own. ZooKeeper gets an
     /// export only after a majority has promised that, so it may safely be started from then on.
     pub(super) is_released: bool,
     /// Whether log and state are to be moved aside at the next start.
     pub(super) discards_data: bool,
-    /// The export that ZooKeeper has received, until the member follows or has data again.
+    /// After a rollback, the export that ZooKeeper has received. It is kept until the member
+    /// follows or has data again.
     pub(super) returned: Option<Export>,
 }
 
 /// A server of ZooKeeper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct OldServer {
+    /// The host in its server line.
     pub(super) host: String,
     /// Addresses of its client port.
     pub(super) addresses: Vec<String>,
@@ -48,9 +57,10 @@ pub(super) struct OldServer {
 /// What the operator has last told this member about the switch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Consent {
+    /// Nothing. The member joins only an ensemble that already has a majority.
     #[default]
     Unasked,
-    /// The member joins a takeover, even if its own proof has failed.
+    /// The member joins any takeover that is not outdated, even if it could not take over itself.
     Given,
     /// The member has promised to join no takeover until it has followed ZooKeeper again. Once a
     /// majority has promised that, ZooKeeper may be started, whatever the other members have.
@@ -60,6 +70,7 @@ pub(super) enum Consent {
 /// The takeover that has given a member its data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Origin {
+    /// The cluster id of the new ensemble.
     pub(super) cluster: u64,
     /// ZooKeeper's last zxid; `None` if the data comes from another member.
     pub(super) zxid: Option<u64>,
@@ -70,17 +81,25 @@ pub(super) struct Origin {
 /// Describes the state of a retired member, exported as a ZooKeeper snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Export {
+    /// The cluster id of the member's ensemble, if its record has an [`Origin`].
     pub(super) cluster: Option<u64>,
     /// Term and index of the last log entry. Among a majority, the export with the highest position
     /// has all commits.
     pub(super) position: (u64, u64),
+    /// The last zxid in the snapshot.
     pub(super) zxid: u64,
     /// CRC-32 of the snapshot, which passes through the operator's commands.
     pub(super) checksum: u32,
+    /// What the operator must know before ZooKeeper serves from this state.
     pub(super) warnings: Vec<String>,
 }
 
 impl Export {
+    /// The epoch of the last zxid.
+    pub(super) fn epoch(&self) -> u64 {
+        self.zxid >> 32
+    }
+
     pub(super) fn has_ttl_znodes(&self) -> bool {
         self.warnings.iter().any(|warning| warning == zookeeper_data::export::TTL_WARNING)
     }
@@ -129,6 +148,7 @@ impl MigrationRecord {
     pub(super) fn handle_while_retired(&mut self, request: &Request, zookeeper_serves: bool) {
         match request {
             Request::Release => self.is_released = true,
+            // The member keeps its promise. Only `Resume` overrides it.
             Request::Cancel if self.is_released => {}
             Request::Cancel | Request::Resume if !zookeeper_serves => {
                 self.is_retired = false;
@@ -155,7 +175,7 @@ impl MigrationRecord {
     }
 
     /// The ensemble that this member should join while ZooKeeper does not serve. `others` has the
-    /// cluster ids of the other voters, and `voters` is the total number of voters.
+    /// cluster ids of the other voters that have data, and `voters` is the total number of voters.
     pub(super) fn ensemble_to_join(
         &self,
         others: &BTreeMap<MemberId, ClusterId>,
@@ -163,6 +183,7 @@ impl MigrationRecord {
     ) -> Option<ClusterId> {
         // An ensemble with a majority serves with or without this member.
         let has_majority = |id: &ClusterId| 2 * others.values().filter(|other| *other == id).count() > voters;
+        // Without a majority, it takes the operator's consent, and a takeover that is not outdated.
         let is_wanted = |id: &ClusterId| self.consent == Consent::Given && epoch_of(*id) >= self.epoch;
         let ids = others.values().copied();
         ids.clone().find(has_majority).or_else(|| ids.filter(is_wanted).max())

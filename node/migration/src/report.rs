@@ -1,4 +1,26 @@
 //! Defines what the operator can ask of a migrating member, and what the member answers.
+//!
+//! `corral migrate` sends a [`Request`] to the member's process, and reads its [`Report`]. To act
+//! on all members, it runs as the *coordinator*, which starts an *agent* on each host: a
+//! short-lived `corral migrate` that passes one command on. The hosts may have different builds, so
+//! the serialized names in this file must not change.
+//!
+//! A switch from ZooKeeper to Corral takes a member through these phases:
+//!
+//! 1. It starts without data, and copies ZooKeeper's tree: `Searching`, `Copying`, `Following`.
+//! 2. [`Request::Switch`] *arms* it, so that it will take over when ZooKeeper stops: `Ready`.
+//! 3. ZooKeeper's followers are stopped, and the leader's last commit arrives: `Drained`.
+//! 4. ZooKeeper's leader is stopped. The member completes its [*proof*](crate::follow::proof), the
+//!    evidence that ZooKeeper has committed nothing that the copy lacks: `Deciding`.
+//! 5. It *takes over*, which makes the copy its data: `Starting`, `Serving`.
+//!
+//! A rollback to ZooKeeper continues from there:
+//!
+//! 1. After [`Request::Retire`], the member stops serving, and writes its state as a ZooKeeper
+//!    snapshot, its *export*: `Exporting`, `Retired`.
+//! 2. After [`Request::Release`], it refuses to cancel the rollback. Once a majority has promised
+//!    that, the coordinator installs an export on ZooKeeper's servers.
+//! 3. After [`Request::Discard`], it has no data, and is back at the start of a switch.
 use proto::MemberId;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,27 +35,30 @@ use super::review::{Finding, feature_level};
 /// A request to the process of a member. Each may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// Review the tree and the settings.
+    /// Review the tree and the settings, and report the findings.
     Check {
         /// Whether to accept a tree that differs from the leader's digest.
         ignores_digest: bool,
     },
-    /// Review the tree and the settings, and take over when ZooKeeper stops.
+    /// Do the same review, and arm the member: it will take over when ZooKeeper stops.
     Switch {
         /// Whether to switch even if the tree differs from the leader's digest.
         ignores_digest: bool,
     },
-    /// Withdraw `Switch`, or serve again after `Retire`.
+    /// Undo `Switch`. A retired member serves again instead, unless it has received `Release`.
     Cancel,
     /// Join the takeover of another member.
     Join,
-    /// Stop serving, and export the state.
+    /// Begin a rollback: stop serving, and export the state.
     Retire,
-    /// After `Retire`: promise to refuse `Cancel`.
+    /// After `Retire`: promise not to serve again on `Cancel`, so that ZooKeeper can safely be
+    /// given the data.
     Release,
-    /// Serve again despite `Release`, because no majority has made that promise.
+    /// Serve again despite `Release`. The coordinator sends this only if a majority has not made
+    /// that promise, because ZooKeeper then cannot have received an export.
     Resume,
-    /// Move log and state aside. Names the export that ZooKeeper has received, if any.
+    /// Give up the data, by moving log and state aside. Names the export that ZooKeeper has
+    /// received, or `None` if the data comes from an abandoned switch.
     Discard(Option<Export>),
 }
 
@@ -51,18 +76,19 @@ pub(super) enum Phase {
     Copying,
     /// It has a copy, and applies new transactions.
     Following,
-    /// It is armed: it takes over when ZooKeeper stops.
+    /// It follows and is armed: it will take over when ZooKeeper stops.
     Ready,
     /// ZooKeeper has lost its majority, and the member has the last commit.
     Drained,
-    /// The leader has closed the connection, and the proof is still open.
+    /// ZooKeeper's leader has closed the connection, and the proof needs more observations.
     Deciding,
     /// It has data, and does not serve yet.
     Starting,
+    /// It serves clients.
     Serving,
     /// It has stopped serving, and writes its export.
     Exporting,
-    /// It has finished its export, and waits for the way back to be completed or cancelled.
+    /// It has finished its export, and waits for the rollback to be completed or cancelled.
     Retired,
 }
 
@@ -87,23 +113,26 @@ pub struct Report {
     pub(super) zookeeper_serves_at: Option<String>,
     /// The epoch of that server. Only a retired member reports it.
     pub(super) zookeeper_epoch: Option<u64>,
-    /// The old voters that do not serve. Only the agent fills this in, while the member follows.
+    /// ZooKeeper's voters that do not serve. The member's process does not know them: the agent
+    /// adds them to the report of a following member.
     pub(super) old_voters_down: BTreeSet<MemberId>,
     /// The upper 32 bits of the member's zxids, while it serves.
     pub(super) epoch: Option<u64>,
     /// Whether its state has TTL znodes, while its server runs.
     pub(super) has_ttl_znodes: bool,
-    /// Why the last attempt or the process has failed. The next attempt clears it.
+    /// Why the last attempt to switch has failed, or the error with which the process has exited.
+    /// Arming the member again clears it.
     pub(super) refusal: Option<String>,
     /// The results of the last `Check` or `Switch`.
     pub(super) findings: Vec<Finding>,
     /// Exists in the phase `Retired`, unless the export has failed.
     pub(super) export: Option<Export>,
-    /// Whether the member has log or state.
+    /// Whether the member has log or state from this migration.
     pub(super) has_data: bool,
-    /// Whether it has log or state but no migration, for example after one was finished. In that
-    /// case nothing else is known about it.
+    /// Whether it is an ordinary member: one that has log or state but is in no migration, for
+    /// example after `--finish`. In that case nothing else is known about it.
     pub(super) is_ordinary: bool,
+    /// What the member has stored about its migration, including its promises.
     pub(super) record: MigrationRecord,
 }
 
@@ -160,6 +189,7 @@ impl Report {
             Phase::Exporting | Phase::Retired => ("retired", ""),
         };
 
+        // A member that has its data and is not retired is described by the origin of that data.
         if !self.has_data || self.record.is_retired {
             return format!("{word:<12}{}", self.details).trim_end().to_owned();
         }

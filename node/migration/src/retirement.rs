@@ -1,8 +1,9 @@
-//! Runs a retired member, which has stopped serving for the way back to ZooKeeper.
+//! Runs a retired member: one that has stopped serving for a rollback to ZooKeeper.
 //!
-//! The member exports its state, and waits until the way back is completed or cancelled. The
-//! process keeps running, because a service manager would only restart it. It also keeps polling
-//! the old servers, because an operator whose command was interrupted may start ZooKeeper by hand.
+//! The member writes its state as a ZooKeeper snapshot, its *export*, and waits until the rollback
+//! is completed or cancelled. The process keeps running, because a service manager would only
+//! restart it. It also keeps polling ZooKeeper's servers, because an operator whose command was
+//! interrupted may start them by hand.
 //!
 //! ZooKeeper receives an export only after a majority has durably promised not to serve again.
 //! Checking whether ZooKeeper serves would not make `--cancel` safe, because a server that is just
@@ -21,7 +22,7 @@ use super::start::Process;
 /// How often to check for a request.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How often to poll the old servers.
+/// How often to poll ZooKeeper's servers.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns when the member must stop, or must restart to serve or to discard its data.
@@ -46,6 +47,8 @@ pub(super) fn run(mut process: Process<'_>) -> Result<()> {
     while !(process.is_stopped)() && process.record.is_retired {
         sleep(REQUEST_INTERVAL);
         let request = process.control.open_request();
+
+        // The member must not resume beside ZooKeeper, so such a request needs a fresh answer.
         let asks_to_resume = matches!(request, Some(Request::Cancel | Request::Resume));
         if asks_to_resume || Instant::now() >= next_poll {
             let serving = process.runtime.block_on(find_serving(&process.record.old_servers));

@@ -32,8 +32,9 @@ const FILE: &str = "ZOOKEEPER_SEEN";
 struct SeenData {
     /// ZooKeeper's last transaction that is accounted for.
     zxid: u64,
-    /// The files in which the last start found no later write, with their sizes and modification
-    /// times. They are read again only if they have changed.
+    /// The files in which the last start found no later write. Each has its size, and its
+    /// modification time in seconds and nanoseconds. They are read again only if these have
+    /// changed.
     checked: BTreeMap<PathBuf, (u64, i64, i64)>,
 }
 
@@ -104,6 +105,7 @@ pub(crate) fn check(config: &Config) -> Result<()> {
     )
 }
 
+/// Searches ZooKeeper's files for a write after those in `seen`, unless they were searched before.
 fn find_unseen_write(
     config: &consensus::Config,
     seen: &SeenData,
@@ -116,8 +118,8 @@ fn find_unseen_write(
 
     let mut present = BTreeMap::new();
     for file in files.after(zxid) {
-        let about = fs::metadata(file).with_context(|| format!("cannot read {}", file.display()))?;
-        present.insert(file.to_owned(), (about.len(), about.mtime(), about.mtime_nsec()));
+        let metadata = fs::metadata(file).with_context(|| format!("cannot read {}", file.display()))?;
+        present.insert(file.to_owned(), (metadata.len(), metadata.mtime(), metadata.mtime_nsec()));
     }
     if present.iter().all(|(file, version)| seen.checked.get(file) == Some(version)) {
         return Ok(None);

@@ -1,4 +1,13 @@
 //! Decides at each start of a member whether it serves, follows ZooKeeper, or waits.
+//!
+//! The decision depends on the member's data, and on the record in `dataDir/migration`:
+//!
+//! | the member | what it does |
+//! |---|---|
+//! | is in no migration | completes a pending `corral import`, if any, and serves |
+//! | has no data, or is to discard it | follows ZooKeeper until the switch ([`follow`]) |
+//! | has data from the migration | serves, and watches ZooKeeper's addresses ([`Supervision`]) |
+//! | has *retired*: stopped serving for a rollback | exports its state ([`retirement`]) |
 use std::path::{self, Path};
 
 use anyhow::{Result, ensure};
@@ -40,10 +49,12 @@ pub enum Prepared {
 /// The parts of a member's process that all its phases use.
 pub(super) struct Process<'a> {
     pub(super) config: &'a Config,
+    /// The directory through which the process talks to the operator's commands.
     pub(super) control: &'a Control,
     pub(super) record: MigrationRecord,
     pub(super) runtime: &'a Runtime,
     pub(super) print: Print,
+    /// Whether the process has received SIGTERM.
     pub(super) is_stopped: &'a dyn Fn() -> bool,
 }
 
@@ -142,9 +153,14 @@ pub fn prepare(
     if let Err(error) = &result {
         control.publish(&Report { refusal: Some(format!("{error:#}")), ..Report::default() });
     }
-    match result? {
-        _ if is_stopped() => Ok(Prepared::Stop),
-        None => Ok(Prepared::Restart),
-        state => serve(state),
+
+    // Only a takeover returns a state. After a join or a retirement, the process restarts.
+    let state = result?;
+    if is_stopped() {
+        Ok(Prepared::Stop)
+    } else if state.is_some() {
+        serve(state)
+    } else {
+        Ok(Prepared::Restart)
     }
 }

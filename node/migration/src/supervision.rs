@@ -3,6 +3,9 @@
 //! Nothing can fence ZooKeeper: a reboot may start it with its old data, and clients may still list
 //! its addresses. So the member keeps polling those addresses, and raises an alarm if ZooKeeper
 //! serves again.
+//!
+//! The member also keeps answering `corral migrate`, which may begin a rollback to ZooKeeper. It
+//! then notes the request in its record and restarts, and [`prepare`](crate::prepare) acts on it.
 use std::fs::File;
 use std::time::Duration;
 
@@ -18,7 +21,7 @@ use super::old_servers::find_serving;
 use super::record::MigrationRecord;
 use super::report::{Phase, Report, Request};
 
-/// How often to poll the old servers.
+/// How often to poll ZooKeeper's servers.
 const ALARM_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How often to check for a request.
@@ -29,11 +32,14 @@ pub struct Supervision {
     pub(super) control: Control,
     pub(super) record: MigrationRecord,
     pub(super) report: Report,
+    /// The lock on `dataDir/migration`, which shows to the operator's commands that the member
+    /// runs.
     pub(super) _lock: File,
 }
 
 impl Supervision {
-    /// Returns when the member must restart, either to retire or to discard its data.
+    /// Returns when the member must restart, either to stop serving for a rollback or to discard
+    /// its data. Never returns once the migration is finished.
     pub async fn run(&mut self, server: &Server) {
         let old_servers = self.record.old_servers.clone();
         let (alarm, serves_at) = watch::channel(None);
@@ -54,18 +60,20 @@ impl Supervision {
             }
         };
 
-        let restarts = tokio::select! {
-            restarts = self.answer_requests(server, &serves_at) => restarts,
+        let must_restart = tokio::select! {
+            must_restart = self.answer_requests(server, &serves_at) => must_restart,
             () = ask_old_servers => false,
         };
-        if !restarts {
+        if !must_restart {
             server.set_zookeeper_serves(false);
             info!("the migration is finished: the old servers are no longer asked");
             std::future::pending::<()>().await;
         }
     }
 
-    /// Returns `true` for a restart, and `false` when the directory is deleted.
+    /// Publishes reports and answers requests. Returns `true` if the member must restart, and
+    /// `false` when the directory is deleted, which ends the migration. `serves_at` has the address
+    /// at which ZooKeeper serves, if any.
     async fn answer_requests(
         &mut self,
         server: &Server,
@@ -82,7 +90,7 @@ impl Supervision {
                 self.report = report;
             }
 
-            self.follow_cluster_id(server);
+            self.update_cluster_id(server);
             if let Some(request) = self.control.open_request() {
                 match self.handle(request) {
                     Ok(true) => return true,
@@ -96,13 +104,16 @@ impl Supervision {
     }
 
     /// Keeps the cluster id in the record current. A restore or a forced new ensemble changes it,
-    /// and the way back uses it to find its majority.
-    fn follow_cluster_id(&mut self, server: &Server) {
+    /// and a rollback uses it to find its majority.
+    fn update_cluster_id(&mut self, server: &Server) {
         let cluster = server.status().borrow().cluster_id.map(ClusterId::get);
-        if let Some((origin, cluster)) = self.record.origin.as_mut().zip(cluster)
-            && std::mem::replace(&mut origin.cluster, cluster) != cluster
-            && let Err(error) = self.control.save(&self.record)
-        {
+        let Some((origin, cluster)) = self.record.origin.as_mut().zip(cluster) else { return };
+        if origin.cluster == cluster {
+            return;
+        }
+
+        origin.cluster = cluster;
+        if let Err(error) = self.control.save(&self.record) {
             error!(error = format!("{error:#}"), "the way back to ZooKeeper may not find this member");
         }
     }
@@ -116,13 +127,13 @@ impl Supervision {
             _ => {}
         }
 
-        let restarts = record != self.record;
-        let saved = if restarts { self.control.save(&record) } else { Ok(()) };
-        if restarts && saved.is_ok() {
+        let must_restart = record != self.record;
+        let saved = if must_restart { self.control.save(&record) } else { Ok(()) };
+        if must_restart && saved.is_ok() {
             self.report.phase = if record.is_retired { Phase::Exporting } else { Phase::Starting };
         }
 
         self.control.answer(&self.report)?;
-        saved.map(|()| restarts)
+        saved.map(|()| must_restart)
     }
 }

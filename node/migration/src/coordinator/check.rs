@@ -1,4 +1,9 @@
 //! Merges the findings of all members into one list for the check before a switch.
+//!
+//! Each member [compares](crate::review) its configuration with ZooKeeper's, and reports each
+//! difference as a *finding*. This file lists a finding once even if several members have it, and
+//! adds the problems that no member can see alone. A finding of the kind `Change` blocks the
+//! switch.
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +13,8 @@ use super::overview::Overview;
 use crate::report::Report;
 use crate::review::{Finding, FindingKind};
 
-/// The findings for the whole ensemble, with the changes last.
+/// The findings for the whole ensemble, with the changes last. `are_clients_prepared` is the
+/// operator's assurance that clients will find members with new addresses.
 pub(super) fn findings(overview: &Overview, are_clients_prepared: bool) -> Vec<Finding> {
     let mut members_by_finding: BTreeMap<&Finding, Vec<MemberId>> = BTreeMap::new();
     for report in overview.reports.values() {
@@ -21,6 +27,7 @@ pub(super) fn findings(overview: &Overview, are_clients_prepared: bool) -> Vec<F
     for (Finding { kind, text }, members) in members_by_finding {
         let is_common = members.len() == overview.reports.len();
         findings.push(match kind {
+            // New addresses block the switch only if no member takes over one of ZooKeeper's.
             FindingKind::NewAddress if are_clients_prepared => continue,
             FindingKind::NewAddress if is_common => {
                 FindingKind::Change.with(format!("{text}. Then add --clients-prepared"))

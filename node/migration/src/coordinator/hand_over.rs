@@ -1,11 +1,24 @@
-//! Installs the export of a retired member on ZooKeeper's servers, for the way back.
+//! Gives Corral's data to ZooKeeper's servers during a rollback to ZooKeeper (`--back`).
 //!
-//! A majority of the servers is enough. Every election then includes a server with the export,
-//! whose epoch is the highest, and the other servers receive its data.
+//! A rollback has five steps. [`plan`](super::plan) orders them, and this file does 1, 3 and 4:
+//!
+//! 1. While Corral still serves, check that the *old servers*, ZooKeeper's, can take the data.
+//! 2. The members *retire*: each stops serving, and writes its state as a ZooKeeper snapshot, its
+//!    *export*. A majority then promises not to serve again ([`Request::Release`]).
+//! 3. Install the newest export on the old servers, in place of their data.
+//! 4. Tell the members to discard their own data.
+//! 5. Start ZooKeeper.
+//!
+//! A majority of the old servers is enough in step 3. Every election then includes a server with
+//! the export, whose epoch is the highest, and the other servers receive its data.
+//!
+//! The [agent](crate::agent) on each host does the work there. The old servers are normally on the
+//! members' hosts. If they are not, `old_via` is the operator's command that reaches them, such as
+//! `ssh {host} sudo corral migrate /etc/zookeeper/conf/zoo.cfg`.
 use proto::MemberId;
 use std::collections::BTreeMap;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use futures_util::future::join_all;
 use proto::Zxid;
 
@@ -15,11 +28,14 @@ use crate::agent::{AgentCommand, DELETES_TTL_ZNODES, InstallReply, Installation,
 use crate::record::Export;
 use crate::report::Request;
 
+/// For each old server that has answered, the export from which its data was created, if any.
+type InstalledExports = BTreeMap<MemberId, Option<Export>>;
+
 /// The replies of the old servers to one `Install` command.
 #[derive(Default)]
 struct Replies {
-    /// For each server that has answered, the export that it had before.
-    exports: BTreeMap<MemberId, Option<Export>>,
+    /// What the servers had before the command.
+    exports: InstalledExports,
     /// One error message for each host that has failed or refused.
     failures: Vec<String>,
     /// Whether one of those hosts would delete the TTL znodes.
@@ -27,7 +43,8 @@ struct Replies {
 }
 
 impl Coordinator {
-    /// Checks that the old servers can take the data, before the members receive `request`.
+    /// Checks that the old servers can take the data, before the members receive `request`. Only
+    /// `Retire` and `Release` need a check.
     pub(super) async fn check_old_servers(
         &self,
         answers: &Answers,
@@ -35,15 +52,16 @@ impl Coordinator {
         old_via: Option<&CommandTemplate>,
     ) -> Result<()> {
         let reports = || answers.overview.reports.values();
+        // `reads_refusal` tells the agent that this build can parse all of its replies.
         let check = match request {
-            // Corral still serves.
-            Request::Retire if !answers.overview.is_going_back() => Installation::Check {
+            // No member has retired yet, so a failure leaves Corral serving.
+            Request::Retire if !answers.overview.is_rolling_back() => Installation::Check {
                 epoch: reports().filter_map(|report| report.epoch).max(),
                 has_ttl_znodes: reports().any(|report| report.has_ttl_znodes),
                 reads_refusal: true,
             },
-            // Clients may have written since the first check. At this point the state is final, and
-            // Corral can still resume.
+            // Clients may have created TTL znodes since the first check. At this point the state is
+            // final, and Corral can still resume.
             Request::Release if reports().flat_map(|report| &report.export).any(Export::has_ttl_znodes) => {
                 Installation::Check { epoch: None, has_ttl_znodes: true, reads_refusal: true }
             }
@@ -52,7 +70,7 @@ impl Coordinator {
         self.install(answers, old_via, check, &[]).await
     }
 
-    /// Installs the export of `member`. Only then do the members give up their data.
+    /// Installs `newest`, the export of `member`. Only then do the members give up their data.
     ///
     /// An interrupted command may have installed the export of another member. That export is kept:
     /// it has all commits too, and ZooKeeper may have served from it since.
@@ -63,18 +81,16 @@ impl Coordinator {
         newest: &Export,
         old_via: Option<&CommandTemplate>,
     ) -> Result<()> {
-        let before = self.ask_old_servers(answers, old_via, Installation::Look, &[]).await?.exports;
-        let installed = before.values().flatten().filter(|export| export.cluster == newest.cluster);
-        let is_complete = |export: &&Export| {
-            let has_export = |id: &MemberId| {
-                before.get(id).and_then(Option::as_ref).is_some_and(|other| other.has_same_state(export))
-            };
-            lacking_majority(answers, has_export).is_none()
-        };
+        // Find out, without changing anything, how far an interrupted command has got.
+        let installed = self.ask_old_servers(answers, old_via, Installation::Look, &[]).await?.exports;
+        let of_this_ensemble: Vec<&Export> =
+            installed.values().flatten().filter(|export| export.cluster == newest.cluster).collect();
+        let on_majority =
+            of_this_ensemble.iter().copied().find(|export| is_on_majority(answers, &installed, export));
 
-        let export = if let Some(export) = installed.clone().find(is_complete) {
-            self.say("copied", &format!("ZooKeeper has received zxid {} already", Zxid::new(export.zxid)));
-            export
+        let export = if let Some(complete) = on_majority {
+            self.say("copied", &format!("ZooKeeper has received zxid {} already", Zxid::new(complete.zxid)));
+            complete
         } else {
             ensure!(
                 !answers.overview.zookeeper_serves(),
@@ -82,21 +98,9 @@ impl Coordinator {
             );
 
             // Prefer an export whose installation has already begun.
-            let mut own = answers
-                .overview
-                .reports
-                .values()
-                .filter_map(|report| Some((report.member, report.export.as_ref()?)));
-            let begun = own.find(|(_, own)| installed.clone().any(|export| export.has_same_state(own)));
-            let (member, export) = begun.unwrap_or((member, newest));
-            self.say(
-                "copying",
-                &format!("zxid {} from member {member} to ZooKeeper", Zxid::new(export.zxid)),
-            );
-            let source = answers.hosts.get(&member).context("the member is unknown")?;
-            let snapshot = self.via.send(source, &AgentCommand::SendExport, &[]).await?;
-            self.install(answers, old_via, Installation::Write(export.clone()), &snapshot).await?;
-            export
+            let (source, chosen) = find_member_with(answers, &of_this_ensemble).unwrap_or((member, newest));
+            self.copy_export(answers, source, chosen, old_via).await?;
+            chosen
         };
 
         export.warnings.iter().for_each(|warning| self.say("warning", warning));
@@ -105,7 +109,21 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Sends an installation to the old servers. It must succeed for a majority.
+    /// Fetches the snapshot of `export` from `member`, and installs it on the old servers.
+    async fn copy_export(
+        &self,
+        answers: &Answers,
+        member: MemberId,
+        export: &Export,
+        old_via: Option<&CommandTemplate>,
+    ) -> Result<()> {
+        self.say("copying", &format!("zxid {} from member {member} to ZooKeeper", Zxid::new(export.zxid)));
+        let host = answers.hosts.get(&member).context("the member is unknown")?;
+        let snapshot = self.via.send(host, &AgentCommand::SendExport, &[]).await?;
+        self.install(answers, old_via, Installation::Write(export.clone()), &snapshot).await
+    }
+
+    /// Asks the old servers to check or to write an export. That must succeed for a majority.
     async fn install(
         &self,
         answers: &Answers,
@@ -121,12 +139,15 @@ impl Coordinator {
             !replies.deletes_ttl_znodes,
             "each server of ZooKeeper needs `extendedTypesEnabled=true`: add it, and repeat the command"
         );
-        match lacking_majority(answers, |id| replies.exports.contains_key(id)) {
-            Some(missing) => bail!("the data of ZooKeeper's servers {missing:?} cannot be replaced"),
-            None => Ok(()),
-        }
+
+        let (done, missing) = partition_old_voters(answers, |id| replies.exports.contains_key(id));
+        let has_majority = done.len() > missing.len();
+        ensure!(has_majority, "the data of ZooKeeper's servers {missing:?} cannot be replaced");
+        Ok(())
     }
 
+    /// Sends `installation` to the agents on the hosts of all old servers, and collects the
+    /// replies.
     async fn ask_old_servers(
         &self,
         answers: &Answers,
@@ -139,8 +160,11 @@ impl Coordinator {
             None => (&self.via, answers.hosts.values().cloned().collect()),
         };
 
+        // On a member's host, the agent is started with the member's `zoo.cfg` instead of
+        // ZooKeeper's.
         let command = AgentCommand::Install { installation, is_member: old_via.is_none() };
         let results = join_all(hosts.iter().map(|host| via.ask(host, &command, snapshot))).await;
+
         let mut replies = Replies::default();
         for (host, result) in hosts.iter().zip(results) {
             let (reason, deletes_ttl_znodes) = match result {
@@ -159,10 +183,29 @@ impl Coordinator {
     }
 }
 
-/// Returns `None` if a majority of the old voters satisfies `condition`, and otherwise the voters
-/// that do not.
-fn lacking_majority(answers: &Answers, condition: impl Fn(&MemberId) -> bool) -> Option<Vec<MemberId>> {
+/// Whether a majority of ZooKeeper's voters has the state of `export`.
+fn is_on_majority(answers: &Answers, installed: &InstalledExports, export: &Export) -> bool {
+    let has_export = |id: &MemberId| {
+        installed.get(id).and_then(Option::as_ref).is_some_and(|present| present.has_same_state(export))
+    };
+    let (with, without) = partition_old_voters(answers, has_export);
+    with.len() > without.len()
+}
+
+/// The first member whose export has the same state as one of `wanted`, with that member's export.
+fn find_member_with<'a>(answers: &'a Answers, wanted: &[&Export]) -> Option<(MemberId, &'a Export)> {
+    answers.overview.reports.values().find_map(|report| {
+        let export = report.export.as_ref()?;
+        let is_wanted = wanted.iter().any(|other| other.has_same_state(export));
+        is_wanted.then_some((report.member, export))
+    })
+}
+
+/// Splits ZooKeeper's voters into those that satisfy `condition` and those that do not.
+fn partition_old_voters(
+    answers: &Answers,
+    condition: impl Fn(&MemberId) -> bool,
+) -> (Vec<MemberId>, Vec<MemberId>) {
     let voters = answers.overview.old_servers().into_iter().filter(|(_, server)| server.is_voter);
-    let (fulfilling, others): (Vec<MemberId>, Vec<MemberId>) = voters.map(|(id, _)| id).partition(condition);
-    (fulfilling.len() <= others.len()).then_some(others)
+    voters.map(|(id, _)| id).partition(condition)
 }

@@ -1,9 +1,16 @@
-//! Drives the check, the switch and the way back for a whole ensemble, from one host.
+//! Drives a migration for a whole ensemble from one host: check, switch and rollback.
 //!
 //! The coordinator is a loop. It collects the reports of all members (`overview`), takes the step
-//! that `plan` chooses, and collects them again. It reaches members and old servers only through
-//! commands that the operator supplies, such as ssh (`remote`). Each run ends with a `verdict`: one
-//! line that says who serves and what to do next.
+//! that `plan` chooses, and collects them again. Each run ends with a `verdict`: one line that says
+//! who serves and what to do next.
+//!
+//! * A *switch* from ZooKeeper to Corral begins with the `check`. It then *arms* the members, so
+//!   that they take over when ZooKeeper stops, and stops ZooKeeper's servers (`stop`).
+//! * A *rollback* to ZooKeeper *retires* the members, so that they stop serving. It then copies
+//!   their state to ZooKeeper's servers (`hand_over`), and starts those.
+//!
+//! The coordinator reaches the members and the *old servers*, ZooKeeper's, only through commands
+//! that the operator supplies, such as ssh (`remote`). The [crate's overview](crate) has the rest.
 
 mod check;
 mod hand_over;
@@ -47,10 +54,15 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// How long a restarting member may take to publish its next report.
 const RESTART_TIME: Duration = Duration::from_millis(500);
 
+/// How often one run sends the same request to the same members.
+const ASK_ATTEMPTS_MAX: usize = 3;
+
 /// The operator's commands for one ensemble.
 pub struct Coordinator {
     members: Vec<Host>,
+    /// `--via`, which runs `corral migrate` on the host of a member.
     via: CommandTemplate,
+    /// `--start`, which starts an old server.
     start: Option<CommandTemplate>,
     print: Print,
     /// Since when the members have been following a leader that seems to have no majority.
@@ -81,8 +93,19 @@ struct Answers {
 /// The ensemble that should serve when a command ends.
 #[derive(Clone, Copy)]
 enum Goal<'a> {
+    /// A switch. `stop` stops an old server.
     Corral { stop: &'a CommandTemplate, options: SwitchOptions },
+    /// A rollback. `old_via` reaches the old servers if they are not on the members' hosts.
     ZooKeeper { old_via: Option<&'a CommandTemplate> },
+}
+
+/// What to do about the step that the plan has chosen.
+enum StepAction {
+    Take,
+    /// Keep collecting reports, and end the run if no member changes its phase for this long.
+    WaitUpTo(Duration),
+    /// End the run.
+    End,
 }
 
 impl Coordinator {
@@ -114,12 +137,12 @@ impl Coordinator {
         answers.failures.extend(self.ask(&answers, &following, request).await);
         let failures = std::mem::take(&mut answers.failures);
         answers = self.overview().await?;
+
         let mut findings = check::findings(&answers.overview, options.are_clients_prepared);
-        findings.extend(
-            stop::old_hosts(&answers, |_| true)
-                .err()
-                .map(|error| FindingKind::Change.with(format!("{error:#}"))),
-        );
+        // An invalid host name would keep the switch from stopping that server.
+        if let Err(error) = stop::old_hosts(&answers, |_| true) {
+            findings.push(FindingKind::Change.with(format!("{error:#}")));
+        }
         findings.extend(failures.iter().map(|line| FindingKind::Change.with(line)));
 
         for report in answers.overview.reports.values() {
@@ -151,15 +174,18 @@ impl Coordinator {
         Ok(matches!(self.conclude(&self.overview().await?), Serves::Corral | Serves::ZooKeeper))
     }
 
-    /// Cancels a switch or a way back, and then does the same as [`Self::status`].
+    /// Cancels a switch or a rollback, and then does the same as [`Self::status`].
     ///
     /// # Errors
     /// As for [`Self::check`].
     pub async fn cancel(&self) -> Result<bool> {
         let mut answers = self.overview().await?;
+
+        // Cancel a switch: disarm the members that have no data.
         let followers = answers.overview.members(|report| report.runs() && !report.has_data);
         self.ask_and_report(&answers, &followers, Request::Cancel).await;
 
+        // Cancel a rollback: let the retired members serve again, if that is still safe.
         let retired =
             answers.overview.members(|report| report.runs() && report.has_data && report.record.is_retired);
         if answers.overview.can_resume() {
@@ -171,7 +197,8 @@ impl Coordinator {
         }
 
         answers = self.overview().await?;
-        // Members that were still following the leader have not promised anything yet.
+        // If ZooKeeper is down, a majority must promise to join no takeover before it is started.
+        // Members that were still following the leader have not promised that yet.
         if let Step::Ask(Request::Cancel, members) = plan::switch(&answers.overview) {
             self.ask_and_report(&answers, &members, Request::Cancel).await;
         }
@@ -205,8 +232,8 @@ impl Coordinator {
         Ok(self.conclude(&answers) == Serves::Corral)
     }
 
-    /// Gives the data to ZooKeeper, and starts it. `old_via` reaches its servers if they are not on
-    /// the members' hosts. Returns whether ZooKeeper serves.
+    /// Rolls back: gives the data to ZooKeeper, and starts it. `old_via` reaches its servers if
+    /// they are not on the members' hosts. Returns whether ZooKeeper serves.
     ///
     /// # Errors
     /// As for [`Self::check`].
@@ -223,7 +250,7 @@ impl Coordinator {
 
     /// Takes steps towards `goal` until none is left or one fails. Returns the last reports.
     async fn pursue(&self, goal: Goal<'_>) -> Result<Answers> {
-        let mut taken = Vec::new();
+        let mut taken: Vec<Step> = Vec::new();
         let mut phases = Vec::new();
         let mut changed_at = Instant::now();
 
@@ -231,7 +258,7 @@ impl Coordinator {
             let answers = self.overview().await?;
             let step = match goal {
                 Goal::Corral { .. } => plan::switch(&answers.overview),
-                Goal::ZooKeeper { .. } => plan::back(&answers.overview),
+                Goal::ZooKeeper { .. } => plan::rollback(&answers.overview),
             };
 
             let current: Vec<Phase> = answers.overview.reports.values().map(|report| report.phase).collect();
@@ -240,49 +267,48 @@ impl Coordinator {
                 changed_at = Instant::now();
             }
 
-            // How long to wait for a change instead of taking the step. `Duration::MAX` means: take
-            // the step now.
-            let wait_limit = match step {
-                Step::Done => Duration::ZERO,
-                Step::Arm if taken.contains(&step) => Duration::ZERO,
-                Step::StartZooKeeper if self.start.is_none() => ELECTION_TIMEOUT,
-                Step::Wait => PROGRESS_TIMEOUT,
-                // The stop command reported success, but the leader is still running.
-                Step::StopLeader(_) if taken.contains(&step) && self.start.is_some() => {
-                    if changed_at.elapsed() >= STOP_WAIT {
-                        self.abandon_switch(&mut taken).await?;
-                        changed_at = Instant::now();
+            // The stop command reported success, but ZooKeeper's leader is still running.
+            let has_leader_survived = matches!(step, Step::StopLeader(_)) && taken.contains(&step);
+            if has_leader_survived && self.start.is_some() && changed_at.elapsed() >= STOP_WAIT {
+                self.abandon_switch(&mut taken).await?;
+                changed_at = Instant::now();
+            }
+
+            match self.action_for(&step, &taken) {
+                StepAction::Take => {
+                    if let Err(error) = self.take(step, goal, &answers, &mut taken).await {
+                        self.say("failed", &format!("{error:#}"));
+                        return self.overview().await;
                     }
-                    PROGRESS_TIMEOUT
+                    changed_at = Instant::now();
                 }
-                // A request may have to be repeated, but an operator's command runs only once.
-                Step::Ask(..) if taken.iter().filter(|earlier| **earlier == step).count() >= 3 => {
-                    PROGRESS_TIMEOUT
+                StepAction::WaitUpTo(limit) if changed_at.elapsed() < limit => sleep(PAUSE).await,
+                StepAction::WaitUpTo(_) | StepAction::End => {
+                    if step == Step::StartZooKeeper && taken.contains(&step) {
+                        self.say(
+                            "warning",
+                            "ZooKeeper was started, and may still be loading: ask again with --status",
+                        );
+                    }
+                    return Ok(answers);
                 }
-                Step::Ask(..) => Duration::MAX,
-                _ if taken.contains(&step) => PROGRESS_TIMEOUT,
-                _ => Duration::MAX,
-            };
+            }
+        }
+    }
 
-            if changed_at.elapsed() >= wait_limit {
-                if step == Step::StartZooKeeper && taken.contains(&step) {
-                    self.say(
-                        "warning",
-                        "ZooKeeper was started, and may still be loading: ask again with --status",
-                    );
-                }
-                return Ok(answers);
-            }
-            if wait_limit < Duration::MAX {
-                sleep(PAUSE).await;
-                continue;
-            }
-
-            if let Err(error) = self.take(step, goal, &answers, &mut taken).await {
-                self.say("failed", &format!("{error:#}"));
-                return self.overview().await;
-            }
-            changed_at = Instant::now();
+    /// Decides whether to take `step`, given the steps that this run has already `taken`.
+    fn action_for(&self, step: &Step, taken: &[Step]) -> StepAction {
+        let times_taken = taken.iter().filter(|earlier| *earlier == step).count();
+        match step {
+            Step::Done => StepAction::End,
+            // A run makes only one attempt to switch.
+            Step::Arm if times_taken > 0 => StepAction::End,
+            Step::StartZooKeeper if self.start.is_none() => StepAction::WaitUpTo(ELECTION_TIMEOUT),
+            Step::Wait => StepAction::WaitUpTo(PROGRESS_TIMEOUT),
+            // A request may have to be repeated, but an operator's command runs only once.
+            Step::Ask(..) if times_taken < ASK_ATTEMPTS_MAX => StepAction::Take,
+            _ if times_taken == 0 => StepAction::Take,
+            _ => StepAction::WaitUpTo(PROGRESS_TIMEOUT),
         }
     }
 
@@ -297,6 +323,7 @@ impl Coordinator {
             }
             (Step::Arm, Goal::Corral { options, .. }) => self.arm(answers, options).await?,
             (Step::StopFollowers(leader), Goal::Corral { stop, .. }) => {
+                // This also stops the leader, as soon as a member has its last commit.
                 let outcome = self.stop_zookeeper(answers, *leader, stop).await?;
                 if outcome == CommandOutcome::Succeeded {
                     taken.push(Step::StopLeader(*leader));
@@ -321,6 +348,7 @@ impl Coordinator {
         Ok(())
     }
 
+    /// Runs the check, and tells all members to take over when ZooKeeper stops.
     async fn arm(&self, answers: &Answers, options: SwitchOptions) -> Result<()> {
         if !self.check(options).await? && !options.ignores_changes {
             bail!("the check has found something to change. --force switches anyway");
@@ -349,6 +377,8 @@ impl Coordinator {
         }
     }
 
+    /// Asks each member for its report. One that does not run is asked twice, in case it is
+    /// restarting.
     async fn ask_for_reports(&self) -> Result<Answers> {
         let ask = |host| async move {
             let report: Report = self.via.ask(host, &AgentCommand::Report, &[]).await?;
@@ -422,6 +452,7 @@ impl Coordinator {
         serves
     }
 
+    /// Prints a line, with `word` in a column of its own.
     fn say(&self, word: &str, text: &str) {
         (self.print)(&format!("{word:<11} {text}"));
     }

@@ -1,4 +1,14 @@
 //! Draws conclusions about the whole ensemble from the reports of its members.
+//!
+//! The [plan](super::plan) and the verdict are built from these predicates. Some members may not
+//! have answered, so a conclusion such as "ZooKeeper may be started" rests on a majority of the
+//! voters.
+//!
+//! In a *takeover*, members turn their copies of ZooKeeper's tree into the data of a new ensemble.
+//! Its cluster id tells one takeover from another, and contains ZooKeeper's last epoch. In a
+//! *rollback*, members *retire* (stop serving), write an *export* (their state as a ZooKeeper
+//! snapshot), and *release* it (promise not to serve again). [`report`](crate::report) has both
+//! sequences.
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +44,7 @@ impl Overview {
         all.into_iter().filter(|id| !self.reports.get(id).is_some_and(&condition)).collect()
     }
 
+    /// Whether a majority of the voters has answered with a report that satisfies `condition`.
     pub(super) fn is_majority(&self, condition: impl Fn(&Report) -> bool) -> bool {
         let voters = self.voters();
         2 * self.members(condition).iter().filter(|id| voters.contains(id)).count() > voters.len()
@@ -46,12 +57,10 @@ impl Overview {
 
     /// The old voters that every following member reports as not serving.
     pub(super) fn old_voters_down(&self) -> BTreeSet<MemberId> {
-        let seen = self
-            .reports
-            .values()
-            .filter(|report| report.follows())
-            .map(|report| report.old_voters_down.clone());
-        seen.reduce(|one, other| &one & &other).unwrap_or_default()
+        let followers = self.reports.values().filter(|report| report.follows());
+        let down_by_member = followers.map(|report| report.old_voters_down.clone());
+        // `&` intersects two sets.
+        down_by_member.reduce(|one, other| &one & &other).unwrap_or_default()
     }
 
     /// Whether the members follow a leader that seems to have lost its majority, and none of them
@@ -60,12 +69,14 @@ impl Overview {
         let voters = self.old_servers().values().filter(|server| server.is_voter).count();
         let has_noticed =
             |report: &Report| report.has_data || matches!(report.phase, Phase::Drained | Phase::Deciding);
-        2 * self.old_voters_down().len() >= voters.max(1) && !self.reports.values().any(has_noticed)
+        let has_lost_majority = 2 * self.old_voters_down().len() >= voters.max(1);
+        has_lost_majority && !self.reports.values().any(has_noticed)
     }
 
-    /// Whether a member has stopped serving for the way back, or has already given up its data.
-    pub(crate) fn is_going_back(&self) -> bool {
-        // A member that has been down may still name the export of an earlier way back.
+    /// Whether a member has retired, or has already given up its data because ZooKeeper has an
+    /// export.
+    pub(crate) fn is_rolling_back(&self) -> bool {
+        // A member that has been down may still name the export of an earlier rollback.
         let newest = self.reports.values().filter_map(Report::cluster).map(ClusterId::get).max();
         let is_current = |export: &Export| export.cluster >= newest;
         let mut records = self.reports.values().map(|report| &report.record);
@@ -78,12 +89,13 @@ impl Overview {
         self.is_majority(|report| report.has_data && !report.record.is_released)
     }
 
-    /// Whether ZooKeeper serves in the epoch of an export, or a later one. With its data from
-    /// before the switch, it would be at least 16 epochs behind.
+    /// Whether ZooKeeper serves in the epoch of an export, or a later one. A takeover skips at
+    /// least 16 epochs, so ZooKeeper would be far behind with its data from before the switch.
     pub(super) fn zookeeper_serves_an_export(&self) -> bool {
         let mut pairs =
             self.reports.values().filter_map(|report| report.zookeeper_epoch.zip(report.export.as_ref()));
-        pairs.any(|(epoch, export)| epoch >= export.zxid >> 32) && !self.can_resume()
+        let has_reached_export = pairs.any(|(zookeeper_epoch, export)| zookeeper_epoch >= export.epoch());
+        has_reached_export && !self.can_resume()
     }
 
     /// ZooKeeper's servers, according to the most up-to-date member. A server often lists itself as
@@ -95,6 +107,7 @@ impl Overview {
         for (id, server) in &mut servers {
             let known = self.reports.values().filter_map(|report| report.record.old_servers.get(id));
             let hosts = [&server.host].into_iter().chain(known.map(|other| &other.host));
+            // Prefer a real name to a loopback address, and that to a wildcard.
             let best = hosts.min_by_key(|host| (is_wildcard(host), is_loopback(host))).cloned();
             server.host = best.unwrap_or_default();
         }
@@ -119,15 +132,22 @@ impl Overview {
         self.members_except(|report| is_idle(report) && !report.has_data).is_empty()
     }
 
-    /// Whether a member has the data of a takeover that a majority will never join.
+    /// Whether `holder` has the data of a takeover that a majority will never join.
     pub(super) fn is_outdated(&self, holder: &Report) -> bool {
-        let Some(cluster) = holder.cluster().filter(|_| holder.has_data) else { return false };
-        self.is_majority(|other| match other.cluster() {
-            _ if !other.has_data => {
+        let Some(cluster) = holder.cluster() else { return false };
+
+        let will_never_join = |other: &Report| {
+            if other.has_data {
+                // It belongs to another takeover, which is at least as recent.
+                other
+                    .cluster()
+                    .is_some_and(|theirs| theirs != cluster && epoch_of(theirs) >= epoch_of(cluster))
+            } else {
+                // It has promised not to join, or knows a later epoch of ZooKeeper.
                 other.record.consent == Consent::Withdrawn || other.record.epoch > epoch_of(cluster)
             }
-            own => own.is_some_and(|own| own != cluster && epoch_of(own) >= epoch_of(cluster)),
-        })
+        };
+        holder.has_data && self.is_majority(will_never_join)
     }
 
     /// Whether a member has data that is not outdated.

@@ -1,7 +1,9 @@
 //! Runs the operator's command templates, such as `ssh {host} ...`, against individual hosts.
 //!
 //! The coordinator has no network protocol of its own. It fills in a template's placeholders, and
-//! runs the result as a child process without a shell.
+//! runs the result as a child process without a shell. `--stop` and `--start` are run as they are.
+//! `--via` gets the further argument `--agent`, and so starts the [agent](crate::agent), which
+//! executes one command of the coordinator on that host.
 use proto::MemberId;
 use std::fmt;
 use std::process::Stdio;
@@ -23,7 +25,7 @@ const COMMAND_WAIT: Duration = Duration::from_secs(120);
 /// The timeout of an agent that only queries its member.
 const AGENT_WAIT: Duration = Duration::from_secs(20);
 
-/// A member or an old server, as the operator's commands name it.
+/// A member or a ZooKeeper server, as the operator's commands name it.
 #[derive(Clone, Debug)]
 pub struct Host {
     id: MemberId,
@@ -59,7 +61,8 @@ impl fmt::Display for Host {
     }
 }
 
-/// The words of a command, with placeholders for a host.
+/// The words of a command, with placeholders for a host. For server 2 at `zk-1.zk.svc`, `{host}` is
+/// that name, `{name}` is `zk-1`, and `{id}` is `2`.
 #[derive(Clone, Debug)]
 pub struct CommandTemplate(Vec<String>);
 
@@ -118,6 +121,8 @@ impl CommandTemplate {
     }
 }
 
+/// Runs a program with `input` on its standard input, and returns its standard output. If it fails,
+/// the error has the first three lines of its standard error.
 async fn execute(words: &[String], input: &[&[u8]], limit: Duration) -> Result<Vec<u8>> {
     let text = words.join(" ");
     let (program, arguments) = words.split_first().context("the command is empty")?;

@@ -1,7 +1,9 @@
 //! Stops and starts ZooKeeper's servers with the operator's `--stop` and `--start` commands.
 //!
 //! The order matters. The followers stop first, so that the leader can commit nothing more. The
-//! leader stops only once a member has *drained* it, that is, has received its last commit.
+//! leader stops only once a member has *drained* it, that is, has received its last commit. The
+//! members then take over. If the followers or the leader keep running, the switch is abandoned,
+//! and the servers are started again, provided that there is a `--start` command.
 use proto::MemberId;
 use std::pin::pin;
 use std::time::Duration;
@@ -24,7 +26,7 @@ const STRAGGLER_WAIT: Duration = Duration::from_millis(100);
 /// How long ZooKeeper may keep its majority after the stop commands have finished.
 pub(super) const STOP_WAIT: Duration = Duration::from_secs(10);
 
-/// The result of an operator's command for some old servers.
+/// The result of running an operator's command for some of ZooKeeper's servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CommandOutcome {
     /// It has succeeded for at least one server.
@@ -39,14 +41,14 @@ pub(super) enum CommandOutcome {
 enum DrainOutcome {
     /// A member has that commit, so the leader may be stopped.
     Drained,
-    /// The members have refused, or cannot be asked.
+    /// The members have given up their attempts to take over, or cannot be asked.
     Refused,
     /// The leader still has its majority, [`STOP_WAIT`] after the end of the stop commands.
     TimedOut,
 }
 
 impl Coordinator {
-    /// Stops all old servers, the leader last. Returns the outcome for the leader.
+    /// Stops all of ZooKeeper's servers, the leader last. Returns the outcome for the leader.
     ///
     /// Clients are blocked from the first stop on. So the members are asked right away to report
     /// when the leader may be stopped, which can be before the commands for the followers have
@@ -58,6 +60,8 @@ impl Coordinator {
         stop: &CommandTemplate,
     ) -> Result<CommandOutcome> {
         let followers = old_hosts(answers, |id| id != leader)?;
+
+        // `maybe_done` allows waiting for the followers again after the `select!`.
         let mut stopping_followers = pin!(maybe_done(self.run_all("stopping", stop, &followers)));
         let deadline = async {
             stopping_followers.as_mut().await;
@@ -88,6 +92,7 @@ impl Coordinator {
         }
     }
 
+    /// Waits until one member has the leader's last commit, or all have answered without it.
     async fn await_drain(&self, answers: &Answers) -> DrainOutcome {
         let ask = |host| self.via.ask::<Report>(host, &AgentCommand::AwaitDrain, &[]);
         let mut reports: FuturesUnordered<_> = answers.hosts.values().map(ask).collect();
@@ -119,13 +124,15 @@ impl Coordinator {
             return Ok(());
         }
 
-        // A command makes only one attempt, so the members must not be armed again.
+        // A run makes only one attempt. Marking the step as taken keeps it from arming the members
+        // again.
         taken.push(Step::Arm);
         let following = answers.overview.members(|report| report.runs() && !report.has_data);
         self.ask_and_report(&answers, &following, Request::Cancel).await;
 
         let answers = self.ask_for_reports().await?;
-        // Otherwise the plan first collects the promises of a majority.
+        // Start ZooKeeper at once only if no member can take over. Otherwise the plan first makes a
+        // majority promise to join no takeover.
         if answers.overview.is_disarmed() {
             self.start_old_servers(&answers, |_| true).await?;
             taken.push(Step::StartZooKeeper);

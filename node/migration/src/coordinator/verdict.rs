@@ -1,4 +1,8 @@
 //! Summarizes a migration in one line: who serves, at which zxid, and what to do next.
+//!
+//! This *verdict* ends each run of `corral migrate --via`. It is derived from the members' reports,
+//! through the predicates of [`Overview`]. In its texts, "the way back" is a rollback to ZooKeeper.
+//! `docs/reference/migration.md` explains each verdict to the operator.
 use proto::Zxid;
 
 use super::overview::Overview;
@@ -9,9 +13,10 @@ use crate::report::{Phase, Report};
 pub(super) enum Serves {
     Corral,
     ZooKeeper,
+    /// Split brain: ZooKeeper was started with its old data after the switch.
     Both,
     Nobody,
-    /// The reports are inconclusive, or the way back must be completed first.
+    /// The reports are inconclusive, or a rollback must be completed first.
     Undecided,
 }
 
@@ -20,15 +25,17 @@ pub(super) fn verdict(overview: &Overview) -> (Serves, String) {
     let corral_serves = overview.reports.values().any(|report| report.phase == Phase::Serving);
     match (corral_serves, overview.zookeeper_serves()) {
         (true, false) => (Serves::Corral, with_corral(overview)),
+        // No majority of the members is known to have taken over.
         (false, true) if !overview.is_established() => (Serves::ZooKeeper, with_zookeeper(overview)),
-        (false, true) if overview.zookeeper_serves_an_export() => (
-            Serves::Undecided,
-            "UNFINISHED. ZooKeeper serves with Corral's data, which the members still hold. Repeat --back".to_owned(),
-        ),
+        (false, true) if overview.zookeeper_serves_an_export() => {
+            let text = "UNFINISHED. ZooKeeper serves with Corral's data, which the members still hold. \
+                        Repeat --back";
+            (Serves::Undecided, text.to_owned())
+        }
         (_, true) => (
             Serves::Both,
-            "ZOOKEEPER SERVES AGAIN, and lacks all writes since the switch. Stop all its servers now. What it \
-             has accepted since its start is only in its files: keep them"
+            "ZOOKEEPER SERVES AGAIN, and lacks all writes since the switch. Stop all its servers now. \
+             What it has accepted since its start is only in its files: keep them"
                 .to_owned(),
         ),
         (false, false) => match why_unknown(overview) {
@@ -54,13 +61,14 @@ fn why_unknown(overview: &Overview) -> Option<String> {
     }
 }
 
+/// The line if only Corral serves.
 fn with_corral(overview: &Overview) -> String {
     let serving = overview.reports.values().filter(|report| report.phase == Phase::Serving);
     let zxid = serving.filter_map(|report| report.record.origin.as_ref()?.zxid).max().map(Zxid::new);
     let since = zxid.map(|zxid| format!(", with all that ZooKeeper had at zxid {zxid}")).unwrap_or_default();
 
-    let todo = match &overview.members_except(|report| report.phase == Phase::Serving || report.is_ordinary)[..]
-    {
+    let not_serving = overview.members_except(|report| report.phase == Phase::Serving || report.is_ordinary);
+    let todo = match &not_serving[..] {
         [] => "Nothing is left to do for the switch".to_owned(),
         others => format!(
             "The members {others:?} do not serve, or were not reached: start them, or read their logs"
@@ -69,6 +77,7 @@ fn with_corral(overview: &Overview) -> String {
     format!("Corral serves{since}. {todo}. Never start ZooKeeper with its old data")
 }
 
+/// The line if only ZooKeeper serves.
 fn with_zookeeper(overview: &Overview) -> String {
     let zxid = overview.reports.values().filter_map(|report| report.zxid).max().map(Zxid::new);
     let at = zxid.map(|zxid| format!(", at zxid {zxid}")).unwrap_or_default();
@@ -94,6 +103,7 @@ fn with_zookeeper(overview: &Overview) -> String {
     format!("ZooKeeper serves{at}{down}. {todo}")
 }
 
+/// The advice if neither ensemble serves.
 fn without_service(overview: &Overview) -> String {
     let holders = overview.members(|report| overview.holds_data(report));
     let down = overview.members_except(Report::runs);
@@ -101,11 +111,12 @@ fn without_service(overview: &Overview) -> String {
 
     if let Some(leader) = drained.and_then(|report| report.leader) {
         format!(
-            "Stop ZooKeeper's server {leader}, and the members take over. Or run --cancel, and start its followers"
+            "Stop ZooKeeper's server {leader}, and the members take over. Or run --cancel, and start \
+             its followers"
         )
     } else if overview.is_abandoned() {
         "Start ZooKeeper, which has lost nothing".to_owned()
-    } else if overview.is_going_back() {
+    } else if overview.is_rolling_back() {
         let or_cancel = if overview.can_resume() { ", or serve again with --cancel" } else { "" };
         let when =
             if overview.is_majority(Report::runs) { "" } else { " when a majority of the members runs" };
@@ -118,8 +129,8 @@ fn without_service(overview: &Overview) -> String {
         format!("The members {holders:?} have ZooKeeper's data. Repeat --switch, or read the members' logs")
     } else {
         format!(
-            "The members {holders:?} have ZooKeeper's data: start the members {down:?}, and repeat --switch. If \
-             they cannot run, --cancel tells whether ZooKeeper may be started"
+            "The members {holders:?} have ZooKeeper's data: start the members {down:?}, and repeat \
+             --switch. If they cannot run, --cancel tells whether ZooKeeper may be started"
         )
     }
 }

@@ -1,4 +1,7 @@
-//! Ends the migration of one member, so that ZooKeeper can be removed.
+//! Ends the migration of one member (`corral migrate --finish`), so that ZooKeeper can be removed.
+//!
+//! The command removes `corral.migrateFrom` from the member's configuration, and deletes
+//! `dataDir/migration`. A rollback with `--back` is impossible afterwards.
 //!
 //! A member that Corral's package has installed beside ZooKeeper uses ZooKeeper's `zoo.cfg`, user
 //! and `dataDir`. Removing ZooKeeper's package would delete them. So `own_files` finds new places
@@ -40,6 +43,9 @@ pub fn run(config: &Config, zoo_cfg: Option<&Path>, print: Print) -> Result<()> 
         bail!("{alarm}: stop it first");
     }
 
+    // The member must move if it uses the files or the user of ZooKeeper's package. Otherwise only
+    // its file is edited. A container may have no file at all, and the operator must edit its
+    // variables.
     let installed = container::installed_file(&LocalHost).filter(|_| zoo_cfg.is_none());
     let own_files = installed.map(OwnFiles::plan).transpose()?;
     let files_to_move = own_files.filter(|files| files.moves_anything() || Service::runs_as_zookeeper());
@@ -48,7 +54,8 @@ pub fn run(config: &Config, zoo_cfg: Option<&Path>, print: Print) -> Result<()> 
         (None, Some(file)) => edit_in_place(config, file, print)?,
         (None, None) => ensure!(
             config.migrate_from.is_none(),
-            "remove `corral.migrateFrom` from the variables of this container, and repeat the command in the new one"
+            "remove `corral.migrateFrom` from the variables of this container, and repeat the command \
+             in the new one"
         ),
     }
 
@@ -130,6 +137,8 @@ fn leave_package(config: &Config, files: &OwnFiles, print: Print) -> Result<()> 
     Ok(())
 }
 
+/// Copies the data from `old` to `new`, writes the new configuration, and switches the service over
+/// to both. If the new configuration is unusable, the old installation stays in effect.
 fn move_member(
     old: &DataDirs,
     new: &DataDirs,
@@ -138,24 +147,28 @@ fn move_member(
     print: Print,
 ) -> Result<()> {
     let before = fs::metadata(&old.state).with_context(|| format!("cannot read {}", old.state.display()))?;
+    let old_owner = (before.uid(), before.gid());
     let parents = || [&new.state, &new.log].into_iter().filter_map(|dir| dir.parent());
+    // Copies the data unless it is already in `dirs`, and gives it to a user and a group.
     let relocate_to = |dirs: &DataDirs, owner: (u32, u32)| {
         offline::relocate(old, dirs, owner)?;
         anyhow::Ok(parents().try_for_each(|parent| chown(parent, Some(owner.0), Some(owner.1)))?)
     };
 
-    // This also fails if the member is running outside the service.
-    offline::relocate(old, old, (before.uid(), before.gid()))?;
+    // Nothing is copied here, but this fails if the member is running outside the service.
+    offline::relocate(old, old, old_owner)?;
 
+    // Prepare the new installation. After a failure, give the data back to its old owner.
     let prepared = files.write(new, service.owner).and_then(|staged| {
         relocate_to(new, service.owner)?;
         service.check_configuration(&staged)
     });
     if let Err(error) = prepared {
-        relocate_to(old, (before.uid(), before.gid()))?;
+        relocate_to(old, old_owner)?;
         return Err(error);
     }
 
+    // Switch over to the new installation.
     Service::run_as_corral()?;
     OwnFiles::activate()?;
     print(&format!("moved       the configuration is {}, and the user is corral", own_files::ZOO_CFG));

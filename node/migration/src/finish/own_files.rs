@@ -1,4 +1,13 @@
-//! Finds a new place for each file of a member that ZooKeeper's package would delete.
+//! Finds a new place for each file of a member that removing ZooKeeper's package would delete.
+//!
+//! A member that was installed beside ZooKeeper uses its `zoo.cfg` and the paths in it. At the end
+//! of the migration, the member gets its own files in three steps:
+//!
+//! 1. [`OwnFiles::plan`] rewrites the configuration in memory. For example,
+//!    `dataDir=/var/lib/zookeeper` becomes `dataDir=/var/lib/corral`.
+//! 2. [`OwnFiles::write`] copies the files that it names, such as key stores, and writes the new
+//!    `zoo.cfg` under a staging name. The caller copies log and state.
+//! 3. [`OwnFiles::activate`] renames that `zoo.cfg`, so that the next start uses it.
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -34,6 +43,7 @@ pub(super) struct OwnFiles {
     flags: Vec<String>,
     /// The new path for each old one.
     paths: BTreeMap<PathBuf, PathBuf>,
+    /// Whether the current `zoo.cfg` itself is in one of the [`PACKAGE_DIRS`].
     is_file_in_package: bool,
     /// Whether the current file is readable by all users.
     is_public: bool,
@@ -45,6 +55,7 @@ impl OwnFiles {
         let is_public = fs::metadata(file).is_ok_and(|found| found.permissions().mode() & 0o004 != 0);
         let mut files = Self { is_file_in_package: is_in_package(file), is_public, ..Self::default() };
 
+        // Maps each line and each Java flag to its new value, and records the paths that move.
         let mut change =
             |key: &str, value: &str| final_value(key, value).map(|value| files.relocate(key, value));
         let zoo_cfg = rewrite::with_values(file, &LocalHost, &mut change)?;
@@ -62,6 +73,7 @@ impl OwnFiles {
 
     /// If `value` ends in a path inside ZooKeeper's package, returns it with the new path.
     fn relocate(&mut self, key: &str, value: String) -> String {
+        // The path may follow a prefix such as `file:`.
         let (scheme, path) = value.split_at(value.find('/').unwrap_or(0));
         let old = Path::new(path);
         if !is_in_package(old) {
@@ -96,12 +108,12 @@ impl OwnFiles {
         DataDirs { member: old.member, log, state }
     }
 
-    /// Writes all files for the member with these directories. Returns the path of the staged
-    /// `zoo.cfg`.
+    /// Writes all files for the member with these directories, and with this user and group as
+    /// `owner`. Returns the path of the staged `zoo.cfg`.
     pub(super) fn write(&self, dirs: &DataDirs, owner: (u32, u32)) -> Result<PathBuf> {
         let data_dir = dirs.state.parent().unwrap_or(Path::new(DATA_DIR));
         let create = |file: &Path, bytes: &[u8]| {
-            // The member writes only outside /etc.
+            // Files in /etc belong to root (0), because the member only reads them.
             let user = if file.starts_with(CONFIG_DIR) { 0 } else { owner.0 };
             create_file(file, bytes, (user, owner.1))
                 .with_context(|| format!("cannot write {}", file.display()))

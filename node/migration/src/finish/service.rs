@@ -1,4 +1,7 @@
 //! Controls the systemd unit `corral.service`, and checks whether its member is in sync.
+//!
+//! `corral migrate --finish` uses this to restart a member safely, and to change its user from
+//! ZooKeeper's to `corral`.
 use std::fs;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -13,6 +16,7 @@ use proto::server_line::is_wildcard;
 
 use crate::control::ignore_missing;
 
+/// The units of Corral's package. The first is the member itself.
 const UNITS: [&str; 2] = ["corral", "corral-backup"];
 
 /// The timeout of one query.
@@ -23,12 +27,14 @@ const SYNC_PAUSE: Duration = Duration::from_millis(200);
 
 /// The service of this host.
 pub(super) struct Service {
-    /// The user `corral`, and its group.
+    /// The ids of the user `corral` and of its group.
     pub(super) owner: (u32, u32),
     pub(super) is_active: bool,
 }
 
 impl Service {
+    /// Looks up the service's user, and whether the service runs.
+    ///
     /// # Errors
     /// There is no user `corral`.
     pub(super) fn find() -> Result<Self> {
@@ -68,6 +74,7 @@ fn user_setting(unit: &str) -> PathBuf {
     format!("/etc/systemd/system/{unit}.service.d/zookeeper.conf").into()
 }
 
+/// Runs a command, and returns its standard output.
 fn output(command: &mut Command) -> Result<String> {
     let program = command.get_program().display().to_string();
     let output = command.output().with_context(|| format!("cannot run {program}"))?;
@@ -85,6 +92,7 @@ pub(super) fn check_in_sync(config: &Config) -> Result<()> {
 
     let host = if is_wildcard(&listen.host) { "localhost".to_owned() } else { with_brackets(&listen.host) };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    // Corral's four-letter word `iall` asks whether all voters are in sync.
     let answer = runtime.block_on(send_word("iall", &format!("{host}:{}", listen.port), ANSWER_WAIT))?;
     ensure!(answer.trim() == "in sync", "{}", answer.trim());
     Ok(())

@@ -1,4 +1,9 @@
-//! Feeds a member's observations of ZooKeeper into the proof for one attempt to switch.
+//! Tracks one attempt of a member to take over from ZooKeeper.
+//!
+//! An attempt begins when the operator *arms* the member, that is, tells it to take over as soon as
+//! ZooKeeper stops. It collects events from two sources: the connection to ZooKeeper's leader, and
+//! the [`QuorumWatch`], which notices when servers exit. From them, the [`Proof`] decides whether
+//! the *mirror*, the member's copy of the tree, has ZooKeeper's last commit.
 use proto::MemberId;
 use std::time::Instant;
 
@@ -13,9 +18,11 @@ use crate::review::check_digest;
 
 /// One attempt to take over. It exists while the member is armed.
 pub(super) struct Attempt {
+    /// ZooKeeper's leader when the attempt began.
     pub(super) leader: MemberId,
     pub(super) watch: QuorumWatch,
     proof: Proof,
+    /// Whether to accept a tree that differs from the leader's digest.
     ignores_digest: bool,
 }
 
@@ -39,7 +46,8 @@ impl Attempt {
         Ok(Self { leader, watch, proof, ignores_digest })
     }
 
-    /// Adds the follower's new events, which have produced `mirror`, and returns the decision.
+    /// Adds the new events of the leader's connection, which have produced `mirror`, and those of
+    /// the watch. Returns the decision.
     ///
     /// # Errors
     /// The reason why this attempt has ended.

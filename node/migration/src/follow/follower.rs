@@ -1,8 +1,16 @@
 //! Follows ZooKeeper's leader as an observer, and applies its transactions to the mirror.
 //!
-//! The *mirror* is an in-memory copy of ZooKeeper's state. To learn how current it is, the follower
-//! sends *barriers*: once the leader has answered one, the mirror has everything that the leader
-//! had committed when the barrier was sent.
+//! The *mirror* is an in-memory copy of ZooKeeper's state. The *follower* is the member's thread
+//! that keeps it current, not a ZooKeeper follower. It repeats these steps:
+//!
+//! 1. Try each of ZooKeeper's voters, until one turns out to be the leader.
+//! 2. Receive a snapshot, or only the transactions that the mirror lacks.
+//! 3. Apply each committed transaction, until the connection ends.
+//!
+//! The thread shares a [`Progress`] with the member's main loop, the
+//! [supervisor](super::supervisor). To learn how current the mirror is, the supervisor sends
+//! *barriers*: once the leader has answered one, the mirror has everything that the leader had
+//! committed when the barrier was sent.
 use proto::MemberId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,6 +50,7 @@ pub(super) struct Progress {
     pub(super) epoch: u64,
     /// Whether a leader is sending its snapshot.
     pub(super) is_receiving_snapshot: bool,
+    /// ZooKeeper's current server lines.
     lines: ServerLines,
     /// The servers of `lines`.
     pub(super) servers: BTreeMap<MemberId, OldServer>,
@@ -49,7 +58,7 @@ pub(super) struct Progress {
     pub(super) publishes_client_ports: bool,
     /// The last connection that has completed its handshake.
     pub(super) connection: Option<LeaderConnection>,
-    /// The events that the supervisor has not taken yet.
+    /// The observations for the [proof](super::proof) that the supervisor has not taken yet.
     pub(super) events: Vec<Event>,
     /// Which ensemble serves, or `None` while the member follows.
     pub(super) sighting: Option<Sighting>,
@@ -69,10 +78,11 @@ pub(super) struct LeaderConnection {
     pub(super) epoch: u64,
     /// The round trip of the last barrier.
     pub(super) lag: Duration,
-    /// When the last answered barrier was sent.
+    /// When the last answered barrier was sent. The mirror has all commits until then.
     complete_until: Instant,
     /// `None` once the connection is closed.
     sender: Option<PacketSender>,
+    /// When the barrier in flight was sent, if there is one.
     barrier_sent_at: Option<Instant>,
 }
 
@@ -97,6 +107,7 @@ impl LeaderConnection {
 /// The thread that decodes and applies.
 pub(super) struct Follower {
     old: Arc<OldEnsemble>,
+    /// The member's own configuration.
     new: Config,
     progress: Arc<Mutex<Progress>>,
     runtime: Handle,
@@ -118,7 +129,9 @@ impl Follower {
         Ok(thread::spawn(|| follower.run()))
     }
 
+    /// Follows one leader after the other. Returns the reason why the thread ends.
     fn run(self) -> anyhow::Error {
+        // Both count only connections that have ended during the handshake.
         let mut failures = 0;
         let mut mismatches = 0;
         let log_limiter = LogLimiter::default();
@@ -133,6 +146,7 @@ impl Follower {
                 // A single mismatch is usually a race, because a leader sends transactions before
                 // it applies them. Request a snapshot only after the second.
                 let Err(error) = self.follow(*id, voter, mismatches > 1) else { continue };
+                // A retry cannot fix these errors.
                 if error.is::<ConfigError>() || error.is::<InvalidPath>() {
                     return ConfigError::general(format!("{error:#}")).into();
                 }
@@ -183,13 +197,9 @@ impl Follower {
         let (link, sender) =
             self.runtime.block_on(async { LeaderLink::start(stream, self.old.config.silence_max()) });
 
-        let last_zxid = self
-            .progress
-            .lock()
-            .mirror
-            .as_ref()
-            .filter(|_| !needs_snapshot)
-            .map_or(Zxid::ZERO, Mirror::last_zxid);
+        // The leader answers zxid 0 with a snapshot.
+        let mirror_zxid = self.progress.lock().mirror.as_ref().map_or(Zxid::ZERO, Mirror::last_zxid);
+        let last_zxid = if needs_snapshot { Zxid::ZERO } else { mirror_zxid };
         let mut learner =
             Learner::start(link, |packet| drop(sender.send(packet)), self.old.observer_id.get(), last_zxid);
 
@@ -218,6 +228,8 @@ impl Follower {
         }
     }
 
+    /// Processes one message of the leader. `fuzzy` is a snapshot that is not consistent yet: it
+    /// takes the transactions until the handshake is complete, and then replaces the mirror.
     fn handle(
         &self,
         message: LeaderMessage,
@@ -234,12 +246,8 @@ impl Follower {
             LeaderMessage::Snapshot(mirror) => *fuzzy = Some(*mirror),
             LeaderMessage::Ahead => bail!(Mismatch),
             LeaderMessage::Committed(txn) => {
-                fuzzy
-                    .as_mut()
-                    .or(progress.mirror.as_mut())
-                    .context(Mismatch)?
-                    .apply(&txn)
-                    .context(Mismatch)?;
+                let target = fuzzy.as_mut().or(progress.mirror.as_mut()).context(Mismatch)?;
+                target.apply(&txn).context(Mismatch)?;
                 progress.events.push(Event::Committed { at: Instant::now() });
                 if let Some(lines) = txn.server_lines() {
                     progress.events.push(Event::VotersChanged);
@@ -272,11 +280,13 @@ impl Follower {
     fn set_servers(&self, progress: &mut Progress, lines: &str) -> Result<()> {
         progress.lines = self.old.server_lines(lines)?;
         progress.servers = progress.lines.iter().map(|(id, line)| (*id, self.old.server(line))).collect();
+        // In a server line, the client port follows a semicolon.
         progress.publishes_client_ports = lines.contains(';');
         Ok(())
     }
 }
 
+/// The leader's transactions do not continue the mirror.
 #[derive(Debug, thiserror::Error)]
 #[error("its history does not continue this copy; if that lasts, the tree is copied again")]
 struct Mismatch;

@@ -1,4 +1,8 @@
 //! Queries the running ZooKeeper servers for facts that their `zoo.cfg` does not show.
+//!
+//! This is part of the check before a switch. It asks each server for its version and settings,
+//! reads the Java flags of the server on this host, and passes them to the [review](crate::review).
+//! Each result is a [`Finding`] for the operator.
 use proto::MemberId;
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
@@ -16,30 +20,35 @@ use crate::review::{Finding, FindingKind, review_files, review_settings, review_
 /// The releases whose formats and protocol are known.
 const KNOWN_VERSIONS: [&str; 6] = ["3.4.", "3.5.", "3.6.", "3.7.", "3.8.", "3.9."];
 
-/// Reviews versions, settings and addresses. `publishes_client_ports` tells whether the server
-/// lines in `/zookeeper/config` have client ports.
+/// Reviews versions, settings and addresses. `file` is ZooKeeper's `zoo.cfg`, and `new` is the
+/// member's configuration. `publishes_client_ports` tells whether the server lines in
+/// `/zookeeper/config` have client ports.
 pub(super) async fn inspect(
     servers: &BTreeMap<MemberId, OldServer>,
     publishes_client_ports: bool,
     file: &ZooKeeperConfig,
     new: &Config,
 ) -> Vec<Finding> {
+    // Prefer the flags of the running process to those in ZooKeeper's scripts.
     let process = process_flags::find(file);
     let old = process.as_ref().unwrap_or(file);
     let known = old.effective();
     let of_servers = join_all(servers.iter().map(|(id, server)| inspect_server(*id, server, &known, new)));
     let mut findings = of_servers.await.concat();
 
+    // ZooKeeper still occupies its ports, which does not count against the member's start.
     let addresses = servers.values().flat_map(|server| &server.addresses);
     let ports = addresses.filter_map(|address| address.rsplit(':').next()?.parse().ok());
-    findings.extend(review_start(new, &ports.chain(old.ports()).chain(file.ports()).collect::<Vec<_>>()));
+    let old_ports: Vec<u16> = ports.chain(old.ports()).chain(file.ports()).collect();
+    findings.extend(review_start(new, &old_ports));
+
     findings.extend(review_files(old, new));
-    findings.extend(process.is_none().then(|| {
-        FindingKind::Note.with(
-            "the Java flags of ZooKeeper's process were not seen: compare its JAAS file, `skipACL`, `superDigest` \
-             and `jute.maxbuffer` yourself",
-        )
-    }));
+    if process.is_none() {
+        findings.push(FindingKind::Note.with(
+            "the Java flags of ZooKeeper's process were not seen: compare its JAAS file, `skipACL`, \
+             `superDigest` and `jute.maxbuffer` yourself",
+        ));
+    }
 
     if !takes_over_an_address(servers, new).await {
         let mut text =
@@ -47,8 +56,8 @@ pub(super) async fn inspect(
                         string, or give them the old names after the switch"
                 .to_owned();
         if publishes_client_ports {
-            text += ". ZooKeeper's server lines have client ports, so Curator knows only those addresses: keep \
-                     the names, or remove the client ports from those lines";
+            text += ". ZooKeeper's server lines have client ports, so Curator knows only those \
+                     addresses: keep the names, or remove the client ports from those lines";
         }
         findings.push(FindingKind::NewAddress.with(text));
     }
@@ -58,6 +67,7 @@ pub(super) async fn inspect(
     findings
 }
 
+/// Reviews the version and the settings of one server. `known` has the settings to assume for it.
 async fn inspect_server(
     id: MemberId,
     server: &OldServer,
@@ -95,11 +105,14 @@ async fn inspect_server(
     findings
 }
 
-/// Whether an old server runs on this host, with one of this member's client ports.
+/// Whether a ZooKeeper server runs on this host, with one of this member's client ports.
 async fn takes_over_an_address(servers: &BTreeMap<MemberId, OldServer>, new: &Config) -> bool {
     let own = [new.client_listen.as_ref(), new.tls.as_ref().and_then(|tls| tls.listen.as_ref())];
     let lookups = servers.values().flat_map(|server| &server.addresses).map(lookup_host);
-    join_all(lookups).await.into_iter().flatten().flatten().any(|old| {
-        own.iter().flatten().any(|listen| listen.port == old.port()) && UdpSocket::bind((old.ip(), 0)).is_ok()
+    let mut old_addresses = join_all(lookups).await.into_iter().flatten().flatten();
+    old_addresses.any(|old| {
+        let is_own_port = own.iter().flatten().any(|listen| listen.port == old.port());
+        // Binding succeeds only if the address belongs to this host.
+        is_own_port && UdpSocket::bind((old.ip(), 0)).is_ok()
     })
 }

@@ -1,4 +1,4 @@
-//! Moves bytes between the leader's socket and the thread that decodes them.
+//! Moves bytes between the socket to ZooKeeper's leader and the thread that decodes them.
 //!
 //! During a snapshot, ZooKeeper's leader queues all new transactions on its heap, without a limit.
 //! A stalled decoder would endanger it. So a separate task owns the socket, and closes it when the
@@ -15,6 +15,7 @@ use tokio::time::timeout;
 /// How long the decoder may leave a full buffer untouched.
 const STALL_MAX: Duration = Duration::from_secs(5);
 
+/// The buffer between the socket and the decoder has up to 1,024 chunks, one for each read.
 const CHUNK_BYTES: usize = 64 << 10;
 const BUFFERED_CHUNKS_MAX: usize = 1_024;
 
@@ -25,7 +26,9 @@ pub(super) type PacketSender = mpsc::UnboundedSender<Bytes>;
 /// senders are dropped.
 pub(super) struct LeaderLink {
     chunks: mpsc::Receiver<Bytes>,
+    /// The unread rest of the last chunk.
     current: Bytes,
+    /// Why the task has stopped reading: `Ok` if the leader has closed the connection.
     end: oneshot::Receiver<io::Result<()>>,
 }
 
@@ -34,22 +37,20 @@ impl LeaderLink {
     pub(super) fn start(stream: Box<dyn PeerStream>, silence_max: Duration) -> (Self, PacketSender) {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let (sender, mut packets) = mpsc::unbounded_channel::<Bytes>();
-        let (received, chunks) = mpsc::channel(BUFFERED_CHUNKS_MAX);
-        let (ended, end) = oneshot::channel();
+        let (chunk_sender, chunks) = mpsc::channel(BUFFERED_CHUNKS_MAX);
+        let (end_sender, end) = oneshot::channel();
 
         tokio::spawn(async move {
             let stalled = |reason| io::Error::new(ErrorKind::TimedOut, reason);
             let read = async {
                 loop {
                     let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
-                    if timeout(silence_max, reader.read_buf(&mut chunk))
-                        .await
-                        .map_err(|_| stalled("the leader is silent"))??
-                        == 0
-                    {
+                    let result = timeout(silence_max, reader.read_buf(&mut chunk)).await;
+                    let length = result.map_err(|_| stalled("the leader is silent"))??;
+                    if length == 0 {
                         return Ok(());
                     }
-                    received
+                    chunk_sender
                         .send_timeout(chunk.freeze(), STALL_MAX)
                         .await
                         .map_err(|_| stalled("this host is too slow"))?;
@@ -57,16 +58,17 @@ impl LeaderLink {
             };
 
             let write = async {
+                // Send packets until a write fails, or all senders are dropped.
                 while let Some(packet) = packets.recv().await
                     && writer.write_all(&packet).await.is_ok()
                     && writer.flush().await.is_ok()
                 {}
                 // Keep reading, because the leader's last transactions may still be unread.
-                received.closed().await;
+                chunk_sender.closed().await;
             };
 
             tokio::select! {
-                result = read => drop(ended.send(result)),
+                result = read => drop(end_sender.send(result)),
                 () = write => {}
             }
         });
@@ -78,6 +80,7 @@ impl Read for LeaderLink {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.current.is_empty() {
             let Some(chunk) = self.chunks.blocking_recv() else {
+                // The task has ended. Return its error, or else the end of the stream.
                 return self.end.try_recv().unwrap_or(Ok(())).map(|()| 0);
             };
             self.current = chunk;

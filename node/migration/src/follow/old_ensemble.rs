@@ -1,4 +1,9 @@
 //! Tracks the servers of the ZooKeeper ensemble, and connects to its leader.
+//!
+//! A migrating member connects to the leader's quorum port as an observer, with TLS and SASL if
+//! ZooKeeper requires them. The servers come from ZooKeeper's `zoo.cfg` at first, and later from
+//! the server lines that the leader sends. An ensemble that cannot be taken over safely is
+//! rejected.
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -33,6 +38,7 @@ pub(crate) struct OldEnsemble {
     pub(super) config: ZooKeeperConfig,
     pub(super) observer_id: MemberId,
     tls: Option<Connector>,
+    /// User and password for SASL between the servers.
     login: Option<(String, Secret)>,
 }
 
@@ -46,14 +52,17 @@ impl OldEnsemble {
 
         let ensemble = Self {
             config,
+            // ZooKeeper's ids are signed 64-bit numbers.
             observer_id: MemberId::new((OBSERVER_ID_BASE + member.get()) % (1 << 63)),
             tls,
             login,
         };
+        // Validate the server lines of `zoo.cfg`.
         ensemble.server_lines("")?;
         Ok(ensemble)
     }
 
+    /// The server with this line, with the addresses of its client port.
     pub(super) fn server(&self, line: &ServerLine) -> OldServer {
         let addresses =
             client_addresses(line, self.config.client_port(), self.config.text("clientPortAddress"));
@@ -65,8 +74,9 @@ impl OldEnsemble {
     /// `0.0.0.0`.
     ///
     /// # Errors
-    /// A server has the observer's id, so the leader would count the observer in its place. Or a
-    /// minority can commit, so the loss of a majority would prove nothing.
+    /// A server has the observer's id, so the leader would count the observer in its place. Or
+    /// there is only one voter. Or a minority can commit, so the loss of a majority would prove
+    /// nothing.
     pub(super) fn server_lines(&self, lines: &str) -> Result<ServerLines> {
         let mut servers = ServerLines::new();
         for (id, text) in lines.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('=')) {
@@ -99,7 +109,8 @@ impl OldEnsemble {
             special_quorum_key(self.config.entries(), &voters).or(special_quorum_key(reported, &voters))
         {
             bail!(ConfigError::general(format!(
-                "ZooKeeper has `{key}`, so its quorum is not a plain majority: stop it, and use `corral import`"
+                "ZooKeeper has `{key}`, so its quorum is not a plain majority: stop it, and use \
+                 `corral import`"
             )));
         }
         Ok(servers)
@@ -124,7 +135,8 @@ impl OldEnsemble {
     }
 
     /// Waits until a new leader has its quorum. ZooKeeper 3.4.6 would count this observer among the
-    /// servers that choose the epoch, in place of a voter that may know a higher one.
+    /// servers that choose the epoch, in place of a voter that may know a higher one. Returns
+    /// `false` if the address belongs to a member of Corral.
     async fn is_established(&self, voter: &ServerLine) -> bool {
         loop {
             match ServerState::at_any(&self.server(voter).addresses).await {

@@ -13,9 +13,14 @@ pub(super) fn find(server: &ZooKeeperConfig) -> Option<ZooKeeperConfig> {
     fs::read_dir("/proc").ok()?.flatten().find_map(|process| read(&process.path(), server))
 }
 
+/// The configuration of the process with this directory in `/proc`, if it is ZooKeeper and has the
+/// `dataDir` of `server`.
 fn read(process: &Path, server: &ZooKeeperConfig) -> Option<ZooKeeperConfig> {
     let text = |name| fs::read(process.join(name)).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let command = text("cmdline").ok()?;
+    if !command.contains("QuorumPeerMain") {
+        return None;
+    }
 
     // Java replaces `@FILE` by the arguments in that file.
     let expand = |word: &str| match word.strip_prefix('@') {
@@ -25,18 +30,17 @@ fn read(process: &Path, server: &ZooKeeperConfig) -> Option<ZooKeeperConfig> {
         }),
         None => Some(vec![word.to_owned()]),
     };
-    let expanded: Vec<Vec<String>> = command
-        .contains("QuorumPeerMain")
-        .then(|| command.split('\0').map(expand).collect::<Option<_>>())??;
+    let expanded: Vec<Vec<String>> = command.split('\0').map(expand).collect::<Option<_>>()?;
     let words: Vec<&str> = expanded.iter().flatten().map(String::as_str).collect();
 
     // A wrapper script that waits for Java has the same class among its arguments, but not the
     // flags.
-    let main = words
-        .iter()
-        .position(|word| word.ends_with("QuorumPeerMain"))
-        .filter(|_| words[0].ends_with("java"))?;
+    let main = words.iter().position(|word| word.ends_with("QuorumPeerMain"))?;
+    if !words[0].ends_with("java") {
+        return None;
+    }
 
+    // The command line is `java FLAGS... QuorumPeerMain ZOO_CFG`.
     let mut config =
         ZooKeeperConfig::load(&process.join("cwd").join(words.get(main + 1)?), &LocalHost).ok()?;
     let environment = text("environ").unwrap_or_default();

@@ -1,8 +1,9 @@
 //! Decides from observed events whether a copy has the last write that ZooKeeper has acknowledged.
 //!
-//! A member may take over only if ZooKeeper can commit nothing more and all its commits have
-//! arrived. A *barrier* shows the latter: the leader answers it after everything that it had
-//! committed before. The proof has four parts, in this order:
+//! A member copies ZooKeeper's tree as an observer. It may *take over*, and serve from that copy,
+//! only if ZooKeeper can commit nothing more and all its commits have arrived. A *barrier* shows
+//! the latter: it is a packet that the leader answers after everything that it had committed
+//! before. The leader is then *drained*. The proof has four parts, in this order:
 //!
 //! 1. Enough followers have exited that the leader has no majority, and they stay down.
 //! 2. The leader has answered a later barrier, so all its commits are here.
@@ -59,7 +60,9 @@ pub(crate) enum Decision {
     Drained,
     /// More observations are needed.
     Deciding,
+    /// All four parts hold.
     TakeOver,
+    /// The proof can no longer succeed.
     Refuse(Refusal),
 }
 
@@ -80,6 +83,14 @@ pub(crate) enum Refusal {
     Stalled,
 }
 
+/// The time during which a follower is known to have been down.
+#[derive(Clone, Copy, Debug)]
+struct DownInterval {
+    since: Instant,
+    /// The last probe that has found it down.
+    confirmed_at: Instant,
+}
+
 /// The evidence of one attempt. It holds for one connection and one set of voters.
 #[derive(Clone, Debug)]
 pub(crate) struct Proof {
@@ -88,13 +99,17 @@ pub(crate) struct Proof {
     watched: BTreeSet<MemberId>,
     /// How many followers must exit for the leader to lose its majority.
     needed: usize,
-    /// For each follower that is down: since when, and when that was last confirmed.
-    down: BTreeMap<MemberId, (Instant, Instant)>,
+    /// The followers that are down.
+    down: BTreeMap<MemberId, DownInterval>,
+    /// When the last transaction arrived.
     last_commit: Instant,
-    /// When the last answered barrier was sent.
+    /// When the last answered barrier was sent. The copy has all commits until then.
     complete_until: Instant,
+    /// When the leader closed the connection.
     closed_at: Option<Instant>,
+    /// When the leader's process was first found to have exited.
     leader_ended_at: Option<Instant>,
+    /// The first event that has made the proof impossible.
     refusal: Option<Refusal>,
 }
 
@@ -122,8 +137,10 @@ impl Proof {
                 self.leader_ended_at.get_or_insert(at);
             }
             Event::ServerDown { id, since, at } => {
-                let (_, last_seen) = self.down.entry(id).or_insert((since, since));
-                if at > std::mem::replace(last_seen, at) + BLIND_TIME_MAX {
+                let interval = self.down.entry(id).or_insert(DownInterval { since, confirmed_at: since });
+                let was_blind = at > interval.confirmed_at + BLIND_TIME_MAX;
+                interval.confirmed_at = at;
+                if was_blind {
                     refuse(Refusal::Stalled);
                 }
             }
@@ -149,28 +166,31 @@ impl Proof {
         }
 
         // Parts 1 and 2: the majority is gone, and a later barrier was answered.
-        let mut ends: Vec<Instant> = self.down.values().map(|(since, _)| *since).collect();
-        ends.sort_unstable();
-        let majority_lost_at = ends.get(self.needed - 1).copied();
+        let mut exits: Vec<Instant> = self.down.values().map(|interval| interval.since).collect();
+        exits.sort_unstable();
+        let majority_lost_at = exits.get(self.needed - 1).copied();
         let is_drained =
             majority_lost_at.is_some_and(|at| self.complete_until >= at.max(self.last_commit) + SETTLE_TIME);
 
-        // Part 3: the leader has closed the connection.
+        // Part 3: the leader has closed the connection, after it was drained.
         let Some(closed_at) = self.closed_at else {
             return if is_drained { Decision::Drained } else { Decision::Ready };
         };
+        let may_still_notice_exits = majority_lost_at.is_none() && now < closed_at + NOTICE_TIME_MAX;
+        if may_still_notice_exits {
+            return Decision::Deciding;
+        }
+        if !is_drained {
+            return Decision::Refuse(Refusal::NotDrained);
+        }
+        if closed_at > self.complete_until + BLIND_TIME_MAX {
+            return Decision::Refuse(Refusal::Stalled);
+        }
 
         // Part 4: the followers are still down after the leader's process has exited.
-        let stay_down =
-            |ended_at| self.down.values().filter(|(_, seen)| *seen >= ended_at).count() >= self.needed;
-        match self.leader_ended_at {
-            _ if majority_lost_at.is_none() && now < closed_at + NOTICE_TIME_MAX => Decision::Deciding,
-            _ if !is_drained => Decision::Refuse(Refusal::NotDrained),
-            _ if closed_at > self.complete_until + BLIND_TIME_MAX => Decision::Refuse(Refusal::Stalled),
-            None => Decision::Drained,
-            Some(ended_at) if stay_down(ended_at) => Decision::TakeOver,
-            Some(_) => Decision::Deciding,
-        }
+        let Some(ended_at) = self.leader_ended_at else { return Decision::Drained };
+        let still_down = self.down.values().filter(|interval| interval.confirmed_at >= ended_at).count();
+        if still_down >= self.needed { Decision::TakeOver } else { Decision::Deciding }
     }
 }
 

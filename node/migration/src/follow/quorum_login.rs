@@ -1,4 +1,7 @@
 //! Logs in at the quorum port of a ZooKeeper leader that requires SASL.
+//!
+//! DIGEST-MD5 takes two round trips. An empty token gets the leader's challenge. The response to
+//! that gets the leader's proof that it knows the password too.
 use anyhow::{Context as _, ensure};
 use node_config::Secret;
 use node_security::auth::respond_to_sasl;

@@ -1,7 +1,14 @@
 //! Detects when the processes of ZooKeeper's voters exit.
 //!
-//! The watch keeps a connection to the client port of each voter. A voter counts as down while that
-//! connection is closed and no new one can be opened.
+//! A member may take over from ZooKeeper only if it has seen these exits, so the watch sends them
+//! as events to the [proof](super::proof). It keeps an idle connection to the client port of each
+//! voter, and tells three cases apart:
+//!
+//! | observation | event |
+//! |---|---|
+//! | the connection is closed, and no new one can be opened | `ServerDown`, after each probe |
+//! | the connection is closed, and a new one stays open | `ServerReturned` |
+//! | the connection stays open, but no new one can be opened | `ServerSilent` |
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{self, Receiver, Sender};
@@ -58,11 +65,11 @@ impl QuorumWatch {
         let voters: Vec<_> = servers.iter().filter(|(_, server)| server.is_voter).collect();
         let connections = join_all(voters.iter().map(|(_, server)| connect_and_ask(&server.addresses))).await;
 
-        let mut owners = BTreeMap::new();
+        let mut ids_by_address = BTreeMap::new();
         let mut tasks = JoinSet::new();
         let mut unreachable = Vec::new();
         let (sender, events) = mpsc::channel();
-        let mut stray = None;
+        let mut outside_quorum = None;
         for ((&id, server), connection) in voters.iter().copied().zip(connections) {
             let Some((address, stream, state)) = connection else {
                 unreachable.push(format!("server {id} at {}", server.addresses.join(" or ")));
@@ -70,7 +77,7 @@ impl QuorumWatch {
             };
 
             // The exit of one process would otherwise count as the exit of several.
-            if let Some(other) = owners.insert(stream.peer_addr()?, id) {
+            if let Some(other) = ids_by_address.insert(stream.peer_addr()?, id) {
                 bail!(
                     "the servers {other} and {id} both lead to {address}: add each client port to its \
                      server line in the copy of zoo.cfg, as `;PORT`, and start the member again"
@@ -78,25 +85,32 @@ impl QuorumWatch {
             }
 
             // From here on, a follower that leaves its leader closes the connection.
-            let follows = match state {
-                ServerState::Serving { is_leader, epoch: own, .. } => {
-                    is_leader == (id == leader) && own <= epoch
+            let is_in_quorum = match state {
+                ServerState::Serving { is_leader, epoch: its_epoch, .. } => {
+                    is_leader == (id == leader) && its_epoch <= epoch
                 }
-                other => other == ServerState::Unknown,
+                // A port with TLS does not show the state.
+                ServerState::Unknown => true,
+                ServerState::Closed | ServerState::NotServing | ServerState::Corral => false,
             };
-            stray = stray.or((!follows).then_some(id));
+            if !is_in_quorum && outside_quorum.is_none() {
+                outside_quorum = Some(id);
+            }
+
             tasks.spawn(
                 ServerWatch { id, is_leader: id == leader, address, events: sender.clone() }.run(stream),
             );
         }
 
-        if let Some(id) = stray {
+        if let Some(id) = outside_quorum {
             bail!("server {id} is not in the quorum of the leader {leader}: try again when it is");
         }
 
-        let mut followers: BTreeSet<MemberId> = owners.into_values().collect();
+        let mut followers: BTreeSet<MemberId> = ids_by_address.into_values().collect();
+        let has_leader = followers.remove(&leader);
+        let can_see_loss_of_majority = followers.len() >= voters.len().div_ceil(2);
         ensure!(
-            followers.remove(&leader) && followers.len() >= voters.len().div_ceil(2),
+            has_leader && can_see_loss_of_majority,
             "the end of {} cannot be seen, because there is no answer: start it, or open its client port",
             unreachable.join(" and ")
         );
@@ -113,6 +127,7 @@ struct ServerWatch {
 }
 
 impl ServerWatch {
+    /// Reports events until the server goes silent or returns. Either ends its watch.
     async fn run(self, mut stream: TcpStream) {
         let id = self.id;
         let last = loop {
@@ -144,7 +159,8 @@ impl ServerWatch {
         true
     }
 
-    /// Reports the server as down until a connection stays open. Returns whether it was down.
+    /// Reports the server as down until a connection stays open. Returns whether it was down at
+    /// all, and that connection.
     async fn wait_for_return(&self) -> (bool, TcpStream) {
         let since = Instant::now();
         let mut was_down = false;

@@ -1,4 +1,10 @@
-//! Reports a following member's phase, lag and digest comparison, in its output and for `--status`.
+//! Reports the state of a member that follows ZooKeeper, in its output and for `--status`.
+//!
+//! The report has the phase, the size of the member's copy, its lag, and the operator's next step:
+//!
+//! ```text
+//! following   zxid 0x100000003, 5 znodes, 0 sessions, no digest to compare, leader 3, lag 1 ms
+//! ```
 use std::time::{Duration, Instant};
 
 use super::attempt::Attempt;
@@ -26,7 +32,9 @@ impl Status {
         Self { report: Report::new(process.config, Phase::Stopped), published_at: now, printed_at: now }
     }
 
-    /// Publishes the report if it is due, or if `is_urgent`.
+    /// Publishes the report if it is due, if `is_urgent`, or if the phase or the serving ZooKeeper
+    /// server has changed. `attempt` exists while the member is armed, that is, will take over when
+    /// ZooKeeper stops.
     pub(super) fn update(
         &mut self,
         process: &Process<'_>,
@@ -40,8 +48,8 @@ impl Status {
             _ => None,
         };
         let report = &mut self.report;
-        let is_new = report.phase != phase;
-        let has_changed = is_new || report.zookeeper_serves_at.as_ref() != serves_at;
+        let is_new_phase = report.phase != phase;
+        let has_changed = is_new_phase || report.zookeeper_serves_at.as_ref() != serves_at;
         if !has_changed && !is_urgent && self.published_at.elapsed() < STATUS_INTERVAL {
             return;
         }
@@ -67,7 +75,7 @@ impl Status {
 
         process.control.publish(report);
         self.published_at = Instant::now();
-        if is_new || self.printed_at.elapsed() >= PRINT_INTERVAL {
+        if is_new_phase || self.printed_at.elapsed() >= PRINT_INTERVAL {
             self.printed_at = Instant::now();
             (process.print)(&report.summary());
         }

@@ -1,8 +1,16 @@
 //! Runs the main loop of a member that follows ZooKeeper, until it takes over or joins a takeover.
 //!
-//! Each step writes the mirror's latest changes to disk, advances the proof, and answers the
-//! operator's requests. The same changes also build the state in memory, so that little work is
-//! left when ZooKeeper stops and clients are waiting.
+//! Another thread, the [`Follower`], keeps a copy of ZooKeeper's state in memory: the *mirror*.
+//! Each step of the loop does three things:
+//!
+//! 1. If the operator has *armed* the member, so that it takes over when ZooKeeper stops, the step
+//!    advances the [proof](super::proof) that the mirror has ZooKeeper's last commit.
+//! 2. It answers the operator's request, if there is one.
+//! 3. It writes the mirror's latest changes to a staging directory. The same changes also build the
+//!    state in memory, so that little work is left when ZooKeeper stops and clients are waiting.
+//!
+//! The loop ends when the member *takes over*, which makes the staged copy its data, or *joins*
+//! members that have done so, and gets its data from their leader.
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -33,8 +41,12 @@ use crate::review::{FindingKind, describe, feature_level, review_state};
 use crate::seen_data;
 use crate::start::Process;
 
-/// Pause between two steps, and between two barriers while the member is armed.
+/// Pause between two steps. An armed member also asks the leader this often whether the mirror is
+/// complete.
 const STEP: Duration = Duration::from_millis(5);
+
+/// Pause between two steps while the member is not armed and nothing has changed.
+const IDLE_STEP: Duration = Duration::from_millis(20);
 
 /// How many records are converted at a time. The follower waits for the lock meanwhile.
 const RECORDS_PER_STEP: usize = 8_192;
@@ -45,15 +57,19 @@ const FREE_DELAY: Duration = Duration::from_secs(5);
 
 /// How the member gets its data.
 enum Outcome {
+    /// From its own mirror.
     TakeOver,
+    /// From the leader of this ensemble.
     Join(ClusterId),
 }
 
 struct Supervisor<'a> {
     process: Process<'a>,
-    /// `None` for a member that only joins.
+    /// The ensemble to follow; `None` for a member that only joins.
     old: Option<Arc<OldEnsemble>>,
+    /// Whether to accept a tree that differs from the leader's digest.
     ignores_digest: bool,
+    /// Exists while the member is armed.
     attempt: Option<Attempt>,
     status: Status,
 }
@@ -68,6 +84,8 @@ pub(crate) fn run(
 ) -> Result<Option<Machine>> {
     // Load the server's files up front. After the switch, an unusable file would be an outage.
     let probe = Server::prepare(process.config)?;
+
+    // The copy on disk, and the same state in memory.
     let mut member = NewMember::create(&process.config.consensus)?;
     let mut builder = MachineBuilder::default();
 
@@ -95,6 +113,7 @@ pub(crate) fn run(
 
         let changes = progress.mirror.as_mut().map(|mirror| mirror.take_changes(RECORDS_PER_STEP));
         let changes = changes.unwrap_or_default();
+        // A full batch means that the copy on disk is still catching up with the mirror.
         let is_copying = changes.len() == RECORDS_PER_STEP;
         let was_armed = supervisor.attempt.is_some();
 
@@ -107,7 +126,7 @@ pub(crate) fn run(
 
         drop(progress);
         member.write(&changes)?;
-        let pause = if was_armed || !changes.is_empty() { STEP } else { 4 * STEP };
+        let pause = if was_armed || !changes.is_empty() { STEP } else { IDLE_STEP };
         builder.write(changes);
         if !is_copying {
             thread::sleep(pause);
@@ -126,6 +145,8 @@ impl Supervisor<'_> {
         member: &NewMember,
     ) -> Result<Option<Outcome>> {
         let events = std::mem::take(&mut progress.events);
+
+        // The record must know ZooKeeper's current servers and epoch.
         if events.contains(&Event::LeaderFound) || progress.servers != self.process.record.old_servers {
             self.process.update(|record| {
                 record.old_servers.clone_from(&progress.servers);
@@ -137,9 +158,12 @@ impl Supervisor<'_> {
 
         // Advance the proof, and look for the takeover of another member.
         let armed = self.attempt.as_mut().zip(progress.mirror.as_ref());
-        let decision = armed.map(|(attempt, mirror)| attempt.advance(&events, mirror));
-        let has_failed = matches!(decision, Some(Err(_)));
-        let decision = decision.and_then(|decision| decision.map_err(|reason| self.refuse(&reason)).ok());
+        let result = armed.map(|(attempt, mirror)| attempt.advance(&events, mirror));
+        let has_failed = matches!(result, Some(Err(_)));
+        if let Some(Err(reason)) = &result {
+            self.refuse(reason);
+        }
+        let decision = result.and_then(Result::ok);
         if decision == Some(Decision::TakeOver) {
             return Ok(Some(Outcome::TakeOver));
         }
@@ -155,16 +179,7 @@ impl Supervisor<'_> {
             connection.send_barrier(if self.attempt.is_some() { STEP } else { STATUS_INTERVAL });
         }
 
-        let phase = match (&self.attempt, decision) {
-            (Some(_), Some(Decision::Drained)) => Phase::Drained,
-            (Some(_), Some(Decision::Deciding)) => Phase::Deciding,
-            (Some(_), _) => Phase::Ready,
-            _ if self.old.is_none() => Phase::Waiting,
-            _ if progress.is_receiving_snapshot || is_copying => Phase::Copying,
-            _ if progress.is_following() => Phase::Following,
-            _ => Phase::Searching,
-        };
-
+        let phase = self.phase(decision, progress, is_copying);
         self.status.update(
             &self.process,
             phase,
@@ -178,6 +193,25 @@ impl Supervisor<'_> {
         Ok(None)
     }
 
+    fn phase(&self, decision: Option<Decision>, progress: &Progress, is_copying: bool) -> Phase {
+        if self.attempt.is_some() {
+            match decision {
+                Some(Decision::Drained) => Phase::Drained,
+                Some(Decision::Deciding) => Phase::Deciding,
+                _ => Phase::Ready,
+            }
+        } else if self.old.is_none() {
+            Phase::Waiting
+        } else if progress.is_receiving_snapshot || is_copying {
+            Phase::Copying
+        } else if progress.is_following() {
+            Phase::Following
+        } else {
+            Phase::Searching
+        }
+    }
+
+    /// Acts on a request of the operator.
     fn handle(
         &mut self,
         request: &Request,
@@ -186,7 +220,7 @@ impl Supervisor<'_> {
         member: &NewMember,
     ) -> Result<()> {
         match *request {
-            // An armed member skips the review, which would delay its barriers.
+            // An armed member skips the review, which would delay its proof.
             Request::Check { .. } | Request::Switch { .. } if self.attempt.is_some() => {}
             Request::Check { ignores_digest } => {
                 let ignores_digest = ignores_digest || self.ignores_digest;
@@ -218,12 +252,14 @@ impl Supervisor<'_> {
                 self.process.update(|record| record.cancel(progress.is_following()))?;
             }
             Request::Join => self.process.update(MigrationRecord::give_consent)?,
+            // These concern only a member that has data.
             Request::Retire | Request::Release | Request::Resume | Request::Discard(_) => {}
         }
         Ok(())
     }
 
-    /// Refreshes the findings. The tree may have been changing for days since it was copied.
+    /// Compares ZooKeeper's settings and tree with this member's configuration again. The tree may
+    /// have been changing for days since it was copied.
     fn review(&mut self, progress: &Progress, is_copying: bool) -> Result<()> {
         let old = self.old.as_ref().context("this member does not follow: set `corral.migrateFrom`")?;
         let mirror =
@@ -238,6 +274,7 @@ impl Supervisor<'_> {
         Ok(())
     }
 
+    /// Disarms the member, and reports why it does not switch.
     fn refuse(&mut self, reason: &anyhow::Error) {
         (self.process.print)(&format!("no switch   {reason}"));
         self.attempt = None;
@@ -263,10 +300,10 @@ impl Supervisor<'_> {
 
         // A member with the same state needs no snapshot, and can vote at once. It has never been
         // part of that ensemble, because its mirror is older.
-        let own = progress.mirror.as_ref().zip(progress.connection.as_ref());
-        let own =
-            own.and_then(|(mirror, connection)| mirror.cluster_id(connection.epoch, feature_level(config)));
-        Some(if own == Some(cluster) { Outcome::TakeOver } else { Outcome::Join(cluster) })
+        let copy = progress.mirror.as_ref().zip(progress.connection.as_ref());
+        let own_cluster =
+            copy.and_then(|(mirror, connection)| mirror.cluster_id(connection.epoch, feature_level(config)));
+        Some(if own_cluster == Some(cluster) { Outcome::TakeOver } else { Outcome::Join(cluster) })
     }
 
     /// Gives the member its data: its own copy after a takeover, or an empty log after a join.
@@ -275,15 +312,15 @@ impl Supervisor<'_> {
         outcome: &Outcome,
         progress: &mut Progress,
         member: NewMember,
-        mut builder: MachineBuilder,
+        builder: MachineBuilder,
     ) -> Result<Option<Machine>> {
         let now = UNIX_EPOCH + Duration::from_millis(consensus::wall().try_into().unwrap_or_default());
         let at = humantime::format_rfc3339_seconds(now).to_string();
         let process = &mut self.process;
         progress.has_ended = true;
 
-        // A joining member may lack the last transactions, but the deletions that it has seen are
-        // still valid.
+        // Keep ZooKeeper's last deletions for the watchers that reconnect. A joining member may
+        // lack the last transactions, but the deletions that it has seen are still valid.
         if let Some(mirror) = &progress.mirror {
             let until = match outcome {
                 Outcome::TakeOver => mirror
@@ -293,41 +330,67 @@ impl Supervisor<'_> {
             imported_deletions::write(&process.config.consensus.data_dir, &mirror.deletions(until))?;
         }
 
-        let state = if let Outcome::Join(cluster) = *outcome {
-            process.update(|record| record.set_origin(Origin { cluster: cluster.get(), zxid: None, at }))?;
-            member.join(cluster)?;
-            let seen = end_of_epoch(epoch_of(cluster).max(progress.epoch));
-            seen_data::record(&DataDirs::of(&process.config.consensus).state, seen)?;
-            (process.print)(&format!("joined      the ensemble {cluster}, whose leader sends the data"));
-            None
-        } else {
-            let (mut mirror, connection) =
-                progress.mirror.take().zip(progress.connection.take()).context("there is no copy")?;
-            let (changes, globals) = mirror.finish(connection.epoch, feature_level(process.config))?;
-            member.write(&changes)?;
-            builder.write(changes);
-            let cluster = globals.cluster.map_or(0, ClusterId::get);
-            let zxid = Some(mirror.last_zxid().get());
-            process.update(|record| record.set_origin(Origin { cluster, zxid, at }))?;
-            // The leader's log may end with proposals that it has never committed.
-            seen_data::record(&member.state_dir(), end_of_epoch(connection.epoch))?;
-            member.finish(globals.cluster)?;
-            (process.print)(&format!(
-                "taken over  {}. Never start ZooKeeper with its old data",
-                describe(&mirror)
-            ));
-            thread::spawn(move || {
-                thread::sleep(FREE_DELAY);
-                drop(mirror);
-            });
-            // If this fails, the start reads the state from disk and reports the problem.
-            builder.finish().ok()
+        let state = match *outcome {
+            Outcome::TakeOver => take_over(process, progress, member, builder, at)?,
+            Outcome::Join(cluster) => {
+                join(process, progress, member, cluster, at)?;
+                None
+            }
         };
 
         process.control.publish(&Report::new(process.config, Phase::Starting));
         wait_for_client_port(process);
         Ok(state)
     }
+}
+
+/// Makes the mirror the member's data, at the time `at`. Returns the state, if it could be built in
+/// memory.
+fn take_over(
+    process: &mut Process<'_>,
+    progress: &mut Progress,
+    member: NewMember,
+    mut builder: MachineBuilder,
+    at: String,
+) -> Result<Option<Machine>> {
+    let (mut mirror, connection) =
+        progress.mirror.take().zip(progress.connection.take()).context("there is no copy")?;
+    let (changes, globals) = mirror.finish(connection.epoch, feature_level(process.config))?;
+    member.write(&changes)?;
+    builder.write(changes);
+
+    let cluster = globals.cluster.map_or(0, ClusterId::get);
+    let zxid = Some(mirror.last_zxid().get());
+    process.update(|record| record.set_origin(Origin { cluster, zxid, at }))?;
+    // The leader's log may end with proposals that it has never committed, so ZooKeeper's files
+    // count as seen up to the end of the epoch.
+    seen_data::record(&member.state_dir(), end_of_epoch(connection.epoch))?;
+    member.finish(globals.cluster)?;
+    (process.print)(&format!("taken over  {}. Never start ZooKeeper with its old data", describe(&mirror)));
+
+    thread::spawn(move || {
+        thread::sleep(FREE_DELAY);
+        drop(mirror);
+    });
+    // If this fails, the start reads the state from disk and reports the problem.
+    Ok(builder.finish().ok())
+}
+
+/// Gives the member an empty log for the ensemble `cluster`, at the time `at`.
+fn join(
+    process: &mut Process<'_>,
+    progress: &Progress,
+    member: NewMember,
+    cluster: ClusterId,
+    at: String,
+) -> Result<()> {
+    process.update(|record| record.set_origin(Origin { cluster: cluster.get(), zxid: None, at }))?;
+    member.join(cluster)?;
+
+    let seen = end_of_epoch(epoch_of(cluster).max(progress.epoch));
+    seen_data::record(&DataDirs::of(&process.config.consensus).state, seen)?;
+    (process.print)(&format!("joined      the ensemble {cluster}, whose leader sends the data"));
+    Ok(())
 }
 
 /// Waits until the client port is free. It may still belong to a ZooKeeper server that has not

@@ -1,6 +1,9 @@
 //! Finds out which ensemble serves while a member has no connection to ZooKeeper's leader.
 //!
-//! The member may have missed the switch, and must then join the members that have taken over.
+//! The member may have missed the switch, and must then join the members that have *taken over*,
+//! that is, have made their copies of ZooKeeper's tree the data of a new ensemble. So a task keeps
+//! asking ZooKeeper's servers whether they serve, and otherwise the other members whether they have
+//! data. The member's main loop, the [supervisor](super::supervisor), acts on the result.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,14 +34,10 @@ pub(super) enum Sighting {
 
 /// Keeps `progress.sighting` current. Never returns.
 pub(super) async fn run(probe: ClusterProbe, shared: Arc<Mutex<Progress>>) {
-    // The supervisor may hold the lock while it waits for other tasks of this runtime.
-    let with_progress = |change: &mut dyn FnMut(&mut Progress)| {
-        tokio::task::block_in_place(|| change(&mut shared.lock()));
-    };
-
     loop {
-        let mut servers = None;
-        with_progress(&mut |progress| servers = (!progress.is_following()).then(|| progress.servers.clone()));
+        // There is nothing to ask while the member follows.
+        let servers =
+            with_progress(&shared, |progress| (!progress.is_following()).then(|| progress.servers.clone()));
         let sighting = match servers {
             None => None,
             // Query ZooKeeper first, because the members' ports may still belong to it.
@@ -48,12 +47,20 @@ pub(super) async fn run(probe: ClusterProbe, shared: Arc<Mutex<Progress>>) {
             }),
         };
 
-        with_progress(&mut |progress| {
-            progress.sighting = sighting.clone().filter(|_| !progress.is_following());
+        // The member may have found the leader in the meantime.
+        with_progress(&shared, |progress| {
+            progress.sighting = if progress.is_following() { None } else { sighting.clone() };
         });
-        sleep(if matches!(sighting, Some(Sighting::ZooKeeper(_))) { PAUSE_BESIDE_ZOOKEEPER } else { PAUSE })
-            .await;
+
+        let zookeeper_serves = matches!(sighting, Some(Sighting::ZooKeeper(_)));
+        sleep(if zookeeper_serves { PAUSE_BESIDE_ZOOKEEPER } else { PAUSE }).await;
     }
+}
+
+/// Takes the lock without blocking the runtime. The supervisor may hold the lock while it waits for
+/// other tasks of this runtime.
+fn with_progress<T>(shared: &Mutex<Progress>, access: impl FnOnce(&mut Progress) -> T) -> T {
+    tokio::task::block_in_place(|| access(&mut shared.lock()))
 }
 
 async fn ask_members(probe: &ClusterProbe) -> Sighting {

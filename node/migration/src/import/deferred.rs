@@ -1,11 +1,14 @@
 //! Completes an import when the members start, if each has only the files of its own server.
 //!
-//! `corral import` checks those files and leaves a [`Consent`]. A member that finds it at its start
-//! asks the voters how far their files reach. The member that ZooKeeper would elect converts its
-//! files and starts. The others then find its ensemble, and receive its data like any empty member.
+//! Any one ZooKeeper server may lack acknowledged writes, so the members compare their files first:
 //!
-//! That member waits for all voters, because two different majorities could each have a different
-//! newest member.
+//! 1. On each member, `corral import` checks the files, and leaves a [`PendingImport`].
+//! 2. A member that finds it at its start asks the voters how far their files reach.
+//! 3. The member that ZooKeeper would elect converts its files, and starts.
+//! 4. The others find its ensemble, and receive its data like any empty member.
+//!
+//! The member in step 3 waits for all voters, because two different majorities could each have a
+//! different newest member.
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
@@ -37,12 +40,12 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// The operator's request to import a member's own files, with the options of `corral import`.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Consent {
+pub(super) struct PendingImport {
     pub(super) accepts_data_loss: bool,
     pub(super) ignores_digest: bool,
 }
 
-impl Consent {
+impl PendingImport {
     pub(super) fn save(&self, config: &Config) -> Result<()> {
         let file = Self::file(config);
         durable::replace(&file, &serde_json::to_vec(self)?)
@@ -66,7 +69,7 @@ impl Consent {
 /// Gives the member its data, if an import is pending.
 pub(crate) fn complete(config: &Config, runtime: &Runtime, print: Print) -> Result<Prepared> {
     let serve = Prepared::Serve { supervision: None, in_memory: None };
-    let Some(Consent { accepts_data_loss, ignores_digest }) = Consent::load(config)? else {
+    let Some(PendingImport { accepts_data_loss, ignores_digest }) = PendingImport::load(config)? else {
         return Ok(serve);
     };
 
@@ -81,6 +84,8 @@ pub(crate) fn complete(config: &Config, runtime: &Runtime, print: Print) -> Resu
         let data = import.own_server(&old)?;
         import.review(&data, &old, config)?;
 
+        // Tell the other members how far these files reach, until this member has its role or must
+        // stop.
         let comparison = Comparison::new(config, &data, accepts_data_loss);
         let probe = Server::prepare(config)?;
         let role = runtime.block_on(probe.announce_import(comparison.own, async {
@@ -91,25 +96,28 @@ pub(crate) fn complete(config: &Config, runtime: &Runtime, print: Print) -> Resu
         }))??;
 
         let Some(role) = role else { return Ok(Prepared::Stop) };
-        take(role, &import, data, config)?;
+        assume_role(role, &import, data, config)?;
     }
 
     // ZooKeeper's files are outdated from now on.
-    fs::remove_file(Consent::file(config))?;
+    fs::remove_file(PendingImport::file(config))?;
     Ok(serve)
 }
 
-fn take(role: Role, import: &Import<'_>, data: ServerData, config: &Config) -> Result<()> {
+/// Creates the member's data: either its converted files, or an empty log for the ensemble it
+/// joins.
+fn assume_role(role: Role, import: &Import<'_>, data: ServerData, config: &Config) -> Result<()> {
     if let Role::Joiner(cluster) = role {
         check_no_later_write(cluster, config)?;
     }
 
     let member = NewMember::create(&config.consensus)?;
     match role {
-        Role::Origin { accepted_epoch } => {
+        Role::Converter { accepted_epoch } => {
             import.convert(ServerData { accepted_epoch, ..data }, Some(member), config)
         }
         Role::Joiner(cluster) => {
+            // ZooKeeper's last deletions are kept for the watchers that reconnect.
             let deletions = data.mirror.deletions(data.mirror.last_zxid());
             imported_deletions::write(&config.consensus.data_dir, &deletions)?;
             member.join(cluster)?;
@@ -129,9 +137,9 @@ fn check_no_later_write(cluster: ClusterId, config: &Config) -> Result<()> {
     let Some(write) = files.find_write_after(end_of_epoch(epoch_of(cluster)))? else { return Ok(()) };
 
     bail!(
-        "another member still has the data of an earlier migration, which lacks ZooKeeper's change of {:?} at \
-         zxid {}. Stop each member that has the directories `log` and `state`, move both away, and run \
-         `corral import` for it. Then start all members",
+        "another member still has the data of an earlier migration, which lacks ZooKeeper's change of \
+         {:?} at zxid {}. Stop each member that has the directories `log` and `state`, move both away, \
+         and run `corral import` for it. Then start all members",
         write.path.as_str(),
         write.zxid
     )
@@ -141,7 +149,7 @@ fn check_no_later_write(cluster: ClusterId, config: &Config) -> Result<()> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
     /// It converts its own files, and continues after the highest epoch of any voter.
-    Origin { accepted_epoch: u64 },
+    Converter { accepted_epoch: u64 },
     /// It joins the ensemble of the member that has converted its files.
     Joiner(ClusterId),
 }
@@ -161,6 +169,7 @@ enum Obstacle {
 
 /// Compares this member's files with those of the voters.
 struct Comparison {
+    /// How far this member's files reach.
     own: ImportPosition,
     voters: Vec<MemberId>,
     accepts_data_loss: bool,
@@ -187,14 +196,16 @@ impl Comparison {
 
             match &obstacle {
                 Obstacle::Minority(ids) => bail!(
-                    "acknowledged writes may be missing: of the voters {:?}, only {ids:?} have files of ZooKeeper. \
-                     Give the others their files, or run `corral import --accept-data-loss`",
+                    "acknowledged writes may be missing: of the voters {:?}, only {ids:?} have files \
+                     of ZooKeeper. Give the others their files, or run `corral import \
+                     --accept-data-loss`",
                     self.voters
                 ),
                 Obstacle::Silent(voters) if log_limiter.allows(&obstacle) => tracing::info!(
                     ?voters,
-                    "the import waits for these voters, which may have newer files: run `corral import` for each, \
-                     and start it. A voter without files of ZooKeeper must start empty"
+                    "the import waits for these voters, which may have newer files: run `corral \
+                     import` for each, and start it. A voter without files of ZooKeeper must start \
+                     empty"
                 ),
                 Obstacle::Unusable(voter, reason) if log_limiter.allows(&obstacle) => {
                     tracing::info!(
@@ -209,6 +220,7 @@ impl Comparison {
         }
     }
 
+    /// Chooses this member's role from the answers of the other voters.
     fn decide(&self, peers: &BTreeMap<MemberId, ImportPeer>) -> Result<Role, Obstacle> {
         let own = self.own;
         let mut positions = Vec::from_iter(self.voters.contains(&MemberId::new(own.member)).then_some(own));
@@ -224,6 +236,7 @@ impl Comparison {
 
         let is_silent = |id: &MemberId| *id != MemberId::new(own.member) && !peers.contains_key(id);
         let silent = Vec::from_iter(self.voters.iter().copied().filter(is_silent));
+        // This is the order of ZooKeeper's elections.
         let newest = positions
             .iter()
             .max_by_key(|position| (position.current_epoch, position.last_zxid, position.member));
@@ -238,7 +251,7 @@ impl Comparison {
         } else if !is_majority && !self.accepts_data_loss {
             Err(Obstacle::Minority(positions.iter().map(|position| MemberId::new(position.member)).collect()))
         } else {
-            Ok(Role::Origin {
+            Ok(Role::Converter {
                 accepted_epoch: positions.iter().map(|position| position.accepted_epoch).fold(0, u64::max),
             })
         }
@@ -266,8 +279,8 @@ mod tests {
         let waiting = |member, epoch, zxid| Some(Waiting(position(member, epoch, zxid)));
 
         for (first, third, expected) in [
-            (waiting(1, 4, 70), waiting(3, 3, 90), Ok(Role::Origin { accepted_epoch: 13 })),
-            (waiting(1, 4, 69), Some(Empty), Ok(Role::Origin { accepted_epoch: 12 })),
+            (waiting(1, 4, 70), waiting(3, 3, 90), Ok(Role::Converter { accepted_epoch: 13 })),
+            (waiting(1, 4, 69), Some(Empty), Ok(Role::Converter { accepted_epoch: 12 })),
             (waiting(1, 4, 71), waiting(3, 4, 69), Err(Obstacle::NewerFiles)),
             (waiting(1, 4, 70), waiting(3, 4, 70), Err(Obstacle::NewerFiles)),
             (waiting(1, 4, 69), None, Err(Obstacle::Silent(vec![MemberId::new(3)]))),

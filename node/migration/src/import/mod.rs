@@ -1,8 +1,15 @@
-//! Creates the data of a member from the files of stopped ZooKeeper servers.
+//! Creates the data of a member from the files of stopped ZooKeeper servers (`corral import`).
 //!
-//! A single server of an ensemble may lack acknowledged writes. So either the operator brings the
-//! files of a majority to one host, or the members compare their own files when they start
-//! (`deferred`).
+//! A single server of an ensemble may lack acknowledged writes, so there are two ways to import:
+//!
+//! * The operator brings the files of a majority to one host, and names each with `--from`. The
+//!   command converts the files that ZooKeeper would elect.
+//! * Without `--from`, each member has only the files of its own server. The command checks them,
+//!   and the members compare their files when they start (`deferred`). The files of a standalone
+//!   server are converted at once.
+//!
+//! Either way, the files are replayed into a *mirror*, an in-memory copy of ZooKeeper's state, from
+//! which the member's data is written. `old` is ZooKeeper's configuration, and `new` the member's.
 pub(super) mod deferred;
 
 use proto::MemberId;
@@ -18,7 +25,7 @@ use node_config::{Config, LocalHost, ZooKeeperConfig, container};
 use node_core::imported_deletions;
 use zookeeper_data::directory::{self, DIRECTORY, ServerData};
 
-use self::deferred::Consent;
+use self::deferred::PendingImport;
 use super::old_servers::running_at;
 use super::review::{
     check_digest, describe, feature_level, review_files, review_settings, review_start, review_state,
@@ -82,12 +89,13 @@ impl Import<'_> {
 
         // A container that was started only for this command may lack the server lines.
         let is_of_ensemble = old.servers.len() > 1 || data.current_epoch > 0;
-        if !self.from.is_empty() || !is_of_ensemble || self.is_rehearsal {
+        let is_deferred = self.from.is_empty() && is_of_ensemble && !self.is_rehearsal;
+        if !is_deferred {
             return self.convert(data, member, new);
         }
 
         let Self { accepts_data_loss, ignores_digest, print, .. } = *self;
-        Consent { accepts_data_loss, ignores_digest }.save(new)?;
+        PendingImport { accepts_data_loss, ignores_digest }.save(new)?;
         print(
             "prepared    run this command for each member, and start them all: they import the newest files",
         );
@@ -108,6 +116,7 @@ impl Import<'_> {
         })
     }
 
+    /// Checks the digest of the tree, and warns about whatever would change for clients.
     fn review(&self, data: &ServerData, old: &ZooKeeperConfig, new: &Config) -> Result<()> {
         check_digest(&data.mirror, self.ignores_digest)?;
 
@@ -155,6 +164,7 @@ impl Import<'_> {
         let mut ids = BTreeSet::new();
 
         for source in self.from {
+            // A source is either a `zoo.cfg`, or one directory with both snapshots and logs.
             let server = (!source.is_dir()).then(|| ZooKeeperConfig::load(source, &LocalHost)).transpose()?;
             let (data_dir, log_dir) =
                 server.as_ref().map_or((source, source), |server| (&server.data_dir, &server.log_dir));
@@ -183,6 +193,7 @@ impl Import<'_> {
         Ok(ServerData { accepted_epoch, ..newest.context("--from is missing")? })
     }
 
+    /// The data in the member's own directories.
     fn own_server(&self, old: &ZooKeeperConfig) -> Result<ServerData> {
         ensure!(
             old.data_dir.join(DIRECTORY).exists(),
@@ -192,6 +203,8 @@ impl Import<'_> {
         self.read_stopped_server(Some(old), &old.data_dir, &old.log_dir)
     }
 
+    /// Reads a server's files, and checks that they are complete. `server` is its `zoo.cfg`, if
+    /// known.
     fn read_stopped_server(
         &self,
         server: Option<&ZooKeeperConfig>,
@@ -236,7 +249,10 @@ impl Import<'_> {
     fn check_quorum(&self, old: &ZooKeeperConfig, ids: &BTreeSet<MemberId>) -> Result<()> {
         let voters: BTreeSet<MemberId> =
             old.servers.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect();
-        if let Some(key) = special_quorum_key(old.entries(), &voters).filter(|_| !voters.is_subset(ids)) {
+        // With groups, weights or an oracle, a majority of the servers may lack a write.
+        if let Some(key) = special_quorum_key(old.entries(), &voters)
+            && !voters.is_subset(ids)
+        {
             self.accept_risk(&format!(
                 "with `{key}`, the files of all of {voters:?} are needed; repeat --from"
             ))
@@ -250,16 +266,18 @@ impl Import<'_> {
     }
 
     fn read_server(&self, data_dir: &Path, log_dir: &Path) -> Result<ServerData> {
-        let observe = |path: &Path, file: File| {
+        let with_progress = |path: &Path, file: File| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            (self.progress_bar)(&name, file.metadata().map_or(0, |about| about.len())).wrap_read(file)
+            (self.progress_bar)(&name, file.metadata().map_or(0, |metadata| metadata.len())).wrap_read(file)
         };
-        let data = directory::load(data_dir, log_dir, observe)?;
+        let data = directory::load(data_dir, log_dir, with_progress)?;
         data.notes.iter().for_each(|note| self.warn(note));
         (self.print)(&format!("read        {}: {}", data_dir.display(), describe(&data.mirror)));
         Ok(data)
     }
 
+    /// Fails because acknowledged writes may be missing, or only warns if the operator accepts
+    /// that.
     fn accept_risk(&self, risk: &str) -> Result<()> {
         ensure!(
             self.accepts_data_loss || self.is_rehearsal,

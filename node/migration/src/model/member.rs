@@ -1,10 +1,15 @@
 //! Models the process of a member, around the real `Proof` and the real `MigrationRecord`.
+//!
+//! A member without data copies ZooKeeper's state into its *mirror*. Once the operator has sent
+//! `Switch`, it has an *attempt*, whose proof decides whether it takes over with that copy. It may
+//! also join the takeover of another member. With data, it serves, or has *retired* for a rollback.
+//! [`model`](super) explains the test.
 use std::collections::BTreeMap;
 use std::time::Instant;
 
 use proto::{ClusterId, MemberId};
 
-use super::zookeeper::ZooKeeper;
+use super::zookeeper::{ServerProcess, ZooKeeper};
 use crate::follow::proof::{Decision, Event, Proof};
 use crate::record::{Consent, Export, MigrationRecord, Origin};
 use crate::report::{Phase, Report, Request};
@@ -12,7 +17,7 @@ use crate::report::{Phase, Report, Request};
 /// A member's log and state.
 pub(super) struct Data {
     pub(super) cluster: ClusterId,
-    /// `None` until a leader has sent the state.
+    /// The number of writes in the state; `None` until a leader has sent the state.
     pub(super) writes: Option<u64>,
 }
 
@@ -22,11 +27,14 @@ pub(super) struct Member {
     pub(super) report: Report,
     /// The process does nothing before this time.
     pub(super) stalls_until: Instant,
+    /// `None` while the member is down.
     process: Option<Process>,
 }
 
+/// What a member loses in a crash.
 #[derive(Default)]
 struct Process {
+    /// Whether it was started with `corral.migrateFrom`. Otherwise it can only join.
     follows: bool,
     /// Epoch and writes of the mirror.
     mirror: Option<(u64, u64)>,
@@ -34,12 +42,14 @@ struct Process {
     attempt: Option<Attempt>,
 }
 
+/// The connection to ZooKeeper's leader.
 struct Link {
     epoch: u64,
     /// Nothing arrives before this time. Whatever is still queued when the leader exits is lost.
     stalls_until: Instant,
 }
 
+/// One attempt to take over, with a model of the watch on ZooKeeper's servers.
 struct Attempt {
     leader: MemberId,
     proof: Proof,
@@ -87,6 +97,7 @@ impl Member {
         self.data.as_ref().filter(|_| answers).map(|data| data.cluster)
     }
 
+    /// Acts on a request of the operator, unless the process is down or stalled.
     pub(super) fn handle(&mut self, request: &Request, now: Instant, zookeeper: &ZooKeeper) {
         let Some(process) = self.process.as_mut().filter(|_| now >= self.stalls_until) else { return };
         let record = &mut self.report.record;
@@ -94,7 +105,8 @@ impl Member {
             (Request::Switch { .. }, None) if process.attempt.is_none() => {
                 let follows = process.link.as_ref().is_some_and(|link| link.epoch == zookeeper.epoch);
                 let Some(leader) = zookeeper.leader.filter(|_| follows) else { return };
-                let running = zookeeper.servers.iter().filter(|(_, (runs, _))| *runs).map(|(id, _)| *id);
+                let running =
+                    zookeeper.servers.iter().filter(|(_, server)| server.is_running).map(|(id, _)| *id);
                 let watched = running.clone().filter(|id| *id != leader).collect();
                 let proof = Proof::new(leader, watched, zookeeper.servers.len(), now);
                 process.attempt =
@@ -108,7 +120,8 @@ impl Member {
             (Request::Join, None) => record.give_consent(),
             // The member may not have seen yet that ZooKeeper serves.
             (Request::Cancel | Request::Release | Request::Resume, Some(_)) if record.is_retired => {
-                record.handle_while_retired(request, false);
+                let zookeeper_serves = false;
+                record.handle_while_retired(request, zookeeper_serves);
             }
             (Request::Retire, Some(_)) => record.is_retired = true,
             (Request::Discard(returned), Some(_)) => {
@@ -121,7 +134,8 @@ impl Member {
         }
     }
 
-    /// Performs one step of the supervisor. Returns the name of its decision, if it has made one.
+    /// Performs one step of the member's main loop. `holders` has the cluster ids of the members
+    /// that answer. Returns the name of the member's decision, if it has made one.
     pub(super) fn advance(
         &mut self,
         now: Instant,
@@ -159,23 +173,25 @@ impl Member {
             _ => Phase::Searching,
         };
 
-        // Decide whether to take over or to join.
-        let own = process.mirror.and_then(|(epoch, writes)| ClusterId::new(epoch << 32 | writes));
+        // Decide whether to take over or to join. A member "adopts" the takeover of another if its
+        // own mirror has the same state. As in the real code, the cluster id follows from epoch and
+        // state.
+        let own_cluster = process.mirror.and_then(|(epoch, writes)| ClusterId::new(epoch << 32 | writes));
         let mut record = report.record.clone();
         if !process.follows {
             record.give_consent();
         }
         let (cluster, name) = match decision {
-            Some(Decision::TakeOver) => (own?, "proved"),
+            Some(Decision::TakeOver) => (own_cluster?, "proved"),
             Some(Decision::Refuse(_)) => return process.attempt.take().map(|_| "refused"),
             _ if process.link.is_some() || zookeeper.serves() => return None,
             _ => {
                 let cluster = record.ensemble_to_join(holders, report.voters.len())?;
-                (cluster, if own == Some(cluster) { "adopted" } else { "joined" })
+                (cluster, if own_cluster == Some(cluster) { "adopted" } else { "joined" })
             }
         };
 
-        let writes = process.mirror.filter(|_| own == Some(cluster)).map(|(_, writes)| writes);
+        let writes = process.mirror.filter(|_| own_cluster == Some(cluster)).map(|(_, writes)| writes);
         report.record.set_origin(Origin { cluster: cluster.get(), zxid: writes, at: String::new() });
         self.data = Some(Data { cluster, writes });
         report.has_data = true;
@@ -212,17 +228,18 @@ impl Process {
 }
 
 impl Attempt {
+    /// Adds the watch's observations to `events`, and returns the proof's decision.
     fn advance(&mut self, mut events: Vec<Event>, now: Instant, zookeeper: &ZooKeeper) -> Decision {
         for (&id, (opened_at, closed_at)) in &mut self.watches {
-            match zookeeper.servers[&id] {
-                (false, _) => {
-                    events.push(Event::ServerDown { id, since: *closed_at.get_or_insert(now), at: now });
-                }
-                // If the leader has restarted unnoticed, the watch assumes that it has merely
-                // stepped down.
-                (true, _) if id == self.leader && closed_at.is_none() => {}
-                (true, since) if since >= *opened_at => events.push(Event::ServerReturned { id }),
-                (true, _) => {}
+            let ServerProcess { is_running, since } = zookeeper.servers[&id];
+            // If the leader has restarted unnoticed, the watch assumes that it has merely stepped
+            // down.
+            let hides_restart = id == self.leader && closed_at.is_none();
+
+            if !is_running {
+                events.push(Event::ServerDown { id, since: *closed_at.get_or_insert(now), at: now });
+            } else if since >= *opened_at && !hides_restart {
+                events.push(Event::ServerReturned { id });
             }
         }
 

@@ -1,13 +1,17 @@
 //! Tests the decisions of a migration against random sequences of events.
 //!
-//! The proof, the record and the plan are the real code. Around them are models of ZooKeeper, of
-//! the members' processes, and of an operator who interrupts, repeats and omits commands. A state
-//! is modeled as the number of writes in it, so an ensemble that accepts a write must have as many
-//! as were acknowledged.
+//! Two rules must hold in every step: at most one ensemble accepts writes, and no acknowledged
+//! write is lost. The [crate's overview](crate) describes the switch to Corral and the rollback.
 //!
-//! The operator starts ZooKeeper's servers only when the plan says so, after they have received an
-//! export, or while the old leader is still running. Nothing can protect against a start at any
-//! other time; an alarm reports it.
+//! Three parts are the real code: the *proof*, by which a member decides to take over, the *record*
+//! of its promises, and the *plan*, which chooses the next step of the operator's command. Around
+//! them are models of ZooKeeper, of the members' processes, and of an operator who interrupts,
+//! repeats and omits commands. A state is modeled as the number of writes in it, so an ensemble
+//! that accepts a write must have as many as were acknowledged.
+//!
+//! The operator starts ZooKeeper's servers only when the plan says so, after they have received
+//! Corral's data, or while the old leader is still running. Nothing can protect against a start at
+//! any other time; an alarm reports it.
 
 mod member;
 mod zookeeper;
@@ -24,6 +28,7 @@ use super::coordinator::overview::Overview;
 use super::coordinator::plan::{self, Step};
 use super::report::Request;
 
+/// The simulated time of one step.
 const STEP: Duration = Duration::from_millis(10);
 
 struct Model {
@@ -33,10 +38,11 @@ struct Model {
     members: BTreeMap<MemberId, Member>,
     /// The number of writes that either ensemble has acknowledged.
     acknowledged: u64,
-    goes_back: bool,
+    /// Whether the operator is rolling back to ZooKeeper, rather than switching to Corral.
+    rolls_back: bool,
     /// The cluster id and the number of writes of the Corral ensemble that serves, if any.
     corral: Option<(u64, u64)>,
-    /// The situations that have occurred.
+    /// The situations that have occurred. The test fails unless the seeds cover all of them.
     seen: BTreeSet<&'static str>,
 }
 
@@ -51,7 +57,7 @@ impl Model {
             rng,
             now,
             acknowledged: 0,
-            goes_back: false,
+            rolls_back: false,
             corral: None,
             seen: BTreeSet::new(),
         }
@@ -66,6 +72,8 @@ impl Model {
     fn advance(&mut self) -> Result<(), String> {
         self.now += STEP;
         self.zookeeper.advance(self.now, &mut self.rng);
+
+        // The cluster id of each member that has data and answers its peers.
         let holders: BTreeMap<_, _> =
             self.members.iter().filter_map(|(id, member)| Some((*id, member.answer(self.now)?))).collect();
         for member in self.members.values_mut() {
@@ -73,13 +81,13 @@ impl Model {
         }
 
         // Corral serves if a majority of the members answers with the same cluster id.
-        let majority =
+        let has_majority =
             |id: &&_| 2 * holders.values().filter(|other| other == id).count() > self.members.len();
-        let serving = holders.values().find(majority).map(|cluster| cluster.get());
+        let serving_cluster = holders.values().find(has_majority).map(|cluster| cluster.get());
         let mut serving: Vec<_> = self
             .members
             .values_mut()
-            .filter(|member| member.answer(self.now).is_some_and(|own| Some(own.get()) == serving))
+            .filter(|member| member.answer(self.now).is_some_and(|own| Some(own.get()) == serving_cluster))
             .filter_map(|member| member.data.as_mut())
             .collect();
         // A member that has joined is empty until one with the data leads.
@@ -107,6 +115,7 @@ impl Model {
         Ok(())
     }
 
+    /// Lets one random thing go wrong, or the operator do something unplanned.
     fn inject_fault(&mut self) {
         let now = self.now;
         let server = self.rng.u64(1..=self.zookeeper.voters());
@@ -115,16 +124,20 @@ impl Model {
         let member = self.members.get_mut(&id).unwrap();
 
         match self.rng.u8(..13) {
+            // Faults of a member and of its connection to ZooKeeper's leader.
             0 => member.crash(),
             1 => member.stalls_until = until,
             2 => member.stall_link(until),
             3 => member.cut_link(now),
+            // The operator sends a request to only this member.
             4 => member.handle(&Request::Switch { ignores_digest: false }, now, &self.zookeeper),
             5 => member.handle(&Request::Cancel, now, &self.zookeeper),
+            // One of ZooKeeper's servers stops or starts.
             6 => self.zookeeper.stop(MemberId::new(server), now),
             7..=9 if self.zookeeper.last_leader_runs() => self.zookeeper.start(MemberId::new(server), now),
-            10 => self.goes_back = self.corral.is_some(),
-            11 if self.goes_back => self.cancel_the_way_back(),
+            // The operator begins a rollback, cancels it, or starts ZooKeeper in the middle of it.
+            10 => self.rolls_back = self.corral.is_some(),
+            11 if self.rolls_back => self.cancel_rollback(),
             12 if self.zookeeper.awaits_start => {
                 self.seen.insert("ZooKeeper is started by hand");
                 (1..=self.zookeeper.voters()).for_each(|id| self.zookeeper.start(MemberId::new(id), now));
@@ -137,7 +150,7 @@ impl Model {
         Overview { reports: self.members.iter().map(|(id, member)| (*id, member.report.clone())).collect() }
     }
 
-    fn cancel_the_way_back(&mut self) {
+    fn cancel_rollback(&mut self) {
         let request = if self.overview().can_resume() { Request::Resume } else { Request::Cancel };
         for member in self.members.values_mut().filter(|member| member.data.is_some()) {
             member.handle(&request, self.now, &self.zookeeper);
@@ -152,7 +165,7 @@ impl Model {
         let reachable = self.members.iter().filter(|(id, _)| reaches(id));
         let overview =
             Overview { reports: reachable.map(|(id, member)| (*id, member.report.clone())).collect() };
-        let step = if self.goes_back { plan::back(&overview) } else { plan::switch(&overview) };
+        let step = if self.rolls_back { plan::rollback(&overview) } else { plan::switch(&overview) };
         let servers: Vec<MemberId> =
             (1..=self.zookeeper.voters()).map(MemberId::new).filter(&mut reaches).collect();
 
@@ -164,6 +177,8 @@ impl Model {
                     self.zookeeper.install(&export);
                     self.seen.insert("handed over");
                 }
+                // The command may be interrupted before the members discard their data. The id is
+                // irrelevant.
                 if self.zookeeper.installed != export.cluster || !reaches(&MemberId::new(0)) {
                     return;
                 }
@@ -181,7 +196,7 @@ impl Model {
                 self.seen.insert("ZooKeeper is started again");
                 return servers.into_iter().for_each(|id| self.zookeeper.start(id, now));
             }
-            Step::Done if self.zookeeper.serves() => return self.goes_back = false,
+            Step::Done if self.zookeeper.serves() => return self.rolls_back = false,
             Step::Wait | Step::Done => return,
         };
 
@@ -193,6 +208,7 @@ impl Model {
         }
     }
 
+    /// Runs 3,000 steps with faults, and then checks that the operator can restore the service.
     fn run(&mut self) -> Result<(), String> {
         for _ in 0..3_000 {
             self.advance()?;
@@ -223,7 +239,7 @@ impl Model {
             if step > 300 && (self.corral.is_some() || self.zookeeper.serves()) {
                 return Ok(());
             }
-            self.goes_back = self.overview().is_going_back();
+            self.rolls_back = self.overview().is_rolling_back();
             self.operate(false);
         }
         Err(format!(

@@ -1,4 +1,7 @@
 //! Models a ZooKeeper ensemble by its running servers, its leader and its state.
+//!
+//! A majority of running servers elects a random leader, which begins a new epoch. All servers
+//! share one state, which is only a number of writes. [`model`](super) explains the test.
 use proto::MemberId;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,17 +14,23 @@ use crate::record::Export;
 /// A leader without a majority steps down after about this many steps.
 const TICK_STEPS: u32 = 100;
 
-/// The shortest time from the start of a server to its first vote. The proof assumes that a server
-/// cannot start, help to commit and exit between two probes.
+/// The shortest time from the start of a server to its first vote. A member that takes over assumes
+/// that a server cannot start, help to commit and exit between two of its probes.
 const START_TIME: Duration = BLIND_TIME_MAX.saturating_add(Duration::from_millis(50));
 
+#[derive(Clone, Copy)]
+pub(super) struct ServerProcess {
+    pub(super) is_running: bool,
+    /// When the server was last started or stopped.
+    pub(super) since: Instant,
+}
+
 pub(super) struct ZooKeeper {
-    /// For each server: whether it is running, and when that last changed.
-    pub(super) servers: BTreeMap<MemberId, (bool, Instant)>,
+    pub(super) servers: BTreeMap<MemberId, ServerProcess>,
     pub(super) leader: Option<MemberId>,
     pub(super) epoch: u64,
     pub(super) writes: u64,
-    /// The cluster id of the export that was installed last.
+    /// The cluster id of the Corral ensemble whose state a rollback has installed last.
     pub(super) installed: Option<u64>,
     /// Whether there has been no leader since that installation.
     pub(super) awaits_start: bool,
@@ -32,7 +41,9 @@ pub(super) struct ZooKeeper {
 
 impl ZooKeeper {
     pub(super) fn new(voters: u64, now: Instant) -> Self {
-        let servers = (1..=voters).map(|id| (MemberId::new(id), (true, now))).collect();
+        let servers = (1..=voters)
+            .map(|id| (MemberId::new(id), ServerProcess { is_running: true, since: now }))
+            .collect();
         Self {
             servers,
             leader: None,
@@ -50,7 +61,7 @@ impl ZooKeeper {
     }
 
     fn voting(&self) -> Vec<MemberId> {
-        let votes = |(runs, since): &(bool, Instant)| *runs && self.now >= *since + START_TIME;
+        let votes = |server: &ServerProcess| server.is_running && self.now >= server.since + START_TIME;
         self.servers.iter().filter(|(_, server)| votes(server)).map(|(id, _)| *id).collect()
     }
 
@@ -79,20 +90,20 @@ impl ZooKeeper {
     }
 
     pub(super) fn start(&mut self, id: MemberId, now: Instant) {
-        if !self.servers[&id].0 {
-            self.servers.insert(id, (true, now));
+        if !self.servers[&id].is_running {
+            self.servers.insert(id, ServerProcess { is_running: true, since: now });
         }
     }
 
     pub(super) fn stop(&mut self, id: MemberId, now: Instant) {
-        if self.servers[&id].0 {
-            self.servers.insert(id, (false, now));
+        if self.servers[&id].is_running {
+            self.servers.insert(id, ServerProcess { is_running: false, since: now });
         }
         self.leader.take_if(|leader| *leader == id);
         self.last_leader.take_if(|leader| *leader == id);
     }
 
-    /// Replaces the state, as the way back does.
+    /// Replaces the state, as a rollback does. Corral's zxids are at least 16 epochs ahead.
     pub(super) fn install(&mut self, export: &Export) {
         self.writes = export.zxid;
         self.epoch += 16;

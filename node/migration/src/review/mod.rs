@@ -1,7 +1,16 @@
 //! Finds what would change for clients once a member has taken over ZooKeeper's state.
 //!
-//! A review compares ZooKeeper's settings, files and tree with the member's configuration. Each
-//! difference is a `Finding`, which the operator sees before a switch or during an import.
+//! A review compares ZooKeeper's side (`old`) with the member's configuration (`new`). Each
+//! difference is a [`Finding`], which the operator sees before a switch or during an import.
+//!
+//! * [`review_state`] looks at the tree and the sessions, in the member's copy (the *mirror*).
+//! * [`review_settings`] compares limits, features and authentication (`logins`, `sasl`).
+//! * [`review_files`] compares the spelling of keys, and the key stores (`tls`).
+//! * [`review_start`] tries the member's own files and ports (`start`).
+//!
+//! The end of the file has the other things that a live migration and an import share: two
+//! conditions that stop either ([`special_quorum_key`], [`check_digest`]), and two facts about the
+//! new ensemble ([`describe`], [`feature_level`]).
 mod logins;
 mod sasl;
 mod start;
@@ -26,12 +35,26 @@ type Settings<'a> = BTreeMap<&'a str, &'a str>;
 /// The highest value of `jute.maxbuffer` that a member honors.
 const FRAME_BYTES_MAX: u128 = proto::limits::PEER_MESSAGE_BYTES_MAX as u128 / 2;
 
+/// ZooKeeper's default for `jute.maxbuffer`.
+const DEFAULT_FRAME_BYTES: u128 = 0xf_ffff;
+
+/// Whether ZooKeeper reads this key as true.
 fn is_on(settings: &Settings, key: &str) -> bool {
     settings.get(key).is_some_and(|value| is_true_for_zookeeper(key, value))
 }
 
-/// A finding that advises giving Corral the same value as ZooKeeper.
-fn set(key: &str, value: &dyn std::fmt::Display, consequence: &str) -> Finding {
+/// The value of a key as a decimal or hexadecimal number.
+fn number(settings: &Settings, key: &str) -> Option<u128> {
+    let text = settings.get(key)?;
+    match text.to_ascii_lowercase().strip_prefix("0x") {
+        Some(hex) => u128::from_str_radix(hex, 16).ok(),
+        None => text.parse().ok(),
+    }
+}
+
+/// A finding that tells the operator to set `key` to ZooKeeper's `value`. `consequence` is what
+/// happens otherwise.
+fn advise_setting(key: &str, value: &dyn std::fmt::Display, consequence: &str) -> Finding {
     FindingKind::Change.with(format!("set `{key}={value}` as in ZooKeeper: {consequence}"))
 }
 
@@ -49,13 +72,16 @@ pub(super) enum FindingKind {
     Fact,
     /// A difference that most applications do not notice.
     Note,
-    /// The member takes over no address of ZooKeeper.
+    /// The member will listen at none of ZooKeeper's client addresses, so clients may not find it.
+    /// The coordinator turns this into a `Change` if it holds for all members, and otherwise into a
+    /// `Note`. `--clients-prepared` drops it.
     NewAddress,
-    /// Something to change before the switch.
+    /// Something to change before the switch. It blocks the switch, unless the operator forces it.
     Change,
 }
 
 impl FindingKind {
+    /// A finding of this kind.
     pub(super) fn with(self, text: impl Into<String>) -> Finding {
         Finding { kind: self, text: text.into() }
     }
@@ -84,6 +110,7 @@ pub(super) fn review_state(mirror: &Mirror, old: &ZooKeeperConfig, new: &Config)
         ))
     });
 
+    // For each scheme: whether the member offers it, and the advice if ACLs need it.
     let logins = [
         (
             "sasl",
@@ -109,87 +136,107 @@ pub(super) fn review_state(mirror: &Mirror, old: &ZooKeeperConfig, new: &Config)
 }
 
 /// Compares the settings of a ZooKeeper server with those of a member.
-pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> Vec<Finding> {
-    let old = |key: &str| settings.get(key).copied();
-    let number = |key| match old(key)?.to_ascii_lowercase().strip_prefix("0x") {
-        Some(hex) => u128::from_str_radix(hex, 16).ok(),
-        None => old(key)?.parse().ok(),
-    };
-    let is_on = |key| is_on(settings, key);
+pub(super) fn review_settings(old: &BTreeMap<&str, &str>, new: &Config) -> Vec<Finding> {
+    [
+        review_limits(old, new),
+        review_features(old, new),
+        logins::review_logins(old, &new.auth),
+        sasl::review_sasl(old, new),
+        note_differences(old, new),
+    ]
+    .concat()
+}
+
+/// Finds other session timeouts than ZooKeeper's, and lower limits. The defaults are ZooKeeper's.
+fn review_limits(old: &Settings, new: &Config) -> Vec<Finding> {
     let mut findings = Vec::new();
 
-    let tick = number("tickTime").unwrap_or(3_000);
-    for (key, ticks, own) in [
+    let tick = number(old, "tickTime").unwrap_or(3_000);
+    for (key, default_ticks, own) in [
         ("minSessionTimeout", 2, new.session.timeout_min),
         ("maxSessionTimeout", 20, new.session.timeout_max),
     ] {
-        let bound = number(key).unwrap_or(ticks * tick);
-        let differs = bound != own.as_millis();
-        findings
-            .extend(differs.then(|| set(key, &bound, "returning clients may get other session timeouts")));
+        let bound = number(old, key).unwrap_or(default_ticks * tick);
+        if bound != own.as_millis() {
+            findings.push(advise_setting(key, &bound, "returning clients may get other session timeouts"));
+        }
     }
 
-    let per_address = number("maxClientCnxns").unwrap_or(60);
+    // For both limits on connections, 0 means none.
+    let per_address = number(old, "maxClientCnxns").unwrap_or(60);
     let own = new.clients.per_address as u128;
     if own != 0 && (per_address == 0 || per_address > own) {
-        findings.push(set("maxClientCnxns", &per_address, "some clients may be turned away"));
+        findings.push(advise_setting("maxClientCnxns", &per_address, "some clients may be turned away"));
     }
-    let total = number("maxCnxns").unwrap_or(0);
+    let total = number(old, "maxCnxns").unwrap_or(0);
     if new.clients.total != 0 && (total == 0 || total > new.clients.total as u128) {
-        findings.push(set("maxCnxns", &total, "some clients may be turned away"));
+        findings.push(advise_setting("maxCnxns", &total, "some clients may be turned away"));
     }
 
-    let bytes = number("jute.maxbuffer").unwrap_or(0xf_ffff);
+    let bytes = number(old, "jute.maxbuffer").unwrap_or(DEFAULT_FRAME_BYTES);
     if bytes.min(FRAME_BYTES_MAX) > new.clients.frame_bytes as u128 {
-        findings.push(set("jute.maxbuffer", &bytes, "large writes will fail"));
+        findings.push(advise_setting("jute.maxbuffer", &bytes, "large writes will fail"));
     }
+    findings
+}
+
+/// Finds the features that only one of the two sides has turned on.
+fn review_features(old: &Settings, new: &Config) -> Vec<Finding> {
+    let mut findings = Vec::new();
 
     let has = |flag| new.consensus.entry_flags.contains(flag);
-    if has(EntryFlags::QUOTA_ENFORCED) && !is_on("enforceQuota") {
-        findings.push(set("enforceQuota", &false, "writes beyond a quota will fail"));
+    if has(EntryFlags::QUOTA_ENFORCED) && !is_on(old, "enforceQuota") {
+        findings.push(advise_setting("enforceQuota", &false, "writes beyond a quota will fail"));
     }
 
-    let mut words = old("4lw.commands.whitelist").unwrap_or_default().split(',').map(str::trim);
+    let mut words = old.get("4lw.commands.whitelist").copied().unwrap_or_default().split(',').map(str::trim);
     let lacks_word = words.any(|word| !word.is_empty() && !new.four_letter_words.allows(word));
     for (key, is_missing, consequence) in [
         ("4lw.commands.whitelist", lacks_word, "probes and monitors will get no answer"),
-        ("skipACL", is_on("skipACL") && !new.auth.skip_acl, "ACLs will be enforced"),
+        ("skipACL", is_on(old, "skipACL") && !new.auth.skip_acl, "ACLs will be enforced"),
         (
             "secureClientPort",
-            number("secureClientPort").is_some() && new.tls.is_none(),
+            number(old, "secureClientPort").is_some() && new.tls.is_none(),
             "TLS clients need it",
         ),
         (
             "readonlymode.enabled",
-            is_on("readonlymode.enabled") && !new.read_only_mode,
+            is_on(old, "readonlymode.enabled") && !new.read_only_mode,
             "read-only clients need it",
         ),
         (
             "clientPort",
-            number("clientPort").is_some() && new.client_listen.is_none(),
+            number(old, "clientPort").is_some() && new.client_listen.is_none(),
             "clients without TLS need it",
         ),
         (
             "client.portUnification",
-            is_on("client.portUnification") && !new.tls.as_ref().is_some_and(|tls| tls.unified),
+            is_on(old, "client.portUnification") && !new.tls.as_ref().is_some_and(|tls| tls.unified),
             "TLS clients use the plain port",
         ),
         (
             "extendedTypesEnabled",
-            is_on("extendedTypesEnabled") && has(EntryFlags::EXTENDED_TYPES_DISABLED),
+            is_on(old, "extendedTypesEnabled") && has(EntryFlags::EXTENDED_TYPES_DISABLED),
             "TTL znodes cannot be created",
         ),
     ] {
-        findings.extend(old(key).filter(|_| is_missing).map(|value| set(key, &value, consequence)));
+        if is_missing && let Some(value) = old.get(key) {
+            findings.push(advise_setting(key, value, consequence));
+        }
     }
+    findings
+}
 
-    findings.extend(logins::review_logins(settings, &new.auth));
-    findings.extend(sasl::review_sasl(settings, new));
-
+/// Notes the differences that do not block a switch.
+fn note_differences(old: &Settings, new: &Config) -> Vec<Finding> {
+    let bytes = number(old, "jute.maxbuffer").unwrap_or(DEFAULT_FRAME_BYTES);
     let notes = [
         (bytes > FRAME_BYTES_MAX, "requests above 32 MiB will fail, whatever `jute.maxbuffer` allows"),
-        (is_on("localSessionsEnabled"), "local sessions are in no log, and will end"),
-        (is_on("snapshot.trust.empty"), "`snapshot.trust.empty` is ignored: a missing snapshot is an error"),
+        (is_on(old, "localSessionsEnabled"), "local sessions are in no log, and will end"),
+        (
+            is_on(old, "snapshot.trust.empty"),
+            "`snapshot.trust.empty` is ignored: a missing snapshot is an error",
+        ),
         (
             !new.consensus.observers.is_empty(),
             "unlike in ZooKeeper, the leader connects to each observer: let the voters reach its peer port",
@@ -199,16 +246,16 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
             "without `corral.zookeeperPasswords=send`, new sessions cannot return to ZooKeeper",
         ),
     ];
-    findings.extend(
-        notes.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| FindingKind::Note.with(text)),
-    );
-    findings
+    notes.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| FindingKind::Note.with(text)).collect()
 }
 
 /// Compares the files of a ZooKeeper server with those of a member: misspelled settings that only
 /// Corral would accept, and key stores.
 pub(super) fn review_files(old: &ZooKeeperConfig, new: &Config) -> Vec<Finding> {
     let settings = old.effective();
+
+    // A *lenient* setting is one that Corral honors, but that ZooKeeper ignores as it is written.
+    // It matters unless ZooKeeper gets the same value in another way.
     let shared = old.ignored_lines_in(new);
     let lenient = new.lenient.iter().chain(&shared).filter(|setting| !setting.key.starts_with("corral."));
     let ignored =
@@ -253,11 +300,14 @@ pub(super) fn special_quorum_key<'a>(
     voters: &BTreeSet<MemberId>,
 ) -> Option<String> {
     let entries: BTreeMap<_, _> = entries.collect();
+
+    // Hierarchical groups, or an oracle.
     let second_group = entries.keys().filter(|key| key.starts_with("group.")).nth(1);
     if let Some(key) = second_group.or(entries.keys().find(|key| **key == "oraclePath")) {
         return Some((*key).to_owned());
     }
 
+    // Unequal weights.
     let weight = |key: &str| entries.get(key).map_or("1", |weight| weight.trim());
     let keys: Vec<String> = voters.iter().map(|id| format!("weight.{id}")).collect();
     let are_equal = keys.windows(2).all(|pair| weight(&pair[0]) == weight(&pair[1]));
@@ -268,9 +318,9 @@ pub(super) fn special_quorum_key<'a>(
 pub(super) fn check_digest(mirror: &Mirror, is_ignored: bool) -> Result<()> {
     match mirror.verification() {
         Verification::DiffersSince(zxid) if !is_ignored && mirror.depends_on_charset() => bail!(
-            "the tree differs from ZooKeeper's digest since {zxid}. Some names of znodes are not ASCII, so the \
-             likely cause is that its servers use another charset than UTF-8, ASCII or ISO 8859-1. Otherwise \
-             data is missing. --ignore-digest accepts both"
+            "the tree differs from ZooKeeper's digest since {zxid}. Some names of znodes are not \
+             ASCII, so the likely cause is that its servers use another charset than UTF-8, ASCII or \
+             ISO 8859-1. Otherwise data is missing. --ignore-digest accepts both"
         ),
         Verification::DiffersSince(zxid) if !is_ignored => bail!(
             "the tree differs from ZooKeeper's digest since {zxid}: data is missing, or its servers \
@@ -291,7 +341,7 @@ pub(super) fn describe(mirror: &Mirror) -> String {
     format!("zxid {}, {znodes} znodes, {sessions} sessions, {digest}", mirror.last_zxid())
 }
 
-/// The level at which the new ensemble begins.
+/// The feature level at which the new ensemble begins.
 pub(super) fn feature_level(new: &Config) -> FeatureLevel {
     FeatureLevel::from_number(new.consensus.feature_levels.allowed).unwrap_or(FeatureLevel::NEWEST)
 }

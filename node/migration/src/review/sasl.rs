@@ -1,4 +1,9 @@
 //! Finds what would keep SASL clients from logging in after a switch, or would change their names.
+//!
+//! ACLs contain a client's name, which the server derives from its user name or Kerberos principal.
+//! If Corral derived another name than ZooKeeper, the client would lose its permissions. `old` is
+//! ZooKeeper's side, and `new` the member's. Each difference becomes a [`Finding`] for the
+//! operator.
 
 use node_config::{
     AuthToLocal, ClientLogin, Config, KerberosConfig, LocalHost, SaslConfig, Secret, ZooKeeperConfig,
@@ -6,7 +11,7 @@ use node_config::{
 use node_security::auth::name_of_password_user;
 
 use super::FindingKind::{Change, Note};
-use super::{Finding, Settings, is_on, set};
+use super::{Finding, Settings, advise_setting, is_on};
 
 /// Compares the SASL settings of a ZooKeeper server with those of a member.
 pub(super) fn review_sasl(old: &Settings, new: &Config) -> Vec<Finding> {
@@ -15,9 +20,10 @@ pub(super) fn review_sasl(old: &Settings, new: &Config) -> Vec<Finding> {
     let login = file.and_then(|file| ZooKeeperConfig::client_login(file, section, &LocalHost));
     let has_provider =
         old.iter().any(|(key, class)| key.starts_with("authProvider.") && class.contains("SASL"));
+    let uses_sasl = login.is_some() || has_provider;
 
     let mut findings = match &new.auth.sasl {
-        _ if login.is_none() && !has_provider => Vec::new(),
+        _ if !uses_sasl => Vec::new(),
         None => {
             let key = old.get("sasl.serverconfig").map(|name| format!(", and `sasl.serverconfig={name}`"));
             let key = key.unwrap_or_default();
@@ -45,6 +51,8 @@ pub(super) fn review_sasl(old: &Settings, new: &Config) -> Vec<Finding> {
     findings
 }
 
+/// Compares the users or the Kerberos service in the two JAAS files. A value with `${…}` is not
+/// compared, because it depends on ZooKeeper's Java flags.
 fn review_login(old: &ClientLogin, new: &SaslConfig) -> Option<Finding> {
     match (old, &new.kerberos) {
         (ClientLogin::Unreadable, _) => {
@@ -71,6 +79,8 @@ fn review_login(old: &ClientLogin, new: &SaslConfig) -> Option<Finding> {
             ))
         }
         (ClientLogin::Kerberos(old), Some(KerberosConfig { principal, .. })) => {
+            // For `zookeeper/host@REALM`, the service is `zookeeper`, and the name is
+            // `zookeeper/host`.
             let service = |principal: &str| principal.split(['/', '@']).next().unwrap_or_default().to_owned();
             let name = |principal: &str| principal.split('@').next().unwrap_or_default().to_owned();
             if service(old) != service(principal) && !service(old).contains("${") {
@@ -82,8 +92,8 @@ fn review_login(old: &ClientLogin, new: &SaslConfig) -> Option<Finding> {
             }
             (name(old) != name(principal) && !old.contains("${")).then(|| {
                 Note.with(format!(
-                    "the principal changes from {old} to {principal}: clients must reach this member by the host in \
-                     it, and must not have the old one in `zookeeper.server.principal`"
+                    "the principal changes from {old} to {principal}: clients must reach this member \
+                     by the host in it, and must not have the old one in `zookeeper.server.principal`"
                 ))
             })
         }
@@ -125,12 +135,15 @@ fn review_names(old: &Settings, new: &SaslConfig) -> Vec<Finding> {
     const OTHER_NAMES: &str = "users may get other names in ACLs";
 
     let rules = old.get(RULES).map_or(Ok(AuthToLocal::default()), |rules| rules.parse());
-    let lacks_realm = new
+
+    // ZooKeeper's own `krb5.conf` or realm matters only if the member would use the system's
+    // instead.
+    let names_no_realm = new
         .kerberos
         .as_ref()
         .is_some_and(|kerberos| kerberos.krb5_conf.is_none() && kerberos.default_realm.is_none());
-    let lacks_realm = lacks_realm && std::env::var_os("KRB5_CONFIG").is_none();
-    let lacks = |key| lacks_realm && old.get(key).is_some_and(|value| *value != "/etc/krb5.conf");
+    let uses_system_realm = names_no_realm && std::env::var_os("KRB5_CONFIG").is_none();
+    let lacks = |key| uses_system_realm && old.get(key).is_some_and(|value| *value != "/etc/krb5.conf");
 
     let differences = [
         (HOST, is_on(old, HOST) != new.strip_host),
@@ -141,8 +154,8 @@ fn review_names(old: &Settings, new: &SaslConfig) -> Vec<Finding> {
         ("java.security.krb5.realm", lacks("java.security.krb5.realm")),
     ];
     let names = differences.into_iter().filter(|(_, differs)| *differs).map(|(key, _)| match old.get(key) {
-        Some(_) if [HOST, REALM].contains(&key) => set(key, &is_on(old, key), OTHER_NAMES),
-        Some(value) => set(key, value, OTHER_NAMES),
+        Some(_) if [HOST, REALM].contains(&key) => advise_setting(key, &is_on(old, key), OTHER_NAMES),
+        Some(value) => advise_setting(key, value, OTHER_NAMES),
         None => Change.with(format!(
             "remove `{key}`: {OTHER_NAMES}. If ZooKeeper has it in a flag, add it to the file \
              of `corral.migrateFrom`"

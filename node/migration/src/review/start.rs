@@ -1,6 +1,9 @@
 //! Rehearses the member's start, so that an unusable file or port is found before the switch.
+//!
+//! A migrating member opens its ports only when it takes over from ZooKeeper. A failure at that
+//! point would be an outage.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::TcpListener;
 
 use node_config::{Config, with_brackets};
@@ -22,8 +25,9 @@ pub(crate) fn review_start(new: &Config, old_ports: &[u16]) -> Vec<Finding> {
     });
     for address in clients.chain(new.consensus.listen.clone()) {
         let is_old = old_ports.iter().any(|port| address.ends_with(&format!(":{port}")));
+        let is_held_by_zookeeper = |error: &io::Error| is_old && error.kind() == ErrorKind::AddrInUse;
         if let Err(error) = TcpListener::bind(&address)
-            && !(is_old && error.kind() == ErrorKind::AddrInUse)
+            && !is_held_by_zookeeper(&error)
         {
             findings.push(Change.with(format!(
                 "the member cannot listen on {address} ({error}): free it, or choose another port"
@@ -33,8 +37,8 @@ pub(crate) fn review_start(new: &Config, old_ports: &[u16]) -> Vec<Finding> {
 
     if new.admin.is_none() {
         findings.push(Note.with(
-            "with `admin.enableServer=false`, `corral status` and `corral backup` will not work: remove that line \
-             from Corral's file",
+            "with `admin.enableServer=false`, `corral status` and `corral backup` will not work: \
+             remove that line from Corral's file",
         ));
     }
     if new.admin.as_ref().is_some_and(|admin| !admin.serves_other_hosts) {
@@ -45,8 +49,8 @@ pub(crate) fn review_start(new: &Config, old_ports: &[u16]) -> Vec<Finding> {
     }
     if new.auth.sasl.as_ref().is_some_and(|sasl| sasl.kerberos.is_some()) {
         findings.push(Note.with(
-            "the clients' tickets cannot be seen: one that has passed a middle realm needs `[capaths]` in the \
-             member's krb5.conf",
+            "the clients' tickets cannot be seen: one that has passed a middle realm needs `[capaths]` \
+             in the member's krb5.conf",
         ));
     }
     findings

@@ -1,10 +1,13 @@
 //! Compares the TLS settings of ZooKeeper's client port with those of a member.
+//!
+//! `old` has ZooKeeper's settings, and `new` the member's. Each difference that could make a
+//! handshake fail after a switch, or admit other clients, becomes a [`Finding`] for the operator.
 
 use node_config::{ClientAuth, ClientTlsConfig, KeyStoreConfig, Secret};
 use node_security::tls::review::{host_names, keeps_issuer, lost_anchors, weaknesses};
 
 use super::FindingKind::{Change, Note};
-use super::{Finding, Settings, is_on, set};
+use super::{Finding, Settings, advise_setting, is_on};
 
 /// Finds what would break TLS clients. `host` is the host in the member's server line.
 pub(super) fn review_tls(old: &Settings, new: &ClientTlsConfig, host: &str) -> Vec<Finding> {
@@ -21,26 +24,34 @@ pub(super) fn review_tls(old: &Settings, new: &ClientTlsConfig, host: &str) -> V
          ChaCha20, no RSA key below 2,048 bits, and no signature with SHA-1",
     ));
 
-    let asks =
+    let old_client_auth =
         old.get("ssl.clientAuth").map_or_else(|| "need".to_owned(), |value| value.to_ascii_lowercase());
-    let own = match new.tls.client_auth {
+    let new_client_auth = match new.tls.client_auth {
         ClientAuth::None => "none",
         ClientAuth::Want => "want",
         ClientAuth::Need => "need",
     };
-    if asks != own {
-        findings.push(set("ssl.clientAuth", &asks, "other clients will be admitted, or have other names"));
+    if old_client_auth != new_client_auth {
+        findings.push(advise_setting(
+            "ssl.clientAuth",
+            &old_client_auth,
+            "other clients will be admitted, or have other names",
+        ));
     }
 
     if new.checks_names && !is_on(old, "ssl.clientHostnameVerification") {
-        findings.push(set("ssl.clientHostnameVerification", &false, "certificates must name their hosts"));
+        findings.push(advise_setting(
+            "ssl.clientHostnameVerification",
+            &false,
+            "certificates must name their hosts",
+        ));
     }
 
     let protocols = old.get("ssl.enabledProtocols").unwrap_or(&"TLSv1.2,TLSv1.3");
     let lacks_tls12 = !new.tls.tls12 && protocols.contains("TLSv1.2");
     let lacks_tls13 = !new.tls.tls13 && *protocols == "TLSv1.3";
     if lacks_tls12 || lacks_tls13 {
-        findings.push(set("ssl.enabledProtocols", protocols, "clients may have no other version"));
+        findings.push(advise_setting("ssl.enabledProtocols", protocols, "clients may have no other version"));
     }
 
     let has_all = |listed: &&str| {
@@ -62,6 +73,7 @@ pub(super) fn review_tls(old: &Settings, new: &ClientTlsConfig, host: &str) -> V
     findings
 }
 
+/// Compares the key stores and the trust stores of the two sides.
 fn compare_stores(old: &Settings, new: &ClientTlsConfig, host: &str) -> anyhow::Result<Vec<Finding>> {
     let store = |name: &str| {
         let value = |part: &str| old.get(format!("ssl.{name}.{part}").as_str()).copied();
@@ -75,22 +87,27 @@ fn compare_stores(old: &Settings, new: &ClientTlsConfig, host: &str) -> anyhow::
     let keys = store("keyStore").ok_or_else(|| anyhow::anyhow!("its file names none"))?;
     let trusted = store("trustStore");
 
+    // The member must trust all clients that ZooKeeper trusts.
     let lost = trusted.as_ref().map(|old| lost_anchors(&new.tls, old)).transpose()?.unwrap_or_default();
     let mut findings: Vec<_> = lost
         .iter()
         .map(|name| Change.with(format!("add {name} to the trust store: ZooKeeper accepts its clients")))
         .collect();
 
+    // The clients must trust the member's certificate.
     if !keeps_issuer(&new.tls, &keys, trusted.as_ref())? {
         findings.push(Change.with(
-            "the key store's issuer differs from ZooKeeper's: use the old one, or add --force if all clients trust both",
+            "the key store's issuer differs from ZooKeeper's: use the old one, or add --force if all \
+             clients trust both",
         ));
     }
 
+    // The certificate should have all names under which clients have reached ZooKeeper.
     let before = host_names(&keys)?;
     let after = host_names(&new.tls.key_store)?;
     if let Some(name) = before.difference(&after).next() {
-        // A member on a new host has other names.
+        // A member on a new host has other names. That is only a note if the certificate names this
+        // host, or keeps one of the old names.
         let is_plausible = after.iter().any(|own| {
             before.contains(own)
                 || host == own
