@@ -1,7 +1,17 @@
 //! Converts ZooKeeper's state to the records of a new Corral ensemble.
 //!
+//! The source is a [`Mirror`], an in-memory copy of ZooKeeper's tree and sessions. The result has
+//! one *record* for each znode and session, which is how a member stores its state:
+//!
+//! 1. [`Mirror::review`] checks that the state can be converted.
+//! 2. [`Mirror::take_changes`] converts the records that have changed. A member that follows
+//!    ZooKeeper calls it again and again, so that little is left to do at the switch.
+//! 3. [`Mirror::finish`] converts the rest, and chooses the new ensemble's cluster id and first
+//!    zxid.
+//!
 //! Each member converts the state independently, and all must get the same result. So the result
-//! may depend only on what all ZooKeeper servers agree on.
+//! may depend only on what all ZooKeeper servers agree on. An *epoch* is the upper 32 bits of a
+//! zxid.
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -30,7 +40,7 @@ pub type Changes = Vec<(RecordKey, Option<Record>)>;
 /// The settings that decide whether a state can be taken over.
 #[derive(Clone, Copy, Debug)]
 pub struct Requirements {
-    /// ZooKeeper's `emulate353TTLNodes`.
+    /// ZooKeeper's `emulate353TTLNodes`: whether TTL znodes may be in the format of 3.5.3.
     pub has_old_ttl_znodes: bool,
     /// Corral's `jute.maxbuffer`.
     pub frame_bytes: usize,
@@ -60,16 +70,18 @@ impl Mirror {
                 "{path} is of a later epoch than the log"
             );
 
-            let is_inner =
+            // A znode has no kind if it is ephemeral and its session has ended.
+            let has_children =
                 || matches!(path.as_str(), "/" | "/zookeeper") || self.descendants(path).next().is_some();
             match self.kind_of(znode.owner) {
-                None | Some(ZnodeKind::Ephemeral(_)) if is_inner() => {
+                None | Some(ZnodeKind::Ephemeral(_)) if has_children() => {
                     bail!("the ephemeral znode {path} has children")
                 }
                 None => orphans.push(path.as_str()),
                 Some(ZnodeKind::Ttl(_)) if znode.owner < TTL_OWNER && !requirements.has_old_ttl_znodes => {
                     bail!(
-                        "{path} looks like a TTL znode of ZooKeeper 3.5.3: set `emulate353TTLNodes=true` in its zoo.cfg"
+                        "{path} looks like a TTL znode of ZooKeeper 3.5.3: set \
+                         `emulate353TTLNodes=true` in its zoo.cfg"
                     )
                 }
                 Some(_) => {}
@@ -121,6 +133,8 @@ impl Mirror {
         // There is no history, so returning clients receive the events that the tree implies.
         let globals = GlobalsRecord { last_zxid, now: 0, pruned_to: last_zxid, cluster, feature_level };
 
+        // Add the znodes that a new ensemble has and the converted state lacks, such as
+        // `/zookeeper/config`.
         let is_missing =
             |record: &Record| matches!(record, Record::Znode(own) if self.znode_record(&own.path).is_none());
         let added: Vec<_> =
@@ -145,6 +159,7 @@ impl Mirror {
         let facts = sessions.chain(internal).map(i64::cast_unsigned);
         let facts = facts.chain([self.digest.utf8(), feature_level.number().into()]);
 
+        // The lower 32 bits are a hash of these facts.
         let mix = |hash: u64, fact: u64| (hash.rotate_left(23) ^ fact).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let epoch = epoch.max(self.last_zxid().get() >> 32);
         ClusterId::new((epoch << 32 | facts.fold(1, mix) >> 32).max(1))
@@ -163,9 +178,11 @@ impl Mirror {
         self.znodes.iter().map(|(path, znode)| ZNODE_BYTES + (path.len() + data_bytes(znode)) as u64).sum()
     }
 
-    /// Chooses the first epoch of the new ensemble. Below feature level 3, a new session's id is
-    /// its zxid. To avoid collisions, this skips epochs that equal the same bits of an imported
-    /// session id.
+    /// Chooses the first epoch of the new ensemble, at least [`EPOCH_GAP`] after the `known` one.
+    ///
+    /// Below feature level 3, a new session's id is made from its zxid, with 24 bits of the epoch.
+    /// To avoid collisions, this skips the epochs that equal the same bits of an imported session
+    /// id.
     fn first_epoch(&self, known: u64) -> Result<u64> {
         const EPOCH_BITS: u64 = (1 << 24) - 1;
         let taken: BTreeSet<u64> =
@@ -179,6 +196,7 @@ impl Mirror {
     /// Recomputes the usage in the quota statistics, because ZooKeeper's servers update it without
     /// a transaction.
     fn count_quota_usage(&mut self) {
+        // `/zookeeper/quota/a/zookeeper_stats` has the usage of the subtree `/a`.
         let usage = |(stats, _): (&ZnodePath, _)| {
             let path = stats.strip_prefix(QUOTAS)?.strip_suffix("/zookeeper_stats")?;
             let subtree = self.descendants(path).map(|(_, znode)| znode).chain(self.znodes.get(path));
@@ -194,6 +212,7 @@ impl Mirror {
         }
     }
 
+    /// The record of a znode; `None` if it does not exist, is not copied, or has no ACL yet.
     fn znode_record(&self, path: &ZnodePath) -> Option<Record> {
         let Znode {
             data,
@@ -227,7 +246,8 @@ impl Mirror {
         }))
     }
 
-    /// `None` for an ephemeral znode whose session has ended.
+    /// The kind of a znode with this `ephemeralOwner`; `None` for an ephemeral znode whose session
+    /// has ended.
     fn kind_of(&self, owner: i64) -> Option<ZnodeKind> {
         let session = SessionId::from_wire(owner);
         match owner {
@@ -266,6 +286,7 @@ fn data_bytes(znode: &Znode) -> usize {
     znode.data.as_deref().map_or(0, <[u8]>::len)
 }
 
+/// A warning with the number of the `found` items and the first of them; `None` if there are none.
 fn warning(subject: &str, found: impl IntoIterator<Item: std::fmt::Display>) -> Option<String> {
     let mut found = found.into_iter();
     let first = found.next()?;

@@ -1,4 +1,11 @@
-//! Loads the state of a stopped server from its newest usable snapshot and the later logs.
+//! Loads the state of a stopped ZooKeeper server from its newest usable snapshot and its logs.
+//!
+//! The server's directory `version-2` has the files `snapshot.ZXID` and `log.ZXID`. A snapshot is
+//! *fuzzy*: it contains parts of transactions after the zxid in its name. So the logs must be
+//! replayed over it, into a [`Mirror`], and must reach every zxid that a snapshot has seen.
+//!
+//! Damage that is normal after a crash, such as an unfinished snapshot or last record, only gives a
+//! note. Missing transactions are an error.
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
@@ -33,20 +40,17 @@ pub struct ServerData {
     pub notes: Vec<String>,
 }
 
-/// Loads the data. All files are read through `observe`, which may show the progress.
+/// Loads the data. Each file is read through the reader that `wrap` returns, which may show the
+/// progress.
 ///
 /// # Errors
 /// Names the file and the byte at which data is damaged or missing.
-pub fn load<R: Read>(
-    data_dir: &Path,
-    log_dir: &Path,
-    observe: impl Fn(&Path, File) -> R,
-) -> Result<ServerData> {
+pub fn load<R: Read>(data_dir: &Path, log_dir: &Path, wrap: impl Fn(&Path, File) -> R) -> Result<ServerData> {
     let data_dir = data_dir.join(DIRECTORY);
     let log_dir = log_dir.join(DIRECTORY);
     let snapshots = list(&data_dir, "snapshot.")?;
     let logs = list(&log_dir, "log.")?;
-    let open = |file: &Path| anyhow::Ok(observe(file, File::open(file)?));
+    let open = |file: &Path| anyhow::Ok(wrap(file, File::open(file)?));
 
     let mut notes = Vec::new();
     let mut truncated_log = None;
@@ -63,31 +67,42 @@ pub fn load<R: Read>(
 
     let loaded = start.with_context(|| format!("{} has no usable snapshot", data_dir.display())).and_then(
         |(mut mirror, newest_in_snapshot)| {
-            // A new epoch may follow any transaction, so a gap just before it shows only if the
-            // logs lack a zxid that a snapshot has reached. A snapshot at the start of an epoch is
-            // exempt, because its zxid belongs to no transaction.
-            let known = snapshots.iter().map(|(zxid, _)| *zxid).chain([newest_in_snapshot]);
-            let mut unseen =
-                known.filter(|zxid| *zxid > mirror.last_zxid() && zxid.get() as u32 != 0).collect();
+            let mut unseen = required_zxids(&snapshots, newest_in_snapshot, mirror.last_zxid());
             truncated_log = replay(&mut mirror, &logs, open, &mut unseen, &mut notes)?;
-
-            let directory = log_dir.display();
-            let last = mirror.last_zxid();
-            match unseen.last() {
-                None => Ok(mirror),
-                Some(needed) if *needed > last => {
-                    bail!("the logs in {directory} end at {last}, but a snapshot reaches {needed}")
-                }
-                Some(needed) => bail!("the logs in {directory} lack {needed}, which a snapshot has reached"),
-            }
+            check_all_seen(&unseen, mirror.last_zxid(), &log_dir)?;
+            Ok(mirror)
         },
     );
+    // The notes may name the cause of an error, such as a damaged snapshot.
     let mirror = loaded.map_err(|error| notes.iter().cloned().fold(error, anyhow::Error::context))?;
 
     let current_epoch = read_epoch(&data_dir.join("currentEpoch"))?.max(mirror.last_zxid().get() >> 32);
     let accepted_epoch = read_epoch(&data_dir.join("acceptedEpoch"))?.max(current_epoch);
     let lacks_log = logs.is_empty();
     Ok(ServerData { mirror, current_epoch, accepted_epoch, lacks_log, truncated_log, notes })
+}
+
+/// The zxids after `start` that a snapshot has reached, and that the logs must therefore contain.
+///
+/// A new epoch may follow any transaction, so a gap just before it shows only if the logs lack such
+/// a zxid. A snapshot at the start of an epoch is exempt, because its zxid belongs to no
+/// transaction.
+fn required_zxids(snapshots: &[(Zxid, PathBuf)], newest_in_snapshot: Zxid, start: Zxid) -> BTreeSet<Zxid> {
+    let begins_epoch = |zxid: Zxid| zxid.get() as u32 == 0;
+    let reached = snapshots.iter().map(|(zxid, _)| *zxid).chain([newest_in_snapshot]);
+    reached.filter(|zxid| *zxid > start && !begins_epoch(*zxid)).collect()
+}
+
+/// Fails if the logs, which end at `last`, have lacked a required zxid.
+fn check_all_seen(unseen: &BTreeSet<Zxid>, last: Zxid, log_dir: &Path) -> Result<()> {
+    let directory = log_dir.display();
+    match unseen.last() {
+        None => Ok(()),
+        Some(needed) if *needed > last => {
+            bail!("the logs in {directory} end at {last}, but a snapshot reaches {needed}")
+        }
+        Some(needed) => bail!("the logs in {directory} lack {needed}, which a snapshot has reached"),
+    }
 }
 
 /// Applies the logs, and removes their zxids from `unseen`. Returns the newest log if it is

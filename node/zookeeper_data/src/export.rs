@@ -1,4 +1,8 @@
 //! Writes Corral's state as a snapshot that ZooKeeper can load.
+//!
+//! The snapshot has a header, the sessions, a table of the distinct ACLs, the znodes, and a
+//! checksum. A znode refers to its ACL by a key in that table. [`snapshot`](crate::snapshot) reads
+//! this format.
 use std::collections::{BTreeSet, HashMap};
 use std::io::{self, Write};
 
@@ -43,6 +47,7 @@ pub fn write_snapshot(machine: &Machine, mut file: impl Write) -> io::Result<()>
         out.clear();
     }
 
+    // End the znodes, and append the checksum of everything before it.
     out.text(END_MARK);
     checksum.write_slice(&out);
     out.long(checksum.checksum().into());
@@ -65,6 +70,7 @@ fn znodes(machine: &Machine) -> impl Iterator<Item = ZnodeRecord> {
     machine.records().filter_map(|record| if let Record::Znode(znode) = record { Some(znode) } else { None })
 }
 
+/// Writes the sessions and the table of ACLs.
 fn put_tables(out: &mut BytesMut, machine: &Machine, acl_keys: &HashMap<&[Acl], i64>) {
     out.count(machine.stats().sessions);
     for session in machine.sessions() {
@@ -85,6 +91,7 @@ fn put_tables(out: &mut BytesMut, machine: &Machine, acl_keys: &HashMap<&[Acl], 
 }
 
 fn put_znode(out: &mut BytesMut, znode: &ZnodeRecord, acl_key: i64) {
+    // The root is written as the empty string.
     out.text(znode.path.trim_end_matches('/'));
     out.buffer(znode.data.as_deref());
     for value in [acl_key, znode.czxid.to_wire(), znode.mzxid.to_wire(), znode.ctime, znode.mtime] {

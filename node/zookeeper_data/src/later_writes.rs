@@ -1,5 +1,8 @@
 //! Searches a ZooKeeper server's files for client writes after a given zxid.
 //!
+//! After a migration, such a write shows that ZooKeeper has served again, and has data that Corral
+//! lacks.
+//!
 //! New files alone do not prove that there were writes. A server takes a snapshot at each start,
 //! and then expires the sessions whose clients have left. That deletes their ephemeral znodes, and
 //! later the empty containers. None of this is data that anybody would miss.
@@ -62,15 +65,16 @@ impl ServerFiles {
     /// # Errors
     /// A file cannot be read.
     pub fn last_zxid(&self) -> Result<Zxid> {
-        // An ensemble begins a new epoch whenever it starts.
+        // An ensemble begins a new epoch whenever it starts, so the end of its last epoch will do.
         let epoch = read_epoch(&self.data_directory.join("acceptedEpoch"))?;
-        let named =
+        let newest_in_names =
             self.logs.iter().chain(&self.snapshots).map(|(zxid, _)| *zxid).max().unwrap_or(Zxid::ZERO);
         let has_files = !self.logs.is_empty() || !self.snapshots.is_empty();
-        if epoch > 0 && named <= end_of_epoch(epoch) && has_files {
+        if epoch > 0 && newest_in_names <= end_of_epoch(epoch) && has_files {
             return Ok(end_of_epoch(epoch));
         }
 
+        // Otherwise, as for a standalone server, find the last transaction itself.
         let mut last = self.snapshots.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         for (_, file) in self.logs_after(last) {
             read_log(file, |txn| last = last.max(txn.zxid))?;
@@ -88,6 +92,7 @@ impl ServerFiles {
     /// # Errors
     /// No such write was found, but a log is damaged or unreadable.
     pub fn find_write_after(&self, zxid: Zxid) -> Result<Option<LaterWrite>> {
+        // The later transactions in the logs that are no client writes, and the first error.
         let mut logged = BTreeSet::new();
         let mut unreadable = Ok(());
         for (_, file) in self.logs_after(zxid) {
@@ -106,22 +111,26 @@ impl ServerFiles {
         }
 
         // The logs lack writes that a leader sent as a snapshot, and those in logs that
-        // `zkCleanup.sh` deleted, so search the newest readable snapshot too. A damaged one is
-        // normal after a crash.
-        let newest = self.snapshots_after(zxid).iter().rev().find_map(|(named, file)| {
-            Some((snapshot::read(BufReader::new(File::open(file).ok()?), *named).ok()?.0, file))
-        });
-        let found = newest.and_then(|(tree, file)| {
-            // Each server writes below `/zookeeper` locally.
-            let mut znodes = tree.znodes.iter().filter(|(path, _)| !path.starts_with("/zookeeper/"));
-            znodes.find_map(|(path, znode)| {
-                let is_unexplained = |change: &Zxid| *change > zxid && !logged.contains(change);
-                let change = [znode.mzxid, znode.pzxid].into_iter().find(is_unexplained)?;
-                Some(LaterWrite { file: file.clone(), path: path.clone(), zxid: change })
-            })
-        });
-
+        // `zkCleanup.sh` deleted, so search a snapshot too.
+        let found = self.find_write_in_snapshot(zxid, &logged);
         if found.is_some() { Ok(found) } else { unreadable.map(|()| None) }
+    }
+
+    /// Searches the newest readable snapshot for a change after `zxid` that is not among the
+    /// `logged` transactions. A damaged snapshot is normal after a crash.
+    fn find_write_in_snapshot(&self, zxid: Zxid, logged: &BTreeSet<Zxid>) -> Option<LaterWrite> {
+        let (tree, file) = self.snapshots_after(zxid).iter().rev().find_map(|(zxid_in_name, file)| {
+            let (tree, _) = snapshot::read(BufReader::new(File::open(file).ok()?), *zxid_in_name).ok()?;
+            Some((tree, file))
+        })?;
+
+        // Each server writes below `/zookeeper` locally.
+        let mut znodes = tree.znodes.iter().filter(|(path, _)| !path.starts_with("/zookeeper/"));
+        znodes.find_map(|(path, znode)| {
+            let is_unexplained = |change: &Zxid| *change > zxid && !logged.contains(change);
+            let change = [znode.mzxid, znode.pzxid].into_iter().find(is_unexplained)?;
+            Some(LaterWrite { file: file.clone(), path: path.clone(), zxid: change })
+        })
     }
 
     /// A log is named after its first zxid, so the last log that starts at or before `zxid` is

@@ -1,7 +1,20 @@
 //! Speaks the observer's side of ZooKeeper's peer protocol, without serving clients.
 //!
 //! During a migration, a Corral member joins the ZooKeeper ensemble as an observer, and so receives
-//! a snapshot and then each committed transaction.
+//! a snapshot and then each committed transaction. ZooKeeper calls a follower or an observer a
+//! *learner*. A connection goes like this:
+//!
+//! ```text
+//! observer                                  leader
+//! OBSERVER_INFO (its id)            ->
+//!                                   <-      LEADER_INFO (the epoch)
+//! ACK_EPOCH (its last zxid)         ->
+//!                                   <-      SNAP (a snapshot), DIFF (none is needed) or TRUNC
+//!                                   <-      PROPOSAL and COMMIT for each missing transaction
+//! ACK                               <->     NEW_LEADER (the server lines)
+//! ACK                               <->     UP_TO_DATE
+//!                                   <-      INFORM for each further transaction
+//! ```
 //!
 //! A packet has a type, a zxid, a buffer and a list of identities. It has no length prefix.
 use std::collections::VecDeque;
@@ -16,6 +29,7 @@ use crate::input::Input;
 use crate::snapshot::read_state;
 use crate::{Mirror, Txn};
 
+// The types of packets.
 const PROPOSAL: i32 = 2;
 const ACK: i32 = 3;
 const COMMIT: i32 = 4;
@@ -42,7 +56,8 @@ const STATE_SIGNATURE: &str = "BenWasHere";
 pub enum LeaderMessage {
     /// The leader's epoch. This comes first.
     Epoch(u64),
-    /// A fuzzy snapshot, which replaces the observer's state once it is up to date.
+    /// A snapshot. It is *fuzzy*, that is, contains parts of the transactions that follow, so it
+    /// replaces the observer's state only at `UpToDate`.
     Snapshot(Box<Mirror>),
     /// The observer has transactions that the leader has not applied.
     Ahead,
@@ -62,15 +77,20 @@ pub enum LeaderMessage {
 /// The packet asks to revalidate session 0, which never exists. A `sync` would wait for outstanding
 /// proposals, and so would get no answer once the followers have stopped.
 pub fn barrier() -> Bytes {
+    // The session id has 8 bytes, and its timeout 4.
     packet(REVALIDATE, Zxid::ZERO, Some(&[0; 12]))
 }
 
 /// One connection to a leader. It handles pings and the handshake internally.
 pub struct Learner<R, S> {
     input: Input<R>,
+    /// Sends a packet to the leader.
     send: S,
+    /// The last zxid that the observer had before this connection.
     last_zxid: Zxid,
+    /// The first zxid of the leader's epoch.
     epoch_start: Zxid,
+    /// The transactions that were proposed and are not committed yet.
     proposals: VecDeque<Txn>,
 }
 
@@ -116,6 +136,7 @@ impl<R: Read, S: FnMut(Bytes)> Learner<R, S> {
         }
     }
 
+    /// Converts a packet to a message, and acknowledges it if it is part of the handshake.
     fn message(&mut self, kind: i32, zxid: Zxid, data: &[u8]) -> Result<LeaderMessage> {
         if matches!(kind, NEW_LEADER | UP_TO_DATE) {
             (self.send)(packet(ACK, self.epoch_start, None));
@@ -135,12 +156,12 @@ impl<R: Read, S: FnMut(Bytes)> Learner<R, S> {
                 LeaderMessage::Snapshot(Box::new(mirror))
             }
             COMMIT => {
-                // Older proposals have arrived again as INFORM.
+                // Skip older proposals, which have arrived again as INFORM.
                 let proposed = std::iter::from_fn(|| self.proposals.pop_front()).find(|txn| txn.zxid == zxid);
                 LeaderMessage::Committed(proposed.with_context(|| format!("{zxid} was not proposed"))?)
             }
             INFORM => LeaderMessage::Committed(Txn::decode(data)?),
-            // The id of the next leader comes first.
+            // The transaction follows the 8-byte id of the next leader.
             INFORM_AND_ACTIVATE => LeaderMessage::Committed(Txn::decode(data.get(8..).unwrap_or_default())?),
             TRUNC => LeaderMessage::Ahead,
             NEW_LEADER => LeaderMessage::ServerLines(String::from_utf8_lossy(data).into_owned()),

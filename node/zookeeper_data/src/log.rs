@@ -1,6 +1,8 @@
-//! Reads a transaction log: a header, records, and zeros up to the allocated size.
+//! Reads a ZooKeeper transaction log: a header, records, and zeros up to the allocated size.
 //!
-//! A record has an 8-byte checksum, a 4-byte length, the transaction, and the letter `B`.
+//! A record has an 8-byte checksum, a 4-byte length, the transaction, and the letter `B`. An
+//! incomplete last record is harmless after a crash, but may mean lost writes in a partial copy of
+//! the file. [`LogEnd`] tells the two apart. Any other damage is an error.
 use adler2::adler32_slice;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Buf as _;
@@ -11,6 +13,7 @@ use crate::txn::Txn;
 const HEADER: [u8; 16] = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
 const CHECKSUM_BYTES: usize = 8;
 const RECORD_END: u8 = b'B';
+/// The header of a transaction: session, xid, zxid, time and type.
 const TXN_BYTES_MIN: usize = 32;
 
 /// How a log ends. A position is the offset of the last, incomplete record.
@@ -31,6 +34,7 @@ pub enum LogEnd {
 /// # Errors
 /// Names the byte at which a damaged record begins, or one that `each` rejects.
 pub fn read(file: &[u8], mut each: impl FnMut(Txn) -> Result<()>) -> Result<LogEnd> {
+    // Leave out the trailing zeros. If at most the header remains, there are no records.
     let written = &file[..file.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)];
     if HEADER.starts_with(written) {
         return Ok(end_after(HEADER.len(), file));
@@ -41,6 +45,8 @@ pub fn read(file: &[u8], mut each: impl FnMut(Txn) -> Result<()>) -> Result<LogE
         let position = written.len() - rest.len();
         let Some(record) = LogRecord::split_off(&mut rest) else {
             ensure!(is_cut_off(&written[position..]), "byte {position}: the length of a record is damaged");
+            // If the record fits into the file with its zeros, the server has stopped while writing
+            // it.
             let has_space = LogRecord::split_off(&mut &file[position..]).is_some();
             return Ok(if has_space { LogEnd::Unfinished(position) } else { LogEnd::Truncated(position) });
         };
@@ -89,6 +95,7 @@ impl<'a> LogRecord<'a> {
 /// Distinguishes an unfinished record from one whose length field is corrupt and too large. In the
 /// latter case, the record is complete, or other records follow it.
 fn is_cut_off(tail: &[u8]) -> bool {
+    // Ignore the length field, and test whether the rest is one record with this checksum.
     let is_complete = match tail.split_first_chunk() {
         Some((checksum, [_, _, _, _, txn @ .., _])) => {
             u64::from_be_bytes(*checksum) == u64::from(adler32_slice(txn))

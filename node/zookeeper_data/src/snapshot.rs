@@ -41,24 +41,28 @@ fn read_parts(input: &mut Input<impl Read>, zxid: Zxid) -> Result<(Mirror, Zxid)
     ensure!(input.array()? == HEADER, "the header is not that of a snapshot");
     let mirror = read_state(input, zxid)?;
     check_seal(input)?;
-    let digested = read_sections(input.buffer_rest(&mut Vec::new(), SECTIONS_BYTES_MAX)?)?;
+    let digest_zxid = read_sections(input.buffer_rest(&mut Vec::new(), SECTIONS_BYTES_MAX)?)?;
 
     let znodes = mirror.znodes.iter().filter(|(path, _)| !path.starts_with("/zookeeper/"));
-    let newest = znodes.flat_map(|(_, znode)| [znode.mzxid, znode.pzxid]).fold(digested, Zxid::max);
+    let newest = znodes.flat_map(|(_, znode)| [znode.mzxid, znode.pzxid]).fold(digest_zxid, Zxid::max);
     Ok((mirror, newest))
 }
 
 /// Reads sessions, ACLs and znodes. A leader sends the same bytes to a new observer.
 pub(crate) fn read_state(input: &mut Input<impl Read>, zxid: Zxid) -> Result<Mirror> {
     let mut mirror = Mirror::at(zxid);
+
+    // The sessions, each with its timeout.
     for (session, timeout_ms) in input.vector(|input| Ok((input.long()?, input.int()?)))? {
         mirror.open_session(SessionId::from_wire(session), timeout_ms);
     }
 
+    // The table of ACLs, to which the znodes refer by key.
     let mut acls: HashMap<_, _> =
         input.vector(|input| Ok((input.long()?, input.acl()?)))?.into_iter().collect();
     acls.insert(OPEN_ACL_KEY, [Acl::open()].into());
 
+    // The znodes, each after its parent.
     while let Some(path) = Some(input.text()?).filter(|path| path != END_MARK) {
         let path = parse_path(&path)?;
         let has_parent = path.parent().is_none_or(|parent| mirror.znodes.contains_key(parent));
@@ -81,12 +85,12 @@ pub(crate) fn read_state(input: &mut Input<impl Read>, zxid: Zxid) -> Result<Mir
     Ok(mirror)
 }
 
-/// Returns the zxid of the digest, or 0. The sections have no tags, so they are recognized by their
-/// length.
+/// Reads the trailing sections, and returns the zxid at which the digest was taken, or 0. The
+/// sections have no tags, so they are recognized by their length.
 fn read_sections(mut input: Input<&[u8]>) -> Result<Zxid> {
-    let mut digested = Zxid::ZERO;
+    let mut digest_zxid = Zxid::ZERO;
     if input.rest().len() > ZXID_SECTION_BYTES {
-        digested = input.zxid()?;
+        digest_zxid = input.zxid()?;
         // Version 1 has the digest as text.
         if input.int()? == 1 { input.text().map(drop) } else { input.long().map(drop) }?;
         check_seal(&mut input)?;
@@ -98,7 +102,7 @@ fn read_sections(mut input: Input<&[u8]>) -> Result<Zxid> {
     }
 
     ensure!(input.rest().is_empty(), "there is data after the end");
-    Ok(digested)
+    Ok(digest_zxid)
 }
 
 fn check_seal(input: &mut Input<impl Read>) -> Result<()> {

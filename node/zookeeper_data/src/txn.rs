@@ -1,11 +1,14 @@
 //! Decodes a ZooKeeper transaction.
 //!
-//! Log files and the leader's packets use the same encoding.
+//! Log files and the leader's packets use the same encoding: a header with session, xid, zxid, time
+//! and type, then a body for that type, and from ZooKeeper 3.6 on a digest of the tree. The body
+//! becomes a list of [`Effect`]s, of which only a multi has more than one.
 use anyhow::{Result, bail};
 use proto::{Acl, ArcSlice, SessionId, ZnodePath, Zxid};
 
 use crate::input::Input;
 
+// The types of transactions.
 const ERROR: i32 = -1;
 const CREATE_SESSION: i32 = -10;
 const CLOSE_SESSION: i32 = -11;
@@ -51,7 +54,9 @@ pub(crate) enum Effect {
         path: ZnodePath,
         data: Option<ArcSlice<u8>>,
         acl: ArcSlice<Acl>,
+        /// The stored `ephemeralOwner`: 0, a session id, or the marker of a container or TTL znode.
         owner: i64,
+        /// The parent's stored `cversion` afterwards, which counts the children created so far.
         siblings_created: i32,
     },
     Delete(ZnodePath),
@@ -109,7 +114,8 @@ impl Txn {
     }
 }
 
-/// A failed multi still contains the operations before the failed one.
+/// Decodes a multi. A failed one still contains the operations before the failed one, but has no
+/// effects.
 fn multi(input: &mut Input<&[u8]>, session: SessionId) -> Result<Vec<Effect>> {
     let parts = input.vector(|input| Ok((input.int()?, input.buffer()?.unwrap_or_default())))?;
     if parts.iter().any(|(kind, _)| *kind == ERROR) {
@@ -160,6 +166,7 @@ fn create(kind: i32, input: &mut Input<&[u8]>, session: SessionId) -> Result<Eff
     Ok(Effect::Create { path, data, acl, owner, siblings_created })
 }
 
+/// The digest of the tree, if the rest of a transaction is exactly that.
 fn digest(rest: &[u8]) -> Option<u64> {
     rest.strip_prefix(&DIGEST_VERSION)?.try_into().ok().map(u64::from_be_bytes)
 }

@@ -1,4 +1,6 @@
 //! Remembers ZooKeeper's most recent deletions, which leave no trace in its tree.
+//!
+//! After a migration, a member needs them to tell reconnecting watchers which znodes were deleted.
 
 use std::collections::VecDeque;
 
@@ -27,6 +29,8 @@ impl RecentDeletions {
     pub(super) fn push(&mut self, path: ZnodePath, zxid: Zxid) {
         self.bytes += DELETION_BYTES + path.len();
         self.deletions.push_back((path, zxid));
+
+        // Forget the oldest deletions beyond the limit.
         while let Some((path, zxid)) =
             self.deletions.pop_front_if(|_| self.bytes > IMPORTED_DELETIONS_BYTES_MAX)
         {

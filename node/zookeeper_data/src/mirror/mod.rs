@@ -33,10 +33,14 @@ pub struct Mirror {
     pub(crate) znodes: BTreeMap<ZnodePath, Znode>,
     /// The timeout of each session, in milliseconds.
     pub(crate) sessions: BTreeMap<SessionId, i32>,
+    /// Each znode with an owner, sorted by that owner, to find the ephemeral znodes of a session.
     pub(crate) owned: BTreeSet<(i64, ZnodePath)>,
-    /// The records that have changed since they were last converted.
+    /// The znodes and sessions that have changed since they were last converted to Corral's
+    /// records.
     pub(crate) changed: BTreeSet<RecordKey>,
+    /// The checksum of the tree, as ZooKeeper computes it.
     pub(crate) digest: TreeDigest,
+    /// The distinct ACLs, which the znodes share to save memory.
     acls: HashSet<ArcSlice<Acl>>,
     last_zxid: Zxid,
     verification: Verification,
@@ -107,6 +111,7 @@ impl Mirror {
             return Ok(());
         }
 
+        // The lower 32 bits of a zxid count from 1 in each epoch.
         let begins_epoch = zxid.get() as u32 == 1;
         ensure!(
             zxid <= last.next() || begins_epoch,
@@ -120,12 +125,15 @@ impl Mirror {
 
         self.verification = match (txn.digest, self.verification) {
             (Some(digest), _) if self.digest.matches(digest) => Verification::EqualAt(zxid),
+            // Keep the last result if there is no digest, and the first zxid of a lasting
+            // difference.
             (None, known) | (_, known @ Verification::DiffersSince(_)) => known,
             (Some(_), _) => Verification::DiffersSince(zxid),
         };
         Ok(())
     }
 
+    /// Applies one effect of a transaction.
     fn perform(&mut self, &Txn { session, zxid, time, digest, .. }: &Txn, effect: Effect) {
         match effect {
             Effect::Create { path, data, acl, owner, siblings_created } => {
