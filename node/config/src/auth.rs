@@ -1,6 +1,11 @@
 //! Reads the keys for authentication: schemes, super users and required authentication.
+//!
+//! A *scheme* is a way for clients to identify themselves, such as `digest`, `sasl` or `x509`. As
+//! in ZooKeeper, the keys `authProvider.N` enable schemes by the names of Java classes, and the
+//! users for SASL are in a JAAS file, Java's format for login settings.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::path::Path;
 
 use machine::EntryFlags;
 
@@ -200,8 +205,7 @@ fn sasl(
     })?;
     let mut sections = jaas::parse(&text, &file)?;
 
-    let modules = sections.remove(&section);
-    let Some(modules) = modules else {
+    let Some(modules) = sections.remove(&section) else {
         if settings.text("sasl.serverconfig").is_some() {
             return Err(
                 settings.invalid("sasl.serverconfig", &format!("is not a section of {}", file.display()))
@@ -216,17 +220,7 @@ fn sasl(
         return Ok(None);
     };
 
-    let mut users: BTreeMap<String, Secret> = BTreeMap::new();
-    for (name, value) in modules.iter().flat_map(|module| &module.options) {
-        if let Some(user) = name.strip_prefix("user_") {
-            let password = jaas::expand(value, flags).ok_or_else(|| {
-                let message =
-                    format!("`{name}` contains a `${{…}}` without a value: set it with `-D` in JVMFLAGS");
-                ConfigError::at(&SettingLocation::File(file.clone()), message)
-            })?;
-            users.insert(user.to_owned(), Secret(password));
-        }
-    }
+    let mut users = password_users(&modules, flags, &file)?;
 
     let module = modules.iter().find(|module| module.is_kerberos());
     let kerberos = module.map(|module| kerberos::read(module, settings, flags, host)).transpose();
@@ -234,20 +228,23 @@ fn sasl(
     // A Kerberos error is fatal only if there are no password users. Otherwise the member starts
     // without Kerberos, as releases without Kerberos support did.
     let kerberos = match kerberos {
+        Ok(kerberos) => kerberos,
         Err(message) if users.is_empty() => return Err(ConfigError::at(settings.location(key), message)),
-        kerberos => kerberos.unwrap_or_else(|message| {
+        Err(message) => {
             settings.warn(key, &format!("Kerberos is disabled: {message}"));
             None
-        }),
+        }
     };
 
+    // Invalid rules for shortening principals are fatal only with Kerberos.
     let rules_key = "security.auth_to_local";
     let auth_to_local = match settings.text(rules_key).map(str::parse::<AuthToLocal>).transpose() {
+        Ok(rules) => rules,
         Err(reason) if kerberos.is_some() => return Err(settings.invalid(rules_key, &reason)),
-        rules => rules.unwrap_or_else(|reason| {
+        Err(reason) => {
             settings.warn(rules_key, &format!("ignored, because the value {reason}"));
             None
-        }),
+        }
     };
 
     if let (Some(user), Some(password)) =
@@ -272,6 +269,26 @@ fn sasl(
         strip_host: settings.flag("kerberos.removeHostFromPrincipal")?.unwrap_or(false),
         strip_realm: settings.flag("kerberos.removeRealmFromPrincipal")?.unwrap_or(false),
     }))
+}
+
+/// The users and passwords in the options `user_NAME="password"` of the JAAS `file`.
+fn password_users(
+    modules: &[jaas::LoginModule],
+    flags: &JavaFlags,
+    file: &Path,
+) -> Result<BTreeMap<String, Secret>, ConfigError> {
+    let mut users = BTreeMap::new();
+    for (name, value) in modules.iter().flat_map(|module| &module.options) {
+        if let Some(user) = name.strip_prefix("user_") {
+            let password = jaas::expand(value, flags).ok_or_else(|| {
+                let message =
+                    format!("`{name}` contains a `${{…}}` without a value: set it with `-D` in JVMFLAGS");
+                ConfigError::at(&SettingLocation::File(file.to_owned()), message)
+            })?;
+            users.insert(user.to_owned(), Secret(password));
+        }
+    }
+    Ok(users)
 }
 
 /// Reads the schemes of which a connection must use at least one. As in ZooKeeper, requiring a

@@ -234,9 +234,11 @@ mod tests {
 
     #[test]
     fn parses_sections_with_modules_and_options() {
-        let text = "/* of\n two lines */ Server {\n // bob\n  a.Digest required\n    user_bob=\"b;o}b\" user_x = plain;\n\
+        let text = "/* of\n two lines */ Server {\n // bob\n  a.Digest required\n    user_bob=\"b;o}b\" \
+                    user_x = plain;\n\
             \n  a.Digest OPTIONAL \"user_e v\"=\"a\\\"b\\\\\";\n};\nClient { b.Krb sufficient; };\nNone {};";
-        let expected = "Client [b.Krb]\nNone\nServer [a.Digest user_bob=b;o}b user_x=plain] [a.Digest user_e v=a\"b\\]\n";
+        let expected = "Client [b.Krb]\nNone\n\
+                        Server [a.Digest user_bob=b;o}b user_x=plain] [a.Digest user_e v=a\"b\\]\n";
         assert_eq!(read(text), expected);
         assert_eq!(read(""), "");
     }

@@ -42,6 +42,7 @@ pub(super) const AUTOCREATE_DISABLE: &str = "ZOO_DATADIR_AUTOCREATE_DISABLE";
 #[derive(Debug, Default)]
 pub(super) struct JavaFlags {
     pub(super) properties: Vec<Property>,
+    /// Warnings about flags and scripts that are not read.
     pub(super) notes: Vec<Note>,
     /// The notes about JMX and Java agents. `notes` contains them too.
     pub(super) monitoring: Vec<Note>,
@@ -59,10 +60,11 @@ impl JavaFlags {
             zoo_cfg.parent().filter(|directory| *directory != Path::new("")).unwrap_or(Path::new("."));
         let mut flags = Self::default();
         let mut variables = host.variables();
-        let named =
+        let zoocfgdir =
             variables.entry("ZOOCFGDIR".to_owned()).or_insert_with(|| directory.display().to_string());
 
-        for file in scripts(directory, Path::new(named)) {
+        // Apply the assignments of the scripts to the environment.
+        for file in scripts(directory, Path::new(zoocfgdir)) {
             let script = match host.read(&file) {
                 Ok(script) => script,
                 Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) => {
@@ -82,27 +84,13 @@ impl JavaFlags {
             flags.properties = parse_java_flags("-Dzookeeper.datadir.autocreate=false", AUTOCREATE_DISABLE);
         }
 
+        // Collect the flags from the resulting variables.
         for (name, value) in VARIABLES.into_iter().filter_map(|name| Some((name, variables.get(name)?))) {
-            if value.split_whitespace().any(|word| word.starts_with(UNKNOWN)) {
-                flags.notes.push(Note::new(
-                    NoteKind::Warning,
-                    name,
-                    "flags that a command computes are not read",
-                ));
-            }
-            let is_options_file =
-                |word: &&str| word.starts_with('@') || word.starts_with("-XX:VMOptionsFile=");
-            if let Some(file) = value.split_whitespace().find(is_options_file) {
-                flags.notes.push(Note::new(
-                    NoteKind::Warning,
-                    name,
-                    format!("the flags in `{file}` are not read: move them here"),
-                ));
-            }
+            flags.warn_of_unread_flags(name, value);
             flags.properties.extend(parse_java_flags(value, name));
         }
 
-        flags.name_unread_variables(&variables);
+        flags.warn_of_unread_variables(&variables);
         flags.monitoring = java_monitoring::review(&variables, &[]);
         flags.notes.extend(flags.monitoring.clone());
         Ok(Self { variables, ..flags })
@@ -110,6 +98,7 @@ impl JavaFlags {
 
     /// The flags of a running Java process.
     pub(super) fn of_process(variables: Variables, arguments: &[&str]) -> Self {
+        // Java reads two of its own variables before the command line, and one after it.
         let [first, second, last] = JAVA_VARIABLES
             .map(|name| variables.get(name).map(|flags| parse_java_flags(flags, name)).unwrap_or_default());
         let given = arguments.iter().filter_map(|word| parse_java_flag(word, SettingLocation::Unspecified));
@@ -119,9 +108,22 @@ impl JavaFlags {
         Self { properties, notes: monitoring.clone(), monitoring, variables }
     }
 
+    /// Warns if the variable `name` has flags that come from a command or from a file.
+    fn warn_of_unread_flags(&mut self, name: &str, value: &str) {
+        if value.split_whitespace().any(|word| word.starts_with(UNKNOWN)) {
+            self.notes.push(Note::new(NoteKind::Warning, name, "flags that a command computes are not read"));
+        }
+
+        let is_options_file = |word: &&str| word.starts_with('@') || word.starts_with("-XX:VMOptionsFile=");
+        if let Some(file) = value.split_whitespace().find(is_options_file) {
+            let text = format!("the flags in `{file}` are not read: move them here");
+            self.notes.push(Note::new(NoteKind::Warning, name, text));
+        }
+    }
+
     /// Warns about flags in variables that Corral does not read, but that other start scripts may
     /// pass to Java, such as Kafka's `EXTRA_ARGS`.
-    fn name_unread_variables(&mut self, variables: &Variables) {
+    fn warn_of_unread_variables(&mut self, variables: &Variables) {
         let read: HashSet<&str> = self.properties.iter().map(|flag| flag.key.as_str()).collect();
         for (name, value) in variables.iter().filter(|(name, _)| !name.contains("CLIENT")) {
             let mut keys =
@@ -169,7 +171,8 @@ impl JavaFlags {
             ));
         }
 
-        // A conditional `A="$A -Xmx1g"` repeats earlier flags, which do not depend on it.
+        // For a conditional statement, look at its own text, in which variables are not expanded.
+        // `A="$A -Xmx1g"` repeats earlier flags, which do not depend on the condition.
         let flags = if *is_applied { &words.join(" ") } else { text };
         for (key, value) in
             flags.split_whitespace().filter_map(|flag| flag.split_once("-D")?.1.split_once('='))

@@ -8,8 +8,8 @@ const PORT_VARIABLES: [&str; 3] = ["JMXPORT", "JMX_PORT", "KAFKA_JMX_PORT"];
 /// Prefixes of the flags that open such a port.
 const FLAGS: [&str; 2] = ["-Dcom.sun.management.jmxremote.port", "-javaagent"];
 
-const ADVICE: &str = "Corral has no JMX and loads no Java agent, so monitors that use them will get no answer. For \
-                      Prometheus, set `metricsProvider.className`, and adapt the dashboards";
+const ADVICE: &str = "Corral has no JMX and loads no Java agent, so monitors that use them will get no \
+                      answer. For Prometheus, set `metricsProvider.className`, and adapt the dashboards";
 
 /// Returns a warning for each such setting in `variables`, or in the Java command line `arguments`.
 pub(super) fn review(variables: &Variables, arguments: &[&str]) -> Vec<Note> {

@@ -1,4 +1,4 @@
-//! Reads the server lines, and this member's id.
+//! Reads the members of the ensemble from the lines `server.N=…`, and this member's id from `myid`.
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -126,8 +126,9 @@ fn check_plain_majority(
     let keys: Vec<String> = voters.iter().map(|id| format!("weight.{id}")).collect();
     let weights: BTreeSet<&str> = keys.iter().map(|key| settings.text(key).unwrap_or("1")).collect();
     let unusual = keys.iter().find(|key| settings.text(key).is_some_and(|weight| weight != "1"));
-    match unusual.filter(|_| weights.len() > 1 || weights.contains("0")) {
-        Some(key) => Err(settings.invalid(key, "must be equal for all voters, and not 0: each has one vote")),
-        None => Ok(()),
+    let is_plain = weights.len() <= 1 && !weights.contains("0");
+    if !is_plain && let Some(key) = unusual {
+        return Err(settings.invalid(key, "must be equal for all voters, and not 0: each has one vote"));
     }
+    Ok(())
 }

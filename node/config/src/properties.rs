@@ -87,7 +87,8 @@ fn split_as_script(flags: &str) -> Vec<String> {
         !word.starts_with('-') && (has_quote || follows_backslash)
     };
 
-    words.iter().enumerate().any(is_torn).then(|| shlex::split(flags)).flatten().unwrap_or(words)
+    let has_torn_flag = words.iter().enumerate().any(is_torn);
+    if has_torn_flag { shlex::split(flags).unwrap_or(words) } else { words }
 }
 
 /// Splits flags as Java does: it supports both kinds of quotes, but no backslash escapes.
@@ -191,7 +192,8 @@ mod tests {
     #[test]
     fn passwords_are_redacted() {
         let text = "a=1\n ssl.keyStore.password : secret\n# was x.superPassword=old\\\nb=2,\\\n  password=3\n\
-                    zookeeper.DigestAuthenticationProvider.superDigest=super:\\\n  rest\nssl.keyStore.passwordPath=/file";
+                    zookeeper.DigestAuthenticationProvider.superDigest=super:\\\n  rest\n\
+                    ssl.keyStore.passwordPath=/file";
         let redacted = "a=1\nssl.keyStore.password=***\n#***\nb=2,\\\n  password=3\n\
                     zookeeper.DigestAuthenticationProvider.superDigest=***\nssl.keyStore.passwordPath=/file";
         for line_end in ["\n", "\r\n", "\r"] {

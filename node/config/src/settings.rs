@@ -1,4 +1,9 @@
 //! Collects the configured keys and gives typed access to their values.
+//!
+//! What happens to an invalid value depends on its key. For a *strict* key, such as `tickTime` or
+//! one of Corral's own, it is an error. The other keys are Java system properties, for which
+//! ZooKeeper tolerates an invalid value. So Corral starts too, with a usable value and a [`Note`]
+//! for the log.
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashSet};
 use std::ops::RangeInclusive;
@@ -48,7 +53,8 @@ pub(super) struct Settings {
     values: BTreeMap<String, Property>,
     /// In a `RefCell`, because reading a value may add a note.
     notes: RefCell<Vec<Note>>,
-    /// The booleans read so far that ZooKeeper would interpret differently.
+    /// The settings that Corral honors, but that ZooKeeper would ignore or read differently.
+    /// Reading a boolean may add one.
     pub(super) lenient: RefCell<Vec<LenientSetting>>,
 }
 
@@ -75,6 +81,8 @@ impl Settings {
                     ));
                 }
                 Some(KeySupport::TrueRejected(reason)) => {
+                    // For a key that protects the peer port, a value that is no boolean is rejected
+                    // too.
                     let value = property.value.to_ascii_lowercase();
                     let is_unclear =
                         keys::protects_peers(&key) && !value.is_empty() && leading_bool(&value).is_none();
@@ -165,10 +173,14 @@ impl Settings {
         }
 
         let before_comment = text.split('#').next().unwrap_or(text).trim_end();
-        let nearest = parse_number(before_comment).map(|number: T| match number {
-            _ if number > max => max,
-            _ if number >= min => number,
-            _ => min,
+        let nearest = parse_number(before_comment).map(|number: T| {
+            if number > max {
+                max
+            } else if number >= min {
+                number
+            } else {
+                min
+            }
         });
 
         let used = nearest.map_or_else(|| "the default".to_owned(), |number| number.to_string());
@@ -200,6 +212,8 @@ impl Settings {
     pub(super) fn flag(&self, key: &str) -> Result<Option<bool>, ConfigError> {
         let is_on = self.read_flag(key)?;
 
+        // Warn if ZooKeeper reads the value differently, as it does `yes`. `skipACL` has its own
+        // hint.
         if let Some((is_on, text)) = is_on.zip(self.text(key))
             && !key.starts_with("corral.")
             && key != "skipACL"
@@ -215,6 +229,7 @@ impl Settings {
         Ok(is_on)
     }
 
+    /// Like [`Self::flag`], without the comparison with ZooKeeper.
     fn read_flag(&self, key: &str) -> Result<Option<bool>, ConfigError> {
         match self.text(key).map(str::to_ascii_lowercase).as_deref() {
             None if self.values.contains_key(key) => {
@@ -232,8 +247,8 @@ impl Settings {
             Some(text) => {
                 // ZooKeeper compares `admin.enableServer` with `false`, and all other keys with
                 // `true`.
-                let is_meant = keys::is_protection(key) && leading_bool(text) == Some(true);
-                let is_on = key == "admin.enableServer" || is_meant;
+                let is_protection_meant = keys::is_protection(key) && leading_bool(text) == Some(true);
+                let is_on = key == "admin.enableServer" || is_protection_meant;
                 self.warn(key, &format!("`{text}` is neither `true` nor `false`: it counts as `{is_on}`"));
                 Ok(Some(is_on))
             }

@@ -1,4 +1,16 @@
 //! Reads the variables that a shell script such as `java.env` assigns, without running it.
+//!
+//! The reader understands quotes, comments, assignments and the expansion of variables. Whatever
+//! only a shell could compute becomes the placeholder [`UNKNOWN`], shown here as `?`:
+//!
+//! ```text
+//! SIZE=77                        # SIZE is "77"
+//! export A="-Dsize=$SIZE"        # A is "-Dsize=77"
+//! B="log-$(date)"                # B is "log-?"
+//! if true; then SIZE=1; fi       # SIZE is "? 77", because the assignment is conditional
+//! ```
+//!
+//! The caller decides whether an unknown value matters.
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
@@ -61,16 +73,14 @@ pub(super) fn apply(
 
         let is_export = matches!(command, Some("export" | "declare" | "readonly" | "typeset"));
         let is_applied = depth == 0 && (is_export || words.iter().all(|word| assignment(word).is_some()));
-        for (name, appends, value) in words.iter().filter_map(|word| assignment(word)) {
+        for Assignment { name, appends, value } in words.iter().filter_map(|word| assignment(word)) {
             let variable = variables.entry(name.to_owned()).or_default();
-            match (is_applied, appends) {
-                (true, true) => variable.push_str(value),
-                (true, false) => value.clone_into(variable),
-                // `JavaFlags` checks conditional flags in their own statement. Any other value may
-                // become part of a flag later, so the variable is marked as unknown.
-                (false, _) if value.trim_start().starts_with('-') => {}
-                (false, _) if variable.starts_with(UNKNOWN) => {}
-                (false, _) => *variable = format!("{UNKNOWN} {variable}"),
+            if !is_applied {
+                mark_unknown(variable, value);
+            } else if appends {
+                variable.push_str(value);
+            } else {
+                value.clone_into(variable);
             }
         }
 
@@ -79,11 +89,28 @@ pub(super) fn apply(
     Ok(statements)
 }
 
-/// Splits `NAME=value` or `NAME+=value` into the name, whether it appends, and the value.
-fn assignment(word: &str) -> Option<(&str, bool, &str)> {
+/// Marks a variable as unknown, because the script may or may not assign `value` to it, and it may
+/// become part of a flag later. A value with flags is exempt, because `JavaFlags` checks
+/// conditional flags in their own statement.
+fn mark_unknown(variable: &mut String, value: &str) {
+    let has_flags = value.trim_start().starts_with('-');
+    if !has_flags && !variable.starts_with(UNKNOWN) {
+        *variable = format!("{UNKNOWN} {variable}");
+    }
+}
+
+/// `NAME=value`, or `NAME+=value` if it appends.
+struct Assignment<'a> {
+    name: &'a str,
+    appends: bool,
+    value: &'a str,
+}
+
+/// Parses a word as an assignment.
+fn assignment(word: &str) -> Option<Assignment<'_>> {
     let (target, value) = word.split_once('=')?;
     let name = target.trim_end_matches('+');
-    is_name(name).then_some((name, name != target, value))
+    is_name(name).then_some(Assignment { name, appends: name != target, value })
 }
 
 fn is_name(text: &str) -> bool {
@@ -94,11 +121,13 @@ fn is_name_character(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
+/// Splits a script into statements and words.
 struct Lexer<'a> {
     chars: Peekable<Chars<'a>>,
     line: usize,
     /// The current statement, without comments and names of variables.
     text: String,
+    /// The total size of all expansions so far. It is limited, because `A=$A$A` doubles a value.
     expanded_bytes: usize,
 }
 
@@ -127,6 +156,7 @@ impl Lexer<'_> {
                 },
                 _ if is_quoted => word.push(c),
                 '\'' => word += &self.until('\'', '\'')?,
+                // A comment extends to the end of the line.
                 '#' if word.is_empty() => while self.chars.next_if(|c| *c != '\n').is_some() {},
                 '\n' | ';' => break,
                 _ if c.is_whitespace() => words.extend((!word.is_empty()).then(|| std::mem::take(&mut word))),
@@ -157,14 +187,15 @@ impl Lexer<'_> {
 
         // In `A=1 B=$A`, `$A` sees the first assignment. In `export A=1 B=$A`, it does not.
         let is_list = words.first().is_some_and(|first| assignment(first).is_some());
-        let earlier = words.iter().rev().take(LIST_WORDS_MAX).filter_map(|word| assignment(word));
+        let mut assignments = words.iter().rev().take(LIST_WORDS_MAX).filter_map(|word| assignment(word));
         let earlier =
-            earlier.filter(|(target, ..)| is_list && *target == name).map(|(.., value)| value).next();
+            assignments.find(|earlier| is_list && earlier.name == name).map(|earlier| earlier.value);
 
         let value =
             match earlier.or(variables.get(name).map(String::as_str)).filter(|value| !value.is_empty()) {
                 Some(value) => value.to_owned(),
-                // A digit names an argument of the script.
+                // An unset variable has its default. `$1` is an argument of the script, and so is
+                // unknown.
                 None if is_name(name) && !name.starts_with(|c: char| c.is_ascii_digit()) => {
                     default.replace(['"', '\''], "").replace(['$', '`'], &UNKNOWN.to_string())
                 }

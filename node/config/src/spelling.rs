@@ -1,11 +1,19 @@
 //! Describes where, and in which spelling, ZooKeeper reads each key.
 //!
+//! ZooKeeper has three kinds of keys, which differ in their use of the *prefix* `zookeeper.`:
+//!
+//! | kind | as a line of `zoo.cfg` | as a Java flag |
+//! |---|---|---|
+//! | most keys | `skipACL=yes` | `-Dzookeeper.skipACL=yes` |
+//! | file keys | `tickTime=2000` | ignored |
+//! | bare flags | ignored | `-Djute.maxbuffer=77` |
+//!
 //! Corral accepts more spellings than ZooKeeper. A line that ZooKeeper has ignored for years could
 //! therefore take effect in a migration, and change users' names or lock them out.
 
 use super::{Secret, keys};
 
-/// Prefixes of the keys that ZooKeeper reads only from `zoo.cfg`.
+/// The beginnings of the keys that ZooKeeper reads only from `zoo.cfg`.
 const FILE_KEYS: [&str; 26] = [
     "autopurge.",
     "clientPort",
@@ -35,8 +43,8 @@ const FILE_KEYS: [&str; 26] = [
     "weight.",
 ];
 
-/// Prefixes of the system properties that do not start with `zookeeper.`. ZooKeeper reads them only
-/// from flags.
+/// The beginnings of the system properties that do not start with `zookeeper.`. ZooKeeper reads
+/// them only from flags.
 const BARE_FLAGS: [&str; 4] = ["java.", "jute.", "readonlymode.", "znode.container."];
 
 /// A setting that Corral honors, but that ZooKeeper would ignore as written.
@@ -56,7 +64,7 @@ pub(super) fn is_bare_flag(key: &str) -> bool {
     BARE_FLAGS.iter().any(|start| key.starts_with(start))
 }
 
-/// Why ZooKeeper ignores a line of its file with this key.
+/// Why ZooKeeper ignores a line of its file with this key; `None` if it reads the line.
 pub(super) fn why_line_is_ignored(written: &str) -> Option<&'static str> {
     match keys::unprefixed(written) {
         key if is_bare_flag(key) => Some("it reads this key only from a flag"),
@@ -64,7 +72,7 @@ pub(super) fn why_line_is_ignored(written: &str) -> Option<&'static str> {
     }
 }
 
-/// Why ZooKeeper ignores a flag with this key.
+/// Why ZooKeeper ignores a flag with this key; `None` if it reads the flag, or the key is Corral's.
 pub(super) fn why_flag_is_ignored(written: &str) -> Option<&'static str> {
     match keys::unprefixed(written) {
         key if key.starts_with("corral.") => None,

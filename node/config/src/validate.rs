@@ -1,4 +1,14 @@
 //! Builds a valid configuration from the keys that are set.
+//!
+//! [`validate`] first works out who this member is and where it listens, because other settings
+//! depend on that. It then fills the [`Config`], mostly with one function per topic. Each key is
+//! read together with its range and its default, for example:
+//!
+//! ```text
+//! settings.number("initLimit", 1..=i32::MAX)?.unwrap_or(10)
+//! ```
+//!
+//! The first error ends the validation, whereas warnings collect in [`Settings`].
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -45,6 +55,7 @@ pub(super) fn validate(
         );
     }
 
+    // Find the members, and this member's own server line.
     let servers = servers(settings, host)?;
     let standalone_enabled = settings.flag("standaloneEnabled")?.unwrap_or(true);
     if servers.is_empty() && !standalone_enabled {
@@ -54,14 +65,15 @@ pub(super) fn validate(
     let standalone = servers.is_empty() || (servers.len() == 1 && standalone_enabled);
     let member = member(&servers, standalone, &data_dir, host)?;
     // As in ZooKeeper, a standalone server uses its only server line, whatever `myid` contains.
-    let own = servers.get(&member).or_else(|| servers.values().next().filter(|_| standalone));
+    let own_line = servers.get(&member).or_else(|| servers.values().next().filter(|_| standalone));
 
-    let client_line = own.and_then(|line| line.client.as_ref());
+    let client_line = own_line.and_then(|line| line.client.as_ref());
     let client_listen = listen_address(settings, ["clientPort", "clientPortAddress"], client_line, host)?;
-    if let Some(own) = own.filter(|_| !standalone) {
-        check_peer_type(settings, own)?;
+    if let Some(own_line) = own_line.filter(|_| !standalone) {
+        check_peer_type(settings, own_line)?;
     }
 
+    // The peer address of each member. A standalone server is its only voter, and needs no address.
     let voters: BTreeMap<MemberId, String> = if standalone {
         BTreeMap::from([(member, String::new())])
     } else {
@@ -74,7 +86,7 @@ pub(super) fn validate(
     let observers = servers.iter().filter(|(_, line)| line.observer && !standalone);
     let observers = observers.map(|(id, line)| (*id, line.address().host_and_port())).collect();
 
-    let secure_line = own.and_then(|line| line.secure.clone());
+    let secure_line = own_line.and_then(|line| line.secure.clone());
     let tls = security::clients::validate(settings, host, secure_line.as_ref())?;
     let has_secure_port = tls.as_ref().is_some_and(|tls| tls.listen.is_some());
     if client_listen.is_none() && !has_secure_port {
@@ -96,19 +108,24 @@ pub(super) fn validate(
     let session = session(settings, tick_ms)?;
     let session_timeout_min = session.timeout_min;
 
+    // The port for ClickHouse must differ from all others.
     let keeper_port = settings.number("corral.keeperPort", 1..=u16::MAX)?;
     let others = [
         client_listen.as_ref(),
         tls.as_ref().and_then(|tls| tls.listen.as_ref()),
         admin.as_ref().map(|admin| &admin.listen),
     ];
-    let peer_port = own.map(|line| line.address().peer_port);
+    let peer_port = own_line.map(|line| line.address().peer_port);
     let other_ports = others.into_iter().flatten().map(|address| address.port);
     let is_taken = other_ports.chain(peer_port).any(|port| Some(port) == keeper_port);
     if is_taken {
         return Err(settings.invalid("corral.keeperPort", "must differ from the member's other ports"));
     }
 
+    // `globalOutstandingLimit` is shared among the voters, but an observer gets all of it.
+    let sharing_members = if own_line.is_some_and(|line| line.observer) { 1 } else { voters.len() };
+
+    // The caller fills in `text`, `file` and `lenient`.
     Ok(Config {
         text: String::new(),
         file: None,
@@ -134,7 +151,7 @@ pub(super) fn validate(
         migrate_from: settings.text("corral.migrateFrom").map(Into::into),
         zookeeper_passwords: zookeeper_passwords(settings)?,
         clients: clients(settings)?,
-        throttle: throttle(settings, if own.is_some_and(|own| own.observer) { 1 } else { voters.len() })?,
+        throttle: throttle(settings, sharing_members)?,
         slow_sync_threshold: Duration::from_millis(slow_sync_ms.unwrap_or(1_000)),
         read_only_mode,
         // Read-only clients use this word to find a member that also accepts writes.
@@ -156,7 +173,7 @@ pub(super) fn validate(
             members: voters,
             observers,
             published_members: (!standalone).then(|| published_members(&servers)),
-            listen: if standalone { None } else { peer_address(settings, own, host)? },
+            listen: if standalone { None } else { peer_address(settings, own_line, host)? },
             data_dir,
             log_dir,
             timeouts: election_timeouts(settings)?,
@@ -214,6 +231,7 @@ fn published_members(servers: &BTreeMap<MemberId, ServerLine>) -> consensus::Pub
     consensus::PublishedMembers { lines }
 }
 
+/// Reads `dataDir` or `dataLogDir`.
 fn directory(
     settings: &Settings,
     key: &str,
@@ -251,6 +269,7 @@ fn peer_address(
     }))
 }
 
+/// Reads the bounds of session timeouts, which are 2 and 20 ticks if they are missing or -1.
 fn session(settings: &Settings, tick_ms: u64) -> Result<SessionConfig, ConfigError> {
     let longest = i64::from(i32::MAX);
     let or_default = |key: &str, ticks: u64| -> Result<Duration, ConfigError> {
@@ -356,14 +375,16 @@ fn metrics(settings: &Settings) -> Result<Option<ListenAddress>, ConfigError> {
     match class.rsplit('.').next() {
         Some("PrometheusMetricsProvider") if settings.text("metricsProvider.httpsPort").is_some() => {
             let has_plain_port = settings.text("metricsProvider.httpPort").is_some();
-            let text = "this port stays closed: for metrics by TLS, use `/metrics` of the AdminServer with `admin.forceHttps`";
+            let text = "this port stays closed: for metrics by TLS, use `/metrics` of the AdminServer \
+                        with `admin.forceHttps`";
             settings.warn("metricsProvider.httpsPort", text);
             Ok(has_plain_port.then_some(ListenAddress { host, port }))
         }
         Some("PrometheusMetricsProvider") => Ok(Some(ListenAddress { host, port })),
         Some("DefaultMetricsProvider" | "NullMetricsProvider") => Ok(None),
         _ => {
-            let text = "unknown class: only PrometheusMetricsProvider is supported. `mntr` and the AdminServer also show the metrics";
+            let text = "unknown class: only PrometheusMetricsProvider is supported. `mntr` and the \
+                        AdminServer also show the metrics";
             settings.add_hint("metricsProvider.className", text);
             Ok(None)
         }
@@ -433,8 +454,8 @@ fn election_timeouts(settings: &Settings) -> Result<ElectionTimeouts, ConfigErro
         let min = election_min.as_millis();
         let max = election_max.as_millis();
         return Err(ConfigError::general(format!(
-            "corral.heartbeatMs ({beat}) must be less than corral.electionTimeoutMinMs ({min}), and that less than \
-             corral.electionTimeoutMaxMs ({max})"
+            "corral.heartbeatMs ({beat}) must be less than corral.electionTimeoutMinMs ({min}), and \
+             that less than corral.electionTimeoutMaxMs ({max})"
         )));
     }
 

@@ -25,7 +25,8 @@ impl Whitelist {
         self
     }
 
-    /// Whether this word is answered. Some words always are, because scripts and probes need them.
+    /// Whether this word is answered. `srvr` and Corral's own words always are, because scripts and
+    /// probes need them.
     pub fn allows(&self, word: &str) -> bool {
         let is_always_allowed = matches!(word, "srvr" | "isyn" | "iown" | "iall" | "idif" | "admn" | "adid");
         is_always_allowed || self.words.iter().any(|allowed| allowed == word || allowed == "*")

@@ -1,6 +1,11 @@
 //! Reads the settings that a migration needs from a ZooKeeper server's `zoo.cfg`.
 //!
 //! Other keys are not validated: the file may use features that Corral rejects.
+//!
+//! There are two views of the settings. [`ZooKeeperConfig::effective`] has only those that
+//! ZooKeeper itself reads, for comparing its behavior with a member's. [`ZooKeeperConfig::text`]
+//! and the other accessors accept each key as a line or a Java flag, with or without the prefix
+//! `zookeeper.`. They tell a member how to reach the server and read its files.
 use proto::MemberId;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,6 +32,7 @@ pub struct ZooKeeperConfig {
     /// All settings, including spellings that ZooKeeper ignores, because an operator may add what
     /// Corral needs to a copy of the file.
     properties: BTreeMap<String, Property>,
+    /// The lines of the file and of its dynamic file, as written.
     lines: Vec<Property>,
     flags: JavaFlags,
 }
@@ -71,6 +77,7 @@ impl ZooKeeperConfig {
             })?);
         }
 
+        // Lines come last, so they take precedence over flags.
         let all = flags
             .properties
             .iter()
@@ -124,7 +131,8 @@ impl ZooKeeperConfig {
         settings
     }
 
-    /// The lines that `new` shares with this file, and that ZooKeeper would need as flags.
+    /// The lines that are both in this file and in that of the member `new`, but that only the
+    /// member honors, because ZooKeeper reads these keys only from flags.
     pub fn ignored_lines_in(&self, new: &Config) -> Vec<LenientSetting> {
         let own = properties::parse(&new.text, Path::new("")).unwrap_or_default();
         let is_shared =
@@ -227,9 +235,9 @@ impl ZooKeeperConfig {
         let modules = sections.get(section).map_or(&[][..], Vec::as_slice);
         if modules.iter().any(jaas::LoginModule::is_kerberos) {
             return Err(ConfigError::general(
-                "ZooKeeper's servers require Kerberos of each other, which Corral supports only for clients. Set \
-                 `quorum.auth.serverRequireSasl=false` on all of them and restart one after the other, or stop \
-                 them and use `corral import`",
+                "ZooKeeper's servers require Kerberos of each other, which Corral supports only for \
+                 clients. Set `quorum.auth.serverRequireSasl=false` on all of them and restart one \
+                 after the other, or stop them and use `corral import`",
             ));
         }
 

@@ -1,5 +1,6 @@
 //! Evaluates regular expressions and replacements with Java's semantics.
 //!
+//! The rules of `security.auth_to_local` are written for Java, and must give the same names here.
 //! Features that `regex_lite` lacks, such as lookahead, are errors, so that no rule silently
 //! changes its meaning.
 use regex_lite::{Regex, escape};
@@ -48,6 +49,7 @@ pub(super) struct Substitution {
 }
 
 impl Substitution {
+    /// In `to`, `$1` and `${name}` refer to groups, and a backslash escapes the next character.
     pub(super) fn new(from: &str, to: &str, is_global: bool) -> Result<Self, String> {
         let from = compile(&translate(from))?;
 
@@ -68,7 +70,8 @@ impl Substitution {
         Ok(Self { from, to: pieces, is_global })
     }
 
-    /// Unlike `Regex::replace_all`, Java also replaces an empty match directly after another match.
+    /// Replaces the first match, or with `g` all matches. Unlike `Regex::replace_all`, Java also
+    /// replaces an empty match directly after another match.
     pub(super) fn apply(&self, text: &str) -> String {
         let mut result = String::new();
         let mut copied = 0;
@@ -80,9 +83,14 @@ impl Substitution {
             result.push_str(&fill(&self.to, |number| groups.get(number).map(|group| group.as_str())));
             copied = found.end();
 
+            if !self.is_global {
+                break;
+            }
+
+            // After an empty match, skip one character, so that the search advances.
             let step =
                 if found.is_empty() { text[copied..].chars().next().map(char::len_utf8) } else { Some(0) };
-            next = step.filter(|_| self.is_global).map(|step| copied + step);
+            next = step.map(|step| copied + step);
         }
         result + &text[copied..]
     }

@@ -51,11 +51,17 @@ pub struct AuthToLocal {
 
 #[derive(Clone)]
 enum Rule {
+    /// `DEFAULT`.
     Default,
+    /// `RULE:[components:format](condition)s/from/to/`.
     Custom {
+        /// The rule applies only to principals with this number of components.
         components: usize,
+        /// Builds a name from the realm (`$0`) and the components (`$1`, `$2`).
         format: Vec<Piece>,
+        /// The rule applies only if this matches that name.
         condition: Option<Regex>,
+        /// Turns that name into the result.
         substitution: Option<Substitution>,
     },
 }
@@ -81,8 +87,10 @@ impl AuthToLocal {
             Rule::Custom { format, condition, substitution, .. } => {
                 let name = fill(format, |number| parameters.get(number).copied());
                 let applies = condition.as_ref().is_none_or(|condition| condition.is_match(&name));
-                applies
-                    .then(|| substitution.iter().fold(name, |name, substitution| substitution.apply(&name)))
+                applies.then(|| match substitution {
+                    Some(substitution) => substitution.apply(&name),
+                    None => name,
+                })
             }
         });
         name.filter(|name| is_simple(name))
@@ -94,6 +102,7 @@ impl AuthToLocal {
     }
 }
 
+/// Joins the pieces, with the value of `parameter` for each `$N`.
 fn fill<'a>(pieces: &'a [Piece], parameter: impl Fn(usize) -> Option<&'a str>) -> String {
     let text = |piece: &'a Piece| match piece {
         Piece::Text(text) => Some(text.as_str()),

@@ -1,4 +1,8 @@
 //! Finds the mounts and variables of other images that would silently lose their effect.
+//!
+//! An operator who replaces a ZooKeeper image with Corral's keeps its settings. Two kinds of these
+//! *leftovers* are dangerous: a member id in a variable that Corral does not read, and a data
+//! volume at a path that Corral does not use.
 
 use std::path::Path;
 
@@ -18,29 +22,36 @@ pub(super) fn review(
     config: &Config,
     host: &dyn HostEnvironment,
 ) -> Result<Vec<Note>, ConfigError> {
-    let advice = "this variable is not used, so this member runs as a standalone server: set ZOO_MY_ID and ZOO_SERVERS";
+    let advice = "this variable is not used, so this member runs as a standalone server: set ZOO_MY_ID \
+                  and ZOO_SERVERS";
     let ids = ID_VARIABLES.into_iter().filter(|name| config.standalone && variables.get(name).is_some());
     let mut notes = Vec::from_iter(ids.map(|name| Note::new(NoteKind::Warning, name, advice)));
+
+    // An operator who names the directory has chosen among the mounts.
     if variables.get("ZOO_DATA_DIR").is_some() {
         return Ok(notes);
     }
 
-    let own = [&config.consensus.data_dir, &config.consensus.log_dir];
-    let has_data = ["state", "version-2"].iter().any(|name| host.has_directory(&own[0].join(name)));
+    // Corral's data is in `state`, and ZooKeeper's in `version-2`.
+    let data_dir = &config.consensus.data_dir;
+    let has_data = ["state", "version-2"].iter().any(|name| host.has_directory(&data_dir.join(name)));
+
+    // The fifth field of each line is the mount point.
     let mounts = host.read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
     let points = mounts.lines().filter_map(|mount| mount.split(' ').nth(4));
+    let is_used = |point: &str| data_dir.starts_with(point) || config.consensus.log_dir.starts_with(point);
 
-    for point in points.filter(|point| !own.iter().any(|dir| dir.starts_with(point))) {
+    for point in points.filter(|point| !is_used(point)) {
         let directories = [Path::new(point).to_owned(), Path::new(point).join("data")];
         let old_data = directories.iter().find(|directory| host.has_directory(&directory.join("version-2")));
 
-        if let Some(directory) = old_data.filter(|_| !has_data) {
+        if !has_data && let Some(directory) = old_data {
             return Err(ConfigError::general(format!(
                 "{} contains ZooKeeper data, but this member would begin empty in {}: set ZOO_DATA_DIR and \
                  ZOO_DATA_LOG_DIR to the directories of ZooKeeper's snapshots and logs, or remove that \
                  mount",
                 directory.display(),
-                own[0].display()
+                data_dir.display()
             )));
         }
 

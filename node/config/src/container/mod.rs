@@ -1,6 +1,15 @@
 //! Builds the configuration of a container from its environment variables.
 //!
-//! The variables are those of ZooKeeper's official image, or of Bitnami's or Confluent's.
+//! Corral's image can replace ZooKeeper's official image, Bitnami's or Confluent's, so it reads the
+//! variables and the mounts of all three:
+//!
+//! 1. A mounted `zoo.cfg` takes precedence over the variables.
+//! 2. Otherwise `official`, `bitnami` and `confluent` turn the variables into the lines of a
+//!    `zoo.cfg`. For example, `ZOO_TICK_TIME=1000` becomes `tickTime=1000`. The mounted volumes
+//!    decide where the data goes.
+//! 3. `variables` and `leftovers` report the variables and mounts that have had no effect.
+//!
+//! Outside a container, [`installed_file`] finds the `zoo.cfg` of a package instead.
 
 mod bitnami;
 mod confluent;
@@ -27,8 +36,9 @@ const OTHER_FILES: [&str; 2] = ["/opt/bitnami/zookeeper/conf/zoo.cfg", "/opt/zoo
 const GENERATED_FILE: &str = "zoo.cfg from the environment";
 
 /// The warning for a start with neither a file nor a variable.
-const NO_CONFIGURATION: &str = "no configuration found: running a standalone server on all interfaces, with \
-                                its data in the default `dataDir`. To change that, use `corral serve ZOO_CFG`";
+const NO_CONFIGURATION: &str = "no configuration found: running a standalone server on all interfaces, \
+                                with its data in the default `dataDir`. To change that, use `corral \
+                                serve ZOO_CFG`";
 
 /// The link to ZooKeeper's configuration, which Corral's package creates if it finds one.
 pub const ZOOKEEPER_LINK: &str = "/etc/corral/zookeeper";
@@ -60,9 +70,12 @@ pub fn load(host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
     let text = zoo_cfg(&variables, host)?;
     let flags = JavaFlags::read(&own_file(&variables), host)?;
     let mut loaded = load_text(&text, Path::new(GENERATED_FILE), flags, host)?;
-    if let Some(name) = variables.unread_servers().filter(|_| loaded.config.standalone) {
+    if loaded.config.standalone
+        && let Some(name) = variables.unread_servers()
+    {
         return Err(ConfigError::general(format!(
-            "{name} is not supported, and this member would run as a standalone server: name the members in ZOO_SERVERS"
+            "{name} is not supported, and this member would run as a standalone server: name the \
+             members in ZOO_SERVERS"
         )));
     }
 
@@ -116,6 +129,7 @@ fn mounted_file(
     Ok(None)
 }
 
+/// The `zoo.cfg` that the variables name, or else `/conf/zoo.cfg`.
 fn own_file(variables: &ContainerVariables) -> PathBuf {
     own_directory(variables).join(variables.get("ZOOCFG").unwrap_or("zoo.cfg"))
 }
@@ -184,6 +198,7 @@ fn zoo_cfg(variables: &ContainerVariables, host: &dyn HostEnvironment) -> Result
     }
     lines.extend(official::extra_lines(variables));
 
+    // Add the client port and the server line, if the variables have set none.
     let is_server = |line: &String| line.starts_with("server.");
     let has_port = |line: &String| line.starts_with("clientPort=") || (is_server(line) && line.contains(';'));
     let is_secure = lines.iter().any(|line| line.starts_with("secureClientPort="));
@@ -206,6 +221,7 @@ fn zoo_cfg(variables: &ContainerVariables, host: &dyn HostEnvironment) -> Result
 /// Chooses `dataDir` and `dataLogDir`. The mounted volumes decide, rather than the image to which
 /// the variables belong, because data outside a volume is lost with the container.
 fn directories(variables: &ContainerVariables, host: &dyn HostEnvironment) -> [String; 2] {
+    // The fifth field of each line is the mount point.
     let mounts = host.read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
     let points = mounts.lines().filter_map(|mount| mount.split(' ').nth(4));
     // A mount such as `/var` is not meant for the data, and may be temporary.
@@ -214,7 +230,9 @@ fn directories(variables: &ContainerVariables, host: &dyn HostEnvironment) -> [S
 
     let configured = variables.get("ZOO_DATA_DIR");
     let exists = |dir: &str| host.has_directory(Path::new(dir));
-    // Data stays where an earlier start has put it.
+    // Data stays where an earlier start has put it, so another image's directories are eligible
+    // only while the official ones, `/data` and `/datalog`, are unused. `ZOO_DATA_DIR` must also
+    // agree.
     let is_eligible = |data: &str| match configured {
         Some(configured) => Path::new(configured) == Path::new(data) && !exists("/datalog/log"),
         None => !exists("/data/state") && !exists("/data/version-2"),
@@ -229,6 +247,7 @@ fn directories(variables: &ContainerVariables, host: &dyn HostEnvironment) -> [S
         .map(|volume| [*volume; 2]);
     let mut candidates = OTHER_DIRS.into_iter().chain(unknown_dirs);
 
+    // Take the first candidate that is on a volume, or else the directories of the official image.
     let [data_dir, log_dir] = match candidates.find(|[data, _]| is_eligible(data) && is_on_volume(data)) {
         Some([data, log]) => [data, if is_on_volume(log) { log } else { data }],
         None => [configured.unwrap_or("/data"), "/datalog"],

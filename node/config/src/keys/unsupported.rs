@@ -20,8 +20,8 @@ const SYNCED: KeySupport = Ignored("the log is always synced before a write is a
 const TESTS: KeySupport = Ignored("these keys serve only ZooKeeper's own tests");
 const OBSERVERS: KeySupport = Ignored("observers replicate and sync the log as followers do");
 const WATCHES: KeySupport = Ignored("Corral has one watch manager, which supports all kinds of watches");
-const PEER_SASL: &str = "members do not authenticate by SASL: remove the keys `quorum.auth.*` from Corral's file, \
-                         and set `sslQuorum` or `corral.peerSecretFile`";
+const PEER_SASL: &str = "members do not authenticate by SASL: remove the keys `quorum.auth.*` from \
+                         Corral's file, and set `sslQuorum` or `corral.peerSecretFile`";
 
 /// The keys in alphabetical order.
 pub(super) const KEYS: &[(&str, KeySupport)] = &[

@@ -54,8 +54,11 @@ fn default_directory<'a>(
         let directory = flags.variable(name, settings)?;
         let is_usable = host.may_write_in(Path::new(directory));
         if !is_usable {
-            settings
-                .warn(name, &format!("`{directory}` is missing or not writable: the audit log goes to `LOGS_DIRECTORY` or `dataDir`"));
+            let text = format!(
+                "`{directory}` is missing or not writable: the audit log goes to `LOGS_DIRECTORY` \
+                 or `dataDir`"
+            );
+            settings.warn(name, &text);
         }
         is_usable.then(|| Path::new(directory))
     })

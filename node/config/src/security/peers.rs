@@ -105,7 +105,8 @@ fn secrets(
     let is_weak = |Secret(line): &Secret| line.len() < SECRET_BYTES_MIN || line.starts_with("-----");
     if secrets.is_empty() || secrets.iter().any(is_weak) {
         let requirement = format!(
-            "must have a secret of at least {SECRET_BYTES_MIN} characters in each line: use `openssl rand -hex 32`"
+            "must have a secret of at least {SECRET_BYTES_MIN} characters in each line: use `openssl \
+             rand -hex 32`"
         );
         return Err(settings.invalid(file_key, &requirement));
     }

@@ -2,7 +2,8 @@
 use super::*;
 
 const JAAS: &str = "Server {\n a.DigestLoginModule required user_bob=\"bobsecret\" user_super=\"x\";\n};\n\
-    Other { a.DigestLoginModule required user_eve=\"evesecret\"; };\nKerberos { a.Krb5LoginModule required; };\n";
+    Other { a.DigestLoginModule required user_eve=\"evesecret\"; };\n\
+    Kerberos { a.Krb5LoginModule required; };\n";
 
 /// Checks that a standalone server with a JAAS file and these lines has `expected` in its
 /// description.
@@ -88,7 +89,8 @@ fn provider_classes_enable_schemes() {
     check("DigestAuthenticationProvider.digestAlg=SHA3-256", r#"auth: "digest Some(Sha3_256)""#);
     check(
         "DigestAuthenticationProvider.digestAlg=MD5",
-        "zoo.cfg:3: `DigestAuthenticationProvider.digestAlg=MD5`: the value must be SHA1, SHA-256, SHA-384, SHA-512, SHA3-256 or SHA3-512",
+        "zoo.cfg:3: `DigestAuthenticationProvider.digestAlg=MD5`: the value must be SHA1, SHA-256, \
+         SHA-384, SHA-512, SHA3-256 or SHA3-512",
     );
 }
 
@@ -110,7 +112,8 @@ fn required_schemes_must_be_usable() {
     );
     check(
         "enforce.auth.enabled=true\nenforce.auth.schemes=kerberos",
-        "zoo.cfg:4: `enforce.auth.schemes=kerberos`: the value must contain only the schemes digest, ip, sasl and x509",
+        "zoo.cfg:4: `enforce.auth.schemes=kerberos`: the value must contain only the schemes digest, \
+         ip, sasl and x509",
     );
     check(
         "sessionRequireClientSASLAuth=true",
@@ -190,8 +193,8 @@ fn missing_tls_settings_are_reported() {
     check("secureClientPortAddress=::1", "zoo.cfg:3: `secureClientPortAddress` needs `secureClientPort`");
     check(
         key,
-        "TLS needs `ssl.trustStore.location` to verify client certificates; `ssl.clientAuth=none` disables client \
-         certificates",
+        "TLS needs `ssl.trustStore.location` to verify client certificates; `ssl.clientAuth=none` \
+         disables client certificates",
     );
     check(
         &format!("{key}ssl.authProvider=mine"),

@@ -311,8 +311,9 @@ fn reads_throttle_settings() {
     for key in ["zookeeper.connection_throttle_tokens", "connection_throttle_tokens", "connectionMaxTokens"] {
         check(
             &format!("{key}=5"),
-            "connection throttle: Some(ConnectionThrottleConfig { tokens: 5, fill_time: 1ms, fill_count: 1, freeze_time: None, \
-             drop_increase: 0.02, drop_decrease: 0.002, decrease_ratio: 0.0, open_weight: 1, renew_weight: 1 })",
+            "connection throttle: Some(ConnectionThrottleConfig { tokens: 5, fill_time: 1ms, \
+             fill_count: 1, freeze_time: None, drop_increase: 0.02, drop_decrease: 0.002, \
+             decrease_ratio: 0.0, open_weight: 1, renew_weight: 1 })",
         );
     }
     check(
@@ -320,23 +321,23 @@ fn reads_throttle_settings() {
          connection_throttle_freeze_time=50\nconnection_throttle_drop_increase=0.5\n\
          connection_throttle_drop_decrease=0.25\nconnection_throttle_decrease_ratio=1\n\
          connection_throttle_weight_enabled=true\nconnection_throttle_renew_session_weight=1",
-        "connection throttle: Some(ConnectionThrottleConfig { tokens: 9, fill_time: 100ms, fill_count: 2, \
-         freeze_time: Some(50ms), drop_increase: 0.5, drop_decrease: 0.25, decrease_ratio: 1.0, open_weight: 3, \
-         renew_weight: 1 })",
+        "connection throttle: Some(ConnectionThrottleConfig { tokens: 9, fill_time: 100ms, fill_count: \
+         2, freeze_time: Some(50ms), drop_increase: 0.5, drop_decrease: 0.25, decrease_ratio: 1.0, \
+         open_weight: 3, renew_weight: 1 })",
     );
 
     check("", "request throttle: None");
     check("throttled_op_wait_time=7", "request throttle: None");
     check(
         "request_throttle_max_requests=7",
-        "request throttle: Some(RequestThrottleConfig { max: 7, stall: 100ms, wait_max: None, stale_latency: false, \
-         drop_stale: true })",
+        "request throttle: Some(RequestThrottleConfig { max: 7, stall: 100ms, wait_max: None, \
+         stale_latency: false, drop_stale: true })",
     );
     check(
         "requestThrottleLimit=7\nrequestThrottleStallTime=20\nthrottled_op_wait_time=300\n\
          requestThrottleDropStale=false\nrequest_stale_latency_check=true",
-        "request throttle: Some(RequestThrottleConfig { max: 7, stall: 20ms, wait_max: Some(300ms), stale_latency: true, \
-         drop_stale: false })",
+        "request throttle: Some(RequestThrottleConfig { max: 7, stall: 20ms, wait_max: Some(300ms), \
+         stale_latency: true, drop_stale: false })",
     );
 
     check("largeRequestThreshold=-1\nlargeRequestMaxBytes=5", "large requests: None");
@@ -381,15 +382,16 @@ fn reads_admin_server_and_metrics_addresses() {
     );
     check(
         &format!(
-            "{provider}.prometheus.PrometheusMetricsProvider\nmetricsProvider.httpHost=::1\nmetricsProvider.httpPort=7"
+            "{provider}.prometheus.PrometheusMetricsProvider\nmetricsProvider.httpHost=::1\n\
+             metricsProvider.httpPort=7"
         ),
         "metrics address: Some(\"::1:7\")",
     );
     check(&format!("{provider}.impl.DefaultMetricsProvider"), "metrics address: None");
     check(
         "metricsProvider.className=com.example.Mine",
-        "note on metricsProvider.className: \"unknown class: only PrometheusMetricsProvider is supported. `mntr` and \
-         the AdminServer also show the metrics\"",
+        "note on metricsProvider.className: \"unknown class: only PrometheusMetricsProvider is \
+         supported. `mntr` and the AdminServer also show the metrics\"",
     );
 }
 
@@ -454,7 +456,8 @@ fn sync_delay_may_have_decimals() {
         check(
             &format!("corral.syncDelayMs={value}"),
             &format!(
-                "zoo.cfg:3: `corral.syncDelayMs={value}`: the value must be a number of milliseconds from 0 to 10000, such as 0.5"
+                "zoo.cfg:3: `corral.syncDelayMs={value}`: the value must be a number of milliseconds \
+                 from 0 to 10000, such as 0.5"
             ),
         );
     }
@@ -503,7 +506,8 @@ fn missing_settings_are_reported() {
     );
     assert_eq!(
         read_with(THREE),
-        "/data/myid: cannot read the file (entity not found): it must contain the number of this member's server line"
+        "/data/myid: cannot read the file (entity not found): it must contain the number of this \
+         member's server line"
     );
 
     let read_with = |myid: &str| read(THREE, &[("/data/myid", myid)]);
@@ -620,7 +624,8 @@ fn reads_members_from_dynamic_configuration_file() {
 
     assert_eq!(
         read_with("server.1=zoo1:2888:3888\nversion=100000000"),
-        "/conf/zoo.cfg.dynamic.100000000:2: `version` is not allowed in the dynamic configuration file, which contains only members"
+        "/conf/zoo.cfg.dynamic.100000000:2: `version` is not allowed in the dynamic configuration \
+         file, which contains only members"
     );
     assert_eq!(read(&text, &[]), "zoo.cfg:3: cannot read /conf/zoo.cfg.dynamic.100000000 (entity not found)");
     assert_eq!(
@@ -641,7 +646,8 @@ fn reads_quota_and_container_cleanup_settings() {
     );
     check(
         "znode.container.maxNeverUsedIntervalMs=300000",
-        "container cleanup: ContainerCleanup { check_interval: 60s, per_minute_max: 10000, never_used_ms: 300000 }",
+        "container cleanup: ContainerCleanup { check_interval: 60s, per_minute_max: 10000, \
+         never_used_ms: 300000 }",
     );
 }
 

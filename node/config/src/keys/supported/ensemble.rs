@@ -20,7 +20,8 @@ pub(super) const MEMBERS: Topic = Topic {
         row(
             &["corral.reloadServerLines"],
             "`false`",
-            "whether edited server lines [change the members](../operate/members.md#add-members) without a reload",
+            "whether edited server lines [change the members](../operate/members.md#add-members) \
+             without a reload",
         ),
         row(
             &["standaloneEnabled"],
@@ -43,7 +44,8 @@ pub(super) const MEMBERS: Topic = Topic {
         row(
             &["peerType"],
             "none",
-            "`participant` or `observer`. The server line decides the role, and the other role here gives a warning",
+            "`participant` or `observer`. The server line decides the role, and the other role here \
+             gives a warning",
         ),
         row(
             &["group.*"],
@@ -64,13 +66,15 @@ pub(super) const MEMBERS: Topic = Topic {
         row(
             &["corral.migrateFrom"],
             "none",
-            "`zoo.cfg` of the ZooKeeper ensemble that a member without data [follows](../deploy/migration.md)",
+            "`zoo.cfg` of the ZooKeeper ensemble that a member without data \
+             [follows](../deploy/migration.md)",
         ),
         row(
             &["corral.zookeeperPasswords"],
             "`off`",
             "`send` gives sessions ZooKeeper's passwords, which can be guessed, for [the way \
-             back](../deploy/migration.md#going-back); `accept` [ends that](../deploy/migration.md#finishing)",
+             back](../deploy/migration.md#going-back); `accept` [ends \
+             that](../deploy/migration.md#finishing)",
         ),
     ],
 };
@@ -97,9 +101,9 @@ pub(super) const TIMEOUTS: Topic = Topic {
         row(
             &["syncLimit"],
             "5",
-            "ticks that [slow work](../repair/troubleshooting.md#a-member-stalls) gets: an fsync, an answer of \
-             another member, forwarding a write, or applying a committed write. The member then stops serving \
-             until that ends. A standalone server always uses 5, and keeps serving",
+            "ticks that [slow work](../repair/troubleshooting.md#a-member-stalls) gets: an fsync, an \
+             answer of another member, forwarding a write, or applying a committed write. The member \
+             then stops serving until that ends. A standalone server always uses 5, and keeps serving",
         ),
         row(&["initLimit"], "10", "shown by `conf`, and has no other effect"),
         row(

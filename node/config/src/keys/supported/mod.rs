@@ -1,7 +1,7 @@
 //! Lists the supported keys by topic, each with its default and its meaning.
 //!
 //! The server accepts a key only if it has a row here, so every supported key is documented. The
-//! texts are Markdown, and their links are relative to `docs/`.
+//! texts are Markdown, and their links are relative to `docs/reference/`.
 
 mod authentication;
 mod clients;

@@ -9,8 +9,9 @@ pub(super) const REQUESTS: Topic = Topic {
         row(
             &["globalOutstandingLimit"],
             "1000",
-            "about how many writes the connections of a member have in flight while several sessions write. \
-             Each connection has at least one. With three or more voters, each voter gets `limit / (voters − 1)`",
+            "about how many writes the connections of a member have in flight while several sessions \
+             write. Each connection has at least one. With three or more voters, each voter gets `limit \
+             / (voters − 1)`",
         ),
         row(&["largeRequestThreshold"], "-1", "size in bytes above which a request is large; -1 for never"),
         row(
