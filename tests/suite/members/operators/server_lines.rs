@@ -1,4 +1,7 @@
 //! Tests membership changes made by editing the server lines, with rolling restarts or reloads.
+//!
+//! The *server lines* are the `server.N=…` lines of `zoo.cfg`. `start_with` starts a member whose
+//! file lists only the given ids. The ensemble *publishes* its members in `/zookeeper/config`.
 
 use std::fs;
 use std::process::Command;
@@ -41,6 +44,7 @@ fn read_config(ensemble: &Ensemble, id: usize) -> Option<String> {
     Some(String::from_utf8(reply.data().0?.to_vec()).unwrap())
 }
 
+/// The ids of the members that this member publishes.
 fn published(ensemble: &Ensemble, id: usize) -> Option<Vec<usize>> {
     let text = read_config(ensemble, id)?;
     Some(
