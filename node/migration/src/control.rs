@@ -165,7 +165,15 @@ impl Control {
 
         // Another command's request may still be pending. A hard link, unlike a rename, does not
         // replace it.
-        let is_sent = wait_for_answer() && fs::hard_link(&staged, &file).is_ok();
+        let mut is_sent = false;
+        while !is_sent && wait_for_answer() {
+            match fs::hard_link(&staged, &file) {
+                Ok(()) => is_sent = true,
+                // The other command was faster.
+                Err(error) if error.kind() == ErrorKind::AlreadyExists && start.elapsed() < ANSWER_WAIT => {}
+                Err(_) => break,
+            }
+        }
         fs::remove_file(staged)?;
 
         if !is_sent || !wait_for_answer() {
