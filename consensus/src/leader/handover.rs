@@ -101,7 +101,7 @@ impl<L: Fn() -> bool> Handover<L> {
         }
 
         if let Some(stalled_work) = self.election.stall() {
-            return Some(format!("{stalled_work} does not end"));
+            return Some(format!("{stalled_work} is stalled"));
         }
         if (self.is_lagging)() {
             return Some("it has not applied committed entries within syncLimit".to_owned());

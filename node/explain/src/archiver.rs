@@ -64,7 +64,7 @@ pub async fn run(context: Arc<ServerContext>) {
 async fn archive(context: Arc<ServerContext>, events: Vec<SessionEvent>) {
     // This fails only during runtime shutdown.
     let _ = tokio::task::spawn_blocking(move || {
-        context.recorder.archive_sessions(events, report_context(&context))
+        context.recorder.archive_sessions(events, report_context(&context));
     })
     .await;
 }

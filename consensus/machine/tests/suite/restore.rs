@@ -321,7 +321,7 @@ fn every_field_counts_in_the_digest() {
         }),
         ("kind of tombstone", |records| watch(records, "/gone").tombstones[0].kind = WatchKind::Persistent),
         ("attachment of tombstone", |records| {
-            watch(records, "/gone").tombstones[0].by.attachment = Attachment::new(1)
+            watch(records, "/gone").tombstones[0].by.attachment = Attachment::new(1);
         }),
         ("update of tombstone", |records| watch(records, "/gone").tombstones[0].by.number = 6),
         ("password", |records| session(records).password[15] = 0),

@@ -47,7 +47,7 @@ impl Answer {
                     answer[*name] = object(fields.iter().map(|(key, cell)| (*key, cell)));
                 }
                 Block::Tiles(tiles) => {
-                    answer["totals"] = object(tiles.iter().map(|tile| (tile.name, &tile.value)))
+                    answer["totals"] = object(tiles.iter().map(|tile| (tile.name, &tile.value)));
                 }
                 Block::Code { name, text } => answer[*name] = json!(text),
                 Block::Plots(plots) => answer["series"] = series(plots),

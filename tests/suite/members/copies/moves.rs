@@ -92,7 +92,7 @@ fn copied_disks_leave_the_original_alone() {
 
     assert_eq!(tree(&original, 3), ["kept", "original"]);
     assert_eq!(tree(&copied, 2), ["copy", "kept"]);
-    assert!(!original.log(3).contains("histor"), "{}", original.log(3));
+    assert!(!original.log(3).contains("diverged"), "{}", original.log(3));
 }
 
 #[test]

@@ -3,9 +3,9 @@
 //! These tests check outcomes. `make compare` measures the latencies.
 
 mod cliffs;
+mod fairness;
 mod reserve;
 mod shares;
-mod turns;
 
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op};

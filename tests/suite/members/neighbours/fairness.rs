@@ -55,7 +55,7 @@ fn small_write_overtakes_large_ones_which_all_succeed_in_their_order() {
             let requests =
                 Vec::from_iter([create(&path)].into_iter().chain(writes).chain([Op::close_session()]));
             scope.spawn(move || {
-                assert!(pipeline(writer, &requests).unwrap().iter().all(|reply| reply.err == 0))
+                assert!(pipeline(writer, &requests).unwrap().iter().all(|reply| reply.err == 0));
             });
         }
     });
