@@ -114,7 +114,7 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
     let has_data = dirs.log.exists() || dirs.state.exists();
     if has_data && !options.replace {
         return Err(Fault::Other(format!(
-            "member {} has data in {}: to rename it and continue, add --replace",
+            "member {} has data in {}: to move it aside and continue, add --replace",
             dirs.member,
             dirs.state.parent().unwrap_or(&dirs.state).display()
         )));

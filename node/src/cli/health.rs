@@ -48,9 +48,9 @@ enum Health {
 pub(super) enum Members {
     /// Only this member
     Own,
-    /// Also each other member that runs
+    /// Also every other running member
     Running,
-    /// The same, and all voters must run and answer this member
+    /// Every voter must also be running and reachable from this member
     All,
 }
 

@@ -112,7 +112,7 @@ impl Reconfigurer {
         match step {
             Step::AddLearners(addresses) => self.add_learners(term, addresses).await,
             Step::ReplaceVoters(voters) => {
-                info!(?voters, "changing the voters, as the server lines request");
+                info!(?voters, "changing the voters to match the server lines");
                 self.replace_voters(term, voters).await
             }
             Step::RemoveLearners(members) => {
@@ -138,7 +138,7 @@ impl Reconfigurer {
         if addresses.is_empty() {
             return Ok(());
         }
-        info!(members = ?addresses, "adding members without a vote, as the server lines request");
+        info!(members = ?addresses, "adding non-voting members to match the server lines");
         let nodes = addresses.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
         self.change_membership(term, &ChangeMembers::AddNodes(nodes)).await
     }

@@ -58,7 +58,7 @@ impl NameCheck {
         // members.
         let log_limiter = if hosts.is_empty() { &self.unknown_log_limiter } else { &self.log_limiter };
         if log_limiter.allows(&peer) {
-            warn!(%peer, reason, "rejected a call");
+            warn!(%peer, reason, "rejected a peer");
         }
 
         // Not "permission denied", from which a new member concludes that the ensemble already

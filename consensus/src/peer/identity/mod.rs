@@ -238,7 +238,7 @@ impl IdentityCheck {
     fn check_feature_levels(&self, from: MemberId, metadata: &MetadataMap) -> Result<(), Status> {
         self.own.feature_levels.record(from, levels_of(metadata)?).map_err(|reason| {
             if self.log_limiter.allows(&from) {
-                warn!(peer = from.get(), reason, "rejected a call");
+                warn!(peer = from.get(), reason, "rejected a peer");
             }
             Status::permission_denied(reason)
         })

@@ -86,7 +86,10 @@ impl PeerService {
         election.recovering_peers.record_request(caller);
         let is_for_this_ensemble = identity.cluster_id.get().is_none_or(|own| own.get() == claim.cluster);
         if is_for_this_ensemble && identity.incarnations.raise(caller, Incarnation(claim.incarnation)) {
-            info!(peer = caller.get(), "a member has started with a new log: its earlier logs are rejected");
+            info!(
+                peer = caller.get(),
+                "a member has started with a new disk; its earlier disks can no longer join"
+            );
         }
     }
 }

@@ -226,7 +226,7 @@ fn describe_event(timeline: &Timeline, SessionEvent { at, kind, .. }: &SessionEv
         }
         SessionEventKind::AttachRejected { member, address } => {
             format!(
-                "A client at {address} named the session on member {member}, \
+                "A client at {address} tried to resume the session on member {member}, \
                  and was told that it had expired."
             )
         }

@@ -159,7 +159,7 @@ impl Coordinator {
 
         let changes = findings.iter().filter(|finding| finding.kind == FindingKind::Change).count();
         match changes {
-            0 => self.say("go", "nothing is to be changed before the switch"),
+            0 => self.say("go", "ready to switch"),
             _ => self.say("no go", &format!("{changes} to change. ZooKeeper serves as before")),
         }
         Ok(changes == 0)

@@ -65,7 +65,8 @@ fn why_unknown(overview: &Overview) -> Option<String> {
 fn with_corral(overview: &Overview) -> String {
     let serving = overview.reports.values().filter(|report| report.phase == Phase::Serving);
     let zxid = serving.filter_map(|report| report.record.origin.as_ref()?.zxid).max().map(Zxid::new);
-    let since = zxid.map(|zxid| format!(", with all that ZooKeeper had at zxid {zxid}")).unwrap_or_default();
+    let since =
+        zxid.map(|zxid| format!(", with all of ZooKeeper's data up to zxid {zxid}")).unwrap_or_default();
 
     let not_serving = overview.members_except(|report| report.phase == Phase::Serving || report.is_ordinary);
     let todo = match &not_serving[..] {

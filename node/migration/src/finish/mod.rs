@@ -68,7 +68,7 @@ pub fn run(config: &Config, zoo_cfg: Option<&Path>, print: Print) -> Result<()> 
         print("note        when all members run with `corral.zookeeperPasswords=accept`, remove that key");
     }
     print(
-        "finished    this member needs nothing of ZooKeeper. Remove ZooKeeper when all members are finished",
+        "finished    this member no longer depends on ZooKeeper. Remove ZooKeeper once every member has finished",
     );
     Ok(())
 }
@@ -95,7 +95,7 @@ fn edit_in_place(config: &Config, file: &Path, print: Print) -> Result<()> {
     if config.migrate_from.is_some() || config.zookeeper_passwords == RolloutStage::Send {
         rewrite::replace_file(file, &files.zoo_cfg)
             .with_context(|| format!("cannot write {}", file.display()))?;
-        print(&format!("edited      {}, which counts from the next start", file.display()));
+        print(&format!("edited      {}, which takes effect at the next start", file.display()));
     }
 
     let edited = load(file, &LocalHost)?.config;

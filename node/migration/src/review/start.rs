@@ -38,7 +38,7 @@ pub(crate) fn review_start(new: &Config, old_ports: &[u16]) -> Vec<Finding> {
     if new.admin.is_none() {
         findings.push(Note.with(
             "with `admin.enableServer=false`, `corral status` and `corral backup` will not work: \
-             remove that line from Corral's file",
+             remove that line from Corral's zoo.cfg",
         ));
     }
     if new.admin.as_ref().is_some_and(|admin| !admin.serves_other_hosts) {

@@ -6,11 +6,14 @@
 //! [`defects`] examines one version of the files. [`lost_list`] and [`risky_change`] compare a new
 //! version with the one in use. In a chain, index 0 is the member's own certificate and the rest
 //! are its issuers. An *anchor* is a certificate in the trust store.
+use std::net::IpAddr;
+
 use consensus::HostNames as _;
 use rustls::CertificateError;
 use rustls_pki_types::UnixTime;
 
 use super::context::TlsContext;
+use super::names::CertificateNames;
 use super::review::name_of;
 use super::trust::{Purpose, check_dates, check_purpose, explain};
 
@@ -76,7 +79,7 @@ pub(super) fn defects(context: &TlsContext, audience: &Audience, now: UnixTime) 
         results.extend([
             (Check::Purpose(Purpose::Client), wrong_purpose(Purpose::Client)),
             (Check::Chain, trust.and_then(|trust| rejected(trust.validate(&context.chain, None, now)))),
-            (Check::Name, unnamed.map(|host| format!("this member's certificate names {names}, not {host}"))),
+            (Check::Name, unnamed.map(|host| describe_missing_name(&names, host))),
         ]);
     }
 
@@ -106,4 +109,14 @@ pub(super) fn risky_change(old: &TlsContext, new: &TlsContext) -> Option<String>
     let has_other_issuer = old.chain[0].issuer_name_hash() != new.chain[0].issuer_name_hash();
     let may_lose_trust = old.chain != new.chain && !is_trusted(new) && (is_trusted(old) || has_other_issuer);
     may_lose_trust.then(|| "its issuer has changed, or the key store lacks an intermediate".to_owned())
+}
+
+fn describe_missing_name(names: &CertificateNames, host: &str) -> String {
+    // The certificate may have the same address as a DNS name, which does not count.
+    let hint = if host.parse::<IpAddr>().is_ok() {
+        ". An IP address needs a subjectAltName of the type `IP`"
+    } else {
+        ""
+    };
+    format!("this member's certificate names {names}, not {host}{hint}")
 }

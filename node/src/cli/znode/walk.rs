@@ -49,7 +49,7 @@ impl Unreadable {
         ensure!(
             self.0.is_empty(),
             Reason::NoAuth.with(format_args!(
-                "{consequence}, because the ACL of {} hides it or its children; znodes with such an ACL: {}. \
+                "{consequence}, because the ACL of {} hides it or its children; znodes affected: {}. \
                  Log in as a user that this ACL names",
                 self.0[0],
                 self.0.len()

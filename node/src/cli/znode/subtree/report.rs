@@ -56,7 +56,7 @@ impl Finding {
         match (self, existing) {
             (Self::Missing, _) => ("missing", "created"),
             (Self::Equal, _) => ("equal", "left as they are"),
-            (Self::Differs, Existing::Refuse) => ("differs", "a reason to refuse"),
+            (Self::Differs, Existing::Refuse) => ("differs", "blocks the load"),
             (Self::Differs, Existing::Keep) => ("differs", "left as they are"),
             (Self::Differs, Existing::Overwrite) => ("differs", "overwritten"),
             (Self::Unfinished, _) => ("unfinished", "parents that lose the ACL entry of an interrupted run"),
