@@ -1,6 +1,12 @@
 //! Queries a peer's log state: its term, last entry, membership and cluster id.
 //!
-//! On the wire, this is the method `Recall` of the gRPC service `Recollection`.
+//! A member with a new log or without a leader asks all its peers in each round of `join.rs`, to
+//! decide whether it may bootstrap an ensemble, join one, or vote again. `data_probe.rs` asks
+//! before the member has started, to learn whether the peers have data, and from which ensemble.
+//!
+//! `Recollection` and `Recall` are the released gRPC names of the service and the method, which
+//! `peer/server/recovery.rs` serves. [`ask`] returns the reply, and [`decode`] turns it into a
+//! [`Disk`]: the description of a member's data that the rules in `recovery` work with.
 
 use std::time::Duration;
 
@@ -16,7 +22,13 @@ use crate::raft::convert;
 use crate::raft::types::{LogId, StoredMembership};
 use crate::recovery::{Disk, PeerLogState};
 
-/// Queries a peer. A member of another ensemble rejects the request, but that is an answer too.
+/// Queries a peer, and waits at most `limit` for its reply.
+///
+/// A peer may reject the caller, for example because it belongs to another ensemble. The rejection
+/// still carries the encoded reply in its gRPC details, so it counts as an answer.
+///
+/// Returns `None` if nothing was learned: the peer is unreachable or too slow, or its rejection has
+/// neither a valid reply nor a cluster id.
 pub(crate) async fn ask(
     mut peer: RecollectionClient<IdentifiedChannel>,
     request: RecallRequest,
@@ -24,7 +36,9 @@ pub(crate) async fn ask(
 ) -> Option<RecallReply> {
     match timeout(limit, peer.recall(request)).await.ok()? {
         Ok(reply) => Some(reply.into_inner()),
-        // An older build reveals only its cluster id. The made-up entry marks it as having data.
+        // An older build sends no details, only its cluster id in the metadata. The fake last entry
+        // (term 1, index 1) makes `Disk::has_data` true, because a bootstrap entry has term 0. An
+        // error without a cluster id, such as a failed connection, gives `None`.
         Err(rejection) if rejection.details().is_empty() => Some(RecallReply {
             cluster: cluster_id_of(rejection.metadata()).ok()??.get(),
             last: Some(convert::encode_log_id(&LogId::new_term_index(1, 1))),
@@ -34,20 +48,30 @@ pub(crate) async fn ask(
     }
 }
 
-/// Decodes an answer. The returned membership contains the members' addresses.
+/// Turns a reply into a [`Disk`]. Also returns the peer's membership, which has the addresses of
+/// the members.
 pub(crate) fn decode(reply: RecallReply) -> (Disk, StoredMembership) {
     let log = PeerLogState {
         term: reply.term,
         last_log_id: reply.last.map(convert::decode_log_id),
         lost_entries: reply.lost_entries,
+        // `new` means that the peer's log was created empty and has not caught up yet. Only then
+        // does `new_log`, which says what the log may lack, have a meaning.
         new_log: reply.new.then(|| reply.new_log()),
+        // A restore or an import has created the peer's log, and it has seen no leader since.
         is_origin: reply.is_origin,
     };
 
+    // A membership that cannot be decoded is treated like a missing one. The rest of the reply
+    // still counts.
     let stored = reply
         .membership
         .and_then(|encoded| convert::decode_stored_membership(encoded).ok())
         .unwrap_or_default();
+
+    // The voters come from the peer's log, which has two sets of them during a membership change.
+    // If the log has no membership, fall back to `file_voters`, the voters in the peer's `zoo.cfg`.
+    // Older builds do not report those, so their voters stay unknown.
     let voters = match stored.log_id() {
         Some(_) => stored.membership().get_joint_config().clone(),
         None if reply.file_voters.is_empty() => Vec::new(),
@@ -57,6 +81,7 @@ pub(crate) fn decode(reply: RecallReply) -> (Disk, StoredMembership) {
     let disk = Disk {
         cluster: ClusterId::new(reply.cluster),
         log,
+        // The log id of the peer's newest membership entry, if it has one.
         members_at: *stored.log_id(),
         members: stored.nodes().map(|(id, _)| *id).collect(),
         voters,

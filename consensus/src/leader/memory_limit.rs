@@ -5,6 +5,9 @@
 //! obey the entry. It sets the same flag while disks are low, see `disk_limit`. Clients that have
 //! added little may still write, from some memory above the limit (`reserve.rs`).
 //!
+//! This file decides, and `machine/src/txn/memory_limit.rs` obeys: it rejects the writes of a
+//! flagged entry that add data.
+//!
 //! Entries in flight count too, but their effect on the size is unknown until they are applied. So
 //! near the limit, the leader proposes one entry at a time, and flags each according to a state
 //! that includes all earlier ones. The limit can be exceeded by what one entry adds, or by a few

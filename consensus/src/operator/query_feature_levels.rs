@@ -1,4 +1,4 @@
-//! Asks the leader which feature levels the members support, and to raise the level.
+//! Queries the members' feature levels at the leader, which can also raise the ensemble's level.
 
 use proto::limits::FEATURE_LEVEL_RAISE_TIMEOUT;
 use proto::peer::{FeatureLevelsReply, FeatureLevelsRequest};
@@ -13,6 +13,7 @@ use crate::peer::Peers;
 #[derive(Clone)]
 pub(crate) struct FeatureLevelQuery {
     pub(crate) peers: Peers,
+    /// This member's own task that reports and raises the level. It is used only while it leads.
     pub(crate) raise: FeatureLevelRaise,
 }
 
@@ -25,20 +26,22 @@ impl FeatureLevelQuery {
         self.raise.report().members.iter().map(|member| member.supported).min()
     }
 
-    /// Returns the levels of all members. With `raise`, the leader first raises the level if it
-    /// can.
+    /// Returns the levels of all members. With `should_raise`, the leader first raises the
+    /// ensemble's level if it can.
     ///
     /// # Errors
     /// [`LeaderRequestError`] if no leader answers.
-    pub(crate) async fn run(&self, raise: bool) -> Result<FeatureLevelsReply, LeaderRequestError> {
+    pub(crate) async fn run(&self, should_raise: bool) -> Result<FeatureLevelsReply, LeaderRequestError> {
         let Leadership { leader, is_self, .. } = *self.raise.node.leadership.borrow();
         if is_self {
-            return Ok(if raise { self.raise.request().await } else { self.raise.report() });
+            return Ok(if should_raise { self.raise.request().await } else { self.raise.report() });
         }
 
         let leader = leader.ok_or(LeaderRequestError::NoLeader)?;
         let mut peer = self.peers.ensemble_client(leader).ok_or(LeaderRequestError::NoAddress)?;
-        let answer = peer.feature_levels(FeatureLevelsRequest { raise });
+        let answer = peer.feature_levels(FeatureLevelsRequest { raise: should_raise });
+        // The leader itself waits up to `FEATURE_LEVEL_RAISE_TIMEOUT`. Wait twice as long, so that
+        // its reply, which says why a raise has failed, arrives before this timeout.
         let answer = timeout(2 * FEATURE_LEVEL_RAISE_TIMEOUT, answer).await;
         let answer = answer.map_err(|_| LeaderRequestError::Timeout)?;
 

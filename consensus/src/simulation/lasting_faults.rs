@@ -22,7 +22,8 @@ use super::faults::end_faults;
 use super::lock_holders::{LockHolders, MOVING_TIMEOUT, STAYING_TIMEOUT};
 use crate::runtime::sim_process::TaskGroup;
 
-/// The time in which a majority must answer a write, in addition to `syncLimit`.
+/// The time that the ensemble gets to adapt to a fault, for example by electing another leader. A
+/// majority must answer a write within this time plus `syncLimit` and [`snapshot_time`].
 const ADAPTATION_MAX: Duration = Duration::from_secs(8);
 
 /// A fault that a majority must outlast.
@@ -47,7 +48,8 @@ pub(super) enum LastingFault {
     /// The victim reaches no other member.
     Isolated,
     /// The victim crashes, and only small messages pass between the others. They elect a leader
-    /// that can commit nothing, as during a long catch-up. No majority can work.
+    /// that can commit nothing, as during a long catch-up. This is the one fault in which no
+    /// majority can serve, so no write is required, but the idle sessions are still checked.
     Outage,
 }
 
@@ -122,11 +124,12 @@ pub(super) async fn run(cluster: &Arc<SimCluster>) {
     }
     let Some(holders) = LockHolders::start(cluster, &voters).await else { return };
 
-    // Choose the fault and its victim.
-    let slowest_sync = u64::try_from(cluster.sync_limit.as_millis()).unwrap_or(0) / 3;
+    // Choose the fault and its victim. The slowest fsync takes a third of `syncLimit`. The argument
+    // of `chance` is per mille, so 300 is 30%.
+    let slowest_fsync_ms = u64::try_from(cluster.sync_limit.as_millis()).unwrap_or(0) / 3;
     let any_fault = rng.choose(&[
-        LastingFault::SlowDisks(slowest_sync / 4),
-        LastingFault::SlowDisks(slowest_sync),
+        LastingFault::SlowDisks(slowest_fsync_ms / 4),
+        LastingFault::SlowDisks(slowest_fsync_ms),
         LastingFault::SlowLinks(rng.choose(&[5_000, 20_000])),
         LastingFault::HungDisk,
         LastingFault::BlockedRaft,
@@ -139,8 +142,11 @@ pub(super) async fn run(cluster: &Arc<SimCluster>) {
     ]);
     // Few seeds allow fsyncs that outlast an election, so those seeds favor slow disks.
     let outlasts_elections = cluster.sync_limit / 3 > 2 * cluster.timeouts.election_max;
-    let fault =
-        if outlasts_elections && rng.chance(300) { LastingFault::SlowDisks(slowest_sync) } else { any_fault };
+    let fault = if outlasts_elections && rng.chance(300) {
+        LastingFault::SlowDisks(slowest_fsync_ms)
+    } else {
+        any_fault
+    };
     let victim = cluster.leader().filter(|_| rng.chance(700)).unwrap_or_else(|| rng.choose(&voters));
 
     if matches!(fault, LastingFault::SlowDisks(_)) {
@@ -152,7 +158,9 @@ pub(super) async fn run(cluster: &Arc<SimCluster>) {
         holders.avoid(victim);
     }
 
-    // The fault must outlast the session timeouts, and every wait that `syncLimit` bounds.
+    // The fault must outlast the session timeouts, and every wait that `syncLimit` bounds. A lock
+    // holder that stays on one member has the short `STAYING_TIMEOUT`, and one that tries all
+    // members has the longer `MOVING_TIMEOUT`. An outage must outlast the longer one too.
     let sessions = if fault == LastingFault::Outage { 2 * MOVING_TIMEOUT } else { 2 * STAYING_TIMEOUT };
     let end = Instant::now() + cluster.sync_limit.max(sessions) + rng.millis(0..2_000);
     if matches!(fault, LastingFault::SlowDisks(_)) {

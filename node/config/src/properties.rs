@@ -1,4 +1,7 @@
-//! Parses Java properties files and Java flags.
+//! Parses `zoo.cfg`, which is a Java properties file, and the `-D` properties among Java flags.
+//!
+//! It also redacts the passwords in the text of such a file, so that the text can be shown.
+
 use std::path::Path;
 
 use java_properties::{LineContent, PropertiesIter};
@@ -57,7 +60,8 @@ pub(super) fn parse(text: &str, file: &Path) -> Result<Vec<Property>, ConfigErro
     Ok(properties)
 }
 
-/// The variables that Java reads itself. All others reach it through a script.
+/// The environment variables that Java reads itself. Flags in any other variable, such as
+/// `JVMFLAGS`, reach Java through a start script, which splits them by different rules.
 pub(super) const JAVA_VARIABLES: [&str; 3] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"];
 
 /// The properties among the flags in a variable: `-Xmx1g -Dzookeeper.skipACL=yes` contains one.
@@ -77,18 +81,18 @@ pub(super) fn parse_java_flag(word: &str, location: SettingLocation) -> Option<P
 /// Splits flags as a start script would: at whitespace, leaving quotes and backslashes in the
 /// words.
 ///
-/// Shell quoting is honored only if this would tear a quoted flag apart. Java would then take the
-/// fragment for its main class and fail to start, so no working setup changes its meaning.
+/// Shell quoting is honored only if a quoted flag would otherwise be split. Java would then take
+/// the fragment for its main class and fail to start, so no working setup changes its meaning.
 fn split_as_script(flags: &str) -> Vec<String> {
     let words: Vec<String> = flags.split_ascii_whitespace().map(str::to_owned).collect();
-    let is_torn = |(index, word): (usize, &String)| {
+    let is_fragment = |(index, word): (usize, &String)| {
         let has_quote = word.contains(['"', '\'']);
         let follows_backslash = index > 0 && words[index - 1].ends_with('\\');
         !word.starts_with('-') && (has_quote || follows_backslash)
     };
 
-    let has_torn_flag = words.iter().enumerate().any(is_torn);
-    if has_torn_flag { shlex::split(flags).unwrap_or(words) } else { words }
+    let has_split_flag = words.iter().enumerate().any(is_fragment);
+    if has_split_flag { shlex::split(flags).unwrap_or(words) } else { words }
 }
 
 /// Splits flags as Java does: it supports both kinds of quotes, but no backslash escapes.

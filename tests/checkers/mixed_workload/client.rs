@@ -6,7 +6,8 @@
 //! 1. It sets its watches and takes its *lock*, the ephemeral znode `/locks/NUMBER`.
 //! 2. It waits until all clients are ready and the load begins.
 //! 3. Until the load is over, it reads and writes a batch of large values, rests, and repeats that.
-//!    Early in this phase it meets its [`Fate`]: it may pause, reconnect, hang or lose its session.
+//!    Early in this phase it meets its [`Fate`]: it may pause, reconnect, hang or be *ousted*,
+//!    which means that a second connection resumes its session and closes it.
 //! 4. It syncs, and checks that all its events have arrived.
 //!
 //! All waiting is done by calls of `step`, which moves bytes and reconnects if necessary.
@@ -56,8 +57,8 @@ pub(super) struct Client {
     recursive_watches: Vec<&'static str>,
     events: ReceivedEvents,
     has_met_fate: bool,
-    /// When its member gave the session to a second connection.
-    evicted_at: Arc<OnceLock<Instant>>,
+    /// When the client was ousted: when its member gave the session to the second connection.
+    ousted_at: Arc<OnceLock<Instant>>,
     has_violation: bool,
     /// The longest time for which this process was too busy to run the client.
     longest_delay: Duration,
@@ -79,14 +80,14 @@ impl Client {
             recursive_watches: Vec::new(),
             events: ReceivedEvents::default(),
             has_met_fate: false,
-            evicted_at: Arc::default(),
+            ousted_at: Arc::default(),
             has_violation: false,
             longest_delay: Duration::ZERO,
         }
     }
 
-    /// Runs until the workload or the session ends. Returns itself, because the connection of a
-    /// dead client must stay open.
+    /// Runs until the workload or the session ends. Returns itself, because a client that hangs
+    /// ([`Fate::Dies`]) must keep its connection open.
     pub(super) async fn run(mut self) -> Self {
         self.shared.progress().running.insert(self.number, self.profile);
         let outcome = self.live().await;
@@ -124,6 +125,7 @@ impl Client {
         }
 
         self.call_all(vec![Op::sync("/"), Op::exists("/", false)]).await?;
+        // Only a client that `listens` has a watch on the burst.
         let expected = if self.profile.listens { self.shared.settings.changes } else { 0 };
         let ReceivedEvents { changes, awaited, .. } = &self.events;
         if *changes != expected || !awaited.is_empty() {
@@ -222,6 +224,7 @@ impl Client {
         if self.request.session != 0 {
             let awaited: Vec<_> = self.events.awaited.iter().copied().map(awaited_path).collect();
             let awaited: Vec<_> = awaited.iter().map(String::as_str).collect();
+            // The lists of `setWatches2`: data, exists, child, persistent and recursive watches.
             let lists = [&[][..], &awaited, &[], &[], &self.recursive_watches];
             link.send(SET_WATCHES_XID, &Op::set_watches2(self.events.last_zxid, lists));
         }
@@ -234,6 +237,8 @@ impl Client {
     }
 
     fn choose_next_member(&mut self) {
+        // A client that `Stays` knows only one member. All others, also one that just `Lives`, try
+        // the next member.
         if self.profile.fate != Fate::Stays {
             self.member = (self.member + 1) % self.shared.settings.members;
         }
@@ -276,15 +281,19 @@ impl Client {
     /// Checks that no data arrives too late. A library treats any data as a sign that it still
     /// holds its lock.
     fn check_last_data(&mut self, heard_at: Instant) {
+        // Only a prompt client, which reads at once and never pauses, receives data when it is
+        // sent. Any other may still be reading old data from its buffers.
         if !self.profile.is_prompt() {
             return;
         }
 
         if self.profile.fate == Fate::IsOusted {
-            if self.evicted_at.get().is_some_and(|at| heard_at > *at + LATE_DATA_MAX) {
+            if self.ousted_at.get().is_some_and(|at| heard_at > *at + LATE_DATA_MAX) {
                 self.report("receives data long after its session has left the connection");
             }
         } else if self.shared.progress().freed_at.get(&self.number).is_some_and(|at| heard_at > *at) {
+            // Another client has seen the lock deleted and could take it, while this one still
+            // believes that it holds the lock. So the lock could have two holders.
             self.report("hears from its member while its lock is free, so that has two holders");
         }
     }
@@ -304,18 +313,20 @@ impl Client {
             Fate::Lives | Fate::Stays => {}
             Fate::Pauses => sleep(self.shared.settings.timeout / 4).await,
             Fate::Moves => self.link = None,
-            Fate::IsOusted if self.link.is_some() => drop(tokio::spawn(self.take_over_session())),
+            Fate::IsOusted if self.link.is_some() => drop(tokio::spawn(self.oust())),
             Fate::IsOusted | Fate::Dies => return Err(Expired),
         }
         Ok(())
     }
 
-    /// Takes over the session and closes it. This uses the same member, so that the response shows
-    /// what that member knows.
-    fn take_over_session(&self) -> impl Future<Output = ()> + use<> {
+    /// Ousts this client: resumes its session on a second connection, and closes the session.
+    ///
+    /// That connection goes to the same member. A reply on it proves that this member knows that
+    /// the session has left the first connection, so `LATE_DATA_MAX` counts from then.
+    fn oust(&self) -> impl Future<Output = ()> + use<> {
         let shared = self.shared.clone();
         let request = self.request.clone();
-        let evicted_at = self.evicted_at.clone();
+        let ousted_at = self.ousted_at.clone();
         let member = self.member;
 
         async move {
@@ -325,7 +336,7 @@ impl Client {
                 while let Some(frame) = link.next_frame() {
                     // The connect response and the reply to a ping can precede the attach.
                     if !frame.starts_with(&PING_XID.to_be_bytes()) {
-                        evicted_at.get_or_init(Instant::now);
+                        ousted_at.get_or_init(Instant::now);
                     }
                 }
             }

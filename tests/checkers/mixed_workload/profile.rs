@@ -24,7 +24,7 @@ pub(super) enum Pace {
 /// What happens to a client during the load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// Nothing happens.
+    /// Nothing happens. If it loses its connection, it tries the next member.
     Lives,
     /// It pauses for a quarter of its timeout.
     Pauses,
@@ -32,9 +32,9 @@ pub(super) enum Fate {
     Moves,
     /// It hangs forever, and its connection stays open.
     Dies,
-    /// A second connection takes over its session and closes it.
+    /// A second connection resumes its session and closes it.
     IsOusted,
-    /// It knows only one member.
+    /// Like `Lives`, but it knows only one member, and always reconnects to that one.
     Stays,
 }
 

@@ -50,9 +50,11 @@ impl Ensemble {
         (!text.contains(NOT_SERVING)).then(|| parse_metric(&text, name))
     }
 
-    /// Waits until every member has finished recovering with an empty disk, which all new members
-    /// do first. A member that is killed earlier may have lost a vote. After its restart it takes
-    /// part in elections only when all other members are reachable.
+    /// Waits until every member has finished voter recovery. A member goes through it whenever it
+    /// starts with an empty disk, even in a new ensemble.
+    ///
+    /// Call this before killing a member. One that is killed during its recovery must assume that
+    /// it has lost a vote, so after its restart it votes only once all other members are reachable.
     ///
     /// # Panics
     /// If a member does not finish in time.

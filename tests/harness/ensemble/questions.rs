@@ -1,4 +1,4 @@
-//! Queries a member as an operator does, through the AdminServer and the commands that explain.
+//! Queries a member as an operator does: at the AdminServer, or with `corral explain` and the like.
 
 use serde_json::Value;
 

@@ -1,5 +1,8 @@
 //! Rejects transactions that add data while the memory limit is reached.
 //!
+//! This file only obeys `EntryFlags::MEMORY_FULL`. The leader decides which entries have that flag,
+//! in `consensus/src/leader/memory_limit.rs`, and also sets it while disks are low.
+//!
 //! A transaction is performed, and rolled back if the znodes take more memory than before. So
 //! clients can still delete, write shorter data or move data within a multi, and a transaction that
 //! fails for another reason returns that error. A rejected client may retry after others have

@@ -1,4 +1,4 @@
-//! Tests which callers are admitted.
+//! Tests the identity check on calls between members: which calls it accepts, and which it rejects.
 
 use machine::Machine;
 use tonic::Code;
@@ -120,6 +120,8 @@ fn build_from_before_feature_levels_is_admitted_at_level_0_only() {
     assert_eq!(rejection_at(&machine), Some(Code::PermissionDenied));
 }
 
+/// A "machine" is a host here, not the state machine. A new host with an empty disk replaces that
+/// of member 1, and claims a higher incarnation.
 #[test]
 fn call_of_a_new_machine_locks_out_the_old_one_in_both_directions() {
     let old = member(1, 7);

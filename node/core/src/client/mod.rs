@@ -16,11 +16,14 @@
 //! 1. [`listener`] accepts the socket within the connection limits, and [`tls_handshake`] secures
 //!    it if the client uses TLS. From here on it is a [`stream`]. If its first four bytes are a
 //!    four-letter word, the handler that the server has supplied answers it. The port selects the
-//!    dialect of the protocol: ZooKeeper's, or that of the [`keeper_port`].
-//! 2. [`accept`] reads the connect request. [`handshake`] proposes to open or attach the session,
-//!    and waits until this member has applied that. If the log is slow, [`revalidation`] lets the
-//!    response go ahead, and [`attach_wait`] answers requests that need no log. The connection now
-//!    has a [`client_state`], with the identities and the watches of its client.
+//!    dialect of the protocol: ZooKeeper's, or on the [`keeper_port`] that of Keeper, ClickHouse's
+//!    replacement for ZooKeeper, which has additional requests.
+//! 2. [`accept`] reads the connect request. [`handshake`] proposes to open a new session, or to
+//!    *attach* an existing one, which moves it to this connection. It waits until this member has
+//!    applied that entry. If the log is slow, [`revalidation`] asks the leader to confirm that the
+//!    session is alive, so that the connect response can be sent before the attach is applied.
+//!    Meanwhile [`attach_wait`] answers requests that need no log. The connection now has a
+//!    [`client_state`], with the identities and the watches of its client.
 //! 3. [`connection`] runs the loop. Each pass decodes the received frames into the pipeline, starts
 //!    the requests that the pipeline and the [`request_permits`] allow, and turns the mailbox into
 //!    frames. Then it waits for the socket, the mailbox or a deadline. It
@@ -39,9 +42,12 @@
 //!
 //! A client that reconnects, to this or another member, may have missed events. [`catch_up`] sends
 //! them before the reply to its first request that is not a login. They begin after the last zxid
-//! that the client names, or after the events that it has evidently received if that is later. The
-//! protocol has no acknowledgement, so [`delivery_ack`] infers which events those are. The operator
-//! may also let a stopping member take the client's [`close`] as an acknowledgement.
+//! that the client reports having seen.
+//!
+//! The client may have received events after that zxid, which should not be sent twice. The
+//! protocol has no acknowledgement, so [`delivery_ack`] infers how far the events have arrived, and
+//! the catch-up skips those. With `corral.closeConfirmsDelivery`, a stopping member also counts all
+//! events as received if the client answers its [`close`] of the socket by closing its own side.
 //!
 //! # Backpressure
 //!

@@ -36,15 +36,18 @@ pub(super) async fn perform(
     headers: &HeaderMap,
     caller: &Caller,
 ) -> Result<Value, Rejection> {
-    let given = Parameters::parse(query);
-    let Some(admin_command) = admin_command_of(task, &given)? else {
-        let progress = drain::progress(&context, member(&given)?).await;
+    let parameters = Parameters::parse(query);
+
+    // `DrainProgress` is the only task without an admin command. It changes nothing, so it skips
+    // the check for an administrator and the audit log.
+    let Some(admin_command) = admin_command_of(task, &parameters)? else {
+        let progress = drain::progress(&context, member(&parameters)?).await;
         return progress.map(|progress| json!(progress)).map_err(|error| failed(&error));
     };
 
     let rate =
-        given.number("rate", 1..=DRAIN_RATE_MAX.into())?.map_or(DRAIN_RATE_DEFAULT, |rate| rate as u32);
-    let identities = admit(&context, admin_command, headers, caller)?;
+        parameters.number("rate", 1..=DRAIN_RATE_MAX.into())?.map_or(DRAIN_RATE_DEFAULT, |rate| rate as u32);
+    let identities = authorize(&context, admin_command, headers, caller)?;
     let address = caller.address.to_string().into();
     let operator = describe_operator(headers, caller);
 
@@ -79,7 +82,7 @@ pub(super) async fn perform(
 
 /// Checks that the caller may run this admin command, and returns its identities. A refusal is
 /// audited.
-pub(super) fn admit(
+pub(super) fn authorize(
     context: &AdminState,
     admin_command: AdminCommand,
     headers: &HeaderMap,
@@ -110,12 +113,12 @@ fn audit_refusal(context: &AdminState, admin_command: AdminCommand, caller: &Cal
 }
 
 /// The admin command for a task, or `None` for the read-only task.
-fn admin_command_of(task: Task, given: &Parameters) -> Result<Option<AdminCommand>, Rejection> {
+fn admin_command_of(task: Task, parameters: &Parameters) -> Result<Option<AdminCommand>, Rejection> {
     Ok(match task {
-        Task::MoveLeader => Some(AdminCommand::MoveLeader(member(given)?)),
-        Task::Drain => Some(AdminCommand::Drain(member(given)?)),
-        Task::UndoDrain => Some(AdminCommand::UndoDrain(member(given)?)),
-        Task::EndSession => Some(AdminCommand::EndSession(session_id(given.required("session")?)?)),
+        Task::MoveLeader => Some(AdminCommand::MoveLeader(member(parameters)?)),
+        Task::Drain => Some(AdminCommand::Drain(member(parameters)?)),
+        Task::UndoDrain => Some(AdminCommand::UndoDrain(member(parameters)?)),
+        Task::EndSession => Some(AdminCommand::EndSession(session_id(parameters.required("session")?)?)),
         Task::DrainProgress => None,
     })
 }
@@ -140,8 +143,8 @@ async fn carry_out(
     })
 }
 
-fn member(given: &Parameters) -> Result<MemberId, Rejection> {
-    let number = given.required("member")?.parse();
+fn member(parameters: &Parameters) -> Result<MemberId, Rejection> {
+    let number = parameters.required("member")?.parse();
     number.map(MemberId::new).map_err(|_| Rejection::invalid("`member` must be the number of a member."))
 }
 

@@ -41,7 +41,8 @@ impl FullDisks {
     pub(crate) fn applied(&self, machine: &Machine, command: &Command, applied: &Applied) {
         let was_rejecting = self.is_rejecting.load(Relaxed);
         let is_rejected = matches!(applied.outcome, Outcome::Answered { result: Err(Code::ThrottledOp), .. });
-        // The leader sets the same flag for full memory and for full disks.
+        // Despite its name, the leader also sets `MEMORY_FULL` for full disks. If the state is
+        // within the memory limit, the disks are taken to be the cause.
         let are_disks_full = command.flags.contains(EntryFlags::MEMORY_FULL)
             && self.state_bytes_max.is_none_or(|max| machine.state_bytes() <= max);
         let is_rejecting = are_disks_full && (was_rejecting || is_rejected);
@@ -54,14 +55,17 @@ impl FullDisks {
         }
     }
 
-    /// Whether writes that add data are to be rejected without the log. An entry counts only until
-    /// the leader has judged the disks again.
+    /// Whether this member should itself reject writes that add data, instead of proposing them.
+    ///
+    /// That requires a recent entry that showed full disks. The leader checks the disks every
+    /// `DISK_CHECK_INTERVAL`, so an older entry may be out of date.
     pub(crate) fn rejects(&self) -> bool {
         self.is_rejecting.load(Relaxed)
             && self.last_entry.lock().is_some_and(|at| at.elapsed() < DISK_CHECK_INTERVAL)
     }
 
-    /// Whether the caller should propose something small, to learn whether the disks are full.
+    /// Claims the next probe, if one is due. After `true`, the caller must propose a small entry,
+    /// and all callers get `false` for the next `FULL_DISK_RETRY_DELAY`.
     pub(crate) fn take_probe(&self) -> bool {
         let mut last = self.last_probe.lock();
         let is_due = last.is_none_or(|at| at.elapsed() >= FULL_DISK_RETRY_DELAY);

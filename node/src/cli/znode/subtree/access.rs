@@ -34,7 +34,7 @@ impl PublicPermissions {
         Permissions::from_bits(self.0.into()).intersects(permission)
     }
 
-    /// Whether every client may read such a parent, and create and delete its children.
+    /// Whether every client may read a znode with this ACL, and create and delete its children.
     pub(super) fn may_manage_children(self) -> bool {
         [Permissions::READ, Permissions::CREATE, Permissions::DELETE]
             .into_iter()

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use super::Console;
 use crate::admin::credentials::Caller;
-use crate::admin::maintenance::{admit, describe_operator};
+use crate::admin::maintenance::{authorize, describe_operator};
 use crate::maintenance::session::request_end;
 
 /// Performs a request that is not a `GET`.
@@ -37,7 +37,7 @@ pub(super) async fn perform(
         (_, Some(id)) if method == Method::DELETE => {
             let id = session_id(id)?;
             let identities =
-                admit(&console.context, AdminCommand::EndSession(id), request.headers(), caller)?;
+                authorize(&console.context, AdminCommand::EndSession(id), request.headers(), caller)?;
             if let Some(audit) = &console.context.audit {
                 audit.operator_ends(id, &caller.address.to_string().into(), &identities);
             }
