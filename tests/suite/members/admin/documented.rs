@@ -60,6 +60,8 @@ fn each_documented_metric_exists() {
             let exists = match word.split_once('_').unwrap().0 {
                 // Not a metric, but a prefix that the documents pass to `grep`.
                 "corral" if word == "corral_certificate" => true,
+                // A field of a dump.
+                "corral" if word == "corral_dump" => true,
                 "corral" | "process" => prometheus.contains(word),
                 // Exporters also add this prefix to the Prometheus names.
                 "zk" => mntr.contains(word) || prometheus.contains(&word[3..]),

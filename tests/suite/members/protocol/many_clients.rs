@@ -47,10 +47,11 @@ fn wait_until_sessions_are_gone(other: &mut Connection) {
 #[test]
 fn write_does_not_wait_for_all_large_sessions_that_close_before_it() {
     let (_ensemble, mut other, mut sessions) = start_large_sessions(2 * TIMEOUT_MS);
-    other.call(&Op::get_children("/sessions", true));
 
+    // The ping lets the member read the closes first. Waiting for one of them to commit could take
+    // too long, because the member lets further ones into the log after `LARGE_WRITE_HOLD_MAX`.
     sessions.iter_mut().for_each(|client| drop(client.send(&Op::close_session())));
-    other.expect_event();
+    other.call(&Op::ping());
     let written = other.call(&Op::create("/between", b"", PERSISTENT)).zxid;
 
     let closed: Vec<i64> = sessions.iter_mut().map(|client| client.expect_reply().zxid).collect();
@@ -58,7 +59,7 @@ fn write_does_not_wait_for_all_large_sessions_that_close_before_it() {
 }
 
 #[test]
-fn large_sessions_end_although_their_clients_do_not_wait_for_their_turn() {
+fn large_sessions_end_although_their_clients_do_not_wait_for_the_reply() {
     let (_ensemble, mut other, sessions) = start_large_sessions(2 * TIMEOUT_MS);
 
     for mut client in sessions {
