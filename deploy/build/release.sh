@@ -17,6 +17,8 @@ deploy/build/prerequisites.sh members java installation nextest
 
 target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 version=$(deploy/build/version.sh | cut -d, -f1)
+# The build script does not notice an edit outside the sources, which also makes a version "dirty".
+touch node/build.rs
 staging_directory=$target/releases/draft
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
