@@ -22,22 +22,18 @@ mod etcd;
 mod floor;
 mod growth;
 mod labels;
-mod large_tree;
 mod load;
 #[cfg(test)]
 mod manual;
-mod many_sessions;
-mod many_watches;
 mod measure;
-mod member_join;
 mod resource_usage;
 mod results;
 mod scenarios;
 mod selection;
-mod slow_disk;
 mod store;
 mod summary;
 mod tables;
+mod workloads;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -55,6 +51,7 @@ use results::{Measurement as _, Results, Run, Side, read_json};
 use scenarios::Scenario;
 use selection::Selection;
 use store::{MANUAL_RESULTS, ResultStore};
+use workloads::many_sessions;
 
 /// Compares Corral with Apache ZooKeeper, etcd and the floor of the machine, under the same loads.
 #[derive(Debug, Parser)]

@@ -17,9 +17,8 @@ use crate::load::{self, LoadOptions};
 use crate::resource_usage::{largest_memory, total_cpu_s};
 use crate::results::{Measured, Side};
 use crate::scenarios::{Figure, Scenario, Workload};
-use crate::{
-    conntrack, ensemble, etcd, floor, large_tree, many_sessions, many_watches, member_join, slow_disk,
-};
+use crate::workloads::{large_tree, many_sessions, many_watches, member_join, slow_disk};
+use crate::{conntrack, ensemble, etcd, floor};
 
 /// Longest warm-up of the servers that compile no code while they run.
 const NATIVE_WARMUP_MAX: Duration = Duration::from_secs(3);

@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use harness::{Ensemble, ServerKind};
 
+use super::member_join::relative_figures;
 use crate::ensemble;
 use crate::load::{self};
 use crate::measure::Scale;
-use crate::member_join::relative_figures;
 use crate::results::Measured;
 
 /// Measures the load without and with a follower whose fsyncs take `delay_ms` longer. The clients

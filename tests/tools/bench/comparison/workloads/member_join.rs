@@ -9,9 +9,9 @@ use harness::ensemble::accepts_sessions;
 use harness::{Ensemble, ServerKind, wait};
 use serde_json::json;
 
+use super::large_tree::create_znodes;
 use crate::ensemble;
 use crate::ensemble::LogSyncs;
-use crate::large_tree::create_znodes;
 use crate::load::{self, LoadResults};
 use crate::measure::Scale;
 use crate::resource_usage::{largest_memory, total_cpu_s};

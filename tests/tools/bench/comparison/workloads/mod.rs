@@ -1,0 +1,7 @@
+//! The scenarios that need more than one run of `corral bench`, with a module for each.
+
+pub(crate) mod large_tree;
+pub(crate) mod many_sessions;
+pub(crate) mod many_watches;
+pub(crate) mod member_join;
+pub(crate) mod slow_disk;
