@@ -204,18 +204,22 @@ bench: ## benchmark single functions, and count system calls (ARGS="restore --sa
 	@cargo bench --locked -p proto -p machine -p consensus -p node_core --bench '*' -- $(ARGS)
 	@$(if $(ARGS),,$(MAKE) system-calls)
 
-compare: build zookeeper ## compare the optimized build with ZooKeeper 3.9.5 and etcd: two hours (ARGS="--rows set-32 --turns 1", ARGS=--store or STORMS=all)
+benchmarks: build zookeeper ## measure the figures of the manual, and write its tables and its chart: an hour, as root
+	@$(NEED) members python network
+	@rm -f tests/tools/bench/report/*.json
+	@$(TOOL) comparison -- --store --sides zookeeper,corral --seconds 5
+	@UPDATE_GOLDENFILES=1 cargo test --locked --quiet --workspace --bin comparison manual::
+
+compare: build zookeeper ## compare the optimized build with ZooKeeper 3.9.5 and etcd: two hours (ARGS="--rows set-32 --turns 1" or STORMS=all)
 	@$(NEED) members python
 	@$(if $(STORMS),,$(TOOL) comparison -- $(ARGS))
 	@$(if $(ARGS),,$(TOOL) storms -- $(filter-out all,$(STORMS)))
 
-compare-tls: build zookeeper ## compare reads and writes over TLS with ZooKeeper 3.9.5: ten minutes (ARGS=another/corral)
-	@$(NEED) members
-	@$(TOOL) tls -- $(ARGS)
+compare-tls: ## compare reads and writes over TLS with ZooKeeper 3.9.5: five minutes (ARGS=another/corral)
+	@$(MAKE) compare ARGS="--rows tls-set-32x16,tls-set-1,tls-get-32x16 --seconds 5 $(if $(ARGS),--other-build $(ARGS))"
 
-compare-latency: build zookeeper ## compare single writes with ZooKeeper 3.9.5, also with distant members: five minutes (ARGS=another/corral)
-	@$(NEED) members
-	@$(TOOL) write-latency -- $(ARGS)
+compare-latency: ## compare single writes with ZooKeeper 3.9.5, also with distant members: seven minutes (ARGS=another/corral)
+	@$(MAKE) compare ARGS="--rows latency-0,latency-2,latency-40 --seconds 5 $(if $(ARGS),--other-build $(ARGS))"
 
 compare-watchers: build zookeeper ## take 10,000 watchers through bursts, beside ZooKeeper 3.9.5: 12 minutes (ARGS="corral leader creates")
 	@$(NEED) members

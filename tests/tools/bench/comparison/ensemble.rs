@@ -1,8 +1,8 @@
 //! Configures the measured ensembles, and reads their addresses, processes and fsyncs.
 //!
-//! Each scenario has new members with empty disks, so that no result depends on an earlier
-//! scenario. Only ZooKeeper's members are kept from one repetition of a scenario to the next,
-//! because their JVMs need a long warm-up.
+//! Each turn has new members with empty disks, so that no result depends on an earlier one. Only
+//! ZooKeeper's members are kept for the scenarios about speed, because their JVMs need a long
+//! warm-up.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -47,13 +47,18 @@ pub(crate) fn sync_members(servers: &[SocketAddr]) -> Result<()> {
     group.close()
 }
 
-/// Returns the client addresses, beginning with a follower and ending with the leader. So a single
+/// Returns the running members, beginning with a follower and ending with the leader. So a single
 /// client uses a follower with both servers, and two of three clients do.
-pub(crate) fn client_addresses(ensemble: &Ensemble) -> Vec<SocketAddr> {
+pub(crate) fn followers_first(ensemble: &Ensemble) -> Vec<usize> {
     let leader = ensemble.wait_for_leader();
     let mut ids: Vec<usize> = ensemble.ids().filter(|id| ensemble.pid(*id).is_some()).collect();
     ids.sort_by_key(|id| *id == leader);
-    ids.into_iter().map(|id| ensemble.address(id)).collect()
+    ids
+}
+
+/// Returns the client addresses, in the order of [`followers_first`].
+pub(crate) fn client_addresses(ensemble: &Ensemble) -> Vec<SocketAddr> {
+    followers_first(ensemble).into_iter().map(|id| ensemble.address(id)).collect()
 }
 
 /// Returns the processes of all running members.

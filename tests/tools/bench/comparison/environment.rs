@@ -108,7 +108,7 @@ impl Environment {
     /// # Errors
     /// If they are not the ones to compare with.
     pub(crate) fn record_server(&mut self, side: Side, ensemble: &Ensemble) -> Result<()> {
-        if side == Side::Corral {
+        if side != Side::ZooKeeper {
             return Ok(());
         }
 

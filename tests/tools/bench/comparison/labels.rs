@@ -19,13 +19,21 @@ pub(crate) fn figure_name(figure: Figure) -> &'static str {
         Figure::ReconnectMs => "until all are connected again",
         Figure::RateKept => "remaining throughput",
         Figure::P99Times => "p99, as a multiple of the undisturbed one",
+        Figure::FollowerWriteUs => "write at a follower",
+        Figure::LeaderWriteUs => "write at the leader",
+        Figure::StaleAtFollower => "stale reads at a follower",
+        Figure::StaleAtLeader => "stale reads at the leader",
+        Figure::PauseMs => "median pause at the other members",
+        Figure::LongestPauseMs => "longest pause at the other members",
+        Figure::LeaderClientPauseMs => "median pause of the leader's client",
+        Figure::Disconnects => "disconnects at the other members",
     }
 }
 
 /// Formats a value with its unit.
 pub(crate) fn format_value(figure: Figure, value: f64) -> String {
     match figure {
-        Figure::Rate | Figure::Expired => thousands(value),
+        Figure::Rate | Figure::Expired | Figure::Disconnects => thousands(value),
         Figure::P50Us | Figure::P99Us if value < 1e3 => format!("{value:.0} µs"),
         Figure::P50Us | Figure::P99Us => format!("{:.2} ms", value / 1e3),
         Figure::CpuPerMillion => format!("{value:.2} s"),
@@ -33,7 +41,13 @@ pub(crate) fn format_value(figure: Figure, value: f64) -> String {
         Figure::LoadCpus => format!("{value:.2}"),
         Figure::Resident => mebibytes(value),
         Figure::ResidentPerZnode => format!("{value:.0} bytes"),
-        Figure::RestartMs | Figure::ReconnectMs => format_seconds(value / 1e3),
+        Figure::FollowerWriteUs | Figure::LeaderWriteUs => format_seconds(value / 1e6),
+        Figure::RestartMs
+        | Figure::ReconnectMs
+        | Figure::PauseMs
+        | Figure::LongestPauseMs
+        | Figure::LeaderClientPauseMs => format_seconds(value / 1e3),
+        Figure::StaleAtFollower | Figure::StaleAtLeader => format!("{:.1} %", value * 100.0),
         Figure::RateKept => format!("{:.0} %", value * 100.0),
         Figure::P99Times => format!("{value:.2}"),
     }

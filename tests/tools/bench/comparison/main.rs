@@ -5,11 +5,11 @@
 //! of a row with a side.
 //!
 //! `comparison --turns 3` measures every scenario with each server in turn, and repeats that. It
-//! prints medians and ratios. With `--store`, it also [stores](store) the results from which
-//! `make bless` generates the tables of the manual.
+//! prints medians and ratios. With `--store`, it measures the rows of the manual, and
+//! [stores](store) the results from which `make bless` generates its tables and its chart.
 //!
-//! The loads of [`applications`] have their own results file and table. The rows of [`growth`] run
-//! only on request, and their table is only printed.
+//! The loads of [`applications`] and the [`gray_failures`] have their own results files and tables.
+//! The rows of [`growth`] run only on request, and their table is only printed.
 #![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
 
 mod applications;
@@ -20,6 +20,7 @@ mod ensemble;
 mod environment;
 mod etcd;
 mod floor;
+mod gray_failures;
 mod growth;
 mod labels;
 mod load;
@@ -46,10 +47,11 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use applications::Turn;
 use environment::Environment;
-use measure::{Scale, Series};
+use gray_failures::Trial;
+use measure::{Scale, Series, Shared};
 use results::{Measurement as _, Results, Run, Side, read_json};
 use scenarios::Scenario;
-use selection::Selection;
+use selection::{PUBLISHED, Selection};
 use store::{MANUAL_RESULTS, ResultStore};
 use workloads::many_sessions;
 
@@ -57,12 +59,15 @@ use workloads::many_sessions;
 #[derive(Debug, Parser)]
 struct Arguments {
     /// Rows to measure. `applications` and `growth` stand for all rows of their kind. Default: all
-    /// except those of `growth`
+    /// except `growth` and `gray-failures`, or with --store those of the manual
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(Selection::names()))]
     rows: Vec<String>,
     /// Servers to measure
     #[arg(long, value_delimiter = ',', default_value = "zookeeper,etcd,corral,floor")]
     sides: Vec<Side>,
+    /// Another binary of Corral to measure in the scenarios, such as the one before a change
+    #[arg(long)]
+    other_build: Option<PathBuf>,
     /// Number of measurements of each scenario with each server. Without --rows and --store,
     /// scenarios about memory and disturbances are measured once
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
@@ -79,7 +84,7 @@ struct Arguments {
     /// value. Those that wait for no sync run only without a delay
     #[arg(long, value_delimiter = ',', default_value = "0")]
     delays: Vec<f64>,
-    /// Use TLS between the members of ZooKeeper and of Corral, in the scenarios with `corral bench`
+    /// Use TLS between the members of ZooKeeper and of Corral, in the scenarios
     #[arg(long)]
     peer_tls: bool,
     /// Reduce all sizes and durations, for tests
@@ -87,7 +92,7 @@ struct Arguments {
     small: bool,
     /// Store the results for the manual. That needs a quiet machine, at least three turns, and the
     /// same build as the rows that are already stored
-    #[arg(long, conflicts_with_all = ["small", "peer_tls", "delays", "report_from"])]
+    #[arg(long, conflicts_with_all = ["small", "peer_tls", "delays", "other_build", "report_from"])]
     store: bool,
     /// Write the results into the directory `report` of this directory
     #[arg(long)]
@@ -112,7 +117,9 @@ fn main() -> Result<()> {
     }
 
     let store = choose_store(&arguments)?;
-    let failures = measure_selection(&arguments, &Selection::of(&arguments.rows), &store)?;
+    let is_for_manual = arguments.store && arguments.rows.is_empty();
+    let selection = if is_for_manual { Selection::of(PUBLISHED) } else { Selection::of(&arguments.rows) };
+    let failures = measure_selection(&arguments, &selection, &store)?;
     ensure!(failures.is_empty(), "measurements failed: {}", failures.join("; "));
     Ok(())
 }
@@ -183,6 +190,9 @@ fn measure_selection(
     if !selection.applications.is_empty() {
         store.check::<Turn>(&about_applications)?;
     }
+    if selection.has_gray_failures {
+        store.check::<Trial>(&environment)?;
+    }
 
     let mut failures = Vec::new();
     if !selection.scenarios.is_empty() {
@@ -194,6 +204,11 @@ fn measure_selection(
         let rows = &selection.applications;
         let results = applications::measure(rows, &compared, application_scale, about_applications, store)?;
         println!("\n{}", applications::section(&results));
+        failures.extend(results.failures);
+    }
+    if selection.has_gray_failures {
+        let results = gray_failures::measure(environment.clone(), store)?;
+        println!("\n## Gray failures\n\n{}", gray_failures::table(&results));
         failures.extend(results.failures);
     }
     if !selection.dimensions.is_empty() && !compared.is_empty() {
@@ -216,10 +231,11 @@ fn measure_scenarios(
     let runs: usize = rows.iter().map(|(scenario, _)| planned_runs(arguments, scenario).len()).sum();
     let bar = progress_bar(runs as u64);
 
+    let mut shared = Shared::new(scale, arguments.other_build.clone());
     let mut results = Results { about, takes: Vec::new(), failures: Vec::new() };
     for (scenario, delay_ms) in rows {
         let delay = Duration::try_from_secs_f64(delay_ms / 1e3).context("invalid --delays")?;
-        let mut series = Series::new(scenario, delay, scale, arguments.peer_tls);
+        let mut series = Series::new(scenario, delay, &mut shared);
 
         for (turn, side) in planned_runs(arguments, scenario) {
             bar.set_message(format!("{} with {}, run {turn}", scenario.id, side.name()));
@@ -262,7 +278,10 @@ fn planned_rows<'a>(arguments: &Arguments, wanted: &[&'a Scenario]) -> Result<Ve
 fn planned_runs(arguments: &Arguments, scenario: &Scenario) -> Vec<(u32, Side)> {
     let is_repeated = scenario.measures_speed() || arguments.store || !arguments.rows.is_empty();
     let turns = if is_repeated { arguments.turns } else { 1 };
-    (1..=turns).flat_map(|turn| arguments.sides.iter().map(move |side| (turn, *side))).collect()
+
+    let mut sides = arguments.sides.clone();
+    sides.extend(arguments.other_build.as_ref().map(|_| Side::OtherBuild));
+    (1..=turns).flat_map(|turn| sides.iter().map(move |side| (turn, *side))).collect()
 }
 
 fn format_run(
@@ -299,7 +318,7 @@ mod tests {
     #[test]
     fn options_of_trials_cannot_reach_the_manual() {
         assert!(matches!(store_of(&["--store"]), Ok(ResultStore::Manual(_))));
-        for option in ["--small", "--peer-tls", "--delays=2", "--sides=corral"] {
+        for option in ["--small", "--peer-tls", "--delays=2", "--other-build=corral", "--sides=corral"] {
             assert!(matches!(store_of(&[option]), Ok(ResultStore::Nowhere)), "{option}");
             store_of(&["--store", option]).unwrap_err();
         }
@@ -310,6 +329,6 @@ mod tests {
     fn run_for_the_manual_repeats_the_long_rows_too() {
         let arguments = Arguments::parse_from(["comparison", "--store"]);
         let runs = planned_runs(&arguments, scenarios::find("tree").unwrap());
-        assert_eq!(runs.len(), 3 * Side::ALL.len());
+        assert_eq!(runs.len(), 3 * arguments.sides.len());
     }
 }

@@ -1,10 +1,11 @@
-//! Measures the turns of one scenario.
+//! Measures the turns of the scenarios.
 //!
 //! A turn is one measurement with one server, or *side*. Corral and ZooKeeper run as ensembles of
 //! the test harness. etcd and the [floor], a mock ensemble, start their own members and run only
 //! some scenarios.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -17,7 +18,9 @@ use crate::load::{self, LoadOptions};
 use crate::resource_usage::{largest_memory, total_cpu_s};
 use crate::results::{Measured, Side};
 use crate::scenarios::{Figure, Scenario, Workload};
-use crate::workloads::{large_tree, many_sessions, many_watches, member_join, slow_disk};
+use crate::workloads::{
+    large_tree, leader_kills, many_sessions, many_watches, member_join, single_writes, slow_disk, tls,
+};
 use crate::{conntrack, ensemble, etcd, floor};
 
 /// Longest warm-up of the servers that compile no code while they run.
@@ -40,6 +43,11 @@ impl Scale {
             Side::ZooKeeper => self,
             _ => Self { warmup: self.warmup.min(NATIVE_WARMUP_MAX), ..self },
         }
+    }
+
+    /// Shortens the warm-up to a quarter.
+    pub(crate) fn with_short_warmup(self) -> Self {
+        Self { warmup: self.warmup / 4, ..self }
     }
 
     /// Number of znodes to read and write in scenarios where it does not matter.
@@ -67,25 +75,60 @@ impl Scale {
     }
 }
 
+/// What the members of a scenario need. Scenarios with the same layout can use the same members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Layout {
+    voters: usize,
+    observers: usize,
+    has_secure_port: bool,
+    uses_relays: bool,
+    /// Additional time of each fsync.
+    delay: Duration,
+}
+
+/// ZooKeeper's members between their turns.
+struct WarmEnsemble {
+    ensemble: Ensemble,
+    layout: Layout,
+    /// The scenario whose code the JVMs have compiled last.
+    scenario: &'static str,
+}
+
+/// What the turns of all scenarios share.
+pub(crate) struct Shared {
+    scale: Scale,
+    other_build: Option<PathBuf>,
+    certificates: Certificates,
+    warm_zookeeper: Option<WarmEnsemble>,
+}
+
+impl Shared {
+    /// Starts no member yet.
+    pub(crate) fn new(scale: Scale, other_build: Option<PathBuf>) -> Self {
+        Self { scale, other_build, certificates: Certificates::new(), warm_zookeeper: None }
+    }
+}
+
 /// The turns of one scenario with one delay of the disks.
 pub(crate) struct Series<'a> {
     scenario: &'a Scenario,
     delay: Duration,
-    scale: Scale,
-    /// ZooKeeper's members between their turns, if the scenario measures speed.
-    warm_zookeeper: Option<Ensemble>,
-    certificates: Option<Certificates>,
+    shared: &'a mut Shared,
 }
 
 impl<'a> Series<'a> {
-    /// Creates a series in which no turn has run yet.
-    pub(crate) fn new(scenario: &'a Scenario, delay: Duration, scale: Scale, peer_tls: bool) -> Self {
-        Self { scenario, delay, scale, warm_zookeeper: None, certificates: peer_tls.then(Certificates::new) }
+    /// Creates a series in which no turn has run yet. Stops ZooKeeper's members, unless the
+    /// scenario can use them.
+    pub(crate) fn new(scenario: &'a Scenario, delay: Duration, shared: &'a mut Shared) -> Self {
+        let series = Self { scenario, delay, shared };
+        let layout = series.layout();
+        series.shared.warm_zookeeper.take_if(|warm| warm.layout != layout || !scenario.measures_speed());
+        series
     }
 
     /// Measures one turn. Returns `None` if the scenario does not apply to this server.
     pub(crate) fn measure(&mut self, side: Side, environment: &mut Environment) -> Result<Option<Measured>> {
-        let scale = self.scale.for_side(side);
+        let scale = self.shared.scale.for_side(side);
         if !scale.small && matches!(self.workload(), Workload::Bench { workload: "sessions", .. }) {
             conntrack::wait_for_room();
         }
@@ -99,7 +142,9 @@ impl<'a> Series<'a> {
         }
 
         let measured = match (self.workload(), side) {
-            (Workload::MemberJoin { .. } | Workload::SlowDisk { .. }, Side::ZooKeeper) => return Ok(None),
+            (Workload::MemberJoin { .. } | Workload::SlowDisk { .. }, Side::ZooKeeper | Side::OtherBuild) => {
+                return Ok(None);
+            }
             (Workload::MemberJoin { connections, depth, znodes }, _) => {
                 member_join::measure(connections, depth, znodes, scale)?
             }
@@ -115,45 +160,69 @@ impl<'a> Series<'a> {
     }
 
     fn workload(&self) -> Workload {
-        if self.scale.small { self.scenario.workload.small() } else { self.scenario.workload }
+        if self.shared.scale.small { self.scenario.workload.small() } else { self.scenario.workload }
     }
 
-    /// Measures ZooKeeper after one long warm-up for all turns, with the same load as Corral.
-    fn measure_warm(&mut self, environment: &mut Environment) -> Result<Measured> {
-        let mut ensemble = match self.warm_zookeeper.take() {
-            Some(ensemble) => ensemble,
-            None => {
-                let mut ensemble = self.start(Side::ZooKeeper, environment)?;
-                self.run_load(&mut ensemble, self.scale)?;
-                Counters::read_when_idle(&ensemble)?;
-                ensemble
-            }
-        };
+    fn layout(&self) -> Layout {
+        let plain =
+            Layout { voters: 3, observers: 0, has_secure_port: false, uses_relays: false, delay: self.delay };
+        match self.workload() {
+            Workload::ManySessions { .. } => Layout { voters: many_sessions::MEMBERS, ..plain },
+            Workload::FanoutWithObservers { observers, .. } => Layout { observers, ..plain },
+            Workload::Tls(_) => Layout { has_secure_port: true, ..plain },
+            Workload::SingleWrites { round_trip_ms: 1.. } => Layout { uses_relays: true, ..plain },
+            _ => plain,
+        }
+    }
 
-        let measured = self.run_load(&mut ensemble, self.scale.for_side(Side::Corral))?;
+    /// Measures ZooKeeper with the same load as Corral, after a warm-up that all turns share.
+    fn measure_warm(&mut self, environment: &mut Environment) -> Result<Measured> {
+        let scale = self.shared.scale;
+        let scenario = self.scenario.id;
+        let (mut ensemble, warmup) = match self.shared.warm_zookeeper.take() {
+            Some(warm) if warm.scenario == scenario => (warm.ensemble, None),
+            // Most of the code is compiled already.
+            Some(warm) => (warm.ensemble, Some(scale.with_short_warmup())),
+            None => (self.start(Side::ZooKeeper, environment)?, Some(scale)),
+        };
+        if let Some(warmup) = warmup {
+            self.run_load(&mut ensemble, warmup)?;
+            Counters::read_when_idle(&ensemble)?;
+        }
+
+        let measured = self.run_load(&mut ensemble, scale.for_side(Side::Corral))?;
 
         // A snapshot or a garbage collection must not spill into the turn of the next server.
         Counters::read_when_idle(&ensemble)?;
-        self.warm_zookeeper = Some(ensemble);
+        self.shared.warm_zookeeper = Some(WarmEnsemble { ensemble, layout: self.layout(), scenario });
         Ok(measured)
     }
 
     fn start(&self, side: Side, environment: &mut Environment) -> Result<Ensemble> {
         let server = if side == Side::ZooKeeper { ServerKind::Apache39 } else { ServerKind::Corral };
-        let (voters, observers) = match self.workload() {
-            Workload::ManySessions { .. } => (many_sessions::MEMBERS, 0),
-            Workload::FanoutWithObservers { observers, .. } => (3, observers),
-            _ => (3, 0),
-        };
+        let Layout { voters, observers, has_secure_port, uses_relays, delay } = self.layout();
+        let certificates = &self.shared.certificates;
 
-        let mut options = ensemble::ensemble_options(server, voters + observers, self.delay);
+        let mut options = ensemble::ensemble_options(server, voters + observers, delay);
         options.observers = observers;
-        if let Some(certificates) = &self.certificates {
+        options.uses_relays = uses_relays;
+        if has_secure_port {
+            options = tls::with_secure_port(options, certificates);
+        }
+        if environment.peer_tls {
             let stores = certificates.quorum_lines(&certificates.create_pkcs12("server"));
             options = options.with_config_line(&stores).with_config_line("sslQuorum=true");
         }
 
-        let ensemble = Ensemble::start(&options);
+        let mut ensemble = Ensemble::prepare(&options);
+        if side == Side::OtherBuild {
+            for id in ensemble.ids() {
+                ensemble.set_binary(id, self.shared.other_build.clone());
+            }
+        }
+        ensemble.start_all();
+        ensemble.wait_until_recovered();
+
         environment.record_server(side, &ensemble)?;
         Ok(ensemble)
     }
@@ -166,6 +235,11 @@ impl<'a> Series<'a> {
             Workload::FanoutWithObservers { connections, .. } => {
                 measure_workload(ensemble, scale.load("fanout", connections, 1), "last told", "told")
             }
+            Workload::Tls(load) => tls::measure(ensemble, &self.shared.certificates, load, scale),
+            Workload::SingleWrites { round_trip_ms } => {
+                single_writes::measure(ensemble, Duration::from_millis(round_trip_ms), scale)
+            }
+            Workload::LeaderKills { kills } => leader_kills::measure(ensemble, kills, scale),
             Workload::LargeTree { znodes } => large_tree::measure(ensemble, znodes, scale),
             Workload::ManyWatches { sessions, per_session } => {
                 many_watches::measure(ensemble, sessions, per_session, scale)

@@ -11,11 +11,12 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::ensemble::LogSyncs;
 use crate::environment::Environment;
 use crate::resource_usage::MemberUsage;
 use crate::scenarios::Figure;
 
-/// The results of the scenarios, or of the loads of applications.
+/// The results of the scenarios, of the loads of applications, or of the gray failures.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Results<T = Run> {
     /// The machine, the builds and the options.
@@ -74,6 +75,13 @@ pub(crate) struct Measured {
     pub(crate) raw: Value,
 }
 
+impl Measured {
+    /// Returns a measurement that has no details.
+    pub(crate) fn of(figures: BTreeMap<Figure, f64>, syncs: LogSyncs) -> Self {
+        Self { figures, syncs: syncs.count, sync_mean_ms: syncs.mean_ms(), ..Self::default() }
+    }
+}
+
 /// The compared servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[value(rename_all = "lower")]
@@ -81,13 +89,17 @@ pub(crate) enum Side {
     ZooKeeper,
     Etcd,
     Corral,
+    /// The build of Corral that `--other-build` names.
+    #[value(skip)]
+    OtherBuild,
     /// Members that make only the necessary system calls.
     Floor,
 }
 
 impl Side {
     /// In the order of their runs.
-    pub(crate) const ALL: [Self; 4] = [Self::ZooKeeper, Self::Etcd, Self::Corral, Self::Floor];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::ZooKeeper, Self::Etcd, Self::Corral, Self::OtherBuild, Self::Floor];
 
     /// Returns the name in reports.
     pub(crate) const fn name(self) -> &'static str {
@@ -95,6 +107,7 @@ impl Side {
             Self::ZooKeeper => "ZooKeeper",
             Self::Etcd => "etcd",
             Self::Corral => "Corral",
+            Self::OtherBuild => "other build",
             Self::Floor => "floor",
         }
     }

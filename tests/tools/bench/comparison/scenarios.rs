@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::workloads::tls::TlsLoad;
+
 /// A scenario. The command line and the results call it a row.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scenario {
@@ -34,6 +36,12 @@ pub(crate) enum Workload {
     },
     /// The workload `fanout`, with watchers on three voters and on these observers.
     FanoutWithObservers { connections: u32, observers: usize },
+    /// Clients that use TLS.
+    Tls(TlsLoad),
+    /// One write at a time, with this round-trip time between the members.
+    SingleWrites { round_trip_ms: u64 },
+    /// Pauses of writers when the leader is killed.
+    LeaderKills { kills: usize },
     /// Memory of many znodes, and restart time of a member with them.
     LargeTree { znodes: u32 },
     /// Memory of many watches.
@@ -76,12 +84,26 @@ pub(crate) enum Figure {
     RateKept,
     /// 99th percentile of the latency divided by the one without the disturbance.
     P99Times,
+    /// Mean time of a single write, in microseconds.
+    FollowerWriteUs,
+    LeaderWriteUs,
+    /// Fraction of the reads that miss the write which another member has just answered.
+    StaleAtFollower,
+    StaleAtLeader,
+    /// Times without an acknowledged write after a kill of the leader, in milliseconds.
+    PauseMs,
+    LongestPauseMs,
+    LeaderClientPauseMs,
+    /// Number of connections to the other members that broke.
+    Disconnects,
 }
 
 /// Number of znodes in the scenarios with a large tree.
 const TREE_ZNODES: u32 = 1_460_000;
 
 const SPEED: &[Figure] = &[Figure::Rate, Figure::P50Us, Figure::P99Us];
+const SINGLE_WRITES: &[Figure] =
+    &[Figure::FollowerWriteUs, Figure::LeaderWriteUs, Figure::StaleAtFollower, Figure::StaleAtLeader];
 const FAILOVER: &[Figure] = &[Figure::Expired, Figure::ReconnectMs, Figure::Resident];
 
 /// A workload of `corral bench` whose CPU time is divided by the reported operation.
@@ -107,7 +129,7 @@ const fn fanout_workload(connections: u32) -> Workload {
 }
 
 /// All scenarios, in the order of the tables.
-pub(crate) const SCENARIOS: [Scenario; 19] = [
+pub(crate) const SCENARIOS: [Scenario; 26] = [
     Scenario {
         id: "set-1",
         description: "set, 1 client, one at a time",
@@ -203,6 +225,62 @@ pub(crate) const SCENARIOS: [Scenario; 19] = [
         figures: SPEED,
     },
     Scenario {
+        id: "latency-0",
+        description: "members on loopback",
+        workload: Workload::SingleWrites { round_trip_ms: 0 },
+        cpu_unit: "requests",
+        waits_for_syncs: true,
+        figures: SINGLE_WRITES,
+    },
+    Scenario {
+        id: "latency-2",
+        description: "2 ms between members",
+        workload: Workload::SingleWrites { round_trip_ms: 2 },
+        cpu_unit: "requests",
+        waits_for_syncs: true,
+        figures: SINGLE_WRITES,
+    },
+    Scenario {
+        id: "latency-40",
+        description: "40 ms between members",
+        workload: Workload::SingleWrites { round_trip_ms: 40 },
+        cpu_unit: "requests",
+        waits_for_syncs: true,
+        figures: SINGLE_WRITES,
+    },
+    Scenario {
+        id: "tls-set-1",
+        description: "TLS, set, 1 client, one at a time",
+        workload: Workload::Tls(TlsLoad { is_write: true, connections: 1, depth: 1 }),
+        cpu_unit: "requests",
+        waits_for_syncs: true,
+        figures: &[Figure::Rate, Figure::CpuPerMillion],
+    },
+    Scenario {
+        id: "tls-set-32x16",
+        description: "TLS, set, 32 connections, 16 at a time",
+        workload: Workload::Tls(TlsLoad { is_write: true, connections: 32, depth: 16 }),
+        cpu_unit: "requests",
+        waits_for_syncs: true,
+        figures: &[Figure::Rate, Figure::CpuPerMillion],
+    },
+    Scenario {
+        id: "tls-get-32x16",
+        description: "TLS, get, 32 connections, 16 at a time",
+        workload: Workload::Tls(TlsLoad { is_write: false, connections: 32, depth: 16 }),
+        cpu_unit: "requests",
+        waits_for_syncs: false,
+        figures: &[Figure::Rate, Figure::CpuPerMillion],
+    },
+    Scenario {
+        id: "leader-kills",
+        description: "five kills of the leader",
+        workload: Workload::LeaderKills { kills: 5 },
+        cpu_unit: "requests",
+        waits_for_syncs: true,
+        figures: &[Figure::PauseMs, Figure::LongestPauseMs, Figure::LeaderClientPauseMs, Figure::Disconnects],
+    },
+    Scenario {
         id: "tree",
         description: "1.46 million znodes of 100 bytes, and the restart of a member",
         workload: Workload::LargeTree { znodes: TREE_ZNODES },
@@ -276,7 +354,11 @@ pub(crate) fn find(id: &str) -> Option<&'static Scenario> {
 impl Scenario {
     /// Whether it measures the speed of an undisturbed ensemble. The other scenarios take minutes.
     pub(crate) fn measures_speed(&self) -> bool {
-        matches!(self.workload, Workload::Bench { workload, .. } if workload != "idle")
+        match self.workload {
+            Workload::Bench { workload, .. } => workload != "idle",
+            Workload::FanoutWithObservers { .. } | Workload::Tls(_) | Workload::SingleWrites { .. } => true,
+            _ => false,
+        }
     }
 }
 
@@ -294,7 +376,8 @@ impl Workload {
             Self::MemberJoin { connections, depth, .. } => {
                 Self::MemberJoin { connections, depth, znodes: 20_000 }
             }
-            Self::SlowDisk { .. } => self,
+            Self::LeaderKills { .. } => Self::LeaderKills { kills: 1 },
+            Self::Tls(_) | Self::SingleWrites { .. } | Self::SlowDisk { .. } => self,
         }
     }
 }

@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::applications::Turn;
 use crate::environment::{BUSY_CORES_MAX, Environment};
+use crate::gray_failures::Trial;
 use crate::results::{Measurement, Results, Run, Side, read_json, write_json};
 
 /// The directory from which `make bless` generates the manual's tables.
@@ -47,6 +48,7 @@ impl ResultStore {
 
         check_same_build::<Run>(directory, about)?;
         check_same_build::<Turn>(directory, about)?;
+        check_same_build::<Trial>(directory, about)?;
 
         // The manual describes all rows of a file in one sentence.
         let Some(stored) = read::<T>(directory)? else { return Ok(()) };

@@ -32,7 +32,10 @@ pub(crate) fn section(results: &Results) -> String {
 pub(crate) fn table(summaries: &[FigureSummary]) -> String {
     let has_run = |side: &Side| summaries.iter().any(|summary| summary.of_server(*side).is_some());
     let sides: Vec<Side> = Side::ALL.into_iter().filter(has_run).collect();
-    let columns: Vec<&str> = sides.iter().map(|side| side.name()).chain(["Corral / ZooKeeper"]).collect();
+    let peers: Vec<Side> = [Side::ZooKeeper, Side::OtherBuild].into_iter().filter(has_run).collect();
+    let ratios: Vec<String> = peers.iter().map(|peer| format!("Corral / {}", peer.name())).collect();
+    let names = sides.iter().map(|side| side.name());
+    let columns: Vec<&str> = names.chain(ratios.iter().map(String::as_str)).collect();
 
     let mut out = table_head(&["load", "figure"], &columns);
     let mut previous_row = None;
@@ -49,8 +52,11 @@ pub(crate) fn table(summaries: &[FigureSummary]) -> String {
             let value = summary.of_server(*side).map(|spread| format_spread(figure, spread));
             let _written = write!(out, " | {}", value.as_deref().unwrap_or(MISSING));
         }
-        let ratio = summary.ratio(Side::ZooKeeper).map(format_ratio);
-        let _written = writeln!(out, " | {} |", ratio.as_deref().unwrap_or(MISSING));
+        for peer in &peers {
+            let ratio = summary.ratio(*peer).map(format_ratio);
+            let _written = write!(out, " | {}", ratio.as_deref().unwrap_or(MISSING));
+        }
+        out.push_str(" |\n");
     }
     out
 }

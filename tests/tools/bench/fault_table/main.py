@@ -39,7 +39,7 @@ TRIAL_SECONDS_MAX = 300
 # A dead client's lock may stay longer than with ZooKeeper by this, and by the time without a leader.
 TWO_TICKS = 4.0
 
-# Where the design makes Corral worse for the clients of the member that is hit. docs/reference/benchmarks.md
+# Where the design makes Corral worse for the clients of the member that is hit. ../README.md
 # explains each row. Their pause must still end well within a session timeout.
 BY_DESIGN = ("outbound-closed.leader", "inbound-refused.follower")
 PAUSE_BY_DESIGN_MAX = 7.0

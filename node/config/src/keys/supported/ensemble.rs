@@ -167,8 +167,7 @@ pub(super) const STORAGE: Topic = Topic {
         row(
             &["corral.syncDelayMs"],
             "0",
-            "delay that is added to each fsync of the log, such as 0.5. For \
-             [benchmarks](benchmarks.md#slow-disks) only",
+            "delay that is added to each fsync of the log, such as 0.5. For benchmarks only",
         ),
     ],
 };

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use rows::{ROWS, Row};
 pub(crate) use section::section;
 #[cfg(test)]
-pub(crate) use section::table;
+pub(crate) use section::{table, time_ratio};
 use testbed::Testbed;
 
 use crate::environment::Environment;

@@ -48,6 +48,17 @@ pub(crate) fn table(results: &ApplicationResults) -> String {
     out
 }
 
+/// Returns the median of Corral's time for a row, divided by that of ZooKeeper.
+#[cfg(test)]
+pub(crate) fn time_ratio(results: &ApplicationResults, row: &str) -> Option<f64> {
+    let median = |side| {
+        let turns = results.takes.iter().filter(|turn| turn.row == row && turn.side == side);
+        let times = turns.filter_map(|turn| turn.costs.figures.get(&Cost::Time).copied());
+        Some(Spread::of(times.collect())?.median)
+    };
+    Some(median(Side::Corral)? / median(Side::ZooKeeper)?)
+}
+
 /// Formats the costs of one turn.
 pub(super) fn format_costs(row: &Row, costs: &Costs) -> String {
     let shown = costs.figures.iter().filter(|(cost, _)| row.costs.contains(cost));

@@ -1,81 +1,82 @@
 //! Tests that the manual and the README have the stored figures. `make bless` writes them.
 //!
-//! `make compare ARGS=--store` saves its results as JSON files in the repository. These tests
-//! format them as tables, and compare those with the marked blocks of the pages. A *row* is one
+//! `make benchmarks` saves its results as JSON files in the repository. These tests format them as
+//! tables and as a [`chart`], and compare those with the marked blocks of the pages. A *row* is one
 //! load, and `takes` has all single measurements.
 
-use std::fmt::Write as _;
+mod chart;
+
 use std::path::Path;
 
 use crate::applications::{self, Turn};
 use crate::environment::Environment;
-use crate::labels::thousands;
+use crate::gray_failures::{self, Trial};
+use crate::labels::{format_value, thousands};
 use crate::results::{Measurement, Results, Run, Side};
-use crate::scenarios::{Figure, SCENARIOS, Scenario, Workload};
-use crate::store::{self, MANUAL_RESULTS, method_options};
-use crate::summary::summarize;
+use crate::scenarios::{Figure, Scenario, Workload};
+use crate::selection::{PUBLISHED, Selection};
+use crate::store::{self, MANUAL_RESULTS};
+use crate::summary::{FigureSummary, summarize};
 use crate::tables::table;
-
-/// The table of the rows that take longest. Only these rows may be missing.
-const LARGE_LOADS: &str = "large loads";
 
 #[test]
 fn manual_has_the_stored_figures() {
     let scenarios = stored::<Run>();
-    let loads = stored::<Turn>();
 
     check_page("docs/reference/benchmarks.md", |page| {
-        replace_block(page, "machine", &machine(&scenarios.about));
-        replace_block(page, "method", &method(&scenarios.about, ""));
-        for name in ["throughput", "watchers", "memory", LARGE_LOADS] {
+        replace_block(page, "method", &method(&scenarios.about));
+        for name in ["throughput", "tls", "latency", "watchers", "memory", "failover"] {
             replace_block(page, name, &scenario_table(&scenarios, name));
         }
-        let method = method(&loads.about, "--rows applications ");
-        replace_block(page, "applications", &format!("{}\n{method}", applications::table(&loads)));
+        replace_block(page, "applications", &applications::table(&stored()));
+        replace_block(page, "gray failures", &gray_failures::table(&stored()));
     });
+    check_page("docs/reference/benchmarks.svg", |page| *page = chart::draw(&scenarios, &stored()).unwrap());
 }
 
 #[test]
 fn readme_has_the_stored_figures() {
     let results = stored::<Run>();
-    let summaries = summarize(&results, 0.0);
-    let medians = |row: &str, figure| {
-        let summary = summaries.iter().find(|summary| summary.scenario.id == row && summary.figure == figure);
-        [Side::ZooKeeper, Side::Corral].map(|side| summary.expect(row).of_server(side).expect(row).median)
+    let medians = |row, figure| {
+        let summary = summary_of(&results, row, figure);
+        [Side::ZooKeeper, Side::Corral].map(|side| summary.of_server(side).expect(row).median)
     };
+    let formatted = |row, figure| medians(row, figure).map(|value| format_value(figure, value));
+
+    let pauses = medians("leader-kills", Figure::PauseMs).map(|millis| format!("{} ms", thousands(millis)));
     let rates = medians("set-32x16", Figure::Rate).map(|rate| thousands((rate / 100.0).round() * 100.0));
-    let sizes =
-        medians("tree", Figure::Resident).map(|bytes| format!("{:.1} GiB", bytes / f64::from(1 << 30)));
-
-    let caveats = [
-        (results.about.turns == 1, ", single run"),
-        (!results.about.is_quiet(), ", busy machine"),
-        (results.about.is_cold(), ", cold JVMs"),
-    ];
-    let caveats: String = caveats.iter().filter(|(applies, _)| *applies).map(|(_, text)| *text).collect();
-
     check_page("README.md", |page| {
         for (label, [zookeeper, corral]) in [
+            ("| pause for writers after the leader is killed", pauses),
             ("| writes per second, 512 in flight", rates),
-            ("| memory of the largest member with 1.46 million znodes of 100 bytes", sizes),
+            (
+                "| write at a follower, 40 ms between members",
+                formatted("latency-40", Figure::FollowerWriteUs),
+            ),
+            ("| memory of a member with 1.46 million znodes", formatted("tree", Figure::Resident)),
         ] {
-            replace_between(page, label, "\n", &format!("{caveats} | {zookeeper} | {corral} |"));
+            replace_between(page, label, "\n", &format!(" | {zookeeper} | {corral} |"));
         }
     });
 }
 
 /// A row in which Corral is behind must not disappear because a run has left it out.
 #[test]
-fn stored_results_compare_all_rows_of_one_build() {
+fn stored_results_compare_all_rows_of_one_build_with_a_warm_zookeeper() {
     let scenarios = stored::<Run>();
     let loads = stored::<Turn>();
-    assert_eq!(scenarios.about.corral, loads.about.corral);
+    let faults = stored::<Trial>();
+    assert_eq!([&loads.about.checksum, &faults.about.checksum], [&scenarios.about.checksum; 2]);
+    assert!(scenarios.about.is_quiet() && !scenarios.about.is_cold());
 
-    let required = SCENARIOS.iter().filter(|scenario| table_of(scenario) != LARGE_LOADS);
-    let mut missing: Vec<&str> = required.map(|scenario| scenario.id).collect();
-    missing.extend(applications::ROWS.iter().map(|row| row.id));
-    missing.retain(|row| !is_compared(&scenarios, row) && !is_compared(&loads, row));
-    assert!(missing.is_empty(), "run `make compare` with --store --rows {}", missing.join(","));
+    let published = Selection::of(PUBLISHED);
+    let mut missing: Vec<&str> = published.scenarios.iter().map(|scenario| scenario.id).collect();
+    missing.extend(published.applications.iter().map(|row| row.id));
+    missing.extend(gray_failures::ROWS.map(|(name, _)| name));
+    missing.retain(|row| {
+        !is_compared(&scenarios, row) && !is_compared(&loads, row) && !is_compared(&faults, row)
+    });
+    assert!(missing.is_empty(), "the stored results lack {}: run `make benchmarks`", missing.join(", "));
 }
 
 fn is_compared<T: Measurement>(results: &Results<T>, row: &str) -> bool {
@@ -84,15 +85,22 @@ fn is_compared<T: Measurement>(results: &Results<T>, row: &str) -> bool {
 }
 
 fn stored<T: Measurement>() -> Results<T> {
-    store::read(Path::new(MANUAL_RESULTS)).unwrap().expect("`make compare ARGS=--store` stores the results")
+    store::read(Path::new(MANUAL_RESULTS)).unwrap().expect("`make benchmarks` stores the results")
+}
+
+fn summary_of(results: &Results, row: &str, figure: Figure) -> FigureSummary {
+    let mut summaries = summarize(results, 0.0).into_iter();
+    summaries.find(|summary| summary.scenario.id == row && summary.figure == figure).expect(row)
 }
 
 fn table_of(scenario: &Scenario) -> &'static str {
     match scenario.workload {
         Workload::Bench { workload: "fanout", .. } | Workload::FanoutWithObservers { .. } => "watchers",
         Workload::Bench { workload: "idle", .. } | Workload::LargeTree { .. } => "memory",
-        Workload::Bench { .. } => "throughput",
-        _ => LARGE_LOADS,
+        Workload::Tls(_) => "tls",
+        Workload::SingleWrites { .. } => "latency",
+        Workload::LeaderKills { .. } => "failover",
+        _ => "throughput",
     }
 }
 
@@ -100,49 +108,19 @@ fn scenario_table(results: &Results, name: &str) -> String {
     let mut summaries = summarize(results, 0.0);
     summaries.retain(|summary| table_of(summary.scenario) == name);
     summaries.retain(|summary| summary.scenario.figures.contains(&summary.figure));
-
-    let mut missing = String::new();
-    for scenario in SCENARIOS.iter().filter(|scenario| table_of(scenario) == name) {
-        if results.takes.iter().all(|run| run.row != scenario.id) {
-            let _written = writeln!(missing, "* `{}`: {}", scenario.id, scenario.description);
-        }
-    }
-
-    let mut paragraphs = Vec::new();
-    if !summaries.is_empty() {
-        paragraphs.push(table(&summaries));
-    }
-    if !missing.is_empty() {
-        paragraphs.push(format!("These rows of `make compare` have no figures:\n\n{missing}"));
-    }
-    paragraphs.join("\n")
+    table(&summaries)
 }
 
-fn machine(about: &Environment) -> String {
-    let Environment { processor, cores, memory_gib, etcd, .. } = about;
+fn method(about: &Environment) -> String {
+    let Environment { processor, cores, memory_gib, turns, seconds, warmup, .. } = about;
     let zookeeper = about.zookeeper.split('-').next().unwrap_or_default();
-    let etcd = if etcd.is_empty() { String::new() } else { format!(", and etcd is version {etcd}") };
     format!(
-        "The machine has {cores} cores ({processor}) and {memory_gib:.1} GiB of memory.\n\
-         ZooKeeper is version {zookeeper}{etcd}.\n"
+        "* The machine has {cores} cores ({processor}) and {memory_gib:.1} GiB of memory.\n\
+         * The servers take turns. Each figure is the median of {turns} turns, with their range in \
+         parentheses.\n\
+         * A turn under load lasts {seconds} s. ZooKeeper {zookeeper} runs with `-Xmx2g`, and is warmed \
+         up for {warmup} s first.\n"
     )
-}
-
-fn method(about: &Environment, rows: &str) -> String {
-    let mut out = format!("The command is `make compare ARGS=\"{rows}{}\"`.\n", method_options(about));
-    let _written = match about.turns {
-        1 => writeln!(out, "**Each figure is from a single run.**"),
-        turns => writeln!(out, "Each figure is the median of {turns} runs, with their range in parentheses."),
-    };
-    let _written = if about.is_quiet() {
-        writeln!(out, "The machine was quiet at the start.")
-    } else {
-        writeln!(out, "**The machine was busy**, with a load average of {} at the start.", about.load_average)
-    };
-    if about.is_cold() {
-        out.push_str("**The warm-up is too short for the JVMs**, so ZooKeeper can do better.\n");
-    }
-    out
 }
 
 fn replace_block(page: &mut String, name: &str, text: &str) {

@@ -1,12 +1,7 @@
-//! Measures how long clients cannot write when the leader is killed, frozen, cut off or stopped.
+//! Makes the leader of an ensemble fail, and measures how long clients cannot write.
 //!
-//! `failover-gap --fault kill --times 20 --tree 0` repeats the fault while sessions write all the
-//! time. A gap lasts from the last acknowledged write before the fault to the first one after it.
-//! Gaps are printed for clients of the other members and for a client of the leader, which must
-//! reconnect. The longest gap while the old leader returns is printed too. At the end, every
-//! acknowledged write must exist on all members. `CORRAL_TEST_SERVER=apache-3.9` measures Apache
-//! ZooKeeper in the same way.
-#![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
+//! A *gap* lasts from the last acknowledged write before the fault to the first one after it. The
+//! programs `failover-gap` and `comparison` share this library, so that they measure the same.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,18 +9,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use clap::builder::RangedU64ValueParser;
-use clap::{Parser, ValueEnum};
-use harness::certificates::Certificates;
+use clap::ValueEnum;
 use harness::ensemble::four_letter;
-use harness::load_check::check_load;
 use harness::op::flags::PERSISTENT;
 use harness::session::{CallOutcome, Session, SessionLost};
 use harness::tree::pipeline;
-use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, ServerKind, load, wait};
-
-/// `tickTime` of a usual deployment.
-const TICK_MS: u64 = 2_000;
+use harness::{Connection, Ensemble, Load, Op, ServerKind, load, wait};
 
 /// Number of sessions that write in the background.
 const BACKGROUND_SESSIONS: usize = 6;
@@ -37,28 +26,9 @@ const LEADER_CLIENT_TIMEOUT_MS: i32 = 4_000;
 /// Number of znodes that one multi creates under one parent.
 const ZNODES_PER_MULTI: usize = 200;
 
-/// Measures how long clients cannot write when the leader fails.
-#[derive(Debug, Parser)]
-struct Arguments {
-    /// Fault to inject into the leader.
-    #[arg(long, value_enum, default_value_t = Fault::Kill)]
-    fault: Fault,
-    /// Number of faults.
-    #[arg(long, default_value_t = 20, value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
-    times: usize,
-    /// Number of znodes that exist before the first fault.
-    #[arg(long, default_value_t = 0)]
-    tree: usize,
-    /// Additional time of each disk sync, in milliseconds.
-    #[arg(long, default_value_t = 0)]
-    sync_delay: u64,
-    /// Use TLS between the members.
-    #[arg(long)]
-    peer_tls: bool,
-}
-
+/// How the leader fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Fault {
+pub enum Fault {
     /// SIGKILL.
     Kill,
     /// SIGSTOP, until another leader is elected.
@@ -71,68 +41,38 @@ enum Fault {
     Leave,
 }
 
-fn main() {
-    let Arguments { fault, times, tree, sync_delay, peer_tls } = Arguments::parse();
-    let certificates = peer_tls.then(Certificates::new);
-    let options = ensemble_options(fault, sync_delay, certificates.as_ref());
+/// What clients have seen of one fault, and of the return of the old leader.
+#[derive(Debug)]
+pub struct Failover {
+    /// The member that has failed.
+    pub leader: usize,
+    /// The gap after the fault, for the client of each other member.
+    pub other_gaps: Vec<Duration>,
+    /// The gap after the fault, for the client of the leader.
+    pub leader_gap: Duration,
+    /// The longest gap while the old leader returned, for the client of each other member.
+    pub return_gaps: Vec<Duration>,
+    /// Whether the leader has changed again after the return.
+    pub has_second_election: bool,
+    /// Number of connections of the other members' clients that broke.
+    pub broken_connections: u32,
+    /// The slowest fsync of the other members before and after the return, in milliseconds.
+    pub slowest_syncs_ms: [i64; 2],
+}
 
-    let mut ensemble = Ensemble::start(&options);
-    create_tree(ensemble.address(ensemble.wait_for_leader()), tree);
+/// Creates this many znodes, and starts the sessions that write in the background.
+pub fn start_background(ensemble: &Ensemble, znodes: usize) -> Load {
+    create_tree(ensemble.address(ensemble.wait_for_leader()), znodes);
     let background = Load::start(&ensemble.addresses(), BACKGROUND_SESSIONS);
     background.wait_for_progress(100);
-
-    let mut results = Results::default();
-    for number in 1..=times {
-        fail_leader(&mut ensemble, &background, fault, number, &mut results);
-    }
-
-    let znodes = check_load(&ensemble.addresses(), &background.pause());
-    println!(
-        "{fault:?} of the leader, {times} times, tickTime {TICK_MS} ms, {tree} znodes, \
-         syncs {sync_delay} ms slower; gaps in ms"
-    );
-    println!("{:<32} {:>6} {:>8} {:>8} {:>8}", "clients", "gaps", "median", "p99", "max");
-    print_row("of other members", &mut results.other_clients);
-    print_row("of the leader", &mut results.leader_clients);
-    print_row("of other members, at its return", &mut results.return_gaps);
-    println!("elections after its return: {}", results.elections);
-    println!("broken connections of other members' clients: {}", results.broken_connections);
-    println!(
-        "all acknowledged writes exist on all members: {} writes, {znodes} znodes",
-        background.acknowledged()
-    );
+    background
 }
 
-fn ensemble_options(
-    fault: Fault,
-    sync_delay_ms: u64,
-    certificates: Option<&Certificates>,
-) -> EnsembleOptions {
-    let mut options = EnsembleOptions {
-        tick_ms: TICK_MS,
-        uses_relays: fault == Fault::CutOff,
-        ..EnsembleOptions::members(3).on_disk()
-    };
-    // The values of ZooKeeper's sample configuration, and enough memory for the tree.
-    options =
-        options.with_config_line("initLimit=10").with_config_line("syncLimit=5").with_jvm_flag("-Xmx2g");
-    options = options.with_sync_delay(Duration::from_millis(sync_delay_ms));
-
-    if let Some(certificates) = certificates {
-        let stores = certificates.quorum_lines(&certificates.create_pkcs12("server"));
-        options = options.with_config_line(&stores).with_config_line("sslQuorum=true");
-    }
-    options
-}
-
-/// Injects the fault into the leader once, brings that member back, and records the gaps.
-fn fail_leader(
-    ensemble: &mut Ensemble,
-    background: &Load,
-    fault: Fault,
-    number: usize,
-    results: &mut Results,
-) {
+/// Injects the fault into the leader once, and brings that member back.
+///
+/// # Panics
+/// If the ensemble does not recover, or a session of another member ends.
+pub fn fail_leader(ensemble: &mut Ensemble, background: &Load, fault: Fault) -> Failover {
     let is_apache = ServerKind::under_test().is_apache();
 
     // Start a writing client at each member.
@@ -176,50 +116,34 @@ fn fail_leader(
     }
     ensemble.wait_until_serving();
     background.wait_for_progress(20);
-    results.elections += usize::from(!is_leader(successor));
+    let has_second_election = !is_leader(successor);
 
-    let mut gaps = Vec::new();
+    let mut other_gaps = Vec::new();
     let mut return_gaps = Vec::new();
+    let mut broken_connections = 0;
     for probe in probes {
         let (acknowledged, connections_lost) = probe.stop();
-        results.broken_connections += connections_lost;
-        gaps.push(longest_gap(&acknowledged, failed, returned));
+        broken_connections += connections_lost;
+        other_gaps.push(longest_gap(&acknowledged, failed, returned));
         return_gaps.push(longest_gap(&acknowledged, returned, Instant::now()));
     }
 
-    println!(
-        "fault {number:>3}, member {leader}: {}; its own client {} ms; at its return {}; slowest syncs \
-         {outage_sync} and {} ms",
-        format_gaps(&gaps),
-        leader_gap.as_millis(),
-        format_gaps(&return_gaps),
-        slowest_sync(ensemble, &others)
-    );
-
-    results.other_clients.extend(gaps);
-    results.leader_clients.push(leader_gap);
-    results.return_gaps.extend(return_gaps);
+    Failover {
+        leader,
+        other_gaps,
+        leader_gap,
+        return_gaps,
+        has_second_election,
+        broken_connections,
+        slowest_syncs_ms: [outage_sync, slowest_sync(ensemble, &others)],
+    }
 }
 
-/// Results of all faults.
-#[derive(Default)]
-struct Results {
-    /// Gaps after the fault, for clients of the other members.
-    other_clients: Vec<Duration>,
-    /// Gaps after the fault, for the client of the leader.
-    leader_clients: Vec<Duration>,
-    /// Longest gaps while the old leader returned, for clients of the other members.
-    return_gaps: Vec<Duration>,
-    /// Number of returns after which the leader had changed again.
-    elections: usize,
-    /// Number of connections of the other members' clients that broke.
-    broken_connections: u32,
-}
-
-fn print_row(clients: &str, gaps: &mut [Duration]) {
-    gaps.sort_unstable();
-    let [median, p99, max] = [50, 99, 100].map(|percent| percentile(gaps, percent).as_millis());
-    println!("{clients:<32} {:>6} {median:>8} {p99:>8} {max:>8}", gaps.len());
+/// Returns the gap that this percentage of the gaps does not exceed.
+pub fn percentile(gaps: &[Duration], percent: usize) -> Duration {
+    let mut sorted = gaps.to_vec();
+    sorted.sort_unstable();
+    sorted[(sorted.len() * percent).div_ceil(100).clamp(1, sorted.len()) - 1]
 }
 
 /// Creates this many znodes of 100 bytes, with many in each request.
@@ -261,15 +185,6 @@ fn slowest_sync(ensemble: &Ensemble, members: &[usize]) -> i64 {
 /// Whether a member reports that it leads.
 fn is_leader(member: SocketAddr) -> bool {
     four_letter(member, "srvr").is_ok_and(|answer| answer.contains("Mode: leader"))
-}
-
-fn percentile(sorted: &[Duration], percent: usize) -> Duration {
-    sorted[(sorted.len() * percent).div_ceil(100).clamp(1, sorted.len()) - 1]
-}
-
-fn format_gaps(gaps: &[Duration]) -> String {
-    let gaps: Vec<String> = gaps.iter().map(|gap| format!("{} ms", gap.as_millis())).collect();
-    gaps.join(", ")
 }
 
 /// A session that writes one request at a time and records when each was acknowledged.

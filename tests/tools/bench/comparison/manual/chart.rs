@@ -1,0 +1,93 @@
+//! Draws the chart of the manual, which has one bar for each of its main figures.
+
+use anyhow::{Context as _, Result};
+use plotters::prelude::*;
+use plotters::style::text_anchor::{HPos, Pos, VPos};
+
+use super::summary_of;
+use crate::applications::{self, ApplicationResults};
+use crate::results::{Results, Side};
+use crate::scenarios::Figure;
+
+/// The label, the row and the figure of each bar that a scenario gives.
+const BARS: [(&str, &str, Figure); 13] = [
+    ("pause after a kill of the leader", "leader-kills", Figure::PauseMs),
+    ("reads, 512 in flight", "get-32x16", Figure::Rate),
+    ("reads over TLS, 512 in flight", "tls-get-32x16", Figure::Rate),
+    ("writes, 512 in flight", "set-32x16", Figure::Rate),
+    ("writes over TLS, 512 in flight", "tls-set-32x16", Figure::Rate),
+    ("writes, 32 in flight", "set-32", Figure::Rate),
+    ("writes, one at a time", "set-1", Figure::Rate),
+    ("write at a follower, 40 ms between members", "latency-40", Figure::FollowerWriteUs),
+    ("new sessions", "sessions-32", Figure::Rate),
+    ("one change for 1,000 watchers", "told-1000", Figure::P50Us),
+    ("the same with seven observers", "observers", Figure::P50Us),
+    ("memory for 1.46 million znodes", "tree", Figure::Resident),
+    ("CPU time of an idle ensemble", "idle-1", Figure::Cpus),
+];
+
+// All sizes are in pixels.
+const WIDTH: i32 = 760;
+const LABEL_WIDTH: i32 = 300;
+const LINE_HEIGHT: i32 = 26;
+const BAR_HEIGHT: i32 = 18;
+const GAP: i32 = 8;
+/// The position at which both servers are equal.
+const AXIS: i32 = 470;
+/// The length of a bar for a factor of two.
+const DOUBLING: f64 = 45.0;
+
+const BETTER: RGBColor = RGBColor(0, 114, 178);
+const WORSE: RGBColor = RGBColor(213, 94, 0);
+
+/// Returns the chart as SVG. Each bar is the factor by which one server beats the other, on a
+/// logarithmic scale.
+pub(super) fn draw(scenarios: &Results, loads: &ApplicationResults) -> Result<String> {
+    let bars = advantages(scenarios, loads)?;
+    let height = LINE_HEIGHT * (i32::try_from(bars.len())? + 2);
+
+    let mut svg = String::new();
+    let page = SVGBackend::with_string(&mut svg, (WIDTH.try_into()?, height.try_into()?)).into_drawing_area();
+    page.fill(&WHITE)?;
+    let write = |text: &str, alignment, position| {
+        let style = TextStyle::from(("sans-serif", 16)).pos(Pos::new(alignment, VPos::Center));
+        page.draw_text(text, &style, position)
+    };
+
+    write("ZooKeeper is better", HPos::Right, (AXIS - GAP, LINE_HEIGHT * 2 / 3))?;
+    write("Corral is better", HPos::Left, (AXIS + GAP, LINE_HEIGHT * 2 / 3))?;
+    for (line, (label, advantage)) in (2..).zip(bars) {
+        let middle = line * LINE_HEIGHT;
+        let end = AXIS + (advantage.log2() * DOUBLING).round() as i32;
+        let (colour, factor, alignment, factor_at) = if advantage >= 1.0 {
+            (BETTER, advantage, HPos::Left, end + GAP)
+        } else {
+            (WORSE, advantage.recip(), HPos::Right, end - GAP)
+        };
+
+        let corners = [(AXIS, middle - BAR_HEIGHT / 2), (end, middle + BAR_HEIGHT / 2)];
+        page.draw(&Rectangle::new(corners, colour.filled()))?;
+        write(label, HPos::Right, (LABEL_WIDTH, middle))?;
+        write(&format!("{factor:.1} ×"), alignment, (factor_at, middle))?;
+    }
+    page.draw(&PathElement::new([(AXIS, GAP), (AXIS, height - GAP)], BLACK))?;
+
+    page.present()?;
+    drop(page);
+    Ok(svg)
+}
+
+/// Returns the label of each bar, and how many times better Corral is, in descending order.
+fn advantages(scenarios: &Results, loads: &ApplicationResults) -> Result<Vec<(&'static str, f64)>> {
+    let mut bars = Vec::new();
+    for (label, row, figure) in BARS {
+        let ratio = summary_of(scenarios, row, figure).ratio(Side::ZooKeeper).context(row)?;
+        // All other figures are costs.
+        bars.push((label, if figure == Figure::Rate { ratio } else { ratio.recip() }));
+    }
+    let large_writes = applications::time_ratio(loads, "set-1MB").context("set-1MB")?;
+    bars.push(("writes of 1 MB", large_writes.recip()));
+
+    bars.sort_by(|one, other| other.1.total_cmp(&one.1));
+    Ok(bars)
+}
