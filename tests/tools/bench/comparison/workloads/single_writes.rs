@@ -16,8 +16,8 @@ use crate::scenarios::Figure;
 
 const VALUE: [u8; 100] = [7; 100];
 
-/// Measures with this round-trip time between the members. Unless it is zero, they must be connected
-/// through relays.
+/// Measures with this round-trip time between the members. Unless it is zero, they must be
+/// connected through relays.
 pub(crate) fn measure(ensemble: &Ensemble, round_trip: Duration, scale: Scale) -> Result<Measured> {
     let before = ensemble::log_syncs(ensemble)?;
     let mut leader = ensemble.open(ensemble.wait_for_leader());
