@@ -23,8 +23,7 @@ pub(crate) fn table(results: &ApplicationResults) -> String {
 
     for row in &ROWS {
         let [zookeeper, corral] = [Side::ZooKeeper, Side::Corral].map(|side| {
-            let turns = results.takes.iter().filter(|turn| turn.row == row.id && turn.side == side);
-            let turns: Vec<&Turn> = turns.collect();
+            let turns = turns_of(results, row.id, side);
             let changes = turns.iter().filter(|turn| turn.costs.leader_changed).count();
             let runs = turns.len();
             if changes > 0 {
@@ -48,15 +47,25 @@ pub(crate) fn table(results: &ApplicationResults) -> String {
     out
 }
 
-/// Returns the median of Corral's time for a row, divided by that of ZooKeeper.
+/// Returns the ratio of the times that the table shows for a row.
 #[cfg(test)]
 pub(crate) fn time_ratio(results: &ApplicationResults, row: &str) -> Option<f64> {
-    let median = |side| {
-        let turns = results.takes.iter().filter(|turn| turn.row == row && turn.side == side);
-        let times = turns.filter_map(|turn| turn.costs.figures.get(&Cost::Time).copied());
-        Some(Spread::of(times.collect())?.median)
+    let [zookeeper, corral] = [Side::ZooKeeper, Side::Corral].map(|side| turns_of(results, row, side));
+    Some(Spread::of(ratios(Cost::Time, &zookeeper, &corral))?.median)
+}
+
+fn turns_of<'a>(results: &'a ApplicationResults, row: &str, side: Side) -> Vec<&'a Turn> {
+    results.takes.iter().filter(|turn| turn.row == row && turn.side == side).collect()
+}
+
+/// Returns Corral's cost divided by ZooKeeper's, for each turn that both servers have finished.
+fn ratios(cost: Cost, zookeeper: &[&Turn], corral: &[&Turn]) -> Vec<f64> {
+    let value = |turn: &Turn| turn.costs.figures.get(&cost).copied();
+    let ratio = |turn: &&Turn| {
+        let other = zookeeper.iter().find(|other| other.number == turn.number)?;
+        Some(value(turn)? / value(other).filter(|divisor| *divisor > 0.0)?)
     };
-    Some(median(Side::Corral)? / median(Side::ZooKeeper)?)
+    corral.iter().filter_map(ratio).collect()
 }
 
 /// Formats the costs of one turn.
@@ -70,12 +79,8 @@ fn line(row: &Row, cost: Cost, zookeeper: &[&Turn], corral: &[&Turn]) -> String 
     let value = |turn: &&Turn| turn.costs.figures.get(&cost).copied();
     let values =
         |turns: &[&Turn]| cell(turns.iter().filter_map(value).collect(), |amount| format_cost(cost, amount));
-    let ratio = |turn: &&Turn| {
-        let other = zookeeper.iter().find(|other| other.number == turn.number)?;
-        Some(value(turn)? / value(other).filter(|divisor| *divisor > 0.0)?)
-    };
 
-    let ratios = cell(corral.iter().filter_map(ratio).collect(), format_ratio);
+    let ratios = cell(ratios(cost, zookeeper, corral), format_ratio);
     let cells = [cost_name(cost), &values(zookeeper), &values(corral), &ratios].join(" | ");
     format!("| {} | {cells} |\n", row.description)
 }

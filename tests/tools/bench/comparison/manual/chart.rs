@@ -21,7 +21,7 @@ const BARS: [(&str, &str, Figure); 13] = [
     ("write at a follower, 40 ms between members", "latency-40", Figure::FollowerWriteUs),
     ("new sessions", "sessions-32", Figure::Rate),
     ("one change for 1,000 watchers", "told-1000", Figure::P50Us),
-    ("the same with seven observers", "observers", Figure::P50Us),
+    ("1,000 watchers, with seven observers", "observers", Figure::P50Us),
     ("memory for 1.46 million znodes", "tree", Figure::Resident),
     ("CPU time of an idle ensemble", "idle-1", Figure::Cpus),
 ];
