@@ -185,17 +185,22 @@ fn paused_watchers_share_one_budget_and_lose_no_event() {
         let zxid = watcher.call(&Watch::Recursive.set_request("/small")).zxid;
         (watcher, ConnectRequest::resume(&session, zxid))
     };
-    let mut watchers: Vec<_> = (0..300).map(add_watcher).collect();
+    let mut watchers: Vec<_> = (0..1_000).map(add_watcher).collect();
     let (mut healthy, _) = watchers.pop().unwrap();
 
     for _ in 0..CHANGES / 1_000 {
         write_all(&mut fixture.probe_client, (0..1_000).map(|number| Op::set_data(&path(number), b"", -1)));
         assert!((0..1_000).all(|number| healthy.expect_event().1 == path(number)));
     }
-    assert!(fixture.ensemble.peak_memory_mib(1) <= fixture.initial_mib + GROWTH_MIB_MAX);
-    fixture.ensemble.wait_for_line(1, &["Closing a slow client"]);
 
-    // A watcher that was disconnected receives all events when it returns.
+    // Events never exhaust the pool for replies, so nobody has to make room.
+    assert!(fixture.ensemble.peak_memory_mib(1) <= fixture.initial_mib + GROWTH_MIB_MAX);
+    fixture.ensemble.wait_for_metric(1, SLOW_CLIENTS_CLOSED, 0);
+
+    // A watcher receives all events, whether it reads on or reconnects.
+    let (mut resumed, _) = watchers.pop().unwrap();
+    assert!((0..CHANGES).all(|number| resumed.expect_event().1 == path(number)));
+
     let mut returned = Connection::connect(fixture.ensemble.address(1), &watchers[0].1).0;
     let (events, _) = returned.call_with_events(&Op::ping());
     assert!(events.into_iter().map(|(_, path)| path).eq((0..CHANGES).map(path)));
