@@ -84,7 +84,7 @@ use proto::{
 use crate::replay::{CatchUp, recipient};
 
 /// The first level whose scripts `UPDATE_GOLDENFILES=1` may change.
-const FIRST_UNRELEASED_LEVEL: u32 = 3;
+const FIRST_UNRELEASED_LEVEL: u32 = 4;
 
 #[test]
 fn golden_traces_match() {
