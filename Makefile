@@ -262,7 +262,7 @@ check-release: ## run all checks of a release whose inputs have changed: hours (
 
 check-packages: export CORRAL_FAULTS = 50
 check-packages: test-packages packages ## test optimized packages, `cargo install` and all upgrades
-	@for build in first second third fourth fifth previous; do deploy/build/released.sh $$build || exit 1; done >/dev/null
+	@for build in first second third fourth fifth sixth previous; do deploy/build/released.sh $$build || exit 1; done >/dev/null
 	@consensus/rocksdb_build/compare_bindings.sh
 	@source <(tests/external/downloads/containers.sh $(TARGET)/static/corral) && export CORRAL_BIN=$(TARGET)/static/corral && \
 		$(NEXTEST) --run-ignored all --test containers --test upgrade

@@ -72,6 +72,10 @@ pub enum Proposal {
         id: u64,
         received: Vec<(SessionId, Zxid)>,
     },
+    ExpireSession {
+        session: SessionId,
+        attachment: Attachment,
+    },
 }
 
 /// Encodes a proposal as a transaction.
@@ -108,6 +112,7 @@ pub(crate) fn encode(proposal: Proposal) -> Bytes {
                 received.iter().map(|(session, zxid)| (session.to_wire(), zxid.get())).unzip();
             transaction::Act::ConfirmEvents(log::ConfirmEvents { id, sessions, zxids })
         }
+        Proposal::ExpireSession { session, attachment } => return encode_expiry(session, attachment),
         Proposal::UpdateWatches { session, attachment, number, changes, seen } => {
             transaction::Act::Watch(log::Watch {
                 session: session.to_wire(),

@@ -28,6 +28,12 @@ pub trait ApplyListener: Send + Sync + 'static {
     /// `old` and `new`.
     fn replaced(&self, old: &Machine, new: &Machine);
 
+    /// A snapshot begins to arrive, so the member needs memory for a second state until the result
+    /// is dropped. Called without the lock.
+    fn reserve_for_snapshot(&self) -> Box<dyn Send> {
+        Box::new(())
+    }
+
     /// Reports a measurement. Called from any thread, without the lock.
     fn measured(&self, _measurement: Measurement) {}
 }
@@ -111,6 +117,11 @@ impl Replica {
     /// Reports a measurement to the listener.
     pub(crate) fn measured(&self, measurement: Measurement) {
         self.listener.measured(measurement);
+    }
+
+    /// See [`ApplyListener::reserve_for_snapshot`].
+    pub(crate) fn reserve_for_snapshot(&self) -> Box<dyn Send> {
+        self.listener.reserve_for_snapshot()
     }
 
     /// Reads the state for a task of Raft's runtime. It blocks the writer, so `read` must be short.

@@ -43,7 +43,7 @@ step simulate-sessions "$code" "simulate-sessions SEEDS=2000"
 for simulation in two_machines old_copies no_restore; do
     step $simulation "$code" "simulate SEEDS=2000 SIMULATION=$simulation"
 done
-for simulation in recurring overload_costs session_lease; do
+for simulation in recurring overload_costs session_lease every_cache; do
     step $simulation "$code" "simulate-sessions SEEDS=2000 SIMULATION=$simulation"
 done
 step log-streams "$code" "simulate SEEDS=300 SIMULATION=ended_log_stream"

@@ -2,7 +2,7 @@
 # Builds the server of an earlier release for the upgrade tests, and prints the path of the binary.
 # Each release is built once and kept in the cache.
 #
-#     released.sh [--check] first|second|third|fourth|fifth|previous
+#     released.sh [--check] first|second|third|fourth|fifth|sixth|previous
 #
 # With --check, it only prints the commit, and fails unless its source or its binary is available.
 set -euo pipefail
@@ -15,8 +15,9 @@ case ${!#} in
     third) commit=812f0ac7ad2f05f17bacfb37418b4c06ecda2b8f ;;
     fourth) commit=4bcfed4dea35deac314638bf9ab7d4c27b9be2be ;;
     fifth) commit=162448b9ae2fe98c28ea28e669ea396bfd3ec276 ;;
-    previous) commit=941aa47d1725249d129d68c9d5dc4905a2313124 ;;
-    *) echo "usage: released.sh [--check] first|second|third|fourth|fifth|previous" >&2 && exit 2 ;;
+    sixth) commit=941aa47d1725249d129d68c9d5dc4905a2313124 ;;
+    previous) commit=0fde538aa555534e4a5b090c90e49c0d7941ea57 ;;
+    *) echo "usage: released.sh [--check] first|second|third|fourth|fifth|sixth|previous" >&2 && exit 2 ;;
 esac
 
 target=${CARGO_TARGET_DIR:-$PWD/target}

@@ -92,7 +92,7 @@ groups:
           summary: "{{ $labels.job }} rejects writes that add data, for lack of memory or disk"
           action: >-
             Run `corral status` to see which is lacking. Delete znodes, which still works, or free
-            disk space, or raise `corral.memoryMaxMiB`. See "Rejected writes and watches" in
+            disk space, or raise `corral.memoryMaxMiB`. See "Rejected writes" in
             docs/repair/troubleshooting.md.
 
       - alert: CorralMemoryNearLimit
@@ -111,10 +111,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} rejects watches for lack of memory"
+          summary: "{{ $labels.instance }} disconnects its largest watcher for lack of memory"
           action: >-
-            Find the client with `corral top` and `corral explain session ID`. Let it use one
-            recursive watch instead of many watches, or raise `corral.memoryMaxMiB`.
+            Find the client in the log line `Too many watches`. Let it use one recursive watch
+            instead of many watches, or give all members more memory. See "Too many watches" in
+            docs/repair/troubleshooting.md.
 
       - alert: CorralDiskFull
         expr: corral_disk_full == 1
@@ -213,11 +214,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A client that reconnected to {{ $labels.instance }} may lack watch events"
+          summary: "A watcher at {{ $labels.instance }} has missed deletions that are no longer known"
           action: >-
             Find the session in the log line `history does not cover all missed events`, and its
-            client with `corral explain session ID`. Let that client read its znodes again. Right
-            after a migration, it names listeners whose znodes have changed, and there is no log line.
+            client with `corral explain session ID`. Make sure that this client has read its znodes
+            again. See "Slow clients" in docs/repair/troubleshooting.md.
 
       - alert: CorralBackupMissing
         expr: min by (job) (corral_backup_age_seconds) > 26 * 3600

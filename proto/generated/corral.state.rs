@@ -239,7 +239,7 @@ pub struct ArmedWatch {
     /// The event that it triggered, as in the client protocol.
     #[prost(uint32, tag = "4")]
     pub event: u32,
-    /// From feature level 3 on: the last deletion that a persistent watch has missed, and that has
+    /// Only at feature level 3: the last deletion that a persistent watch has missed, and that has
     /// left the history; 0 for none.
     #[prost(uint64, tag = "5")]
     pub missed_deletion: u64,
@@ -254,6 +254,40 @@ pub struct RemovedWatch {
     pub attachment: u64,
     #[prost(uint64, tag = "3")]
     pub number: u64,
+}
+/// From feature level 4 on: consecutive deletions that have left the history. The watched path and
+/// the number of this chunk are in the key.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Deletions {
+    /// The last deletion before this chunk; 0 if there was none.
+    #[prost(uint64, tag = "1")]
+    pub follows_zxid: u64,
+    #[prost(uint32, tag = "2")]
+    pub follows_ordinal: u32,
+    #[prost(message, repeated, tag = "3")]
+    pub deletions: ::prost::alloc::vec::Vec<Deletion>,
+    /// The ACLs to which the deletions refer, each stored once.
+    #[prost(message, repeated, tag = "4")]
+    pub acls: ::prost::alloc::vec::Vec<AclList>,
+}
+/// One of these deletions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Deletion {
+    /// Its zxid, less that of the previous deletion.
+    #[prost(uint64, tag = "1")]
+    pub zxid_distance: u64,
+    /// The number of changes before it in its transaction.
+    #[prost(uint32, tag = "2")]
+    pub ordinal: u32,
+    /// Its path consists of this many bytes of the previous path in the chunk, and the suffix.
+    #[prost(uint32, tag = "3")]
+    pub shared: u32,
+    #[prost(string, tag = "4")]
+    pub suffix: ::prost::alloc::string::String,
+    /// The ACL that decides who receives the event, as an index into `acls`, starting at 1. 0 if every
+    /// client may.
+    #[prost(uint32, tag = "5")]
+    pub acl: u32,
 }
 /// One entry of an access control list.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -35,6 +35,11 @@ impl Zxid {
         self.0
     }
 
+    /// Returns the upper 32 bits, which a migration or a restore increases.
+    pub const fn epoch(self) -> u64 {
+        self.0 >> 32
+    }
+
     /// Returns the id of the next transaction.
     #[must_use]
     pub const fn next(self) -> Self {

@@ -1,6 +1,6 @@
 //! Tests upgrades from the preview builds, and downgrades until the feature level is raised.
 //!
-//! The *previews* are five earlier releases, which `deploy/build/released.sh` builds from their
+//! The *previews* are six earlier releases, which `deploy/build/released.sh` builds from their
 //! commits. The *feature level* selects the rules that all members apply. As long as it is not
 //! raised, a member may return to its old build. A binary of `None` stands for this build.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
@@ -68,6 +68,7 @@ fn main() -> ExitCode {
     // Only `make check-packages` runs the tests that build the preview builds or fill a history.
     let trials = vec![
         trial("previous_build_and_this_one_work_together", || works_with("previous"), false),
+        trial("sixth_preview_and_this_build_work_together", || works_with("sixth"), true),
         trial("fifth_preview_and_this_build_work_together", || works_with("fifth"), true),
         trial("full_history_of_the_fourth_preview_serves_an_absent_watcher", keeps_full_history, true),
         trial("fourth_preview_and_this_build_work_together", || works_with("fourth"), true),

@@ -379,7 +379,8 @@ impl Machine {
                 None
             };
             let watch = ArmedWatch { kind: change.kind, set_at: zxid, fired, missed_deletion: None };
-            let result = self.watches.set_watch(id, path, watch, update);
+            let is_limited = change.kind.is_one_shot() || !self.features().replicates_all_persistent_watches;
+            let result = self.watches.set_watch(id, path, watch, update, is_limited);
             rejected += usize::from(result == SetResult::LimitReached);
 
             // The new member has already sent the missed events of all watches that were known when
@@ -416,10 +417,10 @@ impl Machine {
             return Outcome::Obsolete;
         }
 
-        let remembered_deletions = self.features().remembers_deletions;
+        let old_deletions = self.features().old_deletions;
         self.globals.feature_level = to;
-        if self.features().remembers_deletions && !remembered_deletions {
-            self.presume_missed_deletions();
+        if self.features().old_deletions != old_deletions {
+            self.convert_old_deletions();
         }
         Outcome::FeatureLevelRaised
     }

@@ -15,8 +15,8 @@ pub struct ArmedWatch {
     pub set_at: Zxid,
     /// For a one-shot watch: the first event after `set_at`.
     pub fired: Option<FiredEvent>,
-    /// For a persistent or recursive watch: the last deletion of its own znode that left the
-    /// history before the client had received the event.
+    /// Only at feature level 3, for a persistent or recursive watch: the last deletion of its own
+    /// znode that left the history before the client had received the event.
     pub missed_deletion: Option<Zxid>,
 }
 

@@ -6,7 +6,7 @@ use proto::ZnodePath;
 
 use crate::apply::Machine;
 use crate::history::{History, HistoryLimits};
-use crate::records::{Record, RecordKey, RestoreError, from_record};
+use crate::records::{Record, RecordKey, RestoreError, from_record, restore_deletions};
 use crate::tree::RESERVED;
 
 /// A state under construction, without history and watches. It need not be consistent until
@@ -19,8 +19,9 @@ pub struct MachineBuilder {
 }
 
 impl MachineBuilder {
-    /// Writes and removes znodes, sessions and the global values. A parent must come before its
-    /// children. Removing a znode removes its descendants, and the reserved znodes stay.
+    /// Writes and removes znodes, sessions and the global values, and adds imported deletions. A
+    /// parent must come before its children. Removing a znode removes its descendants, and the
+    /// reserved znodes stay.
     pub fn write(&mut self, changes: Vec<(RecordKey, Option<Record>)>) {
         for (key, record) in changes {
             let written = self.write_one(key, record);
@@ -61,6 +62,9 @@ impl MachineBuilder {
                 }
                 let znode = from_record(tree, record);
                 tree.overwrite(znode);
+            }
+            (_, Some(Record::Deletions(record))) => {
+                return restore_deletions(&mut self.machine.watches, &record);
             }
             (key, _) => return Err(RestoreError::OutOfOrder(key)),
         }

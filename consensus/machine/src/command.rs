@@ -152,11 +152,12 @@ pub enum Action {
         /// Why it failed; `None` on success.
         error: Option<Code>,
     },
-    /// Expires a session: the leader has received no heartbeat for longer than its timeout.
+    /// Expires a session: the leader has received no heartbeat for longer than its timeout, or its
+    /// member cannot tell it of a deletion that it has missed.
     ExpireSession {
         /// The session.
         session: SessionId,
-        /// The attachment that the leader saw time out. If the session has been attached again
+        /// The attachment at the time of that decision. If the session has been attached again
         /// since, it lives on.
         attachment: Attachment,
     },

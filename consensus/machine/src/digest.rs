@@ -3,6 +3,8 @@
 //! Each record is hashed by itself, and the hashes are added up, so the order of the records does
 //! not matter. The hash function is standardised and has no seed, because members of different
 //! releases compare the results.
+//!
+//! The [deletion logs](crate::watch::Deletions) are left out, because they may differ.
 
 use proto::{Acl, ClusterId, Zxid};
 use xxhash_rust::xxh3::xxh3_64;
@@ -26,6 +28,9 @@ pub struct Digest {
 impl Digest {
     /// Adds a record.
     pub fn add(&mut self, record: &Record) {
+        if !record.is_in_digest() {
+            return;
+        }
         self.encoder.buffer.clear();
         self.encoder.record(record);
         self.sum = self.sum.wrapping_add(xxh3_64(&self.encoder.buffer));
@@ -90,6 +95,7 @@ impl RecordEncoder {
                     self.bytes(line.as_bytes());
                 }
             }
+            Record::Deletions(_) => {}
         }
     }
 

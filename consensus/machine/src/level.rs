@@ -60,6 +60,12 @@ impl FeatureLevel {
         self.features().raises_counters
     }
 
+    /// Whether the state may contain [`Record::Deletions`](crate::Record::Deletions). A watcher
+    /// that is beyond the history then learns of every deletion, or else that it has lost one.
+    pub fn logs_deletions(self) -> bool {
+        self.features().old_deletions == OldDeletions::Logged
+    }
+
     /// The rules of this level.
     pub(crate) fn features(self) -> &'static Features {
         &LEVELS[self.0 as usize]
@@ -84,9 +90,10 @@ pub(crate) struct Features {
     pub(crate) has_time_in_session_ids: bool,
     /// Whether one command can confirm the events of many sessions.
     pub(crate) has_event_confirmations: bool,
-    /// Whether a persistent watch remembers a missed deletion of its znode after the history has
-    /// dropped it.
-    pub(crate) remembers_deletions: bool,
+    /// What becomes of a deletion that leaves the history.
+    pub(crate) old_deletions: OldDeletions,
+    /// Whether persistent watches are replicated even beyond the limits for watches.
+    pub(crate) replicates_all_persistent_watches: bool,
     /// Whether ClickHouse Keeper's `createIfNotExists` of an existing znode needs only the right to
     /// read it.
     pub(crate) readers_may_ensure_znodes: bool,
@@ -94,12 +101,24 @@ pub(crate) struct Features {
     pub(crate) raises_counters: bool,
 }
 
+/// What becomes of a deletion that leaves the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OldDeletions {
+    /// It is forgotten.
+    Forgotten,
+    /// The persistent watches of the znode itself note it, if their clients may have missed it.
+    NotedAtWatches,
+    /// It enters the deletion log of each persistent watch that covers it.
+    Logged,
+}
+
 const LEVEL_0: Features = Features {
     member_id_min: 1,
     has_keeper_writes: false,
     has_time_in_session_ids: false,
     has_event_confirmations: false,
-    remembers_deletions: false,
+    old_deletions: OldDeletions::Forgotten,
+    replicates_all_persistent_watches: false,
     readers_may_ensure_znodes: false,
     raises_counters: false,
 };
@@ -108,13 +127,15 @@ const LEVEL_2: Features = Features { has_keeper_writes: true, ..LEVEL_1 };
 const LEVEL_3: Features = Features {
     has_time_in_session_ids: true,
     has_event_confirmations: true,
-    remembers_deletions: true,
+    old_deletions: OldDeletions::NotedAtWatches,
     readers_may_ensure_znodes: true,
     raises_counters: true,
     ..LEVEL_2
 };
+const LEVEL_4: Features =
+    Features { old_deletions: OldDeletions::Logged, replicates_all_persistent_watches: true, ..LEVEL_3 };
 
-static LEVELS: [Features; 4] = [LEVEL_0, LEVEL_1, LEVEL_2, LEVEL_3];
+static LEVELS: [Features; 5] = [LEVEL_0, LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_4];
 
 #[cfg(test)]
 mod tests {
@@ -129,13 +150,25 @@ mod tests {
             has_keeper_writes: false,
             has_time_in_session_ids: false,
             has_event_confirmations: false,
-            remembers_deletions: false,
+            old_deletions: OldDeletions::Forgotten,
+            replicates_all_persistent_watches: false,
             readers_may_ensure_znodes: false,
             raises_counters: false,
         };
         assert_eq!(LEVELS[0], first);
         assert_eq!(LEVELS[1], Features { member_id_min: 0, ..first });
         assert_eq!(LEVELS[2], Features { member_id_min: 0, has_keeper_writes: true, ..first });
+        let third = Features {
+            member_id_min: 0,
+            has_keeper_writes: true,
+            has_time_in_session_ids: true,
+            has_event_confirmations: true,
+            old_deletions: OldDeletions::NotedAtWatches,
+            replicates_all_persistent_watches: false,
+            readers_may_ensure_znodes: true,
+            raises_counters: true,
+        };
+        assert_eq!(LEVELS[3], third);
     }
 
     /// These limits are equal at all levels. To change one, make it a field of [`Features`].

@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `tree` | the znodes by path, with their ACLs |
 //! | `session` | the live sessions, each with the number of its next write |
-//! | `watch` | the watches of all sessions |
+//! | `watch` | the watches of all sessions, and the old deletions that they may have missed |
 //! | `history` | the latest changes of all znodes, up to a limit |
 //! | `config_znode` | the pending reconfiguration |
 //!
@@ -41,16 +41,21 @@ mod catch_up;
 mod changed_keys;
 pub mod command;
 mod config_znode;
+mod deletion_log;
 mod digest;
 mod entry_flags;
+mod event_id;
 mod history;
 mod history_swap;
 mod incremental_map;
 mod incremental_table;
 mod inspect;
+mod largest_first;
 mod level;
+mod old_deletions;
 mod one_shot;
 pub mod outcome;
+mod packed_events;
 mod query;
 mod quota;
 mod read_cost;
@@ -69,21 +74,23 @@ use proto::{Attachment, ClusterId, Code, Permissions, Reply, SessionId, Text, Zn
 pub use acl::{ANY_SASL_USER, AclCheckCache, is_readable, memory_bytes as acl_bytes, permits};
 pub use apply::Machine;
 pub use builder::MachineBuilder;
-pub use catch_up::{
-    DeliveredEvents, EventId, EventSearch, ImportedDeletions, MissedEvent, Recipient, RecordedEvent, Replay,
-};
+pub use catch_up::{DeletionForgotten, DeliveredEvents, EventSearch, MissedEvent, Recipient, Replay};
 pub use command::{
     Action, CLOCK_SET_BACK_MIN, Command, ConnectionId, Identities, Millis, Operation, PASSWORD_BYTES,
     WatchChange, WatchKind, advance_clock,
 };
 pub use config_znode::Reconfiguration;
+pub use deletion_log::{DeletionLog, DeletionScope, DeletionsRecord};
 pub use digest::Digest;
 pub use entry_flags::EntryFlags;
+pub use event_id::EventId;
 pub use history::{ChangeAcls, HistoryChange, HistoryLimits, HistoryRecord};
 pub use incremental_map::IncrementalMap;
 pub use inspect::{FoundChange, HistoryCursor};
+pub use largest_first::LargestFirst;
 pub use level::FeatureLevel;
 pub use outcome::{Applied, Change, ChangeKind, EndedSession, Outcome, OverQuota};
+pub use packed_events::{PackedEvents, WatchEvent};
 pub use query::Quota;
 pub use quota::{QUOTAS, QuotaLimit, QuotaLimits};
 pub use records::{GlobalsRecord, Record, RecordKey, RestoreError, ZnodeRecord};
@@ -227,11 +234,16 @@ impl Machine {
         query::quotas(&self.tree)
     }
 
-    /// Estimated memory of the znodes, the sessions and their watches, in bytes. The estimate is a
-    /// pure function of the state and costs nothing to read. It leaves out the history, which has a
-    /// limit of its own.
+    /// Estimated memory of the znodes and the sessions, in bytes. The estimate is a pure function
+    /// of the state and costs nothing to read. It leaves out the history and the watches, which
+    /// have limits of their own.
     pub fn state_bytes(&self) -> u64 {
-        self.tree.memory_bytes() + self.sessions.bytes() + self.watches.bytes()
+        self.tree.memory_bytes() + self.sessions.bytes()
+    }
+
+    /// Estimated memory of the replicated watches, in bytes.
+    pub fn watch_bytes(&self) -> u64 {
+        self.watches.bytes()
     }
 
     /// Replaces the history limits of [`HistoryLimits::default`], for tests. All members must have
@@ -288,7 +300,7 @@ impl Machine {
 
     /// The zxid at which the next epoch starts, after `seen` and after all zxids of this state.
     pub fn next_epoch(&self, seen: Zxid) -> Zxid {
-        Zxid::new(((self.globals.last_zxid.max(seen).get() >> 32) + 1) << 32)
+        Zxid::new((self.globals.last_zxid.max(seen).epoch() + 1) << 32)
     }
 }
 

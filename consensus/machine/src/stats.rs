@@ -15,7 +15,7 @@ pub struct StateStats {
     pub sessions: usize,
     /// Changes in the history.
     pub history_changes: usize,
-    /// Estimated memory of the history, in bytes.
+    /// Estimated memory of the history and of the older deletions, in bytes.
     pub history_bytes: u64,
     /// Replicated watches.
     pub watches: usize,
@@ -25,7 +25,7 @@ pub struct StateStats {
     pub watchers: usize,
     /// Estimated memory of the watches, in bytes.
     pub watches_bytes: u64,
-    /// Estimated memory of znodes, sessions and watches, in bytes.
+    /// Estimated memory of znodes and sessions, in bytes.
     pub state_bytes: u64,
 }
 
@@ -53,7 +53,7 @@ impl Machine {
             data_bytes: self.tree.data_bytes(),
             sessions: self.sessions.len(),
             history_changes: self.history.len(),
-            history_bytes: self.history.bytes(),
+            history_bytes: self.history.bytes() + self.watches.deletions.bytes() as u64,
             state_bytes: self.state_bytes(),
         }
     }

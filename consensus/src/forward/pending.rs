@@ -184,6 +184,8 @@ enum Key {
     UpdateWatches(SessionId, Attachment, u64),
     /// The progress of idle watchers.
     ConfirmEvents(u64),
+    /// The expiry of a session that has lost events.
+    ExpireSession(SessionId, Attachment),
 }
 
 impl Key {
@@ -194,6 +196,7 @@ impl Key {
             }
             Proposal::Write { session, attachment, seq, .. } => Self::Write(*session, *attachment, *seq),
             Proposal::ConfirmEvents { id, .. } => Self::ConfirmEvents(*id),
+            Proposal::ExpireSession { session, attachment } => Self::ExpireSession(*session, *attachment),
             Proposal::UpdateWatches { session, attachment, number, .. } => {
                 Self::UpdateWatches(*session, *attachment, *number)
             }
@@ -211,8 +214,8 @@ impl Key {
                 Some(Self::UpdateWatches(*session, *attachment, *number))
             }
             Action::ConfirmEvents { id, .. } => Some(Self::ConfirmEvents(*id)),
-            Action::ExpireSession { .. }
-            | Action::SetMemberList { .. }
+            Action::ExpireSession { session, attachment } => Some(Self::ExpireSession(*session, *attachment)),
+            Action::SetMemberList { .. }
             | Action::SetClusterId { .. }
             | Action::FinishReconfig { .. }
             | Action::ExpireZnode { .. }
@@ -317,8 +320,8 @@ impl Queue {
             Key::Write(id, attachment, seq) => machine
                 .session(id)
                 .is_none_or(|session| (session.attachment, session.next_seq) > (attachment, seq)),
-            // The state does not show this. Sending a watch update twice does no harm.
-            Key::UpdateWatches(id, ..) => machine.session(id).is_none(),
+            // Sending one of these twice does no harm.
+            Key::UpdateWatches(id, ..) | Key::ExpireSession(id, _) => machine.session(id).is_none(),
             Key::ConfirmEvents(_) => false,
         };
 

@@ -157,8 +157,10 @@ pub(crate) fn open(
 
     let log_store = log.store();
     let close = close_later(log, store.clone(), dirs, disk_space.clone());
-    disk_space
-        .measure(StateSize { bytes: machine.state_bytes(), compaction_bytes: store.compaction_bytes() });
+    disk_space.measure(StateSize {
+        bytes: machine.state_bytes() + machine.watch_bytes(),
+        compaction_bytes: store.compaction_bytes(),
+    });
     let network = Arc::new(network);
     Ok(Resources { log: log_store, store, machine, progress, network, disk_space, close })
 }

@@ -54,7 +54,7 @@ fn rank(key: &RecordKey) -> u8 {
         RecordKey::Znode(_) => 0,
         RecordKey::Session(_) => 1,
         RecordKey::Watch(..) | RecordKey::WatchesOf(_) => 2,
-        RecordKey::History(_) => 3,
+        RecordKey::History(_) | RecordKey::Deletions(..) => 3,
         RecordKey::Reconfiguration => 4,
         RecordKey::Globals => 5,
     }
@@ -62,7 +62,7 @@ fn rank(key: &RecordKey) -> u8 {
 
 fn sorted(machine: &Machine) -> Vec<((u8, RecordKey), Record)> {
     let keyed = |record: Record| ((rank(&record.key()), record.key()), record);
-    let mut records: Vec<_> = machine.records().map(keyed).collect();
+    let mut records: Vec<_> = machine.records().filter(Record::is_in_digest).map(keyed).collect();
     records.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     records
 }
@@ -73,6 +73,7 @@ fn name(key: &RecordKey) -> String {
         RecordKey::Session(session) => format!("session {session}"),
         RecordKey::Znode(path) => format!("znode {path}"),
         RecordKey::History(zxid) => format!("history of transaction {zxid}"),
+        RecordKey::Deletions(..) => "old deletions".to_owned(),
         RecordKey::Watch(session, path) => format!("watches of session {session} on {path}"),
         RecordKey::WatchesOf(session) => format!("watches of session {session}"),
         RecordKey::Reconfiguration => "pending reconfiguration".to_owned(),
@@ -131,6 +132,7 @@ fn fields(record: &Record) -> Vec<(&'static str, String)> {
             ("kind", format!("{:?}", znode.kind)),
         ],
         Record::History(history) => vec![("changes", format!("{:?}", history.changes))],
+        Record::Deletions(_) => Vec::new(),
         Record::Watch(watch) => {
             vec![
                 ("watches", format!("{:?}", watch.watches)),

@@ -239,7 +239,7 @@ const EPOCH_MAX: u64 = 0x7fff_ffff;
 
 /// Checks that there is room for another epoch above this zxid.
 pub(super) fn check_room_above(zxid: Zxid) -> Result<(), Fault> {
-    if zxid.get() >> 32 >= EPOCH_MAX {
+    if zxid.epoch() >= EPOCH_MAX {
         return Err(Fault::Other(format!(
             "no zxids are left above {zxid}, because clients read zxids as signed numbers"
         )));

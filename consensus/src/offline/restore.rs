@@ -181,7 +181,7 @@ fn check_zxids_increase(
 ) -> Result<(), Fault> {
     let is_same_restore = old.cluster() == new.cluster() && old.last_zxid() == new.last_zxid();
     let old = old.last_zxid();
-    if is_same_restore || old.get() >> 32 < epoch_start.get() >> 32 {
+    if is_same_restore || old.epoch() < epoch_start.epoch() {
         return Ok(());
     }
 

@@ -74,6 +74,9 @@ pub enum Bug {
     RepeatedWriteApplied,
     /// As in ZooKeeper, only the member that a client is connected to knows its watches.
     WatchesNotReplicated,
+    /// A deletion below a recursive watch is forgotten when it leaves the history, as at feature
+    /// level 3.
+    OldDeletionsDropped,
     /// A session is expired although it was attached again after the decision.
     ExpiryIgnoresAttachment,
     /// A new leader reconciles the membership with the published members before it has applied the

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::cluster::SimCluster;
 use crate::FeatureLevelConfig;
+use crate::runtime::injected_bugs::Bug;
 use crate::runtime::rng::SimRng;
 
 /// Name of the event that a member has applied a raise of the feature level.
@@ -59,6 +60,11 @@ impl BuildSchedule {
         };
     }
 
+    /// Makes all members use the current build, and raise the feature level at once.
+    pub(super) fn use_only_current(&self) {
+        *self.0.lock() = BuildMix { may_raise: true, ..BuildMix::default() };
+    }
+
     /// Makes each member use the older build for its first start only.
     pub(super) fn begin_with_older(&self) {
         let mut mix = self.0.lock();
@@ -95,12 +101,12 @@ impl BuildSchedule {
     }
 
     /// The configuration of a member with this build.
-    pub(super) fn config(&self, build: MemberBuild) -> FeatureLevelConfig {
+    pub(super) fn config(&self, build: MemberBuild, bug: Option<Bug>) -> FeatureLevelConfig {
         let BuildMix { raise_after, may_raise, .. } = *self.0.lock();
         let allowed = if may_raise { build.newest } else { FeatureLevel::FIRST };
         FeatureLevelConfig {
             newest: build.newest,
-            allowed: allowed.number(),
+            allowed: if bug == Some(Bug::OldDeletionsDropped) { 3 } else { allowed.number() },
             raise_after,
             release: "simulated",
         }

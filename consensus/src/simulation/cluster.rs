@@ -295,7 +295,7 @@ impl SimCluster {
             retention: self.retention,
             sync_delay: Duration::ZERO,
             overlaps_syncs: self.overlaps_syncs,
-            feature_levels: self.builds.config(build),
+            feature_levels: self.builds.config(build, self.bug),
             entry_flags: EntryFlags::RECONFIG_ENABLED,
             container_cleanup: ContainerCleanup {
                 check_interval: Duration::from_secs(2),

@@ -32,6 +32,9 @@ const RECOVERY_MAX: Duration = Duration::from_secs(40);
 /// Bugs that only a workload of real client sessions can notice.
 pub const SESSION_BUGS: [Bug; 1] = [Bug::WatchesNotReplicated];
 
+/// Bugs that only the workload of caches can notice.
+pub const CACHE_BUGS: [Bug; 1] = [Bug::OldDeletionsDropped];
+
 /// The result of a simulation.
 pub struct SimResult {
     /// The first violated invariant, with its time.
@@ -107,6 +110,9 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     }
 
     cluster.builds.draw(&rng);
+    if !cluster.workload.has_older_builds() {
+        cluster.builds.use_only_current();
+    }
     if bug == Some(Bug::RaiseIgnoresObservers) {
         upgrade_only_voters(cluster.clone());
     }

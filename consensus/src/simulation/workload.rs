@@ -32,6 +32,11 @@ pub trait Workload: Send + Sync {
     /// Called when the member process has ended.
     fn member_stopped(&self, member: MemberId);
 
+    /// Whether members may start with a build from before feature levels, and be upgraded later.
+    fn has_older_builds(&self) -> bool {
+        true
+    }
+
     /// Called when the ensemble starts and clients may connect.
     fn start(&self, context: SimContext);
 

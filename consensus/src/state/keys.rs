@@ -6,7 +6,7 @@
 
 use std::ops::{Range, RangeInclusive};
 
-use machine::{FeatureLevel, RecordKey};
+use machine::{DeletionScope, FeatureLevel, RecordKey, WatchKind};
 use proto::{SessionId, ZnodePath, Zxid};
 
 /// The formats that this version reads. Format 1 has no packed history, and format 3 has a feature
@@ -54,6 +54,10 @@ const RECONFIGURATION: u8 = 21;
 /// `tag zxid:u64be` → `state.Past`, with the zxid of its last transaction; on disk only
 const PACKED_HISTORY: u8 = 22;
 
+/// `tag kind:u8 path 0:u8 number:u64be` → `state.Deletions`, from feature level 4 on. The deletions
+/// of ZooKeeper have the kind 0 and an empty path.
+const DELETIONS: u8 = 23;
+
 /// The key of a record as bytes.
 pub(super) fn encode(key: &RecordKey) -> Vec<u8> {
     match key {
@@ -68,6 +72,13 @@ pub(super) fn encode(key: &RecordKey) -> Vec<u8> {
         }
         RecordKey::WatchesOf(session) => tagged(WATCH, &session.to_wire().to_be_bytes()),
         RecordKey::Reconfiguration => vec![RECONFIGURATION],
+        RecordKey::Deletions(scope, number) => {
+            let (kind, path) = match scope {
+                DeletionScope::Imported => (0, ""),
+                DeletionScope::Watched(path, kind) => (*kind as u8, path.as_str()),
+            };
+            [&[DELETIONS, kind], path.as_bytes(), &[0], &number.to_be_bytes()].concat()
+        }
     }
 }
 
@@ -85,6 +96,18 @@ pub(super) fn decode(key: &[u8]) -> Option<RecordKey> {
             Some(RecordKey::Watch(SessionId::from_wire(i64::from_be_bytes(*session)), path))
         }
         RECONFIGURATION if rest.is_empty() => Some(RecordKey::Reconfiguration),
+        DELETIONS => {
+            let (scope, number) = rest.split_last_chunk()?;
+            let scope = match scope {
+                [0, 0] => DeletionScope::Imported,
+                [kind, path @ .., 0] => {
+                    let path = ZnodePath::parse(std::str::from_utf8(path).ok()?).ok()?;
+                    DeletionScope::Watched(path, WatchKind::from_number((*kind).into())?)
+                }
+                _ => return None,
+            };
+            Some(RecordKey::Deletions(scope, u64::from_be_bytes(*number)))
+        }
         _ => None,
     }
 }
@@ -103,6 +126,11 @@ pub(super) fn history_between(first: Zxid, last: Zxid) -> [Range<Vec<u8>>; 2] {
 /// All keys of history that is not packed, as in a snapshot.
 pub(super) fn unpacked_history() -> Range<Vec<u8>> {
     vec![HISTORY]..vec![HISTORY + 1]
+}
+
+/// All keys of the deletions that have left the history.
+pub(super) fn deletions() -> Range<Vec<u8>> {
+    vec![DELETIONS]..vec![DELETIONS + 1]
 }
 
 /// All keys of the watches of a session.
@@ -144,6 +172,8 @@ mod tests {
             RecordKey::History(Zxid::new(0x1_0000_0007)),
             RecordKey::Watch(SessionId::from_wire(7), ZnodePath::root()),
             RecordKey::Reconfiguration,
+            RecordKey::Deletions(DeletionScope::Imported, 0),
+            RecordKey::Deletions(DeletionScope::Watched(ZnodePath::root(), WatchKind::Recursive), 256),
         ] {
             assert_eq!(decode(&encode(&key)), Some(key));
         }

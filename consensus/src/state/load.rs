@@ -101,16 +101,20 @@ fn decode_all(
     Ok(())
 }
 
-/// Adds the history of a received snapshot to the result of its [`StateBuilder`].
+/// Adds the history and the older deletions of a received snapshot to the result of its
+/// [`StateBuilder`].
 pub(super) fn load_history(
     snapshot: &SnapshotWithThreadMode<'_, DB>,
     machine: &mut Machine,
 ) -> Result<(), Fault> {
-    for batch in scan(snapshot, keys::unpacked_history()) {
+    for batch in scan(snapshot, keys::unpacked_history()).chain(scan(snapshot, keys::deletions())) {
         for (key, value) in batch?.records() {
-            if let Some(Record::History(transaction)) = decode_record(&key, value)? {
-                machine.restore_transaction(transaction).map_err(|error| invalid_snapshot(&error))?;
-            }
+            let restored = match decode_record(&key, value)? {
+                Some(Record::History(transaction)) => machine.restore_transaction(transaction),
+                Some(Record::Deletions(record)) => machine.restore_deletions(&record),
+                _ => Ok(()),
+            };
+            restored.map_err(|error| invalid_snapshot(&error))?;
         }
     }
     Ok(())
@@ -148,7 +152,7 @@ impl StateBuilder {
         let mut decoded = Vec::with_capacity(records.len());
         for state::Record { key, value } in records {
             match decode_record(&key, value) {
-                Ok(Some(Record::History(_))) => {}
+                Ok(Some(Record::History(_) | Record::Deletions(_))) => {}
                 Ok(record) => decoded.extend(record),
                 Err(fault) => {
                     self.fault.get_or_insert(fault);

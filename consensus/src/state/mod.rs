@@ -38,6 +38,7 @@ mod backend;
 mod batch;
 mod blob_files;
 mod database;
+mod deletions_codec;
 pub(crate) mod digest;
 mod directory;
 mod disk_store;

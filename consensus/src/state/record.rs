@@ -28,7 +28,7 @@ use proto::{
 };
 
 use super::acl::{decode_acl, encode_acl};
-use super::history_codec;
+use super::{deletions_codec, history_codec};
 
 /// Instructions to the operator for a damaged state.
 pub(super) const RECOVERY_HINT: &str = "If the other members have a quorum, run `corral recover` with this member's \
@@ -88,6 +88,7 @@ pub(super) fn encode(record: &Record) -> Vec<u8> {
             .encode_to_vec()
         }
         Record::History(history) => history_codec::encode(history).encode_to_vec(),
+        Record::Deletions(record) => deletions_codec::encode(record).encode_to_vec(),
         Record::Watch(record) => {
             let watches = record.watches.iter().map(encode_watch).collect();
             let tombstones = record.tombstones.iter().map(encode_tombstone).collect();
@@ -172,6 +173,10 @@ pub(super) fn decode(key: RecordKey, bytes: Bytes) -> Result<Record, String> {
             let watches = record.watches.iter().map(decode_watch).collect::<Result<_, _>>()?;
             let tombstones = record.removed.iter().map(decode_tombstone).collect::<Result<_, _>>()?;
             Record::Watch(WatchRecord { session, path, watches, tombstones })
+        }
+        RecordKey::Deletions(scope, number) => {
+            let message = state::Deletions::decode(bytes).map_err(|error| error.to_string())?;
+            Record::Deletions(deletions_codec::decode(scope, number, message)?)
         }
         RecordKey::WatchesOf(_) => return Err("a range of keys has no record".to_owned()),
         RecordKey::Reconfiguration => {

@@ -61,6 +61,7 @@ fn memory_bytes(change: &(RecordKey, Option<Record>)) -> usize {
         (_, Some(Record::History(transaction))) => {
             transaction.changes.iter().map(|change| size_of_val(change) + change.path.len()).sum()
         }
+        (_, Some(Record::Deletions(record))) => record.deletions.bytes(),
         _ => 0,
     };
     size_of_val(change) + paths + data_bytes(change)

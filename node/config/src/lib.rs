@@ -59,6 +59,7 @@ pub use error::{ConfigError, SettingLocation};
 pub use host::{HostEnvironment, LocalHost};
 use java_flags::JavaFlags;
 pub use kerberos::KerberosConfig;
+pub use memory::default_memory_limit;
 pub use proto::server_line::{ClientAddress, PeerAddress, ServerLine, with_brackets};
 use proto::{Code, MemberId};
 pub use security::admin::AdminSecurity;
@@ -168,9 +169,6 @@ pub struct Config {
     /// Whether to skip events that a reconnected client has evidently received, even though the
     /// zxid that it reports is older.
     pub infers_delivery: bool,
-    /// Whether a client that closes its side in response to a stopping member is taken to have
-    /// received all events.
-    pub close_confirms_delivery: bool,
     /// The error for requests beyond the limits of memory and disk space.
     pub limit_error: Code,
     /// An additional pid file: `ZOOPIDFILE` in ZooKeeper's scripts.

@@ -21,14 +21,14 @@ pub(super) fn memory_limit(
     Ok(match settings.number(KEY, 0..=u64::MAX >> 20)? {
         Some(0) => None,
         Some(mebibytes) => Some(mebibytes << 20),
-        None => usable_memory(host).map(default_limit),
+        None => usable_memory(host).map(default_memory_limit),
     })
 }
 
 /// The default limit: `max(0.4 × usable − 256 MiB, 0.2 × usable)`, which is 1,382 MiB of 4 GiB. A
 /// member that receives a snapshot holds two copies of the state, and its other memory grows with
 /// the number of clients.
-fn default_limit(usable: u64) -> u64 {
+pub fn default_memory_limit(usable: u64) -> u64 {
     (usable / 5 * 2).saturating_sub(HISTORY_BYTES).max(usable / 5)
 }
 
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn default_limit_is_two_fifths_less_the_history() {
-        let of = |gibibytes: u64| default_limit(gibibytes << 30) >> 20;
+        let of = |gibibytes: u64| default_memory_limit(gibibytes << 30) >> 20;
         assert_eq!([16, 4, 2, 1].map(of), [6297, 1382, 563, 204]);
     }
 }

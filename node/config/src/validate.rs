@@ -160,7 +160,6 @@ pub(super) fn validate(
         metrics: metrics(settings)?,
         reloads_server_lines: settings.flag("corral.reloadServerLines")?.unwrap_or(false),
         infers_delivery: settings.flag("corral.inferDelivery")?.unwrap_or(true),
-        close_confirms_delivery: settings.flag("corral.closeConfirmsDelivery")?.unwrap_or(false),
         limit_error: limit_error(settings)?,
         recorder_bytes: settings
             .number("corral.recorderMiB", 0..=4_096_u64)?

@@ -20,7 +20,7 @@ use crate::overload::throttle::requests::RequestThrottle;
 use crate::serving::{Serving, ServingMonitor};
 use crate::session::Registry;
 use crate::session::drain::Drain;
-use crate::watch::{IdleWatchers, UpdatePace, WatchManager, imported_deletions};
+use crate::watch::{IdleWatchers, UpdatePace, WatchManager, WatchMemory};
 use node_security::audit::AuditLog;
 use node_security::auth::TicketChecker;
 use node_telemetry::metrics::Metrics;
@@ -48,21 +48,16 @@ pub struct ServerBuilder {
 impl ServerBuilder {
     /// Builds the parts for a configuration.
     pub fn new(config: Config) -> Self {
-        let budget = ClientBudget::new(config.consensus.state_bytes_max);
-        Self::with_budget(config, budget)
+        let limit = config.consensus.state_bytes_max;
+        Self::with_memory(config, ClientBudget::new(limit), WatchMemory::new(limit))
     }
 
-    /// Like [`Self::new`], with the given budget for the buffers of connections.
-    pub(crate) fn with_budget(config: Config, budget: ClientBudget) -> Self {
+    /// Like [`Self::new`], with the given memory for the buffers of connections and for watches.
+    pub(crate) fn with_memory(config: Config, budget: ClientBudget, watch_memory: WatchMemory) -> Self {
         let metrics = Arc::new(Metrics::default());
         let recorder = Arc::new(Recorder::new(config.recorder_bytes, consensus::wall()));
         Self {
-            watches: Arc::new(WatchManager::new(
-                config.consensus.state_bytes_max,
-                budget.event_queue_bytes,
-                metrics.clone(),
-                imported_deletions::read(&config.consensus.data_dir),
-            )),
+            watches: Arc::new(WatchManager::new(watch_memory, metrics.clone())),
             registry: Arc::new(Registry::new(config.member, config.consensus.boot)),
             recent_writers: Arc::default(),
             full_disks: Arc::new(FullDisks::new(config.consensus.state_bytes_max)),
@@ -112,7 +107,7 @@ impl ServerBuilder {
 
         let leadership = Arc::new(LeadershipMetrics::default());
         let measuring_leadership = leadership.clone().run(consensus.status(), metrics.clone());
-        consensus.read(|machine| self.watches.set_last_zxid(machine.last_zxid()));
+        consensus.read(|machine| self.watches.follow(machine));
 
         let shutdown = CancellationToken::new();
         let context = Arc::new(ServerContext {

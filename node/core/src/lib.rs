@@ -27,5 +27,3 @@ pub mod session;
 pub mod simulated;
 pub mod stuck_work;
 mod watch;
-
-pub use watch::imported_deletions;

@@ -13,10 +13,10 @@ use proto::{Code, SessionId};
 use crate::builder::ServerBuilder;
 use crate::client::{ClientStream, serve_stream};
 use crate::context::ServerContext;
-use crate::events::{EventReader, QueuedEvents};
+use crate::events::EventReader;
 use crate::overload::budget::ClientBudget;
 use crate::session::mailbox::{CloseReason, Delivery, Mailbox};
-use crate::watch::{WatchManager, Watcher};
+use crate::watch::{WatchManager, WatchMemory, Watcher};
 
 /// A member before its consensus has started.
 pub struct SimulatedServerBuilder(ServerBuilder);
@@ -26,18 +26,19 @@ impl SimulatedServerBuilder {
     pub fn new(config: Config) -> Self {
         let mut budget = ClientBudget::new(config.consensus.state_bytes_max);
         budget.replay_step_bytes = 1;
-        Self(ServerBuilder::with_budget(config, budget))
+        Self(ServerBuilder::with_memory(config, budget, WatchMemory::new(None)))
     }
 
     /// Prepares a member whose records and buffers overflow within seconds.
     pub fn with_tiny_stores(config: Config) -> Self {
         let config = Config { recorder_bytes: 16 << 10, ..config };
-        Self(ServerBuilder::with_budget(config, ClientBudget::with_pool_bytes(6 << 10)))
+        let watch_memory = WatchMemory::new(None).with_event_bytes(1_500);
+        Self(ServerBuilder::with_memory(config, ClientBudget::with_pool_bytes(6 << 10), watch_memory))
     }
 
     /// Prepares a member whose pools have this size, so that a few clients exhaust them.
     pub fn with_pool_bytes(config: Config, bytes: usize) -> Self {
-        Self(ServerBuilder::with_budget(config, ClientBudget::with_pool_bytes(bytes)))
+        Self(ServerBuilder::with_memory(config, ClientBudget::with_pool_bytes(bytes), WatchMemory::new(None)))
     }
 
     /// Returns the apply listener that `consensus` calls after each apply.
@@ -116,10 +117,13 @@ impl SimulatedWatchers {
         let mut count = 0;
         for (_, reader) in &mut self.readers {
             while let Some(end) = reader.end_of_queues()
-                && let QueuedEvents::Some(batch) = reader.next_before(end)
+                && let Ok(Some(batch)) = reader.next_before(end)
             {
-                count += batch.events().len();
-                batch.events().iter().for_each(|event| reader.advance_to(event.id.successor()));
+                batch.send_while(|event, _| {
+                    count += 1;
+                    reader.advance_to(event.id.successor());
+                    true
+                });
             }
         }
         self.watches.queues.wake_all_readers();

@@ -10,8 +10,8 @@
 //!    zxid.
 //!
 //! Each member converts the state independently, and all must get the same result. So the result
-//! may depend only on what all ZooKeeper servers agree on. An *epoch* is the upper 32 bits of a
-//! zxid.
+//! may depend only on what all ZooKeeper servers agree on. The exception is ZooKeeper's last
+//! deletions, which are no part of the digest. An *epoch* is the upper 32 bits of a zxid.
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -65,10 +65,7 @@ impl Mirror {
             large.extend((data_bytes(znode) > requirements.frame_bytes).then_some(path.as_str()));
 
             let newest = znode.czxid.max(znode.mzxid).max(znode.pzxid);
-            ensure!(
-                newest.get() >> 32 <= self.last_zxid().get() >> 32,
-                "{path} is of a later epoch than the log"
-            );
+            ensure!(newest.epoch() <= self.last_zxid().epoch(), "{path} is of a later epoch than the log");
 
             // A znode has no kind if it is ephemeral and its session has ended.
             let has_children =
@@ -137,8 +134,11 @@ impl Mirror {
         // `/zookeeper/config`.
         let is_missing =
             |record: &Record| matches!(record, Record::Znode(own) if self.znode_record(&own.path).is_none());
-        let added: Vec<_> =
+        let mut added: Vec<_> =
             Machine::new().records().filter(is_missing).chain([Record::Globals(globals)]).collect();
+        if feature_level.logs_deletions() {
+            added.extend(self.deletion_records());
+        }
 
         let mut changes = self.take_changes(usize::MAX);
         changes.extend(added.into_iter().map(|record| (record.key(), Some(record))));
@@ -161,7 +161,7 @@ impl Mirror {
 
         // The lower 32 bits are a hash of these facts.
         let mix = |hash: u64, fact: u64| (hash.rotate_left(23) ^ fact).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let epoch = epoch.max(self.last_zxid().get() >> 32);
+        let epoch = epoch.max(self.last_zxid().epoch());
         ClusterId::new((epoch << 32 | facts.fold(1, mix) >> 32).max(1))
     }
 
@@ -189,7 +189,7 @@ impl Mirror {
             self.sessions.keys().map(|id| id.to_wire().cast_unsigned() >> 32 & EPOCH_BITS).collect();
         let is_free =
             |first: &u64| (*first..first + EPOCH_GAP).all(|epoch| !taken.contains(&(epoch & EPOCH_BITS)));
-        let mut candidates = known.max(self.last_zxid().get() >> 32) + EPOCH_GAP..i32::MAX as u64;
+        let mut candidates = known.max(self.last_zxid().epoch()) + EPOCH_GAP..i32::MAX as u64;
         candidates.find(is_free).context("no zxids are left after those of ZooKeeper")
     }
 

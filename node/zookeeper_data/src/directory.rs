@@ -76,7 +76,7 @@ pub fn load<R: Read>(data_dir: &Path, log_dir: &Path, wrap: impl Fn(&Path, File)
     // The notes may name the cause of an error, such as a damaged snapshot.
     let mirror = loaded.map_err(|error| notes.iter().cloned().fold(error, anyhow::Error::context))?;
 
-    let current_epoch = read_epoch(&data_dir.join("currentEpoch"))?.max(mirror.last_zxid().get() >> 32);
+    let current_epoch = read_epoch(&data_dir.join("currentEpoch"))?.max(mirror.last_zxid().epoch());
     let accepted_epoch = read_epoch(&data_dir.join("acceptedEpoch"))?.max(current_epoch);
     let lacks_log = logs.is_empty();
     Ok(ServerData { mirror, current_epoch, accepted_epoch, lacks_log, truncated_log, notes })

@@ -148,7 +148,7 @@ impl<R: Read, S: FnMut(Bytes)> Learner<R, S> {
                 // With the current epoch -1, the leader does not compare its log with this
                 // observer's.
                 (self.send)(packet(ACK_EPOCH, self.last_zxid, Some(&(-1_i32).to_be_bytes())));
-                LeaderMessage::Epoch(zxid.get() >> 32)
+                LeaderMessage::Epoch(zxid.epoch())
             }
             SNAP => {
                 let mirror = read_state(&mut self.input, zxid)?;

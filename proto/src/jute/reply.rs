@@ -38,13 +38,21 @@ pub fn write_reply(out: &mut BytesMut, xid: Xid, zxid: Zxid, result: &Result<Rep
 
 /// Writes a watch event. `zxid` is the transaction that caused it. `None` is for events derived
 /// from a comparison of stats, and clients read it as -1.
+#[inline]
 pub fn write_event(out: &mut BytesMut, zxid: Option<Zxid>, kind: EventKind, path: &str) {
-    frame::put(out, |out| {
-        header(out, Xid::NOTIFICATION, zxid.map_or(-1, Zxid::to_wire), 0);
-        out.int(kind.to_wire());
-        out.int(SYNC_CONNECTED);
-        out.text(path);
-    });
+    // A member writes millions of events a second, so the fields share one capacity check.
+    let length = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX).to_be_bytes();
+    let mut head = [0; EVENT_BYTES];
+    head[0..4].copy_from_slice(&length(EVENT_BYTES - 4 + path.len()));
+    head[4..8].copy_from_slice(&Xid::NOTIFICATION.get().to_be_bytes());
+    head[8..16].copy_from_slice(&zxid.map_or(-1, Zxid::to_wire).to_be_bytes());
+    // The error at 16..20 is zero.
+    head[20..24].copy_from_slice(&kind.to_wire().to_be_bytes());
+    head[24..28].copy_from_slice(&SYNC_CONNECTED.to_be_bytes());
+    head[28..32].copy_from_slice(&length(path.len()));
+
+    out.extend_from_slice(&head);
+    out.extend_from_slice(path.as_bytes());
 }
 
 pub(super) fn header(out: &mut BytesMut, xid: Xid, zxid: i64, err: i32) {

@@ -1,20 +1,20 @@
-//! Defines the memory that the requests, replies and events of client connections may take.
+//! Defines the memory that the requests and replies of client connections may take.
 //!
 //! A *pool* is a memory limit that all connections of a member share. There is one for replies, one
 //! for requests, and one for *uploads*: large requests that arrive slowly. A connection's *equal
-//! share* is half of a pool, divided among the connections that use it. The *event queues* hold the
-//! events of persistent watches. See `docs/internals/memory.md`.
+//! share* is half of a pool, divided among the connections that use it. See
+//! `docs/internals/memory.md`.
 
 use std::time::Duration;
 
 // --- all connections of a member -----------------------------------------------------------------
 
-/// Bytes of the pool for replies, and of the event queues: `corral.memoryMaxMiB` divided by this.
-/// The pools for requests and for uploads are twice as large.
+/// Bytes of the pool for replies: `corral.memoryMaxMiB` divided by this. The pools for requests and
+/// for uploads are twice as large.
 /// At the limit: a message beyond its connection's equal share waits in the pool's queue. Replies
-/// that cannot wait may take as much again. The event queues drop their oldest events, and a
-/// watcher that still needs those reads them from the history.
-pub const CLIENT_POOL_DIVISOR: u64 = 16;
+/// that cannot wait may take as much again. A connection that is not read for its session timeout
+/// because of such a wait is closed.
+pub const CLIENT_POOL_DIVISOR: u64 = 24;
 
 /// Smallest result of [`CLIENT_POOL_DIVISOR`].
 pub const CLIENT_POOL_BYTES_MIN: u64 = 16 << 20;

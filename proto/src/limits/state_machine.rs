@@ -37,14 +37,14 @@ pub const REMOVED_PATH_BYTES_MAX: usize = 256 << 20;
 
 /// Recent changes of znodes that the state machine remembers. This covers 40 seconds, the longest
 /// session timeout with `tickTime=2000`, at 25,000 changes a second.
-/// At the limit: it forgets the oldest transaction. A client that missed older events gets those
-/// that a comparison of stats shows, as in ZooKeeper.
+/// At the limit: it forgets the oldest transaction. A client that missed older events gets the
+/// last one of each znode.
 pub const HISTORY_CHANGES_MAX: usize = 1 << 20;
 
 /// Estimated bytes of those changes. At the limit: as for [`HISTORY_CHANGES_MAX`].
 pub const HISTORY_BYTES_MAX: u64 = 256 << 20;
 
-/// Replicated watches of one session.
+/// Replicated watches of one session. From feature level 4 on, only one-shot watches are limited.
 /// At the limit: only the member that serves the session knows further watches. If the session
 /// moves, its client must send them again. Counted in `corral_watches_left_out_total`.
 pub const WATCHES_PER_SESSION_MAX: usize = 1 << 17;

@@ -8,32 +8,38 @@ use std::time::Duration;
 
 // --- watches of the clients of one member --------------------------------------------------------
 
-/// Memory for the watches of all clients of a member: `corral.memoryMaxMiB` divided by this.
-/// At the limit: a request that sets a watch fails with `corral.limitError`, and the client may try
-/// again. Counted in `corral_watches_refused_total`.
+/// Memory that watches and their queued events have while a snapshot arrives, in addition to what
+/// the data leaves of `corral.memoryMaxMiB`: that limit divided by this. At other times, they have
+/// what the data leaves of twice the limit.
+/// At the limit: the connection with the most watches is closed, and keeps its session. Counted in
+/// `corral_watches_refused_total`.
 pub const CLIENT_WATCHES_DIVISOR: u64 = 4;
 
-/// Memory for the watches of one connection: that of all clients divided by this. At the limit: as
-/// for [`CLIENT_WATCHES_DIVISOR`].
-pub const CONNECTION_WATCHES_DIVISOR: u64 = 2;
+/// The part of that memory which the watches must leave to the event queues: `corral.memoryMaxMiB`
+/// divided by this. The queues also get whatever else the watches leave.
+/// At the limit: the largest queue drops its oldest events, and the connections that still need
+/// them are closed. Counted in `corral_slow_clients_closed_total`.
+pub const EVENT_QUEUES_DIVISOR: u64 = 16;
 
-/// Memory for watches that each connection has beyond both limits: about fifty watches. So the
+/// Memory of the event queues without a memory limit. At the limit: as for
+/// [`EVENT_QUEUES_DIVISOR`].
+pub const EVENT_QUEUES_BYTES_MAX: u64 = 1 << 30;
+
+/// Memory of the replicated watches, up to which a member replicates one-shot watches:
+/// `corral.memoryMaxMiB` divided by this. One connection may have as much as is left of it.
+/// At the limit: as for [`super::WATCHES_PER_SESSION_MAX`].
+pub const REPLICATED_WATCHES_DIVISOR: u64 = 8;
+
+/// Memory for watches that each connection has beyond these limits: about fifty watches. So the
 /// client of a lock can wait for it, whatever other clients watch.
 pub const CONNECTION_WATCH_BYTES_MIN: u64 = 8 << 10;
 
-/// Memory for the records of sent events: that for all watches divided by this, and counted in it.
+/// Memory for the records of sent events: that for the watches of an empty member divided by this.
 /// At the limit: as for [`SENT_EVENTS_REMEMBERED_MAX`].
-pub const SENT_EVENTS_DIVISOR: u64 = 4;
+pub const SENT_EVENTS_DIVISOR: u64 = 32;
 
-/// Factor by which these may exceed both limits: the watches that a client restores after a
-/// reconnect, those that replace watches which have fired, and those of a client with less than an
-/// equal share. A rolling restart can bring the clients of several members to one.
-/// At the limit: a request fails as for [`CLIENT_WATCHES_DIVISOR`]. A list with more than the
-/// replicated watches of its session closes the connection, and the client tries another member.
-pub const WATCH_OVERDRAFT_FACTOR: u64 = 4;
-
-/// For how long `corral status` reports that a member has rejected a watch.
-pub const WATCH_REJECTION_REPORTED: Duration = Duration::from_secs(60);
+/// For how long `corral status` reports that a member has closed a connection for its watches.
+pub const WATCH_EVICTION_REPORTED: Duration = Duration::from_secs(60);
 
 /// New and removed watches of one connection that are not yet replicated to all members.
 /// At the limit: the server starts no further request of this client.
@@ -51,8 +57,8 @@ pub const PROMPT_WATCH_UPDATES_MAX: u32 = 16;
 pub const PROMPT_WATCH_UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Time for which further updates wait for a write, or for other watches, to share an fsync with.
-/// On timeout: they are proposed. Until then, a kill of the member loses the watches of a client
-/// that does not list them when it reconnects.
+/// On timeout: they are proposed. Until then, a kill of the member loses the one-shot watches of a
+/// client that does not list them when it reconnects.
 pub const WATCH_UPDATE_DELAY_MAX: Duration = Duration::from_millis(50);
 
 /// New and removed watches in one update to all members.
@@ -75,12 +81,6 @@ pub const DELIVERY_BYTES_PER_SECOND_MIN: u32 = 1 << 10;
 /// Above it: persistent watches lose the events that are still in the buffers at a disconnect.
 pub const DELIVERY_BACKLOG_MAX: Duration = Duration::from_secs(60);
 
-/// Time in which a client must close its side after a stopping member has closed its own, to
-/// confirm that it has received everything. It is short, because a client that times out closes
-/// its side too.
-/// On timeout: the client may receive its last events again after its reconnect.
-pub const CLOSE_CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(250);
-
 /// Bytes of missed events that a connection encodes under one lock; a longer event is allowed.
 /// At the limit: it waits until its socket has taken them, and other connections have had a time
 /// slice.
@@ -96,14 +96,20 @@ pub const IDLE_WATCHER_INTERVAL: Duration = Duration::from_secs(1);
 /// Sessions in that transaction. At the limit: the rest goes into the next one.
 pub const IDLE_WATCHERS_PER_TRANSACTION_MAX: usize = 32_768;
 
-/// Estimated bytes of ZooKeeper's last deletions that a member keeps through a migration.
-/// At the limit: it forgets the oldest, and a persistent watch that has missed it gets no event.
-pub const IMPORTED_DELETIONS_BYTES_MAX: usize = 16 << 20;
+/// Estimated bytes of the deletions below persistent watches that are kept after the history has
+/// dropped them: about three million with sequential names.
+/// At the limit: the path with the most deletions forgets its oldest. A session that has missed one
+/// of those expires. Counted in `corral_catch_ups_not_whole_total`.
+pub const DELETIONS_BYTES_MAX: u64 = 64 << 20;
 
-/// Znodes below recursive watches that are compared by their stats, where the remembered changes do
-/// not reach back far enough.
-/// At the limit: the client misses the events of the rest.
-pub const CATCH_UP_ZNODES_MAX: usize = 65_536;
+/// Those deletions have at least this, plus what the history leaves of
+/// [`super::HISTORY_BYTES_MAX`]. At the limit: as for [`DELETIONS_BYTES_MAX`].
+pub const DELETIONS_BYTES_MIN: u64 = 16 << 20;
+
+/// Estimated bytes of ZooKeeper's last deletions that a member keeps through a migration: about
+/// 200,000 with sequential names.
+/// At the limit: it forgets the oldest, and a persistent watch that has missed it gets no event.
+pub const IMPORTED_DELETIONS_BYTES_MAX: usize = 4 << 20;
 
 /// Events after a reconnect that a member remembers as sent, with 16 bytes each.
 /// At the limit: a watch that is replicated late may send the further events again.

@@ -380,9 +380,6 @@ fn operator_chooses_the_error_at_a_limit() {
             // The operation after the failed one reports `RuntimeInconsistency` (-2).
             _ => assert_eq!(multi.multi_errors(), [0, code, -2]),
         }
-
-        let watch = |n: usize| Op::exists(&format!("/{n}{}", "x".repeat(9_000)), true);
-        assert_eq!((0..100).map(|n| client.call(&watch(n)).err).find(|err| *err != NO_NODE), Some(code));
     }
 }
 

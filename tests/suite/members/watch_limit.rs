@@ -1,128 +1,99 @@
-//! Tests the memory limit for the watches of a member's clients.
+//! Tests the memory for the watches of a member's clients.
 //!
-//! The tests watch missing znodes with long paths. So `NoNode` (-101) means that the watch was set,
-//! and `SystemError` (-1) that the limit has rejected it.
+//! Watches have what the data leaves of twice the memory limit. The tests watch missing znodes, so
+//! `NoNode` (-101) means that the watch was set.
 
-use harness::codes::{NO_NODE, SYSTEM_ERROR};
+use harness::codes::{CREATED, NO_NODE};
 use harness::connection::ConnectRequest;
-use harness::op::flags::PERSISTENT;
-use harness::watches::Watch;
-use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind};
+use harness::op::flags::{EPHEMERAL, PERSISTENT};
+use harness::tree::pipeline;
+use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind};
 
-const TIMEOUT_MS: i32 = 30_000;
+const TIMEOUT_MS: i32 = 60_000;
+
+/// ZooKeeper has no such limit, so these tests always run Corral.
+fn start(limit_mib: usize) -> Ensemble {
+    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(1) };
+    Ensemble::start(&options.with_admin().with_config_line(&format!("corral.memoryMaxMiB={limit_mib}")))
+}
+
+fn long_path(number: usize) -> String {
+    format!("/{number}{}", "x".repeat(9_000))
+}
+
+/// Sets a watch. Returns `false` if the member closes the connection instead.
+fn watch(client: &mut Connection, number: usize) -> bool {
+    match client.send(&Op::exists(&long_path(number), true)).and_then(|_| client.receive()) {
+        Ok(packet) => assert!(matches!(&packet, Packet::Reply(reply) if reply.err == NO_NODE), "{packet:?}"),
+        Err(_) => return false,
+    }
+    true
+}
 
 #[test]
-fn watch_memory_is_limited_but_reconnecting_clients_keep_their_watches() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper has no such limit.
-    }
+fn largest_watcher_is_disconnected_and_keeps_its_session_and_its_watches() {
+    let ensemble = start(4);
+    let (mut greedy, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    let mut modest = ensemble.open(1);
+    assert!((2_000..2_020).all(|number| watch(&mut modest, number)));
+    let seen = greedy.call(&Op::create("/lock", b"", EPHEMERAL)).zxid;
 
-    // Watches may take a quarter of the memory limit, and those of one connection half of that.
-    let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_config_line("corral.memoryMaxMiB=8"));
-    let path = |n: usize| format!("/{n}{}", "x".repeat(9_000));
-    let (mut greedy, response) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    let set = |client: &mut Connection, n: usize| client.call(&Op::exists(&path(n), true)).err;
-
-    let count = (0..1_000)
-        .find(|n| set(&mut greedy, *n) == SYSTEM_ERROR)
-        .expect("the watches of one connection are limited");
-    assert!((100..130).contains(&count), "{count} watches of 9 kB were accepted");
-    assert_eq!(greedy.call(&Watch::Recursive.set_request("/y")).err, SYSTEM_ERROR);
-    assert_eq!(greedy.call(&Op::exists("/y", false)).err, NO_NODE, "a read without a watch must be answered");
-    ensemble.wait_for_metric_in(1, "corral_watches_refused", 2..);
-    ensemble.wait_for_line(1, &["memory limit for watches reached", "corral.memoryMaxMiB"]);
-
-    let (mut modest, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    assert_eq!(set(&mut modest, 1_000), NO_NODE, "another connection must be able to watch");
-    for n in 0..2 {
-        assert_eq!(modest.call(&Op::create(&path(n), b"", PERSISTENT)).err, 0);
-        assert_eq!(greedy.expect_event().1, path(n));
-    }
-    assert_eq!(set(&mut greedy, 1_001), NO_NODE, "a watch that fired must free its memory");
-    let seen = greedy.call(&Op::ping()).zxid;
-
-    // A reconnecting client may exceed the limit of one connection. Otherwise watches would be lost
-    // when members take over clients.
-    greedy.disconnect();
-    let (mut greedy, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&response, seen));
-    let list = |from: usize| {
-        let paths: Vec<String> = (from..from + 100).map(path).collect();
-        let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
-        Op::set_watches2(seen, [&[], &paths, &[], &[], &[]])
-    };
-    assert_eq!([2, 102].map(|from| greedy.call(&list(from)).err), [0, 0]);
-    assert_eq!(modest.call(&Op::create(&path(201), b"", PERSISTENT)).err, 0);
-    assert_eq!(greedy.expect_event().1, path(201));
-
-    // A list is limited too, unless it contains only replicated watches.
-    assert_eq!([202, 302, 402].map(|from| greedy.call(&list(from)).err), [0; 3]);
-    greedy.send(&list(502)).unwrap();
-    greedy.expect_disconnect();
+    let granted = (0..2_000).take_while(|number| watch(&mut greedy, *number)).count();
+    assert!((750..900).contains(&granted), "{granted} watches of 9 kB were accepted");
+    ensemble.wait_for_metric(1, "corral_watches_refused", 1);
     ensemble.wait_for_line(1, &["Too many watches", "corral.memoryMaxMiB"]);
-    assert_eq!(set(&mut modest, 1_002), NO_NODE);
+    assert!(ensemble.ask(1, &["status"]).to_string().contains("has disconnected its largest watcher"));
+    assert_eq!(modest.call(&Op::exists("/lock", false)).err, 0);
+
+    // Its list needs memory too, but that must not keep it from returning.
+    let (mut greedy, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, seen));
+    let paths: Vec<_> = (0..granted - 10).map(long_path).collect();
+    for part in paths.iter().map(String::as_str).collect::<Vec<_>>().chunks(14) {
+        assert_eq!(greedy.call(&Op::set_watches(seen, [&[], part, &[]])).err, 0);
+    }
+    let last = paths.last().unwrap();
+    assert_eq!(greedy.call_with_events(&Op::create(last, b"", PERSISTENT)).0, [(CREATED, last.clone())]);
 }
 
 #[test]
-#[ignore = "needs its full size: run `make test-all`"]
-fn six_hundred_clients_watch_six_hundred_znodes_within_the_defaults_of_the_chart() {
-    // The default for a container of 1 GiB.
-    let options = EnsembleOptions::members(1).with_config_line("corral.memoryMaxMiB=204");
-    let ensemble = Ensemble::start(&options);
-    let paths: Vec<String> =
-        (0..600).map(|n| format!("/services/orders/instances/instance-{n:010}")).collect();
-
-    let mut clients = Vec::new();
-    for _ in &paths {
-        let (mut client, _) = Connection::open(ensemble.address(1), 60_000);
-        for path in &paths {
-            client.send(&Op::exists(path, true)).unwrap();
-        }
-        assert!(paths.iter().all(|_| client.expect_reply().err == NO_NODE), "client {}", clients.len());
-        clients.push(client);
-    }
-
-    assert_eq!(ensemble.open(1).call(&Op::create("/services", b"", PERSISTENT)).err, 0);
-}
-
-/// kazoo sends no watch list after a reconnect. It repeats its reads with a watch instead, as it
-/// does after each event.
-#[test]
-fn clients_keep_and_replace_their_watches_on_a_member_that_is_beyond_its_limit() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper has no such limit.
-    }
-
-    // Each client takes 40 % of the memory for watches, and all six end on one member.
-    let options = EnsembleOptions::members(3).with_admin().with_config_line("corral.memoryMaxMiB=8");
-    let ensemble = Ensemble::start(&options);
-    let path = |client: usize, n: usize| format!("/{client}-{n}{}", "x".repeat(4_000));
-    let watch = |connection: &mut Connection, client, n| {
-        connection.call_with_events(&Op::exists(&path(client, n), true)).1.err
-    };
-
-    let sessions = [1, 1, 2, 2, 3, 3].into_iter().enumerate().map(|(client, member)| {
-        let (mut connection, response) = Connection::open(ensemble.address(member), 60_000);
-        (0..200).for_each(|n| assert_eq!(watch(&mut connection, client, n), NO_NODE));
-        // The reply to a write shows that the watches are replicated.
-        (response, connection.call(&Op::delete("/none")).zxid)
-    });
-    let sessions = Vec::from_iter(sessions);
+fn data_displaces_watches() {
+    let ensemble = start(4);
+    let mut watcher = ensemble.open(1);
+    assert!((0..700).all(|number| watch(&mut watcher, number)));
 
     let mut writer = ensemble.open(1);
-    let mut fire = |client, n| assert_eq!(writer.call(&Op::create(&path(client, n), b"", PERSISTENT)).err, 0);
-    (0..6).for_each(|client| (0..10).for_each(|n| fire(client, n)));
+    for number in 0..7 {
+        assert_eq!(writer.call(&Op::create(&format!("/{number}"), &[7; 500_000], PERSISTENT)).err, 0);
+    }
+    watcher.expect_disconnect();
+}
 
-    let mut connections = Vec::new();
-    for (client, (response, seen)) in sessions.iter().enumerate() {
-        let (mut connection, _) =
-            Connection::connect(ensemble.address(1), &ConnectRequest::resume(response, *seen));
-        (0..200).for_each(|n| assert_ne!(watch(&mut connection, client, n), SYSTEM_ERROR, "{client}, {n}"));
-        connections.push(connection);
+/// Together, these watches take more memory in the replicated table than the limit allows for data.
+#[test]
+fn watches_of_many_caches_stop_no_write() {
+    let (caches, znodes, limit_mib) = harness::size((20, 2_000, 4), (200, 10_000, 204));
+    let ensemble = start(limit_mib);
+    let reads: Vec<_> =
+        (0..znodes).map(|n| Op::exists(&format!("/services/instance-{n:021}"), true)).collect();
+
+    let mut clients: Vec<_> =
+        (0..caches).map(|_| Connection::open(ensemble.address(1), TIMEOUT_MS).0).collect();
+    for client in &mut clients {
+        for batch in reads.chunks(500) {
+            assert!(pipeline(client, batch).unwrap().iter().all(|reply| reply.err == NO_NODE));
+        }
     }
 
-    fire(5, 100);
-    assert_eq!([100, 200].map(|n| watch(&mut connections[5], 5, n)), [0, SYSTEM_ERROR]);
-    let status = ensemble.ask(1, &["status"]);
-    assert!(status.to_string().contains("has rejected watches"), "{status:#}");
-    assert!(ensemble.ask(1, &["sessions"]).to_string().contains("\"watches\":200"));
+    let mut writer = ensemble.open(1);
+    assert_eq!(writer.call(&Op::create("/config", &[7; 900_000], PERSISTENT)).err, 0);
+    ensemble.wait_for_metric(1, "corral_watches_refused", 0);
+    ensemble.wait_for_metric_in(1, "corral_watches_left_out", 1..);
+
+    // The watch of a small client is still replicated.
+    let (mut waiter, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    waiter.call(&Op::exists("/lock", true));
+    let seen = waiter.call(&Op::delete("/never")).zxid;
+    let (mut waiter, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, seen));
+    writer.call(&Op::create("/lock", b"", EPHEMERAL));
+    assert_eq!(waiter.call_with_events(&Op::ping()).0, [(CREATED, "/lock".to_owned())]);
 }

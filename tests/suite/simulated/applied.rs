@@ -105,6 +105,23 @@ impl AppliedChanges {
         self.changes.lock().unwrap().values().flatten().copied().collect()
     }
 
+    /// Returns the newest zxid that any member has applied.
+    pub(crate) fn last_zxid(&self) -> i64 {
+        self.pruned_to.lock().unwrap().last_key_value().map_or(0, |(zxid, _)| *zxid)
+    }
+
+    /// Returns the znodes that existed at a zxid, each with the zxid of its last change until then.
+    pub(crate) fn tree_at(&self, zxid: i64) -> BTreeMap<PathId, i64> {
+        let mut tree = BTreeMap::new();
+        for change in self.changes.lock().unwrap().range(..=zxid).flat_map(|(_, changes)| changes) {
+            match change.kind {
+                history::ChangeKind::Deleted => tree.remove(&change.path),
+                _ => tree.insert(change.path, change.zxid),
+            };
+        }
+        tree
+    }
+
     /// Returns which of the znodes exist on a member.
     fn existing_znodes(&self, machine: &Machine) -> BTreeSet<PathId> {
         self.znodes.iter().copied().filter(|path| machine.contains(self.paths.name(*path))).collect()
@@ -152,10 +169,16 @@ impl AppliedChanges {
 
 /// An apply listener that records each apply, and then calls the member's own listener.
 pub(crate) struct Recorder {
-    pub(crate) applied: Arc<AppliedChanges>,
-    pub(crate) listener: Arc<dyn ApplyListener>,
+    applied: Arc<AppliedChanges>,
+    listener: Arc<dyn ApplyListener>,
     /// The znodes that existed after the last transaction; `None` before the first one.
-    pub(crate) existing: Mutex<Option<BTreeSet<PathId>>>,
+    existing: Mutex<Option<BTreeSet<PathId>>>,
+}
+
+impl Recorder {
+    pub(crate) fn around(listener: Arc<dyn ApplyListener>, applied: &Arc<AppliedChanges>) -> Arc<Self> {
+        Arc::new(Self { applied: applied.clone(), listener, existing: Mutex::default() })
+    }
 }
 
 impl ApplyListener for Recorder {
@@ -183,6 +206,10 @@ impl ApplyListener for Recorder {
     fn replaced(&self, old: &Machine, new: &Machine) {
         *self.existing.lock().unwrap() = Some(self.applied.existing_znodes(new));
         self.listener.replaced(old, new);
+    }
+
+    fn reserve_for_snapshot(&self) -> Box<dyn Send> {
+        self.listener.reserve_for_snapshot()
     }
 
     fn measured(&self, measurement: Measurement) {

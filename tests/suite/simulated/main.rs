@@ -9,6 +9,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 mod applied;
+mod caches;
 mod client;
 mod connection;
 mod cpu;

@@ -149,8 +149,7 @@ impl HostEnvironment for SimulatedHost {
         let mut text =
             "tickTime=500\ninitLimit=20\nsyncLimit=10\ndataDir=/simulated\nclientPort=2181\n".to_owned();
         text += "maxSessionTimeout=120000\n";
-        // No proxy stands between these clients and their members.
-        text += "admin.enableServer=false\ncorral.closeConfirmsDelivery=true\n";
+        text += "admin.enableServer=false\n";
         for member in 1..=MEMBERS_MAX {
             text += &format!("server.{member}=member{member}:2888:3888\n");
         }

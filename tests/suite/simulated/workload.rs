@@ -87,9 +87,7 @@ impl SessionWorkload {
 
 impl Workload for SessionWorkload {
     fn member_starts(&self, member: MemberId, boot: u64) -> Arc<dyn ApplyListener> {
-        let applied = self.applied.clone();
-        let listener = self.members.prepare(member, boot);
-        Arc::new(Recorder { applied, listener, existing: Mutex::default() })
+        Recorder::around(self.members.prepare(member, boot), &self.applied)
     }
 
     fn member_joined(&self, handle: MemberHandle, consensus: Consensus) {
@@ -167,7 +165,7 @@ impl Workload for SessionWorkload {
                     sim.record("sessions with stale lists", &[]);
                     log.observations.clear();
                 } else if applied.has_left_history(&log.observations) {
-                    // A client that has fallen behind the history is not promised every event.
+                    // Such a client is promised only the last event of each znode: see `caches`.
                     sim.record("sessions beyond the history", &[]);
                     log.observations.clear();
                 } else if applied.pruned_to(i64::MAX) > 0 {

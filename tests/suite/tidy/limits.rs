@@ -11,16 +11,16 @@ const MIB: u64 = 1 << 20;
 /// The memory of the member that the sizing table takes as its example.
 const EXAMPLE_MEMORY_MIB: u64 = 1_024;
 
-/// The default of `corral.memoryMaxMiB` for that member, by `node/config/src/memory.rs`.
-const EXAMPLE_LIMIT_MIB: u64 = EXAMPLE_MEMORY_MIB / 5;
-
 // These figures are estimates for planning, so the server has no constants for them.
 const PROGRAM_MIB: u64 = 90;
 const CONNECTION_KIB: u64 = 48;
 const TLS_CONNECTION_KIB: u64 = 100;
 
 /// The buffers of all connections together, as a multiple of the pool for replies.
-const CLIENT_POOLS: u64 = 8;
+const CLIENT_POOLS: u64 = 7;
+
+/// The memory that must be left for connections, whatever else is at its limit.
+const CONNECTIONS_MIB_MIN: u64 = 15;
 
 #[test]
 fn documentation_lists_every_limit_for_clients() {
@@ -32,6 +32,14 @@ fn documentation_lists_every_limit_for_clients() {
 #[test]
 fn documentation_lists_every_part_of_the_memory() {
     check_generated_part("docs/reference/sizing.md", &sizing_table());
+}
+
+#[test]
+fn worst_case_fits_the_memory_at_every_size() {
+    for memory in (EXAMPLE_MEMORY_MIB..64 << 10).step_by(16) {
+        let used = PeakMemory::with_default_limit(memory).sum();
+        assert!(used + CONNECTIONS_MIB_MIN <= memory, "{used} of {memory} MiB");
+    }
 }
 
 fn request_limits() -> String {
@@ -66,8 +74,8 @@ fn connection_limits() -> String {
          send much are exempt until they close, or up to {wide_max} with a higher \
          [memory limit](sizing.md#memory-limit) \
          | the client waits, which slows large writes from another region |\n\
-         | unread events of persistent watches | those of the last {changes} changes, or {change_bytes} \
-         | the connection is closed |\n",
+         | time for which a member does not read a connection, for lack of buffer memory \
+         | the session timeout | the connection is closed |\n",
         credentials = size(limits::CREDENTIALS_BYTES_MAX as u64),
         identities = count(limits::IDENTITIES_MAX),
         identity_bytes = size(limits::IDENTITIES_BYTES_MAX as u64),
@@ -78,54 +86,75 @@ fn connection_limits() -> String {
         window = size(2 * limits::CLIENT_RECEIVE_BUFFER_BYTES as u64),
         wide_min = limits::CLIENT_POOL_BYTES_MIN as usize / limits::POOL_BYTES_PER_WIDE_WINDOW,
         wide_max = limits::CLIENT_POOL_BYTES_MAX as usize / limits::POOL_BYTES_PER_WIDE_WINDOW,
-        changes = count(limits::HISTORY_CHANGES_MAX),
-        change_bytes = size(limits::HISTORY_BYTES_MAX),
     )
 }
 
 fn watch_limits() -> String {
     format!(
-        "| watches of a connection | 1/{divisor} of the [memory limit](sizing.md#memory-limit) \
-         | `SystemError` (-1) |\n\
-         | replicated watches | {of_session} for one session, and {of_all} for all sessions \
-         | further watches are lost if the client reconnects and does not list them |\n\
+        "| watches of a member's clients | the [memory that the data leaves](sizing.md#watches-and-events) \
+         | the connection with the most watches is closed |\n\
+         | unread events of persistent watches | the memory that the watches leave \
+         | the connections that are furthest behind on the busiest path are closed, and catch up |\n\
+         | replicated one-shot watches | {of_session} for one session. For all sessions, 1/{divisor} of the \
+         [memory limit](sizing.md#memory-limit), and at most {of_all} \
+         | as in ZooKeeper, further ones are lost if the client reconnects and does not list them |\n\
          | history of changes, for missed events | {changes} changes, or {change_bytes} \
-         | older events are [derived from the tree](../../proto/protocol.md#145-beyond-the-history) |\n\
-         | znodes below recursive watches from which one reconnect derives events | {compared} \
-         | the client misses the changes of the other znodes |\n",
-        divisor = limits::CLIENT_WATCHES_DIVISOR * limits::CONNECTION_WATCHES_DIVISOR,
+         | a watcher receives [the last event of each znode](../../proto/protocol.md#145-beyond-the-history) |\n\
+         | older deletions below persistent watches | {deletions}, or down to {deletions_min} if long paths \
+         fill the history | the path with the most forgets its oldest, and a session that has missed those expires |\n",
+        divisor = limits::REPLICATED_WATCHES_DIVISOR,
         of_session = count(limits::WATCHES_PER_SESSION_MAX),
         of_all = size(limits::WATCHES_BYTES_MAX),
         changes = count(limits::HISTORY_CHANGES_MAX),
         change_bytes = size(limits::HISTORY_BYTES_MAX),
-        compared = count(limits::CATCH_UP_ZNODES_MAX),
+        deletions = size(limits::DELETIONS_BYTES_MAX),
+        deletions_min = size(limits::DELETIONS_BYTES_MIN),
     )
 }
 
-/// Lists the parts of a member's peak memory. All sizes are in MiB.
+/// The parts of a member's peak memory. All sizes are in MiB.
+struct PeakMemory {
+    limit: u64,
+    reserve: u64,
+    second_state: u64,
+    history: u64,
+    buffers: u64,
+    program: u64,
+}
+
+impl PeakMemory {
+    fn with_default_limit(memory: u64) -> Self {
+        let limit = node_config::default_memory_limit(memory * MIB) / MIB;
+        let pool = (limit * MIB / limits::CLIENT_POOL_DIVISOR)
+            .clamp(limits::CLIENT_POOL_BYTES_MIN, limits::CLIENT_POOL_BYTES_MAX);
+        Self {
+            limit,
+            reserve: limits::MEMORY_RESERVE_BYTES / MIB,
+            second_state: limit + limit / limits::CLIENT_WATCHES_DIVISOR,
+            history: (limits::HISTORY_BYTES_MAX + limits::DELETIONS_BYTES_MIN) / MIB,
+            buffers: CLIENT_POOLS * pool / MIB,
+            program: PROGRAM_MIB + limits::RECORDER_BYTES / MIB,
+        }
+    }
+
+    const fn sum(&self) -> u64 {
+        self.limit + self.reserve + self.second_state + self.history + self.buffers + self.program
+    }
+}
+
 fn sizing_table() -> String {
-    let limit = EXAMPLE_LIMIT_MIB;
-    let second_copy = limit;
-    let reserve = limits::MEMORY_RESERVE_BYTES / MIB;
-    let history = limits::HISTORY_BYTES_MAX / MIB;
-    let watches = limit / limits::CLIENT_WATCHES_DIVISOR;
-    let program = PROGRAM_MIB + limits::RECORDER_BYTES / MIB;
-
-    let buffers_min = CLIENT_POOLS * limits::CLIENT_POOL_BYTES_MIN / MIB;
-    let buffers_max = CLIENT_POOLS * limits::CLIENT_POOL_BYTES_MAX / MIB;
-    let buffers = (CLIENT_POOLS * limit / limits::CLIENT_POOL_DIVISOR).clamp(buffers_min, buffers_max);
-
-    let used = limit + second_copy + reserve + history + watches + program + buffers;
-    let remaining = EXAMPLE_MEMORY_MIB.checked_sub(used).expect("the parts fit into the example's memory");
+    let peak = PeakMemory::with_default_limit(EXAMPLE_MEMORY_MIB);
+    let PeakMemory { limit, reserve, second_state, history, buffers, program } = peak;
+    let remaining = EXAMPLE_MEMORY_MIB - peak.sum();
     let connections = remaining * MIB / (CONNECTION_KIB * KIB);
 
     format!(
         "| part | at most | with {memory} |\n|---|---|---:|\n\
-         | znodes, sessions and watches | `L` | {limit} MiB |\n\
+         | znodes and sessions | `L` | {limit} MiB |\n\
          | the [reserve](#shared-ensembles) above the limit | {reserve} MiB | {reserve} MiB |\n\
-         | a snapshot that arrives, or writes that wait for the disks | `L` | {second_copy} MiB |\n\
-         | the history of changes | {history} MiB | {history} MiB |\n\
-         | the local table of watches | `L / {watch_divisor}` | {watches} MiB |\n\
+         | [watches and events](#watches-and-events), together with a snapshot that arrives or with \
+         writes that wait for the disks | `L + L / {watch_divisor}` | {second_state} MiB |\n\
+         | the history of changes, and older deletions | {history} MiB | {history} MiB |\n\
          | [buffers of all connections](../repair/troubleshooting.md#slow-clients) \
          | about `{CLIENT_POOLS} × L / {pool_divisor}`, between {buffers_min} and {buffers_max} MiB \
          | {buffers} MiB |\n\
@@ -136,6 +165,8 @@ fn sizing_table() -> String {
         memory = size(EXAMPLE_MEMORY_MIB * MIB),
         watch_divisor = limits::CLIENT_WATCHES_DIVISOR,
         pool_divisor = limits::CLIENT_POOL_DIVISOR,
+        buffers_min = CLIENT_POOLS * limits::CLIENT_POOL_BYTES_MIN / MIB,
+        buffers_max = CLIENT_POOLS * limits::CLIENT_POOL_BYTES_MAX / MIB,
         rounded = connections / 10 * 10,
     )
 }

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashSet;
-use proto::{EventKind, ZnodePath, Zxid};
+use proto::{EventKind, ZnodePath};
 
 use super::watched_paths::{WatchedPaths, add_since};
 use crate::command::WatchKind;
-use crate::history::{ChangePosition, History, StoredChange};
+use crate::event_id::EventId;
 
 /// Estimated memory of an entry besides its path.
 pub(super) const ENTRY_BYTES: usize = 64;
@@ -25,12 +25,13 @@ pub struct DeliveredEvents {
     /// copying them would take quadratic time, so they are shared. Each entry is more than twice as
     /// large as the next, which keeps the list short.
     pub(super) earlier: Vec<Arc<Coverage>>,
-    /// One-shot watches that were left waiting and receive their event when it happens. A data
-    /// watch and an exist watch at the same path are separate: the data watch may have fired
-    /// without an event, because the client could not read the znode, while the exist watch still
-    /// waits.
+    /// Replicated one-shot watches that were left waiting, and that a later list may name. They
+    /// receive their event when it happens. A data watch and an exist watch at the same path are
+    /// separate: the data watch may have fired without an event, because the client could not read
+    /// the znode, while the exist watch still waits.
     waiting: HashSet<(WatchKind, ZnodePath), RandomState>,
-    /// The estimated memory of `earlier` and `waiting`.
+    /// The estimated memory of `earlier`. `waiting` only refers to replicated watches, which are
+    /// counted already.
     bytes: usize,
 }
 
@@ -48,58 +49,10 @@ pub(super) struct Coverage {
     pub(super) inferred: HashSet<(EventKind, ZnodePath), RandomState>,
 }
 
-/// Identifies an event, whichever watch receives it. A path would not do, because a multi may cause
-/// equal events. Events are sent in the order of their ids.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct EventId {
-    /// The transaction.
-    pub zxid: Zxid,
-    /// The number of changes before this one in the transaction.
-    pub ordinal: u32,
-    /// Distinguishes the znode's own event from its parent's.
-    pub kind: EventKind,
-}
-
-impl EventId {
-    /// An id that lies between the events of `zxid` and all later ones.
-    pub fn first_after(zxid: Zxid) -> Self {
-        Self { zxid: zxid.next(), ordinal: 0, kind: EventKind::Created }
-    }
-
-    /// The lowest id that a later event can have.
-    #[must_use]
-    pub const fn successor(self) -> Self {
-        // A change has at most two events: that of its znode, and then `ChildrenChanged` of the
-        // parent.
-        match self.kind {
-            EventKind::ChildrenChanged => {
-                Self { ordinal: self.ordinal + 1, kind: EventKind::Created, ..self }
-            }
-            _ => Self { kind: EventKind::ChildrenChanged, ..self },
-        }
-    }
-
-    /// The id of the znode's own event, for the change at `position`. Passing the id of the
-    /// preceding change as `previous` saves a binary search.
-    pub(super) fn of_change(
-        history: &History,
-        position: ChangePosition,
-        change: &StoredChange,
-        previous: Option<Self>,
-    ) -> Self {
-        let ordinal = match previous {
-            Some(previous) if previous.zxid == change.zxid => previous.ordinal + 1,
-            Some(_) => 0,
-            None => history.ordinal(position),
-        };
-        Self { zxid: change.zxid, ordinal, kind: change.kind.event() }
-    }
-}
-
 impl DeliveredEvents {
     /// Whether no event is covered and no watch was left waiting.
-    pub const fn is_empty(&self) -> bool {
-        self.bytes == 0
+    pub fn is_empty(&self) -> bool {
+        self.earlier.is_empty() && self.waiting.is_empty()
     }
 
     /// Estimated memory in bytes.
@@ -124,9 +77,7 @@ impl DeliveredEvents {
 
     /// Records that a one-shot watch was left waiting.
     pub(super) fn set_waiting(&mut self, kind: WatchKind, path: &ZnodePath) {
-        if self.waiting.insert((kind, path.clone())) {
-            self.bytes += ENTRY_BYTES + path.len();
-        }
+        self.waiting.insert((kind, path.clone()));
     }
 
     /// Whether a one-shot watch was left waiting before.

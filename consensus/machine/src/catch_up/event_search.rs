@@ -14,13 +14,14 @@ use hashbrown::HashSet;
 use proto::request::SetWatches;
 use proto::{EventKind, Text, ZnodePath, Zxid};
 
-use super::delivered::{Coverage, DeliveredEvents, EventId};
+use super::delivered::{Coverage, DeliveredEvents};
 use super::listed_watch::ListedWatch;
 use super::recipient::{FoundEvent, Recipient};
 use super::replay::Replay;
 use super::watched_paths::add_since;
 use crate::Machine;
 use crate::command::WatchKind;
+use crate::event_id::EventId;
 use crate::one_shot::{FirstEvent, FirstEventSearch};
 use crate::watch::ArmedWatch;
 
@@ -94,7 +95,7 @@ impl<'a> EventSearch<'a> {
                     }
                     // It is registered already, and receives its event live or has received it.
                     Ok(path) if self.delivered.is_waiting(kind, &path) => WatchFate::Settled,
-                    Ok(path) => self.add_one_shot(&path, kind, self.first_of_listed(&path, kind, since)),
+                    Ok(path) => self.add_one_shot(&path, self.first_of_listed(&path, kind, since)),
                 };
                 if fate == WatchFate::Waiting {
                     kind.list(&mut waiting).push(text.clone());
@@ -117,25 +118,22 @@ impl<'a> EventSearch<'a> {
         waiting
     }
 
-    /// Adds watches that were replicated after the session had moved to another connection.
+    /// Adds watches that were replicated after the session had moved to another connection. The
+    /// client has had no answer for a persistent watch among them, so that one has missed nothing.
     pub fn add_late(&mut self, late: &SetWatches) -> SetWatches {
         let mut waiting = SetWatches::default();
         for (kind, paths) in WatchKind::lists(late) {
             for text in paths {
                 if let Some(watch) = self.machine.watches.armed(self.recipient.session, text, kind)
                     && let Ok(path) = ZnodePath::parse(text)
-                    && self.add_armed(&path, watch, late.relative_zxid) == WatchFate::Waiting
+                    && (!kind.is_one_shot()
+                        || self.add_armed(&path, watch, late.relative_zxid) == WatchFate::Waiting)
                 {
                     kind.list(&mut waiting).push(text.clone());
                 }
             }
         }
         waiting
-    }
-
-    /// The paths of the one-shot watches that have fired, of those added so far.
-    pub fn fired(&self) -> impl Iterator<Item = &ZnodePath> {
-        self.one_shot_events.iter().map(|event| &event.path)
     }
 
     /// Whether the watches added so far have no events to replay.
@@ -181,7 +179,10 @@ impl<'a> EventSearch<'a> {
         // No reply that sets a watch has the zxid 0, so a client that names 0 does not track zxids.
         let since = if since == Zxid::ZERO { watch.set_at } else { since };
         let first = self.search_since(since).first_of_replicated(path, &watch);
-        self.add_one_shot(path, watch.kind, first)
+        if matches!(first, FirstEvent::Waiting) {
+            self.delivered.set_waiting(watch.kind, path);
+        }
+        self.add_one_shot(path, first)
     }
 
     /// Adds a persistent or recursive watch, unless an earlier replay covers its events.
@@ -201,16 +202,12 @@ impl<'a> EventSearch<'a> {
     }
 
     /// Adds the first event of a one-shot watch, unless another watch receives the same event.
-    fn add_one_shot(&mut self, path: &ZnodePath, watch: WatchKind, first: FirstEvent) -> WatchFate {
+    fn add_one_shot(&mut self, path: &ZnodePath, first: FirstEvent) -> WatchFate {
         let Machine { tree, history, .. } = self.machine;
         let earlier = &self.delivered.earlier;
 
         match first {
-            FirstEvent::Waiting => {
-                self.delivered.set_waiting(watch, path);
-                WatchFate::Waiting
-            }
-            FirstEvent::Unknown => WatchFate::Waiting,
+            FirstEvent::Waiting | FirstEvent::Unknown => WatchFate::Waiting,
             FirstEvent::Inferred(kind) => {
                 let event = (kind, path.clone());
                 let is_delivered = earlier.iter().any(|coverage| coverage.inferred.contains(&event));

@@ -1,52 +1,62 @@
-//! Infers the events of persistent watches for transactions that the history no longer has.
+//! Finds the last event of each watched znode, for transactions that the history no longer has.
 //!
 //! The *gap* is the range between the last zxid that a client has seen and the start of the
-//! history. The zxids in a znode's stat prove a creation or a write in that range. A missing znode,
-//! however, may never have existed, so a deletion needs a *witness*: either the replicated watch,
-//! which notes a deletion that its client has missed, or the member that followed ZooKeeper during
-//! a migration. `docs/internals/watches.md` has the background.
+//! history. The zxids in a znode's stat prove a creation or a write in that range, and the
+//! [deletion logs](crate::watch::Deletions) have the rest. Events carry no data, so these last
+//! events are enough to make a cache right. `docs/internals/watches.md` has the background.
 
 use std::collections::VecDeque;
 
-use proto::limits::CATCH_UP_ZNODES_MAX;
 use proto::path::ancestors;
-use proto::{EventKind, ZnodePath, Zxid};
+use proto::{EventKind, SessionId, ZnodePath, Zxid};
 
-use super::recipient::{FoundEvent, Recipient};
+use super::logged_deletions::{DeletionForgotten, LoggedDeletions};
+use super::noted_deletion::{NotedDeletion, noted_deletion};
+use super::recipient::FoundEvent;
 use super::watched_paths::WatchedPaths;
 use crate::Machine;
-use crate::command::WatchKind;
 use crate::tree::Tree;
 use crate::znode::Znode;
 
-/// The inference for one gap. It has two phases:
+/// The search in one gap. It has three phases, and each [step](Self::step) does little work:
 ///
-/// 1. [`Self::new`] examines the watched znodes themselves, all at once.
-/// 2. [`Self::compare_next`] walks the subtrees of recursive watches, one znode per call.
+/// 1. The logged deletions. They come first, because a znode may have been created again.
+/// 2. The watched znodes themselves, which [`Self::new`] has examined all at once.
+/// 3. A walk through the subtrees of recursive watches.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Gap {
     /// The gap begins after this transaction.
     pub(super) since: Zxid,
     /// The last transaction in the gap.
     pub(super) until: Zxid,
-    /// The events that are ready to be sent, each with the zxid that proves it.
-    pub(super) events: VecDeque<(Zxid, FoundEvent)>,
-    /// Whether a watched znode may have changed in the gap, so that the events may be incomplete.
+    /// The client has received the events of the history from `until` up to this zxid.
+    sent_until: Zxid,
+    /// Whether a watched znode may have changed in the gap, so that earlier events may be hidden.
     pub(super) may_hide_events: bool,
+    deletions: LoggedDeletions,
+    /// The events that are ready to be sent, each with the zxid that proves it.
+    events: VecDeque<(Zxid, FoundEvent)>,
     /// The roots of the subtrees that are still to be walked. The first one is being walked.
     roots: VecDeque<ZnodePath>,
     /// The position of the walk in the first subtree; `None` before its root.
     last_compared: Option<ZnodePath>,
-    /// How many more znodes the walk may compare before it gives up.
-    znodes_left: usize,
+}
+
+/// The result of one step.
+pub(super) enum GapStep {
+    /// An event, with the zxid that proves it.
+    Event(Zxid, FoundEvent),
+    /// No event yet.
+    Searching,
+    /// No further event.
+    Finished,
 }
 
 impl Gap {
-    /// Infers the events of the watched znodes themselves. The client has received the events of
-    /// the history up to `sent_until`.
+    /// Begins the search. The client has received the events of the history up to `sent_until`.
     pub(super) fn new(
         machine: &Machine,
-        recipient: &Recipient,
+        session: SessionId,
         watches: &WatchedPaths,
         (since, until): (Zxid, Zxid),
         sent_until: Zxid,
@@ -54,11 +64,12 @@ impl Gap {
         let mut gap = Self {
             since,
             until,
-            events: VecDeque::new(),
+            sent_until,
             may_hide_events: false,
+            deletions: LoggedDeletions::new(machine, session, watches, (since, until)),
+            events: VecDeque::new(),
             roots: VecDeque::new(),
             last_compared: None,
-            znodes_left: CATCH_UP_ZNODES_MAX,
         };
 
         // Of two watches at one path, the older zxid counts.
@@ -67,8 +78,7 @@ impl Gap {
         paths.dedup_by_key(|(path, _)| *path);
 
         for (path, watched_since) in paths {
-            let surviving =
-                gap.infer_deletion(machine, recipient, path, watched_since.max(since), sent_until);
+            let surviving = gap.find_watched(machine, session, path, watched_since.max(since));
             let Some(znode) = surviving else { continue };
 
             // `compare_next` walks the subtrees of recursive watches from their outermost roots.
@@ -82,9 +92,43 @@ impl Gap {
         gap
     }
 
-    /// Compares one more znode of the watched subtrees. Returns false if none is left.
-    pub(super) fn compare_next(&mut self, tree: &Tree, watches: &WatchedPaths) -> bool {
-        let Some(root) = self.roots.front() else { return false };
+    /// Looks at one more deletion or znode.
+    ///
+    /// # Errors
+    /// If the client has missed a deletion that no log has any more.
+    pub(super) fn step(
+        &mut self,
+        machine: &Machine,
+        watches: &WatchedPaths,
+    ) -> Result<GapStep, DeletionForgotten> {
+        if !self.deletions.is_finished() {
+            let Some((zxid, deletion)) = self.deletions.step(machine, watches)? else {
+                return Ok(GapStep::Searching);
+            };
+            self.may_hide_events = true;
+            let is_outdated = self.is_deletion_outdated(&machine.tree, &deletion.path);
+            return Ok(if is_outdated { GapStep::Searching } else { GapStep::Event(zxid, deletion) });
+        }
+
+        Ok(match self.events.pop_front() {
+            Some((zxid, event)) => GapStep::Event(zxid, event),
+            None if self.roots.is_empty() => GapStep::Finished,
+            None => {
+                self.compare_next(&machine.tree, watches);
+                GapStep::Searching
+            }
+        })
+    }
+
+    /// Whether the client has already heard that this znode was created again. The last event of a
+    /// znode that exists must not be "deleted".
+    fn is_deletion_outdated(&self, tree: &Tree, path: &str) -> bool {
+        tree.get(path).is_some_and(|znode| self.until < znode.czxid && znode.czxid <= self.sent_until)
+    }
+
+    /// Compares one more znode of the first subtree.
+    fn compare_next(&mut self, tree: &Tree, watches: &WatchedPaths) {
+        let Some(root) = self.roots.front() else { return };
         let next = match &self.last_compared {
             None => tree.get(root),
             Some(last) => successor(tree, root, last),
@@ -95,16 +139,8 @@ impl Gap {
 
         match next {
             None => drop(self.roots.pop_front()),
-            Some(_) if self.znodes_left == 0 => {
-                self.may_hide_events = true;
-                self.roots.clear();
-            }
-            Some(znode) => {
-                self.znodes_left -= 1;
-                self.compare(watches, znode);
-            }
+            Some(znode) => self.compare(watches, znode),
         }
-        true
     }
 
     /// Infers the events that the zxids in the stat of a znode prove.
@@ -130,76 +166,36 @@ impl Gap {
         self.may_hide_events |= is_new(znode.newest_zxid(), EventKind::DataChanged);
     }
 
-    /// Infers the deletion of a watched znode. Returns the znode if it has existed ever since the
-    /// end of the gap.
-    fn infer_deletion<'a>(
+    /// Returns a watched znode, if it has existed ever since the end of the gap. Below the level of
+    /// the deletion logs, it also finds the deletion of that znode.
+    fn find_watched<'a>(
         &mut self,
         machine: &'a Machine,
-        recipient: &Recipient,
+        session: SessionId,
         path: &ZnodePath,
         since: Zxid,
-        sent_until: Zxid,
     ) -> Option<&'a Znode> {
         let Machine { tree, history, .. } = machine;
-        let znode = tree.get(path);
         let was_missing = history.was_missing_at(tree, path, self.until);
-        let evidence = deletion_since(machine, recipient, path, since);
-
-        let deletion = match evidence {
-            Deletion::At(zxid) if zxid <= self.until => Some(zxid),
-            // At this feature level, watches note no deletions. A spurious event is better than a
-            // lost one.
-            Deletion::Unknown if !machine.features().remembers_deletions => {
-                (was_missing && since >= recipient.imported.until).then_some(self.until)
+        let was_never_deleted = if machine.feature_level().logs_deletions() {
+            // A log leaves out a deletion if the history has a later change.
+            history.znode_changes(tree, path, since).next().is_none()
+        } else {
+            let noted = noted_deletion(machine, session, path, (since, self.until));
+            if let NotedDeletion::At(zxid) = noted
+                && zxid <= self.until
+                && !self.is_deletion_outdated(tree, path)
+            {
+                let event = FoundEvent { id: None, kind: EventKind::Deleted, path: path.clone(), acl: None };
+                self.events.push_back((zxid, event));
             }
-            Deletion::At(_) | Deletion::Unknown | Deletion::None => None,
+            noted == NotedDeletion::None
         };
 
-        // The last event of a znode that exists must not be "deleted".
-        let is_outdated = znode.is_some_and(|znode| self.until < znode.czxid && znode.czxid <= sent_until);
-        if !is_outdated && let Some(zxid) = deletion {
-            let event = FoundEvent { id: None, kind: EventKind::Deleted, path: path.clone(), acl: None };
-            self.events.push_back((zxid, event));
-        }
-
-        let surviving = znode.filter(|znode| znode.czxid <= self.until);
-        let was_missing_throughout = was_missing && evidence == Deletion::None;
-        self.may_hide_events |= surviving.is_none() && !was_missing_throughout;
+        let surviving = tree.get(path).filter(|znode| znode.czxid <= self.until);
+        self.may_hide_events |= surviving.is_none() && !(was_missing && was_never_deleted);
         surviving
     }
-}
-
-/// What is known about the deletions of a znode that the history lacks.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Deletion {
-    /// The znode was last deleted at this zxid.
-    At(Zxid),
-    /// The znode was certainly not deleted.
-    None,
-    /// Nothing proves a deletion, and nothing rules it out.
-    Unknown,
-}
-
-/// Looks for evidence that `path` was deleted after `since`, or that it was not.
-fn deletion_since(machine: &Machine, recipient: &Recipient, path: &ZnodePath, since: Zxid) -> Deletion {
-    let imported = &recipient.imported;
-    let kinds = [WatchKind::Persistent, WatchKind::Recursive].into_iter();
-    let mut watches = kinds.filter_map(|kind| machine.watches.armed(recipient.session, path, kind));
-
-    let noted_at_watches = watches.clone().filter_map(|watch| watch.missed_deletion);
-    let noted_at_zookeeper = imported.paths.get(path).copied();
-    if let Some(last) = noted_at_watches.chain(noted_at_zookeeper).max()
-        && last > since
-    {
-        return Deletion::At(last);
-    }
-
-    // Each of these three witnesses would have shown a deletion.
-    let was_watched = machine.features().remembers_deletions && watches.any(|watch| watch.set_at <= since);
-    let was_followed = imported.since <= since && machine.history.pruned_to() <= imported.until;
-    let ancestor = ancestors(path).find_map(|ancestor| machine.tree.get(ancestor));
-    let is_ancestor_unchanged = ancestor.is_some_and(|ancestor| ancestor.pzxid() <= since);
-    if was_watched || was_followed || is_ancestor_unchanged { Deletion::None } else { Deletion::Unknown }
 }
 
 /// The znode after `last` in a walk through a subtree, parents first. `last` need not exist.

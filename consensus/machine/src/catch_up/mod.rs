@@ -10,26 +10,26 @@
 //!    does a bounded amount of work, and the state may change between two steps.
 //!
 //! The history contains every change back to its oldest transaction. Older changes are in the
-//! [`gap`]. Their events are inferred, and only from evidence: the zxids in the tree, and the
-//! deletions that the replicated watches remember.
+//! [`gap`], which yields only the last event of each znode: from the zxids in the tree, and from
+//! the [`logged_deletions`]. If a log has forgotten a deletion too, the replay fails, and the
+//! caller ends the session.
 //!
 //! The zxid in a client's list of watches may be wrong, so [`listed_watch`] checks it first.
 //! A client may send its watches in several lists that overlap, so [`delivered`] records what the
 //! earlier replays of its connection cover. [`recipient`] applies the ACLs, as for live events.
-//!
-//! A connected client that falls behind needs no search. It reads the [`recorded_events`].
 
 mod delivered;
 mod event_search;
 mod gap;
 mod listed_watch;
+mod logged_deletions;
+mod noted_deletion;
 mod recipient;
-mod recorded_events;
 mod replay;
 mod watched_paths;
 
-pub use delivered::{DeliveredEvents, EventId};
+pub use delivered::DeliveredEvents;
 pub use event_search::EventSearch;
-pub use recipient::{ImportedDeletions, MissedEvent, Recipient};
-pub use recorded_events::RecordedEvent;
+pub use logged_deletions::DeletionForgotten;
+pub use recipient::{MissedEvent, Recipient};
 pub use replay::Replay;

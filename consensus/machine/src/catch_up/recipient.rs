@@ -3,14 +3,13 @@
 //! The events come from a *replay*, a cursor that yields them in bounded *steps* (see the parent
 //! module). An event is *withheld* if the ACL of its znode does not let the client read it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use proto::{Acl, ArcSlice, EventKind, Id, Permissions, SessionId, Text, ZnodePath, Zxid};
+use proto::{Acl, ArcSlice, EventKind, Id, Permissions, SessionId, Text, ZnodePath};
 
-use super::EventId;
 use crate::acl::PermissionCheck;
 use crate::command::Identities;
+use crate::event_id::EventId;
 
 /// The client that has missed events.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,20 +23,6 @@ pub struct Recipient {
     /// Its identities before a login. If set, it receives only the events that were withheld from
     /// those identities.
     pub identities_before: Option<Arc<[Id]>>,
-    /// The deletions that it may have missed while it was a client of ZooKeeper.
-    pub imported: Arc<ImportedDeletions>,
-}
-
-/// The last deletions of the ZooKeeper ensemble that this one has replaced. Each member has seen
-/// a different range of them, so they are not part of the replicated state.
-#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct ImportedDeletions {
-    /// All deletions after this zxid are known.
-    pub since: Zxid,
-    /// They are known up to this zxid, which is usually the first one of this ensemble.
-    pub until: Zxid,
-    /// The last deletion at each path.
-    pub paths: BTreeMap<ZnodePath, Zxid>,
 }
 
 /// One event of a replay.
@@ -60,8 +45,8 @@ pub(super) struct FoundEvent {
     pub(super) id: Option<EventId>,
     pub(super) kind: EventKind,
     pub(super) path: ZnodePath,
-    /// `None` if everybody may see the event. That includes an inferred deletion: its ACL is gone,
-    /// and `exists` would reveal it to any client.
+    /// `None` if everybody may see the event. That includes a deletion that is inferred for the
+    /// watched path itself: its ACL is gone, and `exists` would reveal it to any client.
     pub(super) acl: Option<ArcSlice<Acl>>,
 }
 

@@ -1,21 +1,22 @@
 //! Walks the history in bounded steps, and yields the missed events in their order.
 //!
 //! The *history* is the log of recent changes in the replicated state. Changes that a client has
-//! missed but that the history has already pruned form a *gap*, and their events are *inferred*
-//! from the tree. Each step has a budget in bytes, which pays for sent events and for searching.
-//! The parent module gives the overview.
+//! missed but that the history has already pruned form a *gap*, in which only the last event of
+//! each znode can be *inferred*. Each step has a budget in bytes, which pays for sent events and
+//! for searching. The parent module gives the overview.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use proto::limits::SENT_EVENTS_REMEMBERED_MAX;
 use proto::{EventKind, ZnodePath, Zxid};
 
-use super::delivered::{Coverage, ENTRY_BYTES, EventId};
-use super::gap::Gap;
+use super::delivered::{Coverage, ENTRY_BYTES};
+use super::gap::{Gap, GapStep};
+use super::logged_deletions::DeletionForgotten;
 use super::recipient::{FoundEvent, MissedEvent, Output, Recipient};
 use super::watched_paths::WatchedPaths;
 use crate::Machine;
+use crate::event_id::EventId;
 use crate::history::{FILTERED_ROOTS_MAX, History};
 
 /// The cost of reading a change or skipping a chunk, in bytes of a step's budget.
@@ -30,8 +31,8 @@ const ZNODE_COST: usize = 64;
 ///
 /// 1. **Inferred one-shot events.** These events of one-shot watches come from the tree or from the
 ///    replicated watches, not from the history. They have no id.
-/// 2. **Gap.** If persistent watches have missed changes that are older than the history, their
-///    events are inferred from the tree.
+/// 2. **Gap.** If persistent watches have missed changes that are older than the history, the last
+///    event of each znode is inferred.
 /// 3. **History.** The cursor reads the recorded changes in order, and merges in the remaining
 ///    events of one-shot watches.
 /// 4. **Second gap.** The history may prune changes between two steps, before the cursor has
@@ -55,14 +56,10 @@ pub struct Replay {
     gap: Option<Gap>,
     /// The zxids (start excluded) that the history pruned ahead of the cursor: the second gap.
     pruned_range: Option<(Zxid, Zxid)>,
-    /// The zxids (start excluded) of the finished gaps that may hide events. Inference sees only
-    /// the last change of each kind, so it cannot recover everything.
-    possible_loss: Option<(Zxid, Zxid)>,
-    /// The events that the client has received in other ways. See [`Self::skip`].
-    already_received: BTreeSet<EventId>,
-    /// The znodes whose later events must be sent even if they are duplicates, because the replay
-    /// has yielded an older one: an inferred deletion, or an event outside `already_received`.
-    replayed_paths: BTreeSet<Box<str>>,
+    /// See [`Self::condensed_range`].
+    condensed_range: Option<(Zxid, Zxid)>,
+    /// The znodes whose deletion the gap has sent after a one-shot watch had heard "created".
+    deleted_again: BTreeSet<ZnodePath>,
 }
 
 /// The client of a replay, and the events that it is to receive.
@@ -94,8 +91,8 @@ impl Replay {
         let since = watches.iter().map(|(_, since)| since).fold(zxid, Zxid::min);
 
         // Events up to `pruned_to` are inferred, and later events are read from the history.
-        let gap =
-            (since < pruned_to).then(|| Gap::new(machine, &recipient, watches, (since, pruned_to), since));
+        let gap = (since < pruned_to)
+            .then(|| Gap::new(machine, recipient.session, watches, (since, pruned_to), since));
         let roots = if since < zxid { Self::roots_with_changes(machine, watches) } else { Vec::new() };
 
         let last = EventId { zxid, ordinal: u32::MAX, kind: EventKind::ChildrenChanged };
@@ -110,9 +107,8 @@ impl Replay {
             last,
             gap,
             pruned_range: None,
-            possible_loss: None,
-            already_received: BTreeSet::new(),
-            replayed_paths: BTreeSet::new(),
+            condensed_range: None,
+            deleted_again: BTreeSet::new(),
         }
     }
 
@@ -133,12 +129,6 @@ impl Replay {
         self.last.zxid
     }
 
-    /// Leaves out events that the client has received in other ways, unless an older event of their
-    /// znode is sent. Otherwise the last event of a znode that exists again could be "deleted".
-    pub fn skip(&mut self, already_received: Vec<EventId>) {
-        self.already_received.extend(already_received);
-    }
-
     /// Whether no step is left.
     pub fn is_finished(&self) -> bool {
         self.one_shot_events.is_empty() && self.has_read_history() && self.gap.is_none()
@@ -155,10 +145,10 @@ impl Replay {
         self.roots.is_empty()
     }
 
-    /// The range of zxids (start excluded) in which persistent watches may have lost events. `None`
-    /// from a finished replay proves that they have lost none.
-    pub const fn possible_loss(&self) -> Option<(Zxid, Zxid)> {
-        self.possible_loss
+    /// The range of zxids (start excluded) of which persistent watches may have received only the
+    /// last event of each znode. `None` from a finished replay proves that they have received all.
+    pub const fn condensed_range(&self) -> Option<(Zxid, Zxid)> {
+        self.condensed_range
     }
 
     /// Estimated memory in bytes.
@@ -170,7 +160,15 @@ impl Replay {
 
     /// Yields the next events, up to about `bytes` of frames. Searching counts against the same
     /// budget, so a step may yield less. The state must [have its history](Machine::has_history).
-    pub fn step(&mut self, machine: &Machine, bytes: usize, send: &mut dyn FnMut(MissedEvent<'_>)) {
+    ///
+    /// # Errors
+    /// If not even the last event of each znode is known. The replay then never finishes.
+    pub fn step(
+        &mut self,
+        machine: &Machine,
+        bytes: usize,
+        send: &mut dyn FnMut(MissedEvent<'_>),
+    ) -> Result<(), DeletionForgotten> {
         let scope = self.scope.clone();
         let out = &mut Output::new(&scope.recipient, bytes, send);
 
@@ -178,7 +176,7 @@ impl Replay {
         self.send_one_shot_events(None, out);
 
         // Phase 2, or phase 4 if an earlier step has read the history to its end.
-        self.send_gap_events(machine, out);
+        self.send_gap_events(machine, out)?;
 
         // Phase 3: the history. If a gap is unfinished, it has left no room in the output.
         let can_read = out.has_room() && !self.has_read_history();
@@ -189,13 +187,14 @@ impl Replay {
             let watches = &scope.coverage.watches;
             self.gap = self
                 .pruned_range
-                .map(|pruned| Gap::new(machine, &scope.recipient, watches, pruned, self.last.zxid));
+                .map(|pruned| Gap::new(machine, scope.recipient.session, watches, pruned, self.last.zxid));
         }
 
         // The end of phase 3: the one-shot events that the cursor has not passed.
         if self.has_read_history() {
             self.send_one_shot_events(Some(self.last), out);
         }
+        Ok(())
     }
 
     /// Sends the inferred events of one-shot watches, and then their recorded events before `end`.
@@ -205,14 +204,12 @@ impl Replay {
             && let Some(event) =
                 self.one_shot_events.pop_front_if(|event| event.id.is_none() || event.id < end)
         {
-            if event.id.is_none_or(|id| self.mark_for_sending(id, &event.path)) {
-                out.send(event.id, event.kind, &event.path, event.acl.as_ref());
-            }
+            out.send(event.id, event.kind, &event.path, event.acl.as_ref());
         }
     }
 
     /// Sends the events of the gap, until the gap is finished or the output is full.
-    fn send_gap_events(&mut self, machine: &Machine, out: &mut Output<'_>) {
+    fn send_gap_events(&mut self, machine: &Machine, out: &mut Output<'_>) -> Result<(), DeletionForgotten> {
         // The events of the second gap must be the last ones, so finish phase 3 first.
         let is_second_gap = self.pruned_range.is_some() && self.has_read_history();
         if is_second_gap {
@@ -223,45 +220,59 @@ impl Replay {
             && let Some(gap) = &mut self.gap
         {
             out.spend(ZNODE_COST);
-            if let Some((zxid, event)) = gap.events.pop_front() {
-                self.send_inferred(zxid, event, out);
-            } else if !gap.compare_next(&machine.tree, &self.scope.coverage.watches) {
-                if gap.may_hide_events {
-                    let since = self.possible_loss.map_or(gap.since, |(since, _)| since);
-                    self.possible_loss = Some((since, gap.until));
+            match gap.step(machine, &self.scope.coverage.watches)? {
+                GapStep::Event(zxid, event) => self.send_inferred(zxid, &event, out),
+                GapStep::Searching => {}
+                GapStep::Finished => {
+                    if gap.may_hide_events {
+                        let since = self.condensed_range.map_or(gap.since, |(since, _)| since);
+                        self.condensed_range = Some((since, gap.until));
+                    }
+                    self.gap = None;
                 }
-                self.gap = None;
             }
         }
+        Ok(())
     }
 
     /// Sends an event of the gap, unless a one-shot watch or an earlier replay delivers it.
-    fn send_inferred(&mut self, zxid: Zxid, event: FoundEvent, out: &mut Output<'_>) {
+    fn send_inferred(&mut self, zxid: Zxid, event: &FoundEvent, out: &mut Output<'_>) {
         let FoundEvent { kind, path, acl, .. } = event;
-        let is_recreated = kind == EventKind::Created && self.replayed_paths.contains(path.as_str());
-        if kind == EventKind::Deleted {
-            self.replayed_paths.insert(path.as_str().into());
-        }
-
-        // The event of a one-shot watch came before any deletion that was inferred here, and before
-        // the events of the history. So it cannot stand in for an event that must follow these.
-        //
-        // For example, `/a` has an exist watch and a persistent watch, and is created, deleted and
-        // created again within the gap. Phase 1 sends "created", and the gap yields "deleted" and
-        // "created". If that last event were dropped as a duplicate, the client would conclude that
-        // `/a` is gone.
-        let one_shot_counts = !is_recreated && self.pruned_range.is_none();
-        let key = (kind, path.clone());
-        let has_fired = |coverage: &Coverage| one_shot_counts && coverage.inferred.contains(&key);
-        if has_fired(&self.scope.coverage) {
-            return;
-        }
-        if self.earlier.iter().any(|earlier| has_fired(earlier) || earlier.watches.covers(zxid, kind, &path))
+        if self.earlier.iter().any(|earlier| earlier.watches.covers(zxid, *kind, path))
+            || self.has_one_shot_told(*kind, path)
         {
             return;
         }
 
-        out.send(None, kind, &path, acl.as_ref());
+        if *kind == EventKind::Deleted && self.has_inferred_one_shot(EventKind::Created, path) {
+            self.deleted_again.insert(path.clone());
+        }
+        out.send(None, *kind, path, acl.as_ref());
+    }
+
+    /// Whether a one-shot watch has received this event, and no other event has contradicted it.
+    ///
+    /// For example, `/a` has an exist watch and a persistent watch, and is created, deleted and
+    /// created again within the gap. Phase 1 sends "created", and the gap yields "deleted" and
+    /// "created". If that last event were dropped as a duplicate, the client would conclude that
+    /// `/a` is gone.
+    fn has_one_shot_told(&self, kind: EventKind, path: &ZnodePath) -> bool {
+        let opposites: &[EventKind] = match kind {
+            EventKind::Deleted => &[EventKind::Created, EventKind::DataChanged],
+            EventKind::Created | EventKind::DataChanged => &[EventKind::Deleted],
+            EventKind::ChildrenChanged => &[],
+        };
+
+        // The second gap follows the events of the history, which may contradict any.
+        self.pruned_range.is_none()
+            && self.has_inferred_one_shot(kind, path)
+            && !self.deleted_again.contains(path)
+            && !opposites.iter().any(|opposite| self.has_inferred_one_shot(*opposite, path))
+    }
+
+    fn has_inferred_one_shot(&self, kind: EventKind, path: &ZnodePath) -> bool {
+        let event = (kind, path.clone());
+        self.earlier.iter().chain([&self.scope.coverage]).any(|coverage| coverage.inferred.contains(&event))
     }
 
     /// Moves the cursor past the changes that the history has pruned, and notes them for phase 4.
@@ -291,7 +302,7 @@ impl Replay {
                 continue;
             }
 
-            let first = EventId::of_change(history, position, change, previous);
+            let first = history.event_id(position, change, previous);
 
             // The cursor moves first, so that the next step resumes here if the output is full.
             self.next = self.next.max(first);
@@ -303,7 +314,7 @@ impl Replay {
             out.spend(CHANGE_COST + change.path.len() / 8);
             for (kind, path) in change.events() {
                 let id = EventId { kind, ..first };
-                if self.fire_watches(id, path) && self.mark_for_sending(id, path) {
+                if self.fire_watches(id, path) {
                     out.send(Some(id), kind, path, history.acl_of_event(position, kind));
                 }
             }
@@ -324,24 +335,5 @@ impl Replay {
         self.next <= id
             && self.scope.coverage.watches.covers(id.zxid, id.kind, path)
             && !self.earlier.iter().any(|earlier| earlier.contains(id, path))
-    }
-
-    /// Returns whether an event must be sent in spite of [`Self::skip`], and notes its znode in
-    /// `replayed_paths`. Once an event of a znode is sent, all its later events are sent too.
-    fn mark_for_sending(&mut self, id: EventId, path: &str) -> bool {
-        if self.already_received.is_empty() || self.replayed_paths.len() > SENT_EVENTS_REMEMBERED_MAX {
-            return true;
-        }
-
-        let is_new = !self.already_received.contains(&id);
-        // All such events of a znode are equal, so their order does not matter.
-        if id.kind == EventKind::ChildrenChanged {
-            return is_new;
-        }
-
-        if is_new {
-            self.replayed_paths.insert(path.into());
-        }
-        self.replayed_paths.contains(path)
     }
 }

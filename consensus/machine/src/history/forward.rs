@@ -8,6 +8,7 @@ use proto::{Acl, ArcSlice, EventKind, Zxid};
 
 use super::path_filter::PathHash;
 use super::{Chain, ChangePosition, History, StoredChange, parent_with_changed_children};
+use crate::event_id::EventId;
 use crate::outcome::ChangeKind;
 use crate::tree::Tree;
 
@@ -35,6 +36,22 @@ impl History {
     /// same after a snapshot.
     pub(crate) fn ordinal(&self, position: ChangePosition) -> u32 {
         u32::try_from(position - self.position_of(self.chunks.at(position).zxid)).unwrap_or(u32::MAX)
+    }
+
+    /// The id of the znode's own event, for the change at `position`. Passing the id of the
+    /// preceding change as `previous` saves a binary search.
+    pub(crate) fn event_id(
+        &self,
+        position: ChangePosition,
+        change: &StoredChange,
+        previous: Option<EventId>,
+    ) -> EventId {
+        let ordinal = match previous {
+            Some(previous) if previous.zxid == change.zxid => previous.ordinal + 1,
+            Some(_) => 0,
+            None => self.ordinal(position),
+        };
+        EventId { zxid: change.zxid, ordinal, kind: change.kind.event() }
     }
 
     /// The ACL that decides who may receive an event of this change; `None` if everybody may.

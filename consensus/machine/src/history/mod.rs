@@ -15,10 +15,11 @@ mod path_filter;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use proto::{Acl, ArcSlice, ZnodePath, Zxid, limits};
+use proto::{Acl, ArcSlice, EventKind, ZnodePath, Zxid, limits};
 use smallvec::SmallVec;
 
 use crate::acl::{AclCheckCache, is_readable};
+use crate::event_id::EventId;
 use crate::outcome::{Change, ChangeKind};
 use crate::tree::Tree;
 use acl_references::AclReferences;
@@ -38,11 +39,17 @@ pub struct HistoryLimits {
     pub changes: usize,
     /// Estimated memory of the changes, in bytes.
     pub bytes: u64,
+    /// Estimated memory of the deletions that are kept for longer, in bytes.
+    pub deletions_bytes: u64,
 }
 
 impl Default for HistoryLimits {
     fn default() -> Self {
-        Self { changes: limits::HISTORY_CHANGES_MAX, bytes: limits::HISTORY_BYTES_MAX }
+        Self {
+            changes: limits::HISTORY_CHANGES_MAX,
+            bytes: limits::HISTORY_BYTES_MAX,
+            deletions_bytes: limits::DELETIONS_BYTES_MAX,
+        }
     }
 }
 
@@ -106,7 +113,15 @@ pub(crate) struct History {
 }
 
 /// The deletions among the changes that the history has just dropped, oldest first.
-pub(crate) type DroppedDeletions = SmallVec<[(ZnodePath, Zxid); 1]>;
+pub(crate) type DroppedDeletions = SmallVec<[DroppedDeletion; 1]>;
+
+/// A deletion that has left the history.
+pub(crate) struct DroppedDeletion {
+    pub(crate) id: EventId,
+    pub(crate) path: ZnodePath,
+    /// The ACL of the znode; `None` if everybody may receive the event.
+    pub(crate) acl: Option<ArcSlice<Acl>>,
+}
 
 /// One of the two chains of a path.
 #[derive(Clone, Copy, Debug)]
@@ -136,6 +151,12 @@ impl History {
     /// Estimated memory in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// The memory for older deletions. They get less if long paths make the history large.
+    pub(crate) fn room_for_deletions(&self) -> usize {
+        let unused = self.limits.bytes - self.bytes;
+        self.limits.deletions_bytes.min(unused.saturating_add(limits::DELETIONS_BYTES_MIN)) as usize
     }
 
     /// Sets the limits, and drops the oldest transactions that exceed them.
@@ -296,19 +317,26 @@ impl History {
                 self.dropped.push(oldest);
             }
             self.pruned_to = oldest;
+
+            let mut ordinal = 0;
             while self.len() > 0 && self.chunks.at(self.chunks.first()).zxid == oldest {
-                self.drop_oldest(tree, &mut deletions);
+                self.drop_oldest(tree, ordinal, &mut deletions);
+                ordinal += 1;
             }
         }
         deletions
     }
 
-    fn drop_oldest(&mut self, tree: &mut Tree, deletions: &mut DroppedDeletions) {
+    fn drop_oldest(&mut self, tree: &mut Tree, ordinal: u32, deletions: &mut DroppedDeletions) {
         let position = self.chunks.first();
         let stored = self.chunks.at(position);
         if stored.kind == ChangeKind::Deleted {
             tree.forget_deleted(&stored.path, position as u32);
-            deletions.push((stored.path.clone(), stored.zxid));
+            deletions.push(DroppedDeletion {
+                id: EventId { zxid: stored.zxid, ordinal, kind: EventKind::Deleted },
+                path: stored.path.clone(),
+                acl: self.chunks.acls(position).map(|acls| acls.own.clone()),
+            });
         }
         self.bytes -= change_bytes(&stored.path);
         if let Some(acls) = self.chunks.acls(position) {

@@ -1,14 +1,15 @@
 //! Converts the replicated state to records.
 //!
 //! Records are what is written to disk and sent in snapshots: one for each znode, each session,
-//! each transaction in the history and each path that a session watches, one for the pending
-//! reconfiguration, and one for the remaining values. Here they are Rust values. The crate that
-//! stores them defines their encoding.
+//! each transaction in the history, each path that a session watches and each chunk of older
+//! deletions, one for the pending reconfiguration, and one for the remaining values. Here they are
+//! Rust values. The crate that stores them defines their encoding.
 
 use proto::{Acl, ArcSlice, ClusterId, SessionId, ZnodePath, Zxid};
 
 use crate::command::Millis;
 use crate::config_znode::{PendingReconfig, Reconfiguration};
+use crate::deletion_log::{DeletionScope, DeletionsRecord};
 use crate::history::{History, HistoryRecord};
 use crate::level::FeatureLevel;
 use crate::session::{Session, Sessions};
@@ -18,7 +19,7 @@ use crate::znode::{Znode, ZnodeKind};
 
 mod restore;
 
-pub(crate) use restore::{from_record, restore, restore_transaction, transactions_last};
+pub(crate) use restore::{from_record, restore, restore_deletions, restore_transaction, transactions_last};
 
 /// Identifies a record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -37,6 +38,8 @@ pub enum RecordKey {
     WatchesOf(SessionId),
     /// The pending reconfiguration.
     Reconfiguration,
+    /// The chunk with this number in a deletion log.
+    Deletions(DeletionScope, u64),
 }
 
 impl RecordKey {
@@ -64,9 +67,16 @@ pub enum Record {
     Watch(WatchRecord),
     /// The pending reconfiguration, if there is one.
     Reconfiguration(Reconfiguration),
+    /// Deletions that have left the history.
+    Deletions(DeletionsRecord),
 }
 
 impl Record {
+    /// Whether all members that have applied the same commands have the same record.
+    pub const fn is_in_digest(&self) -> bool {
+        !matches!(self, Self::Deletions(_))
+    }
+
     /// The key of the record.
     pub fn key(&self) -> RecordKey {
         match self {
@@ -76,6 +86,7 @@ impl Record {
             Self::History(history) => RecordKey::History(history.zxid),
             Self::Watch(record) => RecordKey::Watch(record.session, record.path.clone()),
             Self::Reconfiguration(_) => RecordKey::Reconfiguration,
+            Self::Deletions(record) => RecordKey::Deletions(record.scope.clone(), record.number),
         }
     }
 }
@@ -154,6 +165,9 @@ pub enum RestoreError {
     /// attachment.
     #[error("the watch of session {0} at {1} is invalid")]
     InvalidWatch(SessionId, ZnodePath),
+    /// A chunk of deletions does not continue its log, or the log has no watch.
+    #[error("chunk {1} of the deletions of {0:?} is out of order, or has no watch")]
+    InvalidDeletions(DeletionScope, u64),
     /// Two sessions are attached to the same connection.
     #[error("session {0} is attached to the connection of another session")]
     SharedConnection(SessionId),
@@ -174,6 +188,7 @@ pub(crate) fn records(
         .chain(history.records().map(Record::History))
         .chain(watches.records().map(Record::Watch))
         .chain(reconfiguration.get().cloned().map(Record::Reconfiguration))
+        .chain(watches.deletions.records().map(Record::Deletions))
 }
 
 /// The records that have changed since the last call, ordered by key; `None` for removed ones.
@@ -200,11 +215,18 @@ pub(crate) fn take_changes(
     let history = history.take_changes().into_iter();
     let history = history.map(|(zxid, record)| (RecordKey::History(zxid), record.map(Record::History)));
 
+    let mut changed_chunks = watches.deletions.take_changed();
+    changed_chunks.sort_unstable();
+
     let mut ended = watches.take_ended();
     ended.sort_unstable();
     let ended = ended.into_iter().map(|session| (RecordKey::WatchesOf(session), None));
     let mut changed_watches = watches.take_changed();
     changed_watches.sort_unstable();
+    let deletions = changed_chunks.into_iter().map(|(scope, number)| {
+        let record = watches.deletions.log(&scope).and_then(|log| log.record(&scope, number));
+        (RecordKey::Deletions(scope, number), record.map(Record::Deletions))
+    });
     let watches = changed_watches.into_iter().map(|(session, path)| {
         let record = watches.get(session, &path).map(Record::Watch);
         (RecordKey::Watch(session, path), record)
@@ -213,7 +235,14 @@ pub(crate) fn take_changes(
     let reconfiguration = reconfiguration
         .take_changed()
         .then(|| (RecordKey::Reconfiguration, reconfiguration.get().cloned().map(Record::Reconfiguration)));
-    sessions.chain(znodes).chain(history).chain(watches).chain(ended).chain(reconfiguration).collect()
+    sessions
+        .chain(znodes)
+        .chain(history)
+        .chain(watches)
+        .chain(ended)
+        .chain(reconfiguration)
+        .chain(deletions)
+        .collect()
 }
 
 fn to_record(znode: &Znode) -> ZnodeRecord {

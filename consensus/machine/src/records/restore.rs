@@ -5,7 +5,7 @@
 //! 1. It reads the global values, the sessions and the znodes.
 //! 2. It links the remaining children to their parents, and checks the tree.
 //! 3. It reads the *transactions*, which are the records of the history, in the order of zxids.
-//! 4. It builds the watch table, whose records may have come at any point.
+//! 4. It builds the watch table and its deletion logs, whose records may have come at any point.
 
 use std::vec;
 
@@ -15,6 +15,7 @@ use proto::{Text, ZnodePath, Zxid};
 
 use super::{GlobalsRecord, Record, RecordKey, RestoreError, ZnodeRecord};
 use crate::config_znode::{PendingReconfig, Reconfiguration};
+use crate::deletion_log::DeletionsRecord;
 use crate::history::{History, HistoryLimits, HistoryRecord};
 use crate::session::{Session, Sessions};
 use crate::tree::{PREFETCH_BATCH, RESERVED, Tree};
@@ -44,8 +45,7 @@ pub(crate) fn restore(
     let mut globals = None;
     let mut tree = Tree::empty();
     let mut sessions = Sessions::default();
-    let mut watch_records = Vec::new();
-    let mut reconfiguration = None;
+    let mut unordered = UnorderedRecords::default();
     let mut pending_children = PendingChildren::default();
     tree.reserve(znodes.min(RESERVE_MAX));
     let mut newest_in_tree = Zxid::ZERO;
@@ -82,7 +82,7 @@ pub(crate) fn restore(
                 }
                 pending_children.add(&mut tree, path);
             }
-            other => keep_unordered(other, &mut watch_records, &mut reconfiguration)?,
+            other => unordered.keep(other)?,
         }
     }
 
@@ -102,11 +102,14 @@ pub(crate) fn restore(
     while let Some(record) = reader.next(&tree) {
         match record {
             Record::History(record) => restore_transaction(globals, &mut tree, &mut history, record)?,
-            other => keep_unordered(other, &mut watch_records, &mut reconfiguration)?,
+            other => unordered.keep(other)?,
         }
     }
 
-    let watches = restore_watches(globals, &tree, &sessions, watch_records)?;
+    let UnorderedRecords { watches, mut deletions, reconfiguration } = unordered;
+    let mut watches = restore_watches(globals, &tree, &sessions, watches)?;
+    deletions.sort_by_key(|record| record.number);
+    deletions.iter().try_for_each(|record| restore_deletions(&mut watches, record))?;
     Ok((globals, tree, sessions, history, watches, PendingReconfig::from_record(reconfiguration)))
 }
 
@@ -143,22 +146,28 @@ impl<P: Iterator<Item = Vec<Record>>> RecordReader<P> {
     }
 }
 
-/// Keeps a record that may come before or after the transactions.
-fn keep_unordered(
-    record: Record,
-    watch_records: &mut Vec<WatchRecord>,
-    reconfiguration: &mut Option<Reconfiguration>,
-) -> Result<(), RestoreError> {
-    match record {
-        Record::Watch(record) => watch_records.push(record),
-        Record::Reconfiguration(record) => {
-            if reconfiguration.replace(record).is_some() {
-                return Err(RestoreError::Duplicate(RecordKey::Reconfiguration));
+/// The records that may come before or after the transactions.
+#[derive(Default)]
+struct UnorderedRecords {
+    watches: Vec<WatchRecord>,
+    deletions: Vec<DeletionsRecord>,
+    reconfiguration: Option<Reconfiguration>,
+}
+
+impl UnorderedRecords {
+    fn keep(&mut self, record: Record) -> Result<(), RestoreError> {
+        match record {
+            Record::Watch(record) => self.watches.push(record),
+            Record::Deletions(record) => self.deletions.push(record),
+            Record::Reconfiguration(record) => {
+                if self.reconfiguration.replace(record).is_some() {
+                    return Err(RestoreError::Duplicate(RecordKey::Reconfiguration));
+                }
             }
+            late => return Err(RestoreError::OutOfOrder(late.key())),
         }
-        late => return Err(RestoreError::OutOfOrder(late.key())),
+        Ok(())
     }
-    Ok(())
 }
 
 /// Children that are still to be added to their parents.
@@ -253,6 +262,14 @@ fn restore_watches(
 
 fn record_key(record: WatchRecord) -> RecordKey {
     RecordKey::Watch(record.session, record.path)
+}
+
+/// Adds the next chunk to its deletion log.
+pub(crate) fn restore_deletions(watches: &mut Watches, record: &DeletionsRecord) -> Result<(), RestoreError> {
+    if !watches.deletions.restore(record) {
+        return Err(RestoreError::InvalidDeletions(record.scope.clone(), record.number));
+    }
+    Ok(())
 }
 
 /// Adds the next transaction to the history. It shares the texts of paths and ACLs with the tree.

@@ -8,8 +8,8 @@
 //! fails for another reason returns that error. A rejected client may retry after others have
 //! deleted data.
 //!
-//! Sessions can still be opened, because a client needs one to delete znodes. Watches are still
-//! replicated, because their events are promised. They have a limit of their own.
+//! Sessions can still be opened, because a client needs one to delete znodes. Watches do not count
+//! toward this limit.
 
 use proto::request::Write;
 use proto::{Code, Reply};

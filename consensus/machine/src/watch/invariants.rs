@@ -4,6 +4,7 @@
 //! the index by session.
 
 use super::{ArmedWatch, FiredEvent, Watches, memory_bytes};
+use crate::command::WatchKind;
 
 impl Watches {
     /// Panics if an invariant does not hold.
@@ -51,6 +52,15 @@ impl Watches {
                 bytes += memory_bytes(path);
                 watches += 1;
             }
+            for kind in [WatchKind::Persistent, WatchKind::Recursive] {
+                let of_kind =
+                    self.live(path_watches.sessions()).flatten().filter(|packed| packed.watch().kind == kind);
+                assert_eq!(
+                    of_kind.count(),
+                    self.deletions.watchers_at(path, kind),
+                    "{kind:?} watches at {path}"
+                );
+            }
             session_paths += self.live(path_watches.sessions()).count();
         }
 
@@ -71,6 +81,9 @@ impl Watches {
             self.sessions.values().map(|listed| listed.paths.len()).sum(),
             "count of watched paths by session"
         );
+
+        let persistent: usize = self.sessions.values().map(|listed| listed.persistent).sum();
+        assert_eq!(persistent, self.deletions.watcher_count(), "count of persistent watches");
 
         let known: usize = self.sessions.values().map(|listed| listed.fired.len()).sum();
         assert_eq!(fired_watches, known, "count of watches that have fired, by session");

@@ -11,8 +11,10 @@
 //! late update does not restore it.
 //!
 //! Each watch is stored under its path, where changes fire it. Each session also lists the paths
-//! that it watches. See `docs/internals/watches.md` for the design.
+//! that it watches. Paths with persistent watches also keep their old [`deletions`]. See
+//! `docs/internals/watches.md` for the design.
 
+mod deletions;
 mod invariants;
 mod packed;
 mod path_watches;
@@ -33,6 +35,7 @@ use path_watches::PathWatches;
 use tombstones::Tombstones;
 
 pub use crate::armed_watch::{ArmedWatch, FiredEvent};
+pub(crate) use deletions::Deletions;
 pub use record::{UpdateId, WatchRecord, WatchTombstone};
 
 /// The result of setting a watch.
@@ -90,7 +93,9 @@ struct SessionWatches {
     fired: BTreeSet<(Zxid, ZnodePath, Mode)>,
     /// The number of watches.
     watches: usize,
-    /// Their estimated memory.
+    /// How many of them are persistent or recursive.
+    persistent: usize,
+    /// The estimated memory of all watches.
     bytes: u64,
 }
 
@@ -115,6 +120,8 @@ pub(crate) struct Watches {
     /// Their estimated memory, without the tombstones.
     bytes: u64,
     tombstones: Tombstones,
+    /// The deletions that persistent watches may have missed, and that the history has dropped.
+    pub(crate) deletions: Deletions,
     /// The keys of the records that must be written again.
     changed: ChangedKeys<(SessionId, ZnodePath)>,
     /// Sessions that have ended, and whose paths are not listed in `changed`.
@@ -138,13 +145,14 @@ impl Watches {
     }
 
     /// Sets a watch as reported. Idempotent: changes nothing if the watch was set at the same or a
-    /// later zxid, or was removed by a later update.
+    /// later zxid, or was removed by a later update. The limits apply only if it `is_limited`.
     pub(crate) fn set_watch(
         &mut self,
         session: SessionId,
         path: &ZnodePath,
         watch: ArmedWatch,
         update: UpdateId,
+        is_limited: bool,
     ) -> SetResult {
         let packed = PackedWatch::new(session, watch);
         let mode = Mode::of(watch.kind);
@@ -170,7 +178,7 @@ impl Watches {
 
         let count = self.sessions.get(&session).map_or(0, |session_watches| session_watches.watches);
         let bytes = memory_bytes(path);
-        if count >= self.limits.per_session || self.bytes() + bytes > self.limits.bytes {
+        if is_limited && (count >= self.limits.per_session || self.bytes() + bytes > self.limits.bytes) {
             return SetResult::LimitReached;
         }
 
@@ -250,13 +258,41 @@ impl Watches {
         }
     }
 
+    /// Removes the notes of [`Self::note_deletion`], and returns them in no particular order.
+    pub(crate) fn take_noted_deletions(&mut self) -> Vec<(ZnodePath, WatchKind, Zxid)> {
+        let sessions = self.sessions.iter().filter(|(_, of_session)| of_session.persistent > 0);
+        let watches = sessions.flat_map(|(session, _)| {
+            self.of_session(*session)
+                .filter_map(|(path, watch)| Some((*session, path.clone(), watch, watch.missed_deletion?)))
+        });
+
+        let mut notes = Vec::new();
+        for (session, path, watch, zxid) in watches.collect::<Vec<_>>() {
+            let watch = ArmedWatch { missed_deletion: None, ..watch };
+            self.paths.get_or_default(&path).insert(PackedWatch::new(session, watch));
+            self.changed.insert((session, path.clone()));
+            notes.push((path, watch.kind, zxid));
+        }
+        notes
+    }
+
     /// Removes all watches and tombstones of a session that has ended.
     pub(crate) fn remove_session(&mut self, session: SessionId) {
         let tombstones = self.tombstones.remove_session(session);
-        let SessionWatches { paths, watches, bytes, .. } = self.sessions.remove(&session).unwrap_or_default();
+        let SessionWatches { paths, watches, persistent, bytes, .. } =
+            self.sessions.remove(&session).unwrap_or_default();
         self.len -= watches;
         self.bytes -= bytes;
         for path in &paths {
+            // Finding a session among many watchers is slow, and most have only one-shot watches.
+            if persistent > 0
+                && let Some(path_watches) = self.paths.get(path)
+            {
+                let kinds = path_watches.of(session).iter().map(|packed| packed.watch().kind);
+                kinds
+                    .filter(|kind| !kind.is_one_shot())
+                    .for_each(|kind| self.deletions.remove_watcher(path, kind));
+            }
             self.shrink_path(path, |path_watches| path_watches.end_session(session));
         }
 
@@ -416,6 +452,12 @@ impl Watches {
         session_watches.watches += 1;
         session_watches.bytes += memory_bytes(path);
         session_watches.paths.insert(path.clone());
+
+        let kind = packed.watch().kind;
+        if !kind.is_one_shot() {
+            session_watches.persistent += 1;
+            self.deletions.add_watcher(path, kind);
+        }
         self.list_if_fired(path, packed);
     }
 
@@ -434,6 +476,10 @@ impl Watches {
         let Some(session_watches) = self.sessions.get_mut(&session) else { return };
         session_watches.watches -= 1;
         session_watches.bytes -= memory_bytes(path);
+        if !mode.kind().is_one_shot() {
+            session_watches.persistent -= 1;
+            self.deletions.remove_watcher(path, mode.kind());
+        }
         if is_last_at_path {
             session_watches.paths.remove(path);
         }

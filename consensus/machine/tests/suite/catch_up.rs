@@ -5,9 +5,9 @@
 //!
 //! A seeded random workload of one session runs on a small tree, and the test keeps a complete log
 //! of its changes. Now and then it asks for the events since some zxid, and compares them with the
-//! log as far as the history reaches back. For older events it only checks that none is invented.
+//! log as far as the history reaches back. Of older events, each znode must get its last one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use machine::{
     Action, Change, ChangeKind, Command, ConnectionId, DeliveredEvents, EntryFlags, EventSearch,
@@ -25,7 +25,8 @@ use rand::{RngExt, SeedableRng};
 use crate::replay::{CatchUp, recipient, step};
 
 /// A history that spans several of its 64-change chunks, but less than the workload produces.
-const HISTORY_LIMITS: HistoryLimits = HistoryLimits { changes: 700, bytes: u64::MAX };
+const HISTORY_LIMITS: HistoryLimits =
+    HistoryLimits { changes: 700, bytes: u64::MAX, deletions_bytes: u64::MAX };
 
 #[test]
 fn catch_up_returns_exactly_the_missed_events() {
@@ -135,7 +136,7 @@ fn unreadable_event_does_not_hide_an_equal_readable_one() {
 
 /// The history is tiny, and moves on between the steps of the replay.
 #[test]
-fn replay_invents_nothing_and_reports_each_loss() {
+fn replay_invents_nothing_and_ends_with_the_last_event_of_each_znode() {
     let mut whole = 0;
     let mut lossy = 0;
     let mut inferred_deletions = 0;
@@ -158,10 +159,11 @@ fn replay_invents_nothing_and_reports_each_loss() {
         workload.update_watches();
 
         (0..150).for_each(|_| workload.write());
-        let expected = workload.events_since(since, &path, |event| match kind {
+        let is_watched = |event: &Event| match kind {
             WatchKind::Persistent => event.path == path,
             _ => event.kind != EventKind::ChildrenChanged,
-        });
+        };
+        let expected = workload.events_since(since, &path, is_watched);
         let until = workload.machine.last_zxid();
 
         let mut delivered = DeliveredEvents::default();
@@ -170,7 +172,7 @@ fn replay_invents_nothing_and_reports_each_loss() {
         let mut replay = search.finish();
         let mut events = Vec::new();
         while !replay.is_finished() {
-            events.extend(step(&mut replay, &workload.machine, 40));
+            events.extend(step(&mut replay, &workload.machine, 40).expect("no deletion is forgotten"));
             (0..seed % 3 * 8).for_each(|_| workload.write());
         }
 
@@ -183,18 +185,14 @@ fn replay_invents_nothing_and_reports_each_loss() {
         }
         assert!(events.iter().filter_map(|event| event.zxid).is_sorted(), "seed {seed}");
 
-        let is_own = |event: &Event| event.path == path && event.kind != EventKind::ChildrenChanged;
-        let live = workload.events_since(until, &path, is_own);
-        let ends_deleted = |all: &[Event]| {
-            all.iter().chain(&live).rfind(|event| is_own(event)).map(|event| event.kind == EventKind::Deleted)
+        let live = workload.events_since(until, &path, is_watched);
+        let last_events = |missed: &[Event]| {
+            let own = missed.iter().chain(&live).filter(|event| event.kind != EventKind::ChildrenChanged);
+            BTreeMap::from_iter(own.map(|event| (event.path.clone(), event.kind == EventKind::Deleted)))
         };
-        assert_eq!(
-            ends_deleted(&events),
-            ends_deleted(&expected),
-            "seed {seed}: {events:?}, not {expected:?}"
-        );
+        assert_eq!(last_events(&events), last_events(&expected), "seed {seed}: {events:?}, not {expected:?}");
 
-        if replay.possible_loss().is_none() {
+        if replay.condensed_range().is_none() {
             assert_eq!(events, expected, "seed {seed}");
             whole += 1;
         } else {

@@ -22,7 +22,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 /// Fewer changes than happen between two restores, so that the history drops some.
-const HISTORY_LIMITS: HistoryLimits = HistoryLimits { changes: 20, bytes: 2_000 };
+const HISTORY_LIMITS: HistoryLimits = HistoryLimits { changes: 20, bytes: 2_000, deletions_bytes: u64::MAX };
 
 /// Limit for a session's tombstones, the records of its removed watches. Low, so that some are
 /// dropped.

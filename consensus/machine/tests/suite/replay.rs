@@ -1,8 +1,6 @@
 //! Computes all events that a reconnecting client has missed, for the other tests.
 
-use std::sync::Arc;
-
-use machine::{DeliveredEvents, EventSearch, Identities, Machine, Recipient, Replay};
+use machine::{DeletionForgotten, DeliveredEvents, EventSearch, Identities, Machine, Recipient, Replay};
 use proto::request::SetWatches;
 use proto::{Event, SessionId, ZnodePath, Zxid};
 
@@ -14,23 +12,29 @@ pub(crate) struct CatchUp {
     pub(crate) waiting: SetWatches,
     /// Whether it is certain that no event was lost.
     pub(crate) is_complete: bool,
+    /// Whether the session must expire.
+    pub(crate) has_failed: bool,
 }
 
 pub(crate) fn recipient(session: SessionId, identities: Identities<'_>) -> Recipient {
     let address = identities.address.clone();
     let identities = identities.authenticated.into();
-    Recipient { session, address, identities, identities_before: None, imported: Arc::default() }
+    Recipient { session, address, identities, identities_before: None }
 }
 
 /// The events that the client receives in one step.
-pub(crate) fn step(replay: &mut Replay, machine: &Machine, bytes: usize) -> Vec<Event> {
+pub(crate) fn step(
+    replay: &mut Replay,
+    machine: &Machine,
+    bytes: usize,
+) -> Result<Vec<Event>, DeletionForgotten> {
     let mut events = Vec::new();
     replay.step(machine, bytes, &mut |event| {
         let zxid = event.id.map(|id| id.zxid);
         let path = ZnodePath::parse(event.path).expect("a legal path");
         events.extend((!event.is_withheld).then_some(Event { zxid, kind: event.kind, path }));
-    });
-    events
+    })?;
+    Ok(events)
 }
 
 impl CatchUp {
@@ -70,12 +74,19 @@ impl CatchUp {
 
     /// Also checks that the size of the steps does not matter.
     fn run(machine: &Machine, waiting: SetWatches, mut replay: Replay) -> Self {
-        let at_once = step(&mut replay.clone(), machine, usize::MAX);
+        let Ok(at_once) = step(&mut replay.clone(), machine, usize::MAX) else {
+            return Self {
+                events: Vec::new(),
+                waiting: SetWatches::default(),
+                is_complete: true,
+                has_failed: true,
+            };
+        };
         let mut events = Vec::new();
         while !replay.is_finished() {
-            events.extend(step(&mut replay, machine, 1));
+            events.extend(step(&mut replay, machine, 1).expect("the same deletions"));
         }
         assert_eq!(events, at_once);
-        Self { events, waiting, is_complete: replay.possible_loss().is_none() }
+        Self { events, waiting, is_complete: replay.condensed_range().is_none(), has_failed: false }
     }
 }

@@ -44,7 +44,8 @@
 //! > time 1000                sets the leader's clock for all later commands
 //! > reap /a never-used=1000  deletes an expired container or TTL znode, as the leader does
 //! > quotas                   prints the limits and usage of all quotas
-//! > history 3                limits the number of changes in the history; bytes=1000
+//! > history 3                limits the number of changes in the history; bytes=1000, and for the
+//!                            older deletions deletions=1000
 //! > rules sasl x509          sets the entry flags for all later commands; no-digest reconfig
 //!                            no-standalone quota no-ttl full
 //! > name 1f                  sets the cluster id, as the first leader does
@@ -193,7 +194,10 @@ impl goldenscript::Runner for Runner {
             "quotas" => self.quotas(),
             "history" => {
                 let bytes = words.number("bytes")?.unwrap_or(self.history_limits.bytes);
-                self.history_limits = HistoryLimits { changes: words.next()?.parse()?, bytes };
+                let deletions_bytes =
+                    words.number("deletions")?.unwrap_or(self.history_limits.deletions_bytes);
+                self.history_limits =
+                    HistoryLimits { changes: words.next()?.parse()?, bytes, deletions_bytes };
                 self.machine.set_history_limits(self.history_limits);
                 String::new()
             }
@@ -599,6 +603,9 @@ fn format_catch_up(catch_up: &CatchUp) -> String {
         let zxid = event.zxid.map_or("-1".to_owned(), |zxid| zxid.to_string());
         let _ = writeln!(out, "{zxid} ! {} {}", event.kind, event.path);
     }
+    if catch_up.has_failed {
+        out.push_str("a deletion is forgotten: the session must expire\n");
+    }
     if !catch_up.is_complete {
         out.push_str("not the whole story\n");
     }
@@ -809,7 +816,7 @@ fn format_statistics(stats: &StateStats) -> String {
         ("watched_paths", stats.watched_paths as u64),
         ("watchers", stats.watchers as u64),
         ("watches_bytes", stats.watches_bytes),
-        ("world_bytes", stats.state_bytes),
+        ("world_bytes", stats.state_bytes + stats.watches_bytes),
     ];
     let counts = counts.map(|(name, count)| format!("{name}: {count}")).join(", ");
     format!("Census {{ {counts} }}\n")

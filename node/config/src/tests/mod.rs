@@ -72,7 +72,6 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
         recorder_bytes: _,
         reloads_server_lines: _,
         infers_delivery,
-        close_confirms_delivery,
         limit_error,
         pid_file,
     } = config;
@@ -128,9 +127,6 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
     }
     if !infers_delivery {
         fact("infers delivery", &false);
-    }
-    if close_confirms_delivery {
-        fact("close confirms delivery", &true);
     }
     if limit_error != Code::SystemError {
         fact("limit error", &limit_error);
@@ -369,7 +365,6 @@ fn reads_admin_server_and_metrics_addresses() {
 
     check("corral.overlapSyncs=true", "overlaps syncs: true");
     check("corral.inferDelivery=false", "infers delivery: false");
-    check("corral.closeConfirmsDelivery=true", "close confirms delivery: true");
     check("corral.limitError=ThrottledOp", "limit error: ThrottledOp");
     check("corral.limitError=-7", "limit error: OperationTimeout");
 

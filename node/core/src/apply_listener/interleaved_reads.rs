@@ -34,7 +34,6 @@ impl ApplyListener {
         let watcher = self.watches.in_apply(waiting, mailbox, zxid);
         let mut listed_bytes = 0;
         for request in &waiting.reads {
-            // The result is `None` if the memory limit rejects the watch of the request.
             let result = match request {
                 Interleaved::Read(read) => {
                     let identities = Identities { address, authenticated };
@@ -43,17 +42,20 @@ impl ApplyListener {
                             ControlFlow::Continue(result) => result,
                             ControlFlow::Break(reason) => return mailbox.close(reason),
                         };
-                    match watch_of(read, &result) {
-                        Some((path, kind)) => watcher.set(path, kind).then_some(result),
-                        None => Some(result),
+                    if let Some((path, kind)) = watch_of(read, &result) {
+                        watcher.set(path, kind);
                     }
+                    result
                 }
-                Interleaved::AddWatch(path, kind) => watcher.set(path, *kind).then_some(Ok(Reply::NoError)),
+                Interleaved::AddWatch(path, kind) => {
+                    watcher.set(path, *kind);
+                    Ok(Reply::NoError)
+                }
                 Interleaved::FindWatches { path, kind, remove } => {
                     let is_found = watcher.find(path, *kind, *remove);
-                    Some(if is_found { Ok(Reply::Empty) } else { Err(Code::NoWatcher) })
+                    if is_found { Ok(Reply::Empty) } else { Err(Code::NoWatcher) }
                 }
-                Interleaved::Known(result) => Some(result.clone()),
+                Interleaved::Known(result) => result.clone(),
             };
             mailbox.push(Delivery::InterleavedReply { zxid, result });
         }

@@ -17,8 +17,8 @@ use crate::overload::throttle::full_disks::FullDisks;
 use crate::overload::throttle::limit_error;
 use crate::overload::throttle::recent_writers::RecentWriters;
 use crate::session::Registry;
-use crate::session::mailbox::ConnectResponse;
-use crate::watch::WatchManager;
+use crate::session::mailbox::{CloseReason, ConnectResponse};
+use crate::watch::{WATCHES_LEFT_OUT, WatchManager};
 use node_security::audit::AuditLog;
 use node_telemetry::metrics::Metrics;
 use node_telemetry::recorder::Recorder;
@@ -67,9 +67,13 @@ impl consensus::ApplyListener for ApplyListener {
 
         // Events precede the reply, because a client takes the zxid of a reply as seen.
         self.watches.trigger(applied.zxid, &applied.changes);
-        self.watches.set_last_zxid(machine.last_zxid());
+        self.watches.follow(machine);
         self.pinned_values.count_replaced(applied.changes.iter().map(|change| change.path.as_str()));
         self.reply(machine, command, applied);
+    }
+
+    fn reserve_for_snapshot(&self) -> Box<dyn Send> {
+        Box::new(self.watches.reserve_for_snapshot())
     }
 
     fn measured(&self, measurement: Measurement) {
@@ -80,7 +84,7 @@ impl consensus::ApplyListener for ApplyListener {
         self.recorder.replaced(new);
         // In the same order as after an apply: events first, then replies.
         self.watches.snapshot_installed(old, new);
-        self.watches.set_last_zxid(new.last_zxid());
+        self.watches.follow(new);
         self.pinned_values.count_all();
         self.registry.snapshot_installed(old, new);
     }
@@ -120,7 +124,14 @@ impl ApplyListener {
             Outcome::Closed { session, attachment, seq, .. } => {
                 self.registry.session_closed(*session, *attachment, *seq, zxid);
             }
-            Outcome::Fenced { session, attachment, .. } => self.registry.write_fenced(*session, *attachment),
+            &Outcome::Fenced { session, attachment, .. } => {
+                self.registry.close_attached(session, attachment, CloseReason::SessionMoved);
+            }
+            Outcome::WatchesUpdated { session, attachment, current, .. }
+                if attachment == current && is_beyond_history(machine, command) =>
+            {
+                self.registry.close_attached(*session, *attachment, CloseReason::BeyondHistory);
+            }
             Outcome::WatchesUpdated { session, attachment, number, current, late_watches, rejected } => {
                 let late = late_watches.as_deref();
                 let is_here =
@@ -128,10 +139,7 @@ impl ApplyListener {
 
                 self.metrics.watches.left_out.inc_by(*rejected as u64);
                 if is_here && *rejected > 0 && self.unreplicated_watch_log.allows(&()) {
-                    tracing::warn!(
-                        %session, watches = rejected,
-                        "limit of replicated watches reached: these watches are lost if their client reconnects without listing them"
-                    );
+                    tracing::warn!(%session, watches = rejected, "{WATCHES_LEFT_OUT}");
                 }
             }
             &Outcome::ReconfigStarted { session, attachment } => {
@@ -149,6 +157,14 @@ impl ApplyListener {
             | Outcome::FeatureLevelRaised => {}
         }
     }
+}
+
+/// Whether an update has a persistent watch that is older than the history. The deletions in
+/// between were dropped while no member knew of the watch, so its `addWatch` must not succeed.
+fn is_beyond_history(machine: &Machine, command: &Command) -> bool {
+    let Action::UpdateWatches { changes, .. } = &command.action else { return false };
+    let mut added = changes.iter().filter(|change| change.is_set && !change.kind.is_one_shot());
+    added.any(|watch| watch.zxid < machine.history_pruned_to())
 }
 
 /// The result of a write for a client whose port reports an exceeded limit as `limit_code`.

@@ -6,7 +6,6 @@ use proto::request::{Create, Write};
 use proto::{Acl, MemberId, OpCode, Seq, SessionId, Text, Version, Zxid};
 
 use super::*;
-use crate::events::ReaderUpdate;
 use crate::session::ConnectionSlot;
 use crate::session::mailbox::{CloseReason, Delivery, Mailbox};
 
@@ -124,13 +123,17 @@ fn take(mailbox: &Mailbox) -> (Vec<Delivery>, Option<CloseReason>) {
 fn events(machine: &Machine, delivery: &Delivery) -> Vec<(i64, i32, String)> {
     let Delivery::MissedEvents(events) = delivery else { panic!("expected missed events, got {delivery:?}") };
     let mut found = Vec::new();
-    events.replay.clone().step(machine, usize::MAX, &mut |event| {
-        found.push((
-            event.id.map_or(-1, |id| id.zxid.to_wire()),
-            event.kind.to_wire(),
-            event.path.to_owned(),
-        ));
-    });
+    events
+        .replay
+        .clone()
+        .step(machine, usize::MAX, &mut |event| {
+            found.push((
+                event.id.map_or(-1, |id| id.zxid.to_wire()),
+                event.kind.to_wire(),
+                event.path.to_owned(),
+            ));
+        })
+        .unwrap();
     found
 }
 
@@ -168,7 +171,6 @@ fn connected_clients_receive_events_that_a_snapshot_skipped() {
     }
     take(&mailbox);
 
-    let zxid_before = fixture.machine.last_zxid();
     let before = i64::try_from(fixture.machine.last_zxid().get()).unwrap();
     let missed = [
         set("/data"),
@@ -192,14 +194,12 @@ fn connected_clients_receive_events_that_a_snapshot_skipped() {
         (before + 7, 1, "/parent/one"),
         (before + 7, 4, "/parent"),
     ];
-    let skip = ReaderUpdate::SkipTo(fixture.machine.last_zxid());
-    assert_eq!(deliveries[0], Delivery::ReaderUpdates(zxid_before, vec![skip]));
     assert_eq!(
-        events(&fixture.machine, &deliveries[1]),
+        events(&fixture.machine, &deliveries[0]),
         expected.map(|(zxid, kind, path)| (zxid, kind, path.to_owned()))
     );
     let next_seq = fixture.machine.session(session).unwrap().next_seq;
-    assert_eq!(deliveries[2..], [Delivery::SnapshotInstalled { next_seq }]);
+    assert_eq!(deliveries[1..], [Delivery::SnapshotInstalled { next_seq }]);
 
     // Triggered one-shot watches are gone, and the others remain.
     for write in [set("/data"), set("/again"), create("/short"), set("/quiet"), create("/never")] {

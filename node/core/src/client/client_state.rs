@@ -11,17 +11,16 @@ use consensus::LogLimiter;
 use machine::{Identities, Machine, WatchKind};
 use node_config::AuthConfig;
 use proto::request::{ConnectRequest, WatcherType};
-use proto::{Code, Id, SessionId, Text, Zxid};
+use proto::{Id, SessionId, Text, Zxid};
 
-use super::catch_up::CatchUpState;
+use super::catch_up::{CatchUpState, ResumePoint};
 use super::incoming::IncomingConnection;
 use crate::context::ServerContext;
 use crate::session::mailbox::{ConnectResponse, Mailbox};
-use crate::watch::{WatchReplicator, Watcher, kinds_of};
+use crate::watch::{WATCHES_LEFT_OUT, WatchReplicator, Watcher, kinds_of};
 use node_security::auth;
 use node_telemetry::metrics::Metrics;
 use node_telemetry::recorder::Recorder;
-use node_telemetry::recorder::connections::NoticeKind;
 
 /// A connected client, as requests and events see it.
 pub(super) struct ClientState {
@@ -45,17 +44,10 @@ pub(super) struct ClientState {
     pub(super) metrics: Arc<Metrics>,
     /// Records what happens to this client, for `corral explain`.
     pub(super) recorder: Arc<Recorder>,
-    /// The error for a watch beyond the memory limit.
-    limit_error: Code,
     /// Limits the log lines about each limit that clients reach.
     limit_log: LogLimiter<&'static str>,
     /// The watches of the replies that are being prepared: see [`Self::register_watches`].
     new_watches: Vec<(Text, WatchKind)>,
-    /// Whether the memory limit for watches was reached when the client last set some. If so, the
-    /// next watch checks the limit again.
-    watch_limit_reached: bool,
-    /// Whether the recorder knows that the memory limit has rejected a watch of this client.
-    has_rejected_watch: bool,
 }
 
 impl ClientState {
@@ -86,8 +78,9 @@ impl ClientState {
         }
         let opened_at =
             (request.session == SessionId::NONE).then(|| context.consensus.read(Machine::last_zxid));
-        let catch_up =
-            CatchUpState::new(has_reconnected, request.last_zxid, opened_at, context.config.infers_delivery);
+        let infers_delivery = context.config.infers_delivery;
+        let resume =
+            ResumePoint { session: session.session, named: request.last_zxid, opened_at, infers_delivery };
 
         Self {
             session: session.session,
@@ -101,15 +94,11 @@ impl ClientState {
             } else {
                 WatchReplicator::default()
             },
-            catch_up,
+            catch_up: CatchUpState::new(has_reconnected, resume),
             metrics: context.metrics.clone(),
             recorder: context.recorder.clone(),
-            limit_error: mailbox.limit_error,
             limit_log: context.client_limit_log.clone(),
             new_watches: Vec::new(),
-            // The first watch checks the memory limit.
-            watch_limit_reached: true,
-            has_rejected_watch: false,
         }
     }
 
@@ -158,33 +147,35 @@ impl ClientState {
     }
 
     /// Records the watch of a reply, for [`Self::register_watches`].
-    ///
-    /// # Errors
-    /// If the memory limit for watches is exceeded. The client then receives only this error.
-    pub(super) fn add_watch(&mut self, path: &Text, kind: WatchKind) -> Result<(), Code> {
-        if self.watch_limit_reached && !self.watcher.admit(path, kind) {
-            return Err(self.reject_watch());
-        }
+    pub(super) fn add_watch(&mut self, path: &Text, kind: WatchKind) {
         self.catch_up.watch_added();
         self.new_watches.push((path.clone(), kind));
-        Ok(())
     }
 
-    /// Reports that the memory limit has rejected a watch, and returns the error for the client.
-    pub(super) fn reject_watch(&mut self) -> Code {
-        if !std::mem::replace(&mut self.has_rejected_watch, true) {
-            self.recorder.notice(self.session, NoticeKind::WatchRejected);
+    /// Queues new watches for all members. One-shot watches stay local, as in ZooKeeper, while the
+    /// replicated table has no room for them.
+    pub(super) fn replicate_watches(
+        &mut self,
+        watches: impl IntoIterator<Item = (Text, WatchKind)>,
+        zxid: Zxid,
+    ) {
+        let has_room = self.watcher.may_replicate();
+        let mut left_out = 0;
+        for (path, kind) in watches {
+            if has_room || !kind.is_one_shot() {
+                let is_set = true;
+                self.watch_replicator.record(&path, kind, zxid, is_set);
+            } else {
+                left_out += 1;
+            }
         }
-        self.metrics.watches.refused.inc();
-        if self.limit_log.allows(&"watches") {
-            tracing::warn!(
-                session = %self.session, peer = %self.address,
-                "memory limit for watches reached: reads that set a watch are rejected. The clients of a \
-                 member may use a quarter of `corral.memoryMaxMiB` for watches, and one client half of \
-                 that. Raise the key, or find the clients with many watches: `corral sessions`"
-            );
+
+        if left_out > 0 {
+            self.metrics.watches.left_out.inc_by(left_out);
+            if self.limit_log.allows(&"watches") {
+                tracing::warn!(session = %self.session, peer = %self.address, "{WATCHES_LEFT_OUT}");
+            }
         }
-        self.limit_error
     }
 
     /// Records removed watches, so that all members know of them before the client gets its reply.
@@ -212,11 +203,12 @@ impl ClientState {
         if !self.new_watches.is_empty() {
             // Watches that were in the table before need no update: they have not been triggered
             // since they were replicated.
-            self.watch_limit_reached = !self.watcher.register(&mut self.new_watches);
-            for (path, kind) in self.new_watches.drain(..) {
-                let is_set = true;
-                self.watch_replicator.record(&path, kind, machine.last_zxid(), is_set);
+            let mut watches = std::mem::take(&mut self.new_watches);
+            self.watcher.register(&mut watches);
+            if !watches.is_empty() {
+                self.replicate_watches(watches.drain(..), machine.last_zxid());
             }
+            self.new_watches = watches;
         }
     }
 }

@@ -3,7 +3,7 @@ use std::io;
 
 use proto::jute::Malformed;
 use proto::jute::frame::InvalidLength;
-use proto::limits::{CLOSE_CONFIRMATION_TIMEOUT, CLOSE_TIMEOUT};
+use proto::limits::CLOSE_TIMEOUT;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -99,7 +99,7 @@ impl ConnectionEnd {
     pub(super) const fn is_slow_client(&self) -> bool {
         matches!(
             self,
-            Self::ClosedByServer(CloseReason::SlowReader | CloseReason::Stalled | CloseReason::BeyondHistory)
+            Self::ClosedByServer(CloseReason::SlowReader | CloseReason::Stalled | CloseReason::EventsDropped)
         )
     }
 }
@@ -122,23 +122,6 @@ pub(super) async fn close_socket(mut stream: impl ClientStream) {
     };
     // The socket is closed whether this succeeds or not.
     let _ = timeout(CLOSE_TIMEOUT, graceful_close).await;
-}
-
-/// Closes the sending side. Returns whether the client has closed its side in answer, which shows
-/// that it has read everything. A reset shows the opposite.
-pub(super) async fn close_with_confirmation(stream: &mut impl ClientStream) -> bool {
-    if stream.is_closed_by_client() {
-        return false;
-    }
-    let confirmation = async {
-        stream.shutdown().await.ok()?;
-        let socket = stream.socket()?;
-        discard_until_end(socket).await.ok()?;
-        // The socket keeps its peer until the peer has acknowledged our end. An end that comes
-        // before this acknowledgement is not an answer to ours.
-        Some(socket.peer_addr().is_err() && socket.take_error().ok()?.is_none())
-    };
-    timeout(CLOSE_CONFIRMATION_TIMEOUT, confirmation).await == Ok(Some(true))
 }
 
 async fn discard_until_end(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {

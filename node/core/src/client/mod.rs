@@ -46,8 +46,7 @@
 //!
 //! The client may have received events after that zxid, which should not be sent twice. The
 //! protocol has no acknowledgement, so [`delivery_ack`] infers how far the events have arrived, and
-//! the catch-up skips those. With `corral.closeConfirmsDelivery`, a stopping member also counts all
-//! events as received if the client answers its [`close`] of the socket by closing its own side.
+//! the catch-up skips those.
 //!
 //! # Backpressure
 //!

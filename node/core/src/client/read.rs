@@ -94,12 +94,13 @@ pub(super) fn answer(
         LocalRequest::Auth(auth) => add_credentials(client, config, &auth)?,
         LocalRequest::Sasl(checked) => Ok(continue_sasl(client, config, *checked)),
         LocalRequest::SetWatches(watches) => {
-            let zxid = restore_watches(machine, client, info.arrived.op, &watches, out)?;
+            let zxid = restore_watches(machine, client, info.arrived.op, &watches, out);
             out.push(Delivery::ListReply { xid, zxid });
             return outcome;
         }
         LocalRequest::AddWatch { path, recursive } => {
-            client.add_watch(&path, persistent_kind(recursive)).map(|()| Reply::NoError)
+            client.add_watch(&path, persistent_kind(recursive));
+            Ok(Reply::NoError)
         }
         LocalRequest::FindWatches { path, kind, remove } => {
             find_watches(machine, client, &path, kind, remove)
@@ -133,7 +134,9 @@ pub(super) fn answer(
         let identities = ReaderUpdate::Identities(Arc::from(&*client.identities));
         out.push(Delivery::ReaderUpdates(machine.last_zxid(), vec![identities]));
         traffic.set_users(&client.identities);
-        catch_up_after_login(machine, client, out);
+        if let Err(reason) = catch_up_after_login(machine, client, out) {
+            return ControlFlow::Break(reason);
+        }
     }
     outcome
 }
@@ -204,7 +207,7 @@ fn query(
     let result = machine.read(read, client.session, client.as_identities());
     count_read(read, &result, traffic);
     if let Some((path, kind)) = watch_of(read, &result) {
-        client.add_watch(path, kind)?;
+        client.add_watch(path, kind);
     }
     result
 }

@@ -38,6 +38,9 @@ impl RefusalLog {
             }
             ConnectionEnd::ClosedByServer(CloseReason::ReplyTooLarge) => Some("Reply too large"),
             ConnectionEnd::ClosedByServer(CloseReason::WatchLimit) => Some("Too many watches"),
+            ConnectionEnd::ClosedByServer(CloseReason::MemoryWait) => {
+                Some("Closing a waiting client, which keeps its session")
+            }
             ConnectionEnd::TlsHandshakeFailed(_) => Some("TLS connection failed"),
             _ if end.is_slow_client() => Some("Closing a slow client, which keeps its session"),
             _ => None,

@@ -1,4 +1,4 @@
-//! Defines a watch event, which is encoded once for all its recipients.
+//! Defines the event of one-shot watches, which is encoded once for all its recipients.
 
 use bytes::{Bytes, BytesMut};
 use machine::EventId;
@@ -23,12 +23,5 @@ impl Event {
         let mut frame = BytesMut::with_capacity(jute::reply::EVENT_BYTES + path.len());
         jute::reply::write_event(&mut frame, Some(id.zxid), id.kind, path);
         Self { id, frame: frame.freeze(), acl, path_hash: path_hash(path) }
-    }
-
-    /// Estimated memory. It includes the ACL, which the tree may drop at any time.
-    pub(super) fn bytes(&self) -> usize {
-        const ALLOCATIONS_BYTES: usize = 48;
-        let acl_bytes = self.acl.as_ref().map_or(0, |acl| size_of_val::<[Acl]>(acl));
-        ALLOCATIONS_BYTES + size_of::<Self>() + self.frame.len() + acl_bytes
     }
 }

@@ -1,7 +1,7 @@
 //! Carries the events of persistent watches from apply to any number of connections.
 //!
 //! Apply holds the write lock on the replica. If it handed each event to each watcher, 10,000
-//! watchers and a burst of writes would keep that lock for minutes. So apply stores an [`Event`]
+//! watchers and a burst of writes would keep that lock for minutes. So apply stores an event
 //! once, in the [queue](queues) of the watched path, and each connection reads the queues of its
 //! watches at its own pace:
 //!
@@ -28,9 +28,10 @@
 //!
 //! # Slow watchers
 //!
-//! Nothing waits for a reader. A queue is emptied when all its readers are idle, and all queues
-//! together have a memory limit, at which they drop their oldest events. A reader that still needs
-//! those continues in the history. If the history has dropped them too, its connection is closed.
+//! Nothing waits for a reader. An event takes about 24 bytes, which are freed when its last reader
+//! has passed it. All queues together have the [memory](crate::watch::WatchMemory) that the data
+//! leaves free, and at that limit the largest queue drops its oldest events. A reader that still
+//! needs those has its connection closed. Its client reconnects, and catches up like any other.
 
 mod dispatcher;
 mod event;
@@ -40,7 +41,7 @@ mod watcher_set;
 
 pub(crate) use event::Event;
 pub(crate) use queues::{EventQueues, Subscription, WatchedPath};
-pub(crate) use reader::{BeyondHistory, EventReader, QueuedEvents, ReaderUpdate};
+pub(crate) use reader::{EventReader, EventsDropped, ReaderUpdate};
 pub(crate) use watcher_set::WatcherSet;
 
 #[cfg(test)]

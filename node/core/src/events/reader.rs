@@ -4,8 +4,7 @@
 //! its own place, and a heap with a *cursor* for each queue that may have unread events. It takes
 //! the earliest cursor, and reads that queue up to where the next cursor begins. At the end of a
 //! queue it gives up the cursor and is *idle* there, until the dispatcher returns one for a new
-//! event. If a queue has dropped the next events, the reader finds them in the history.
-//! [`crate::events`] has the overview.
+//! event. [`crate::events`] has the overview.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -15,24 +14,19 @@ use std::task::Waker;
 
 use consensus::random::Hashing;
 use hashbrown::HashMap;
-use machine::{EventId, Machine, RecordedEvent};
-use proto::jute::reply::EVENT_BYTES;
-use proto::path::ancestors;
+use machine::{EventId, WatchEvent};
 use proto::{EventKind, Id, Zxid};
 
 use super::dispatcher::{Cursor, NewCursors, ReaderId};
 use super::queues::{Chunk, Found};
-use super::{Event, EventQueues, Subscription, WatchedPath};
-
-/// The cost of skipping an event that no watch covers, in bytes of a step's budget.
-const SKIPPED_EVENT_COST: usize = 8;
+use super::{EventQueues, Subscription, WatchedPath};
 
 /// A cursor at this place is read next.
 const BEFORE_ALL_EVENTS: EventId = EventId { zxid: Zxid::ZERO, ordinal: 0, kind: EventKind::Created };
 
-/// The history has dropped the next events of a reader.
+/// A queue has dropped the next events of a reader.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct BeyondHistory;
+pub(crate) struct EventsDropped;
 
 /// A change that takes effect between two transactions.
 #[derive(Debug, PartialEq)]
@@ -43,18 +37,6 @@ pub enum ReaderUpdate {
     Unsubscribe(WatchedPath),
     /// The client has logged in, and has these identities now.
     Identities(Arc<[Id]>),
-    /// A snapshot has skipped the transactions up to this one. A replay sends their events.
-    SkipTo(Zxid),
-}
-
-/// The next events of a reader.
-pub(crate) enum QueuedEvents {
-    /// There are none before the given place.
-    None,
-    /// These are next.
-    Some(EventBatch),
-    /// The queues have dropped them, so they must be read from the history.
-    Dropped,
 }
 
 /// Consecutive events of one queue.
@@ -64,8 +46,11 @@ pub(crate) struct EventBatch {
 }
 
 impl EventBatch {
-    pub(crate) fn events(&self) -> &[Arc<Event>] {
-        &self.chunk.events[self.range.clone()]
+    /// Passes each event with the hash of its path to `send`, for as long as that returns `true`.
+    pub(crate) fn send_while(&self, mut send: impl FnMut(WatchEvent<'_>, u32) -> bool) {
+        let Chunk { events, path_hashes } = &*self.chunk;
+        let mut path = String::new();
+        self.range.clone().all(|index| send(events.get(index, &mut path), path_hashes[index]));
     }
 }
 
@@ -155,7 +140,6 @@ impl EventReader {
                 }
             }
             ReaderUpdate::Identities(identities) => self.identities = identities,
-            ReaderUpdate::SkipTo(zxid) => self.advance_to(EventId::first_after(zxid)),
         }
     }
 
@@ -173,70 +157,35 @@ impl EventReader {
         self.has_cursors().then(|| self.queues.end())
     }
 
-    /// Returns the next events before `end`, which must have been applied before the last
-    /// [`Self::collect_cursors`]. The caller advances the reader past those that it sends.
-    pub(crate) fn next_before(&mut self, end: EventId) -> QueuedEvents {
-        let Some(watches) = &mut self.watches else { return QueuedEvents::None };
+    /// Returns the next events before `end`, if there are any. They must have been applied before
+    /// the last [`Self::collect_cursors`]. The caller advances the reader past those that it sends.
+    pub(crate) fn next_before(&mut self, end: EventId) -> Result<Option<EventBatch>, EventsDropped> {
+        let Some(watches) = &mut self.watches else { return Ok(None) };
 
-        while let Some(Cursor { first, watched }) = watches.take_cursor_before(end) {
-            let chunk = match self.queues.find(&watched, watches.id, self.next) {
+        while let Some(Cursor { watched, .. }) = watches.take_cursor_before(end) {
+            // A removed watch can leave a cursor behind.
+            let id = watches.id;
+            let Some(subscription) = watches.subscriptions_of(&watched).get_mut(&watched.path) else {
+                continue;
+            };
+            let chunk = match subscription.find(id, self.next) {
                 Found::End => continue,
                 Found::Chunk(chunk) => chunk,
-                Found::Dropped => {
-                    let first = first.max(self.next);
-                    watches.cursors.push(Reverse(Cursor { first, watched }));
-                    if first >= end {
-                        continue;
-                    }
-                    // No queue has an earlier event, so the history need not reach further back.
-                    self.next = first;
-                    return QueuedEvents::Dropped;
-                }
+                Found::Dropped => return Err(EventsDropped),
             };
 
             // The batch ends where another queue may have an event. If both have the same one, it
             // is sent from here.
             let other = watches.cursors.peek().map(|Reverse(other)| other.first.successor());
-            let position = |place| chunk.events.partition_point(|event| event.id < place);
-            let range = position(self.next)..position(other.map_or(end, |other| other.min(end)));
+            let range = chunk.events.position(self.next)
+                ..chunk.events.position(other.map_or(end, |other| other.min(end)));
 
-            watches.cursors.push(Reverse(Cursor { first: chunk.events[range.start].id, watched }));
+            watches.cursors.push(Reverse(Cursor { first: chunk.events.id(range.start), watched }));
             if !range.is_empty() {
-                return QueuedEvents::Some(EventBatch { chunk, range });
+                return Ok(Some(EventBatch { chunk, range }));
             }
         }
-        QueuedEvents::None
-    }
-
-    /// Passes the next events before `end` from the history to `send`, up to about `bytes` of
-    /// frames. Skipped events count against the same budget.
-    pub(crate) fn read_history(
-        &mut self,
-        machine: &Machine,
-        end: EventId,
-        mut bytes: usize,
-        mut send: impl FnMut(RecordedEvent<'_>),
-    ) -> Result<(), BeyondHistory> {
-        let Some(watches) = &self.watches else { return Ok(()) };
-        let mut roots = watches.subscriptions.iter().flat_map(|paths| paths.keys()).map(|path| &**path);
-        let events = machine.events_from(self.next, &mut roots).ok_or(BeyondHistory)?;
-
-        for event in events.take_while(|event| event.id < end) {
-            if bytes == 0 {
-                self.next = event.id;
-                return Ok(());
-            }
-
-            let mut cost = SKIPPED_EVENT_COST;
-            if watches.cover(event.id.kind, event.path) {
-                cost = EVENT_BYTES + event.path.len();
-                send(event);
-            }
-            bytes = bytes.saturating_sub(cost);
-        }
-
-        self.advance_to(end);
-        Ok(())
+        Ok(None)
     }
 }
 
@@ -245,25 +194,16 @@ impl PersistentWatches {
         &mut self.subscriptions[usize::from(watched.is_recursive)]
     }
 
-    /// Takes the first cursor, if it lies before `end`. A removed watch can leave a cursor behind,
-    /// which is dropped here.
+    /// Takes the first cursor, if it lies before `end`.
     fn take_cursor_before(&mut self, end: EventId) -> Option<Cursor> {
         while self.cursors.peek()?.0.first < end {
             let Reverse(cursor) = self.cursors.pop()?;
             let is_repeated = self.cursors.peek().is_some_and(|Reverse(next)| *next == cursor);
-            if !is_repeated && self.subscriptions_of(&cursor.watched).contains_key(&cursor.watched.path) {
+            if !is_repeated {
                 return Some(cursor);
             }
         }
         None
-    }
-
-    /// Whether one of the watches receives this event.
-    fn cover(&self, kind: EventKind, path: &str) -> bool {
-        let [persistent, recursive] = &self.subscriptions;
-        let mut roots = std::iter::once(path).chain(ancestors(path));
-        persistent.contains_key(path)
-            || (kind != EventKind::ChildrenChanged && roots.any(|root| recursive.contains_key(root)))
     }
 }
 

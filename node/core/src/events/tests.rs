@@ -2,16 +2,14 @@
 //!
 //! A [`Member`] applies random writes and appends their events to the queues. Each [`Client`]
 //! computes from its own watches which events it must get, and compares them with what its reader
-//! returns. Small queues drop events, so that slow readers must continue in the history.
+//! returns. Small queues drop events, and a reader must notice that.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Wake, Waker};
 
-use machine::{
-    Action, Command, ConnectionId, EntryFlags, EventId, HistoryLimits, Machine, Operation, Outcome,
-};
+use machine::{Action, Command, ConnectionId, EntryFlags, EventId, Machine, Operation, Outcome, WatchEvent};
 use proto::path::is_within;
 use proto::request::{Create, Write};
 use proto::{Acl, Attachment, EventKind, MemberId, OpCode, Seq, SessionId, Text, Version, Zxid};
@@ -36,7 +34,9 @@ impl Member {
         let Outcome::Opened { session, .. } = machine.apply(&command(open)).outcome else {
             panic!("no session")
         };
-        Self { machine, queues: Arc::new(EventQueues::new(queue_bytes)), session, seq: 0 }
+        let queues = Arc::new(EventQueues::default());
+        queues.set_limit(queue_bytes);
+        Self { machine, queues, session, seq: 0 }
     }
 
     /// Applies a write, and returns its events.
@@ -60,7 +60,7 @@ impl Member {
             }
         }
         for (id, path) in &events {
-            self.queues.append(id.kind, path, || Arc::new(Event::new(*id, path, None)));
+            self.queues.append(WatchEvent { id: *id, path, acl: None });
         }
         events
     }
@@ -110,15 +110,13 @@ struct Client {
     watches: BTreeSet<WatchedPath>,
     /// The events that it must still receive, in order.
     expected: VecDeque<EventId>,
-    /// How often it has read from the history instead of the queues.
-    history_steps: usize,
 }
 
 impl Client {
     fn new(member: &Member, waker: Waker) -> Self {
         let reader = EventReader::new(member.queues.clone(), Arc::from([]), waker);
         let (mailbox, watches, expected) = Default::default();
-        Self { reader, mailbox, watches, expected, history_steps: 0 }
+        Self { reader, mailbox, watches, expected }
     }
 
     /// Sets a watch, or removes it if the client has it.
@@ -144,25 +142,22 @@ impl Client {
     }
 
     /// Receives about this many events, or takes an update. Returns false if nothing is left.
-    fn step(&mut self, member: &Member, count: usize) -> Result<bool, BeyondHistory> {
+    fn step(&mut self, count: usize) -> Result<bool, EventsDropped> {
         let end_of_queues = self.reader.end_of_queues();
         let next_update = self.mailbox.front().map(|(zxid, _)| EventId::first_after(*zxid));
         let Some(end) = next_update.or(end_of_queues) else { return Ok(false) };
 
-        let mut receive = |id| assert_eq!(Some(id), self.expected.pop_front());
-        match self.reader.next_before(end) {
-            QueuedEvents::Some(batch) => {
-                for event in batch.events().iter().take(count) {
-                    receive(event.id);
+        match self.reader.next_before(end)? {
+            Some(batch) => {
+                let mut left = count;
+                batch.send_while(|event, _| {
+                    assert_eq!(Some(event.id), self.expected.pop_front());
                     self.reader.advance_to(event.id.successor());
-                }
+                    left -= 1;
+                    left > 0
+                });
             }
-            QueuedEvents::Dropped => {
-                self.history_steps += 1;
-                // The step is limited in bytes, and an event takes about 40.
-                self.reader.read_history(&member.machine, end, count * 40, |event| receive(event.id))?;
-            }
-            QueuedEvents::None => {
+            None => {
                 self.reader.advance_to(end);
                 self.mailbox.pop_front().into_iter().for_each(|(_, update)| self.reader.update(update));
             }
@@ -170,8 +165,8 @@ impl Client {
         Ok(true)
     }
 
-    fn read_all(&mut self, member: &Member) -> Result<(), BeyondHistory> {
-        while self.step(member, 1_000)? {}
+    fn read_all(&mut self) -> Result<(), EventsDropped> {
+        while self.step(1_000)? {}
         assert_eq!(self.expected, []);
         Ok(())
     }
@@ -180,12 +175,13 @@ impl Client {
 fn watcher_of_root(member: &Member, waker: Waker) -> Client {
     let mut client = Client::new(member, waker);
     client.toggle(member, "/", true);
-    client.read_all(member).unwrap();
+    client.read_all().unwrap();
     client
 }
 
 #[test]
 fn readers_of_any_pace_get_each_event_of_their_watches_once_and_in_order() {
+    let mut closed = 0;
     for (seed, queue_bytes) in (0..30).zip([0, 2_000, 1 << 20].into_iter().cycle()) {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut member = Member::new(queue_bytes);
@@ -202,30 +198,50 @@ fn readers_of_any_pace_get_each_event_of_their_watches_once_and_in_order() {
                     1..20 => client.toggle(&member, PATHS[random.usize(..PATHS.len())], random.bool()),
                     _ => {}
                 }
-                while random.u8(..=*slowness) == 0 && client.step(&member, random.usize(1..9)).unwrap() {}
+                while random.u8(..=*slowness) == 0 {
+                    match client.step(random.usize(1..9)) {
+                        Ok(true) => {}
+                        Ok(false) => break,
+                        Err(EventsDropped) => {
+                            assert!(queue_bytes < 1 << 20, "seed {seed}");
+                            *client = Client::new(&member, Waker::noop().clone());
+                            closed += 1;
+                        }
+                    }
+                }
             }
         }
 
-        clients.iter_mut().for_each(|(_, client)| client.read_all(&member).unwrap());
+        let open = clients.into_iter().filter_map(|(_, mut client)| client.read_all().ok().map(|()| client));
+        let _open: Vec<_> = open.collect();
         assert_eq!(member.queues.bytes(), 0, "seed {seed}: all events are read");
-        let uses_history = clients.iter().any(|(_, client)| client.history_steps > 0);
-        assert!(!uses_history || queue_bytes < 1 << 20, "seed {seed}");
     }
+    assert!(closed > 100, "only {closed} readers were too slow");
 }
 
 #[test]
-fn reader_fails_beyond_the_history_and_not_before() {
-    for (unread, expected) in [(100, Ok(())), (101, Err(BeyondHistory))] {
-        let mut member = Member::new(0);
-        member.machine.set_history_limits(HistoryLimits { changes: 100, ..HistoryLimits::default() });
+fn busy_queue_drops_its_own_events_and_no_others() {
+    let mut member = Member::new(100 << 10);
+    let [mut quiet, mut busy] = ["/zookeeper/quota", "/"].map(|path| {
         let mut client = Client::new(&member, Waker::noop().clone());
-        client.toggle(&member, "/zookeeper/quota", false);
-        client.read_all(&member).unwrap();
+        client.toggle(&member, path, false);
+        client
+    });
 
-        // These concern no watch, so the reader has not fallen behind.
-        (0..1_000).for_each(|_| drop(member.write(set("/"))));
-        (0..unread).for_each(|_| client.expect(&member.write(set("/zookeeper/quota"))));
-        assert_eq!(client.read_all(&member), expected, "{unread} events");
+    (0..1_000).for_each(|_| quiet.expect(&member.write(set("/zookeeper/quota"))));
+    (0..10_000).for_each(|_| busy.expect(&member.write(set("/"))));
+    assert_eq!([&mut quiet, &mut busy].map(|client| client.read_all()), [Ok(()), Err(EventsDropped)]);
+}
+
+#[test]
+fn readers_that_keep_up_take_no_memory_although_they_are_never_all_idle() {
+    let mut member = Member::new(usize::MAX);
+    let mut clients = [(); 2].map(|()| watcher_of_root(&member, Waker::noop().clone()));
+    for turn in 0..10_000 {
+        let events = member.write(set("/"));
+        clients.iter_mut().for_each(|client| client.expect(&events));
+        clients[turn % 2].read_all().unwrap();
+        assert!(member.queues.bytes() < 16 << 10, "{} bytes", member.queues.bytes());
     }
 }
 
@@ -251,7 +267,7 @@ fn queue_keeps_its_events_until_the_slowest_reader_has_read_them_or_is_gone() {
     let mut member = Member::new(1 << 20);
     let [mut fast, slow] = [(); 2].map(|()| watcher_of_root(&member, Waker::noop().clone()));
     fast.expect(&member.write(set("/")));
-    fast.read_all(&member).unwrap();
+    fast.read_all().unwrap();
 
     assert!(member.queues.bytes() > 0);
     drop(slow);

@@ -257,10 +257,10 @@ impl Registry {
         }
     }
 
-    /// Closes a connection that the session has left: its writes are rejected at apply.
-    pub(crate) fn write_fenced(&self, session: SessionId, attachment: Attachment) {
+    /// Closes the connection of this attachment, if it is here.
+    pub(crate) fn close_attached(&self, session: SessionId, attachment: Attachment, reason: CloseReason) {
         if let Some(attached) = self.state.lock().attached_session(session, attachment) {
-            attached.mailbox.close(CloseReason::SessionMoved);
+            attached.mailbox.close(reason);
         }
     }
 
@@ -500,7 +500,7 @@ mod tests {
         let (registry, mailbox, slot) = registry_with_connection();
         registry.session_attached(slot.id(), response(2));
         registry.session_closed(SESSION, Attachment::new(1), None, Zxid::new(5));
-        registry.write_fenced(SESSION, Attachment::new(1));
+        registry.close_attached(SESSION, Attachment::new(1), CloseReason::SessionMoved);
         assert_eq!(take(&mailbox).1, None);
 
         registry.session_closed(SESSION, Attachment::new(2), Some(Seq::new(4)), Zxid::new(6));

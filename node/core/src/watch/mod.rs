@@ -9,7 +9,7 @@
 //!   nothing. From it, any member can compute the events that a reconnecting client has missed.
 //!
 //! [`table`] is the local table, indexed by path and by connection. [`WatchManager`] owns it behind
-//! one lock, checks its memory limit, and turns changes into events. Each connection has a
+//! one lock, keeps it within its [`memory`], and turns changes into events. Each connection has a
 //! [`Watcher`], its handle for that table, and a [`WatchReplicator`], which collects what the
 //! replicated table must learn.
 //!
@@ -32,6 +32,8 @@
 //!
 //! # Other cases
 //!
+//! * The reply to `addWatch` waits for its update, because some libraries never list a persistent
+//!   watch again.
 //! * `removeWatches` has the opposite order: the update is applied first, and then the local table
 //!   changes and the client gets its reply. So a removed watch cannot return after a reconnect.
 //! * A snapshot replaces the state without applying its changes one by one.
@@ -42,9 +44,9 @@
 //! * A read-only session exists on this member only, so its watches are not replicated.
 
 mod idle_watchers;
-pub mod imported_deletions;
 mod kinds;
 mod manager;
+mod memory;
 mod pace;
 mod replicate;
 mod sent_events;
@@ -53,6 +55,6 @@ mod table;
 pub(crate) use idle_watchers::IdleWatchers;
 pub(crate) use kinds::{kinds_of, watch_of};
 pub(crate) use manager::{WatchManager, Watcher};
+pub(crate) use memory::WatchMemory;
 pub(crate) use pace::UpdatePace;
-pub(crate) use replicate::{WatchReplicator, WatchUpdate};
-pub(crate) use table::unshared_bytes;
+pub(crate) use replicate::{WATCHES_LEFT_OUT, WatchReplicator, WatchUpdate};

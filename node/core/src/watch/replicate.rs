@@ -2,7 +2,7 @@
 //!
 //! No read waits for this, but each update costs an fsync on all members. So changes are collected
 //! while an update is in flight, and while its [`pace`](super::pace) holds the next one back.
-//! Before a write, or before the reply to a removal, everything is proposed at once.
+//! Before a write, and for the reply to an `addWatch` or a removal, everything is proposed at once.
 use std::collections::VecDeque;
 
 use machine::{WatchChange, WatchKind};
@@ -11,6 +11,10 @@ use proto::limits::{
     WATCH_UPDATE_BYTES_MAX,
 };
 use proto::{ZnodePath, Zxid};
+
+/// The warning about one-shot watches that do not fit into the replicated table.
+pub(crate) const WATCHES_LEFT_OUT: &str = "limit of replicated watches reached: as in ZooKeeper, further \
+    one-shot watches are lost if their client reconnects without listing them";
 
 /// A watch update to propose.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -71,9 +71,9 @@ impl SentEvents {
         }
     }
 
-    /// Returns the remembered events.
-    pub(super) fn to_vec(&self) -> Vec<EventId> {
-        self.events.clone()
+    /// Returns whether an event is among the remembered ones.
+    pub(super) fn contains(&self, event: EventId) -> bool {
+        self.events.contains(&event)
     }
 
     const fn bytes(&self) -> u64 {
@@ -99,7 +99,7 @@ mod tests {
             let memory = SentEventsMemory::default();
             sent.reset(is_needed, &memory);
             events().into_iter().for_each(|event| sent.record(event, &memory));
-            assert_eq!(sent.to_vec(), events()[..remembered]);
+            assert_eq!(sent.events, events()[..remembered]);
         }
     }
 
@@ -115,6 +115,6 @@ mod tests {
 
         first.reset(false, &memory);
         second.record(events()[100], &memory);
-        assert_eq!((memory.bytes(), second.to_vec()), (0, Vec::new()));
+        assert_eq!((memory.bytes(), second.events), (0, Vec::new()));
     }
 }

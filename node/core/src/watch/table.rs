@@ -36,10 +36,6 @@ impl From<WatchKind> for Kind {
 
 impl Kind {
     pub(super) const ALL: [Self; 4] = [Self::Data, Self::Child, Self::Persistent, Self::Recursive];
-
-    const fn is_one_shot(self) -> bool {
-        matches!(self, Self::Data | Self::Child)
-    }
 }
 
 /// The connections that watch one path.
@@ -112,7 +108,7 @@ fn path_bytes(path: &str) -> u64 {
 }
 
 /// Estimates the bytes of a watch whose path no other connection watches.
-pub(crate) fn unshared_bytes(path: &str) -> u64 {
+fn unshared_bytes(path: &str) -> u64 {
     WATCH_BYTES + path_bytes(path)
 }
 
@@ -123,10 +119,6 @@ struct WatchedPaths {
     all: IncrementalMap<Arc<str>, (), Hashing>,
     /// Their [`unshared_bytes`].
     bytes: u64,
-    /// The most that `bytes` has been.
-    peak_bytes: u64,
-    /// Whether it has ever had a persistent or recursive watch.
-    has_subscribed: bool,
 }
 
 impl WatchedPaths {
@@ -140,7 +132,6 @@ impl WatchedPaths {
         }
 
         self.bytes += unshared;
-        self.peak_bytes = self.peak_bytes.max(self.bytes);
         WATCH_BYTES
     }
 
@@ -194,7 +185,6 @@ impl Table {
         self.bytes += node.queue_bytes();
 
         self.bytes += self.paths_mut(id).insert(path.clone());
-        self.paths_mut(id).has_subscribed |= !kind.is_one_shot();
         Some(path)
     }
 
@@ -204,21 +194,6 @@ impl Table {
             self.paths.resize_with(index + 1, WatchedPaths::default);
         }
         &mut self.paths[index]
-    }
-
-    /// Records that watches of these [`unshared_bytes`] have fired before the connection began.
-    pub(super) fn add_fired(&mut self, id: WatcherId, bytes: u64) {
-        self.paths_mut(id).peak_bytes += bytes;
-    }
-
-    /// Returns the most [`unshared_bytes`] that a connection has had.
-    pub(super) fn peak_bytes(&self, id: WatcherId) -> u64 {
-        self.paths.get(id as usize).map_or(0, |paths| paths.peak_bytes)
-    }
-
-    /// Returns whether a connection has ever had a persistent or recursive watch.
-    pub(super) fn has_subscribed(&self, id: WatcherId) -> bool {
-        self.paths.get(id as usize).is_some_and(|paths| paths.has_subscribed)
     }
 
     /// Returns all watches of a connection, in no particular order.

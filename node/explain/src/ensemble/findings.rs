@@ -322,9 +322,12 @@ fn check_resources(state: &MemberState, found: &mut Vec<Finding>) {
 
     if state.rejects_watches {
         let remedy = "Raise `corral.memoryMaxMiB`, or stop a client with many watches: \
-                      `corral sessions` counts them. Then restart \
-                      the applications whose watches were rejected.";
-        found.push(Finding::warning("watches", "has rejected watches for lack of memory", remedy));
+                      `corral sessions` counts them.";
+        found.push(Finding::warning(
+            "watches",
+            "has disconnected its largest watcher for lack of memory",
+            remedy,
+        ));
     }
 
     if has_slow_disk(state) {

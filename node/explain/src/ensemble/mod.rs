@@ -214,7 +214,7 @@ fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
     let (health, tone) = findings::health(state);
     // The upper 32 bits are the epoch. The difference between zxids of two epochs is not a number
     // of transactions.
-    let is_same_epoch = newest.get() >> 32 == state.zxid.get() >> 32;
+    let is_same_epoch = newest.epoch() == state.zxid.epoch();
     let lag = is_same_epoch.then(|| Cell::count(newest.get() - state.zxid.get()));
 
     vec![

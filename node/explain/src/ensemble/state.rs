@@ -71,7 +71,7 @@ pub(crate) struct MemberState {
     pub(super) disk_free: Option<u64>,
     pub(super) is_disk_low: bool,
     pub(super) is_disk_full: bool,
-    /// Whether the memory limit has recently rejected a watch.
+    /// Whether it has recently disconnected a watcher for lack of memory.
     pub(super) rejects_watches: bool,
 
     // Lost or diverged data.
@@ -182,7 +182,7 @@ impl MemberState {
             disk_free: disk.free_bytes,
             is_disk_low: disk.is_low,
             is_disk_full: disk.is_full,
-            rejects_watches: context.watches.rejects_watches(),
+            rejects_watches: context.watches.has_evicted_recently(),
             members_differ: status.members_differ(),
             diverged_peers: status.diverged_peers.into_iter().collect(),
             other_data: status.other_data.into_iter().collect(),

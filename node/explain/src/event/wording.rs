@@ -4,7 +4,7 @@
 //! sentence, adds evidence with `because`, and adds advice with `advise`. An event was *due* if an
 //! active watch matched the change. A *span* is the lifetime of one watch.
 use machine::WatchKind;
-use node_telemetry::recorder::connections::{ConnectionRecord, NoticeKind, SentEvent};
+use node_telemetry::recorder::connections::{ConnectionRecord, SentEvent};
 use proto::{MemberId, Zxid};
 
 use super::facts::{Facts, PathHistory};
@@ -153,7 +153,7 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
         }
         EventVerdict::NoWatch => {
             let text = format!("No event was due: the session had set no watch at {path}.");
-            with_causes_of_no_watch(facts, warning(text))
+            with_causes_of_no_watch(warning(text))
         }
         EventVerdict::NothingChanged => {
             let until = facts.history.until.map(|zxid| format!(" up to zxid {zxid}")).unwrap_or_default();
@@ -222,7 +222,7 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
             let unknown = Conclusion::unknown(format_args!(
                 "{known}, but the records do not have all watches that the session had"
             ));
-            with_causes_of_no_watch(facts, unknown.because(watch_evidence.chain(begin)))
+            with_causes_of_no_watch(unknown.because(watch_evidence.chain(begin)))
                 .advise("A one-shot watch may also have been used up by an earlier change.")
         }
         Doubt::NewestWatches(fired) => {
@@ -231,7 +231,7 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
                  a member about then, whose newest watches may not have been replicated"
             ));
             let unknown = unknown.because(describe_timeline(timeline).into_iter().chain(watch_evidence));
-            let Some(fired) = fired else { return with_causes_of_no_watch(facts, unknown) };
+            let Some(fired) = fired else { return with_causes_of_no_watch(unknown) };
             unknown.because(denial(facts, fired)).advise(format!(
                 "Its last known watch had fired by zxid {fired}. \
                  No event was due unless the client set it again."
@@ -274,17 +274,8 @@ fn denial(facts: &Facts<'_>, zxid: Zxid) -> Option<Evidence> {
 }
 
 /// Adds the usual reasons why a session has no watch.
-fn with_causes_of_no_watch(facts: &Facts<'_>, mut conclusion: Conclusion) -> Conclusion {
-    if let Some((member, notice)) =
-        facts.timeline.notices.iter().find(|(_, notice)| notice.kind == NoticeKind::WatchRejected)
-    {
-        let text = format!("Member {member} began to reject the session's watches for lack of memory.");
-        conclusion = conclusion.because([Evidence::recorded(notice.time, text)]).advise(
-            "Raise `corral.memoryMaxMiB`, and restart the application, so that it sets its watches again.",
-        );
-    }
-
-    let lost_with_member = "A member that dies loses the watches of its last milliseconds, \
+fn with_causes_of_no_watch(conclusion: Conclusion) -> Conclusion {
+    let lost_with_member = "A member that dies loses the one-shot watches of its last milliseconds, \
                             unless the client lists them when it reconnects.";
     conclusion
         .advise(format!("`getData` and `getChildren` set no watch if they fail. {CHROOT}"))

@@ -53,6 +53,8 @@ pub(crate) enum Cause<'a> {
     MemberFailed(Outage),
     /// The client sent nothing on an open connection for this many milliseconds.
     Silent(Millis),
+    /// The session had missed a deletion that its member no longer knew.
+    EventsLost,
     /// The member had not read the bytes that the client had sent.
     Unread,
     /// This member refused a connection from the client's address.
@@ -106,6 +108,7 @@ impl SessionVerdict<'_> {
                 Cause::Operator(_) => "ended_by_operator",
                 Cause::MemberFailed(_) => "member_failed",
                 Cause::Silent(_) => "silent",
+                Cause::EventsLost => "events_lost",
                 Cause::Unread => "unread",
                 Cause::Refused(..) => "refused",
                 Cause::ClosedByMember(_) => "closed_by_member",
@@ -149,6 +152,12 @@ fn find_cause<'a>(timeline: &'a Timeline, at: Moment, end: &'a SessionEnd) -> Re
     }
 
     let timeout = Millis::from(end.timeout_ms);
+    let mut losses =
+        timeline.notices.iter().filter(|(_, notice)| notice.kind == NoticeKind::DeletionForgotten);
+    if losses.any(|(member, notice)| *member == end.member && at.time - notice.time < timeout) {
+        return Ok(Cause::EventsLost);
+    }
+
     let last_connection = timeline.connection(end.attachment).map(|(_, record)| record);
 
     // An admin command must be ruled out first. Either the leader's record does that, or the

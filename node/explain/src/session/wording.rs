@@ -90,6 +90,11 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
 
     match *cause {
         Cause::Operator(operator) => (format!("{operator} ended it"), "Ask that operator."),
+        Cause::EventsLost => (
+            format!("its watches had missed more deletions than member {member} could tell it of"),
+            "Let the client read its events faster, or let it watch a smaller subtree. \
+             Or spread the job that deletes these znodes over more time.",
+        ),
         Cause::MemberFailed(Outage::Stalled(millis)) => failed("was paused", millis),
         Cause::MemberFailed(Outage::Silent(millis)) => failed("gave no answer", millis),
         Cause::MemberFailed(Outage::Leaderless(millis)) => failed("had not reached the leader", millis),
@@ -193,8 +198,8 @@ pub(crate) fn describe_timeline(timeline: &Timeline) -> Vec<Evidence> {
             NoticeKind::IncompleteCatchUp { since, .. } => {
                 format!("The history of member {member} did not reach back to zxid {since}.")
             }
-            NoticeKind::WatchRejected => {
-                format!("Member {member} began to reject its watches for lack of memory.")
+            NoticeKind::DeletionForgotten => {
+                format!("Member {member} no longer knew all deletions that the session had missed.")
             }
             NoticeKind::EndedByOperator { operator } => format!("{operator} asked to end the session."),
         };

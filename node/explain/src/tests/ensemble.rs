@@ -609,7 +609,8 @@ impl ModelEnsemble {
         self.write(Write::Delete { path: Text::from_static("/noise"), version: Version::ANY });
 
         let records = &mut *self.members[&member].0.connections();
-        records.notices.push(Notice { time: self.now, session, kind: NoticeKind::WatchRejected });
+        let kind = NoticeKind::IncompleteCatchUp { since: zxid, until: zxid };
+        records.notices.push(Notice { time: self.now, session, kind });
         records.refused.push(RefusedConnection {
             time: self.now,
             address: [10, 0, 0, 3].into(),

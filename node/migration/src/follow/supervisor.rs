@@ -21,7 +21,6 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use consensus::offline::{DataDirs, NewMember};
 use machine::{Machine, MachineBuilder};
 use node_config::ListenAddress;
-use node_core::imported_deletions;
 use node_server::server::Server;
 use parking_lot::Mutex;
 use proto::ClusterId;
@@ -318,17 +317,6 @@ impl Supervisor<'_> {
         let at = humantime::format_rfc3339_seconds(now).to_string();
         let process = &mut self.process;
         progress.has_ended = true;
-
-        // Keep ZooKeeper's last deletions for the watchers that reconnect. A joining member may
-        // lack the last transactions, but the deletions that it has seen are still valid.
-        if let Some(mirror) = &progress.mirror {
-            let until = match outcome {
-                Outcome::TakeOver => mirror
-                    .first_zxid(progress.connection.as_ref().map_or(0, |connection| connection.epoch))?,
-                Outcome::Join(_) => mirror.last_zxid(),
-            };
-            imported_deletions::write(&process.config.consensus.data_dir, &mirror.deletions(until))?;
-        }
 
         let state = match *outcome {
             Outcome::TakeOver => take_over(process, progress, member, builder, at)?,

@@ -20,7 +20,6 @@ use consensus::offline::{DataDirs, NewMember};
 use consensus::{ClusterProbe, ImportPeer, LogLimiter, durable};
 use indicatif::ProgressBar;
 use node_config::Config;
-use node_core::imported_deletions;
 use node_server::server::Server;
 use proto::peer::ImportPosition;
 use proto::{ClusterId, MemberId};
@@ -117,9 +116,6 @@ fn assume_role(role: Role, import: &Import<'_>, data: ServerData, config: &Confi
             import.convert(ServerData { accepted_epoch, ..data }, Some(member), config)
         }
         Role::Joiner(cluster) => {
-            // ZooKeeper's last deletions are kept for the watchers that reconnect.
-            let deletions = data.mirror.deletions(data.mirror.last_zxid());
-            imported_deletions::write(&config.consensus.data_dir, &deletions)?;
             member.join(cluster)?;
             // Within that epoch, another server's files may reach further than this member's.
             let seen = end_of_epoch(epoch_of(cluster)).max(data.mirror.last_zxid());

@@ -22,7 +22,6 @@ use consensus::offline::{DataDirs, NewMember};
 use indicatif::ProgressBar;
 use machine::Machine;
 use node_config::{Config, LocalHost, ZooKeeperConfig, container};
-use node_core::imported_deletions;
 use zookeeper_data::directory::{self, DIRECTORY, ServerData};
 
 use self::deferred::PendingImport;
@@ -146,7 +145,6 @@ impl Import<'_> {
         for chunk in (self.progress_bar)("writing", chunks.len() as u64).wrap_iter(chunks) {
             member.write(chunk)?;
         }
-        imported_deletions::write(&new.consensus.data_dir, &mirror.deletions(globals.last_zxid))?;
         seen_data::record(&member.state_dir(), mirror.last_zxid())?;
         member.finish(globals.cluster)?;
 

@@ -115,11 +115,7 @@ pub(super) fn corral_gauges(report: &Report<'_>) -> Vec<Gauge> {
             integer(status.purged),
             "Index of the last log entry removed by compaction",
         ),
-        gauge(
-            "corral_world_bytes",
-            integer(state.state_bytes),
-            "Estimated memory of znodes, sessions and watches",
-        ),
+        gauge("corral_world_bytes", integer(state.state_bytes), "Estimated memory of znodes and sessions"),
         gauge(
             "corral_client_buffer_bytes",
             count(report.client_buffer_bytes),

@@ -50,12 +50,13 @@ fn metrics() -> Metrics {
     watches.armed_of(WatchKind::Child).inc_by(2);
     watches.events_fired.inc_by(13);
     watches.replayed(CatchUpCause::Late).inc_by(14);
+    watches.condensed_catch_ups.inc_by(21);
     watches.incomplete_catch_ups.inc_by(15);
     watches.updates.inc_by(16);
     watches.updated_watches.inc_by(17);
     watches.unreplicated_watches.set(18);
     watches.left_out.inc_by(19);
-    watches.refused.inc_by(20);
+    watches.evictions.inc_by(20);
     watches.over_quota(true).inc_by(21);
 
     metrics.large_replies.inc_by(22);

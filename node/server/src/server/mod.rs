@@ -174,7 +174,7 @@ impl Server {
 
     /// The upper 32 bits of this member's last zxid.
     pub fn epoch(&self) -> u64 {
-        self.context.consensus.read(|machine| machine.last_zxid().get() >> 32)
+        self.context.consensus.read(|machine| machine.last_zxid().epoch())
     }
 
     /// Whether any znode has a TTL.

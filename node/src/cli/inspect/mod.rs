@@ -231,6 +231,13 @@ fn print_record(record: &Record, as_json: bool) {
         Record::History(history) => {
             ("change", history.zxid.to_string(), format!("{} znodes", history.changes.len()))
         }
+        Record::Deletions(record) => {
+            let name = match &record.scope {
+                machine::DeletionScope::Imported => "from ZooKeeper".to_owned(),
+                machine::DeletionScope::Watched(path, _) => path.to_string(),
+            };
+            ("deletions", name, format!("{} znodes", record.deletions.len()))
+        }
         Record::Watch(watch) => (
             "watch",
             watch.path.to_string(),

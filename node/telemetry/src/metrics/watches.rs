@@ -17,8 +17,10 @@ pub struct WatchMetrics {
     pub events_fired: Counter,
     /// Missed events that were sent later, by cause.
     replayed_by_cause: [Counter; CatchUpCause::ALL.len()],
-    /// Times that a client may have missed events, because the history did not reach back far
-    /// enough or had too many changes.
+    /// Times that a client has received only the last event of each znode, because the history did
+    /// not reach back far enough.
+    pub condensed_catch_ups: Counter,
+    /// Times that even those were not known. From feature level 4 on, the session has then expired.
     pub incomplete_catch_ups: Counter,
     /// Watch updates that this member has proposed.
     pub updates: Counter,
@@ -27,10 +29,10 @@ pub struct WatchMetrics {
     /// Added and removed watches that are not yet applied from the log. If this member were killed,
     /// clients that do not resend their watches would lose them.
     pub unreplicated_watches: Gauge,
-    /// Watches that did not fit into the replicated table. Every member counts all of them.
+    /// Watches that did not fit into the replicated table.
     pub left_out: Counter,
-    /// Watches rejected because the watches of this member's clients exceed their memory limit.
-    pub refused: Counter,
+    /// Connections that were closed because no memory was left for watches.
+    pub evictions: Counter,
     /// Writes over a soft quota, and over a hard one.
     quotas_exceeded_by_limit: [Counter; 2],
 }
@@ -98,8 +100,13 @@ impl WatchMetrics {
                 causes.into_iter().zip(&self.replayed_by_cause),
             ),
             Sample::count(
+                "corral_catch_ups_condensed",
+                "Times that a client beyond the history received only the last event of each znode",
+                &self.condensed_catch_ups,
+            ),
+            Sample::count(
                 "corral_catch_ups_not_whole",
-                "Times that a client may not have received all missed events",
+                "Times that a client missed a deletion that was no longer known, which expires its session",
                 &self.incomplete_catch_ups,
             ),
             Sample::count(
@@ -124,8 +131,8 @@ impl WatchMetrics {
             ),
             Sample::count(
                 "corral_watches_refused",
-                "Watches rejected because those of this member's clients exceed their memory limit",
-                &self.refused,
+                "Connections closed because no memory was left for watches, and they had the most",
+                &self.evictions,
             ),
             labelled_count(
                 "corral_quotas_exceeded",

@@ -110,16 +110,15 @@ pub enum NoticeKind {
         /// A hash of the event's path.
         path_hash: u32,
     },
-    /// A catch-up after `since` missed changes, because the history did not reach back that far.
+    /// A catch-up had only the last event of each znode in a range that the history lacked.
     IncompleteCatchUp {
         /// The start of the range of transactions.
         since: Zxid,
         /// The end of that range.
         until: Zxid,
     },
-    /// A watch was rejected because of the memory limit. Only a connection's first rejection is
-    /// recorded.
-    WatchRejected,
+    /// The session had missed a deletion that was no longer known, so this member expired it.
+    DeletionForgotten,
     /// An operator asked this member, as the leader, to end the session.
     EndedByOperator {
         /// The operator who issued the admin command.
@@ -309,7 +308,7 @@ impl HeapSize for Notice {
             NoticeKind::EndedByOperator { operator } => ALLOCATION_BYTES + operator.len(),
             NoticeKind::Withheld { .. }
             | NoticeKind::IncompleteCatchUp { .. }
-            | NoticeKind::WatchRejected => 0,
+            | NoticeKind::DeletionForgotten => 0,
         }
     }
 }

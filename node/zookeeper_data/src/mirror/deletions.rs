@@ -1,49 +1,30 @@
 //! Remembers ZooKeeper's most recent deletions, which leave no trace in its tree.
 //!
-//! After a migration, a member needs them to tell reconnecting watchers which znodes were deleted.
+//! They become part of the converted state, so that a member can tell reconnecting watchers which
+//! znodes were deleted during the switch.
 
-use std::collections::VecDeque;
-
-use machine::ImportedDeletions;
+use machine::{DeletionScope, EventId, Record, WatchEvent, is_readable};
 use proto::limits::IMPORTED_DELETIONS_BYTES_MAX;
-use proto::{ZnodePath, Zxid};
+use proto::{EventKind, Zxid};
 
 use super::Mirror;
 
-/// Estimated memory of a deletion besides its path.
-const DELETION_BYTES: usize = 64;
+impl Mirror {
+    /// Remembers the deletion of a znode that is still in the tree.
+    pub(super) fn log_deletion(&mut self, path: &str, zxid: Zxid) {
+        let previous = self.deletions.last_id().filter(|previous| previous.zxid == zxid);
+        let ordinal = previous.map_or(0, |previous| previous.ordinal + 1);
+        let id = EventId { zxid, ordinal, kind: EventKind::Deleted };
+        let acl = self.znodes.get(path).and_then(|znode| znode.acl.as_ref()).filter(|acl| !is_readable(acl));
+        self.deletions.push(WatchEvent { id, path, acl });
 
-/// All deletions after a zxid, oldest first.
-#[derive(Debug, Default)]
-pub(super) struct RecentDeletions {
-    since: Zxid,
-    deletions: VecDeque<(ZnodePath, Zxid)>,
-    bytes: usize,
-}
-
-impl RecentDeletions {
-    pub(super) fn since(since: Zxid) -> Self {
-        Self { since, ..Self::default() }
-    }
-
-    pub(super) fn push(&mut self, path: ZnodePath, zxid: Zxid) {
-        self.bytes += DELETION_BYTES + path.len();
-        self.deletions.push_back((path, zxid));
-
-        // Forget the oldest deletions beyond the limit.
-        while let Some((path, zxid)) =
-            self.deletions.pop_front_if(|_| self.bytes > IMPORTED_DELETIONS_BYTES_MAX)
-        {
-            self.bytes -= DELETION_BYTES + path.len();
-            self.since = zxid;
+        while self.deletions.bytes() > IMPORTED_DELETIONS_BYTES_MAX {
+            self.deletions.forget_oldest();
         }
     }
-}
 
-impl Mirror {
-    /// The most recent deletions, for the ensemble that begins with the zxid `until`.
-    pub fn deletions(&self, until: Zxid) -> ImportedDeletions {
-        let RecentDeletions { since, deletions, .. } = &self.deletions;
-        ImportedDeletions { since: *since, until, paths: deletions.iter().cloned().collect() }
+    /// The remembered deletions as records, in order.
+    pub(crate) fn deletion_records(&self) -> impl Iterator<Item = Record> {
+        self.deletions.records(DeletionScope::Imported).map(Record::Deletions)
     }
 }

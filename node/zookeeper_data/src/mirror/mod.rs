@@ -14,11 +14,10 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Bound::Excluded;
 
 use anyhow::{Result, ensure};
-use machine::RecordKey;
+use machine::{DeletionLog, RecordKey};
 use proto::{Acl, ArcSlice, SessionId, ZnodePath, Zxid};
 
 use crate::txn::{Effect, Txn};
-use deletions::RecentDeletions;
 use digest::TreeDigest;
 pub(crate) use znode::Znode;
 
@@ -44,7 +43,7 @@ pub struct Mirror {
     acls: HashSet<ArcSlice<Acl>>,
     last_zxid: Zxid,
     verification: Verification,
-    deletions: RecentDeletions,
+    deletions: DeletionLog,
 }
 
 /// The result of comparing the digest of the tree with that in ZooKeeper's transactions.
@@ -62,7 +61,7 @@ pub enum Verification {
 impl Mirror {
     /// A state without znodes, to be filled from the snapshot with this zxid.
     pub(crate) fn at(last_zxid: Zxid) -> Self {
-        Self { last_zxid, deletions: RecentDeletions::since(last_zxid), ..Self::default() }
+        Self { last_zxid, ..Self::default() }
     }
 
     /// The state of a new server.
@@ -222,8 +221,8 @@ impl Mirror {
     fn delete(&mut self, path: &ZnodePath, zxid: Zxid) {
         let Some(parent) = path.parent() else { return };
         self.update(parent, |parent| parent.pzxid = parent.pzxid.max(zxid));
+        self.log_deletion(path, zxid);
         self.remove_subtree(path);
-        self.deletions.push(path.clone(), zxid);
     }
 
     fn remove_subtree(&mut self, root: &ZnodePath) {

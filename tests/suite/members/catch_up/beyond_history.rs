@@ -1,20 +1,26 @@
 //! Tests persistent watchers that miss more changes than the history holds.
 //!
-//! The history keeps the recent changes, from which a member replays missed events. Older events
-//! must be inferred from the znodes, and some may be lost. So an idle watcher must not fall behind:
-//! its member records the watcher's progress in a log entry from time to time.
+//! The history keeps the recent changes, from which a member replays missed events. Of older
+//! changes, a watcher receives only the last event of each znode, or else its session expires. So
+//! an idle watcher must not fall behind: its member records the watcher's progress from time to
+//! time.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use harness::connection::ConnectRequest;
+use harness::op::flags::PERSISTENT;
 use harness::watches::Watch;
-use harness::{Op, wait};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, wait};
 
 use super::{Client, churn, create, start, watch_list};
 
 const TIMEOUT_MS: i32 = 600_000;
 const LINES: &str = "maxSessionTimeout=600000\nmaxClientCnxns=0";
 
-/// The metric that counts the catch-ups which may have lost events.
+/// The metric that counts the catch-ups with only the last event of each znode.
+const CONDENSED: &str = "corral_catch_ups_condensed";
+/// The metric that counts the catch-ups without even that.
 const LOSSES: &str = "corral_catch_ups_not_whole";
 /// The metric that counts log entries.
 const ENTRIES: &str = "proposal_count";
@@ -46,14 +52,81 @@ fn watchers_see_only_true_deletions_and_idle_ones_stay_within_the_history() {
     ensemble.kill(1);
     ensemble.start_all();
 
-    let check = |client: &mut Client, watch, expected: &[&str], losses| {
+    let check = |client: &mut Client, watch, expected: &[&str], condensed| {
         client.reconnect(&ensemble);
         assert_eq!(client.call(&watch_list(client, watch)), expected);
-        ensemble.wait_for_metric(1, LOSSES, losses);
+        ensemble.wait_for_metric(1, CONDENSED, condensed);
     };
     check(&mut idle, &watches[0], &["/quiet"], 0);
     check(&mut unconcerned, &watches[1], &[], 0);
     check(&mut concerned, &watches[2], &["/gone"], 1);
+    ensemble.wait_for_metric(1, LOSSES, 0);
+}
+
+/// Creates and deletes znodes with paths of 50 kB, which all differ early. The history holds 5,300
+/// such changes, and the older deletions about 330.
+fn churn_long_paths(ensemble: &Ensemble, parent: &str, numbers: Range<usize>) {
+    let mut writer = ensemble.open(1);
+    for number in numbers {
+        let path = format!("{parent}/{number}{}", "x".repeat(50_000));
+        let changes = Op::multi(&[Op::create(&path, b"", PERSISTENT), Op::delete(&path)]);
+        assert_eq!(writer.call(&changes).multi_errors()[0], 0);
+    }
+}
+
+#[test]
+fn watcher_gets_its_old_deletions_from_a_snapshot_or_expires_if_they_are_forgotten() {
+    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(3) };
+    let options = options.with_slow_elections().with_admin().with_config_line("corral.logMaxMiB=16");
+    let mut ensemble = Ensemble::start(&options.with_config_line(LINES));
+    create(&ensemble, &["/app", "/app/gone", "/app/set", "/jobs"]);
+    let watches = ["/app", "/jobs"].map(|path| [(Watch::Recursive, path)]);
+    let [mut cache, mut overtaken] = watches.map(|watch| Client::watching(&ensemble, TIMEOUT_MS, &watch));
+    [&mut cache, &mut overtaken].into_iter().for_each(|client| client.reconnect(&ensemble));
+    ensemble.stop(3);
+    ensemble.wait_for_leader();
+
+    let mut writer = ensemble.open(1);
+    for write in
+        [Op::set_data("/app/set", b"", -1), Op::delete("/app/gone"), Op::set_data("/app/set", b"", -1)]
+    {
+        assert_eq!(writer.call(&write).err, 0);
+    }
+    churn_long_paths(&ensemble, "/jobs", 0..3_200);
+    ensemble.start_member(3);
+    ensemble.wait_for_line(3, &["the state was replaced by a snapshot"]);
+    ensemble.wait_until_serving();
+
+    cache.reconnect_to(&ensemble, 3);
+    assert_eq!(cache.call(&watch_list(&cache, &watches[0])), ["/app/gone", "/app/set"]);
+    ensemble.wait_for_metric(3, LOSSES, 0);
+
+    // No reply may precede the expiry, because the client would take its zxid as seen.
+    overtaken.reconnect_to(&ensemble, 3);
+    overtaken.connection.send(&watch_list(&overtaken, &watches[1])).unwrap();
+    overtaken.connection.expect_disconnect();
+    let resume = ConnectRequest::resume(&overtaken.session, overtaken.last_zxid);
+    assert_eq!(Connection::connect(ensemble.address(2), &resume).1.session, 0);
+
+    ensemble.wait_for_metric(3, LOSSES, 1);
+    let id = format!("{:#x}", overtaken.session.session);
+    ensemble.wait_for_verdict(1, &["explain", "session", &id], "events_lost");
+}
+
+#[test]
+fn walk_of_a_large_subtree_finds_its_last_znode() {
+    let ensemble = start(LINES);
+    create(&ensemble, &["/app", "/jobs"]);
+    let mut writer = ensemble.open(1);
+    let creates: Vec<_> = (0..70_000).map(|n| Op::create(&format!("/app/{n:05}"), b"", PERSISTENT)).collect();
+    assert!(creates.chunks(1_000).all(|batch| writer.call(&Op::multi(batch)).multi_errors()[0] == 0));
+    let mut cache = Client::watching(&ensemble, TIMEOUT_MS, &[(Watch::Recursive, "/app")]);
+    cache.reconnect(&ensemble);
+
+    writer.call(&Op::set_data("/app/69999", b"", -1));
+    churn_long_paths(&ensemble, "/jobs", 0..2_800);
+    assert_eq!(cache.ping(), ["/app/69999"]);
+    ensemble.wait_for_metric(1, CONDENSED, 1);
 }
 
 #[test]

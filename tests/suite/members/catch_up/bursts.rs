@@ -1,8 +1,7 @@
 //! Tests that persistent watchers receive all events of a burst without delaying other clients.
 //!
-//! Live events wait in a bounded *event queue*. A watcher that falls behind its queue continues
-//! from the *history*, the longer record of recent changes. Beyond that, it is disconnected.
-//! `churn(.., n)` makes n × 1,000 changes.
+//! Live events wait in an *event queue* for each watched path. All queues share the memory that the
+//! data leaves free. `churn(.., n)` makes n × 1,000 changes.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -21,7 +20,7 @@ const TIMEOUT_MS: i32 = 600_000;
 const SLOW_CLIENTS_CLOSED: &str = "corral_slow_clients_closed";
 const BUSY: [(Watch, &str); 1] = [(Watch::Recursive, "/busy")];
 
-/// A member whose event queues hold 16 MiB.
+/// A member with the limit for 1 GiB.
 fn start_small() -> Ensemble {
     let ensemble =
         start(&format!("maxSessionTimeout={TIMEOUT_MS}\nmaxClientCnxns=0\ncorral.memoryMaxMiB=204"));
@@ -92,56 +91,61 @@ fn pings_are_answered_while_a_read_waits_for_the_end_of_a_large_session() {
 }
 
 #[test]
-fn paused_watcher_continues_from_the_history_and_then_from_its_queue() {
+fn paused_watcher_receives_more_events_than_the_history_holds() {
     let ensemble = start_small();
     let mut client = Client::watching(&ensemble, TIMEOUT_MS, &BUSY);
-    churn(&ensemble, "/busy", 300);
-    ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", 15 << 20..17 << 20);
+    churn(&ensemble, "/busy", 1_400);
+    ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", 1_300_000 * 16..1_400_000 * 24);
 
     client.connection.send(&Op::exists("/busy", false)).unwrap();
-    assert_eq!(events_before_reply(&mut client.connection), 300_000);
+    assert_eq!(events_before_reply(&mut client.connection), 1_400_000);
     ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", ..100_000);
     ensemble.wait_for_metric(1, SLOW_CLIENTS_CLOSED, 0);
 }
 
+/// The queues of this member hold about 200,000 events.
 #[test]
-fn paused_watcher_is_disconnected_and_counted_beyond_the_history() {
-    let ensemble = start_small();
-    let mut client = Client::watching(&ensemble, TIMEOUT_MS, &BUSY);
-    churn(&ensemble, "/busy", 1_400);
+fn full_queues_close_only_the_watcher_of_the_busiest_path_which_then_catches_up() {
+    let ensemble = start(&format!("maxSessionTimeout={TIMEOUT_MS}\ncorral.memoryMaxMiB=2"));
+    create(&ensemble, &["/busy", "/config"]);
+    let mut quiet = Client::watching(&ensemble, TIMEOUT_MS, &[(Watch::Recursive, "/config")]);
+    let mut busy = Client::watching(&ensemble, TIMEOUT_MS, &BUSY);
+    churn(&ensemble, "/config", 40);
+    churn(&ensemble, "/busy", 300);
+
+    assert_eq!(quiet.ping().len(), 40_000);
 
     let mut zxids = Vec::new();
-    while let Ok(Packet::Event { zxid, .. }) = client.connection.receive() {
+    while let Ok(Packet::Event { zxid, .. }) = busy.connection.receive() {
         zxids.push(zxid);
     }
     assert!(zxids.windows(2).all(|pair| pair[1] - pair[0] <= 1), "an event was skipped");
-    assert!((1..400_000).contains(&zxids.len()), "{} events", zxids.len());
     ensemble.wait_for_metric(1, SLOW_CLIENTS_CLOSED, 1);
-    ensemble.wait_for_line(1, &["fallen too far behind"]);
+    ensemble.wait_for_line(1, &["unread watch events exceed"]);
+
+    busy.reconnect(&ensemble);
+    assert_eq!(busy.ping().len(), 300_000);
 }
 
 #[test]
 fn late_event_follows_the_acl_and_the_identities_of_its_own_moment() {
-    // With the longer backlog, the events come from the history.
-    for thousands in [30, 200] {
-        let ensemble = start_small();
-        let mut client = Client::watching(&ensemble, TIMEOUT_MS, &BUSY);
-        let mut owner = ensemble.open(1);
-        owner.call(&Op::auth("digest", b"alice:secret"));
-        churn(&ensemble, "/busy", thousands);
+    let ensemble = start_small();
+    let mut client = Client::watching(&ensemble, TIMEOUT_MS, &BUSY);
+    let mut owner = ensemble.open(1);
+    owner.call(&Op::auth("digest", b"alice:secret"));
+    churn(&ensemble, "/busy", 30);
 
-        owner.call(&Op::create("/busy/open", b"", PERSISTENT));
-        assert_eq!(owner.call(&Op::set_acl("/busy/open", ALL_PERMISSIONS, "auth", "")).err, 0);
-        assert_eq!(owner.call(&Op::set_data("/busy/open", b"", -1)).err, 0);
-        assert_eq!(owner.call(&Op::set_acl("/busy/open", ALL_PERMISSIONS, "world", "anyone")).err, 0);
-        churn(&ensemble, "/busy", thousands);
+    owner.call(&Op::create("/busy/open", b"", PERSISTENT));
+    assert_eq!(owner.call(&Op::set_acl("/busy/open", ALL_PERMISSIONS, "auth", "")).err, 0);
+    assert_eq!(owner.call(&Op::set_data("/busy/open", b"", -1)).err, 0);
+    assert_eq!(owner.call(&Op::set_acl("/busy/open", ALL_PERMISSIONS, "world", "anyone")).err, 0);
+    churn(&ensemble, "/busy", 30);
 
-        // The login comes too late for the change of the data, so only the creation is reported.
-        client.connection.send(&Op::auth("digest", b"alice:secret")).unwrap();
-        client.connection.send(&Op::ping()).unwrap();
-        let events: usize = (0..2).map(|_| events_before_reply(&mut client.connection)).sum();
-        assert_eq!(events, 2 * thousands * 1_000 + 1);
-    }
+    // The login comes too late for the change of the data, so only the creation is reported.
+    client.connection.send(&Op::auth("digest", b"alice:secret")).unwrap();
+    client.connection.send(&Op::ping()).unwrap();
+    let events: usize = (0..2).map(|_| events_before_reply(&mut client.connection)).sum();
+    assert_eq!(events, 60_001);
 }
 
 #[test]

@@ -1,18 +1,17 @@
 //! Tests what a member takes as evidence that a client has received its events.
 //!
 //! The protocol has no acknowledgement, so after a reconnect a member repeats every event that is
-//! not *confirmed*. Three things confirm an event:
+//! not *confirmed*. Two things confirm an event:
 //!
 //! * The client presents a zxid that covers it.
 //! * The client still sends requests one session timeout after the event was due. This is the
 //!   inference that `corral.inferDelivery` enables.
-//! * With `corral.closeConfirmsDelivery`, the client closes in answer to a stopping member.
 
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 use harness::watches::{ReconnectBehavior, Watch};
-use harness::{Connection, Ensemble, Op, wait};
+use harness::{Ensemble, Op, wait};
 
 use super::{Client, create, start};
 
@@ -20,82 +19,48 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 const SHORT_TIMEOUT_MS: i32 = 5_000;
 const RECURSIVE: [(Watch, &str); 1] = [(Watch::Recursive, "/")];
 
-/// What a client does while its member stops.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reaction {
-    /// It reads to the end of the stream, and closes its side.
-    ReadsAndCloses,
-    /// It reads to the end, but the member hears nothing back, as with a stalled proxy.
-    NeverCloses,
-    /// It reads nothing, and closes its side only when it times out.
-    TimesOut,
+fn reconnect_with_list(ensemble: &Ensemble, client: &mut Client, watches: &[(Watch, &str)]) -> Vec<String> {
+    client.reconnect(ensemble);
+    client.call(&ReconnectBehavior::SetWatches2.request(client.last_zxid, watches.iter().copied()).unwrap())
 }
 
-impl Reaction {
-    fn perform(self, connection: &mut Connection) {
-        if self == Self::TimesOut {
-            std::thread::sleep(Duration::from_millis(700));
-        } else {
-            let error = std::iter::repeat_with(|| connection.receive()).find_map(Result::err).unwrap();
-            assert_eq!(error.kind(), ErrorKind::UnexpectedEof);
-        }
-        if self != Self::NeverCloses {
-            let _is_broken = connection.close_write();
-        }
-    }
-}
-
-/// Stops and starts the member. Returns the events that each client receives afterwards.
-fn events_after_a_restart<const N: usize>(config_line: &str, reactions: [Reaction; N]) -> [Vec<String>; N] {
-    let mut ensemble = start(config_line);
-    let mut clients = reactions.map(|_| Client::watching(&ensemble, 60_000, &RECURSIVE));
+/// A proxy closes both sides at once, whatever its client has read. An earlier release had a key
+/// that trusted such a close.
+#[test]
+fn close_in_answer_to_a_stopping_member_confirms_nothing() {
+    let mut ensemble = start("corral.closeConfirmsDelivery=true");
+    ensemble.wait_for_line(1, &["corral.closeConfirmsDelivery", "ignored"]);
+    let mut client = Client::watching(&ensemble, 60_000, &RECURSIVE);
     create(&ensemble, &["/before"]);
 
     std::thread::scope(|scope| {
-        for (client, reaction) in clients.iter_mut().zip(reactions) {
-            scope.spawn(move || reaction.perform(&mut client.connection));
-        }
+        scope.spawn(|| {
+            let error = std::iter::repeat_with(|| client.connection.receive()).find_map(Result::err).unwrap();
+            assert_eq!(error.kind(), ErrorKind::UnexpectedEof);
+            let _is_broken = client.connection.close_write();
+        });
         assert!(ensemble.stop(1).success());
     });
 
     ensemble.start_member(1);
     ensemble.wait_until_serving();
     create(&ensemble, &["/after"]);
-    clients.map(|mut client| reconnect_with_list(&ensemble, &mut client, &RECURSIVE))
-}
-
-fn reconnect_with_list(ensemble: &Ensemble, client: &mut Client, watches: &[(Watch, &str)]) -> Vec<String> {
-    client.reconnect(ensemble);
-    client.call(&ReconnectBehavior::SetWatches2.request(client.last_zxid, watches.iter().copied()).unwrap())
-}
-
-#[test]
-fn only_a_close_in_answer_to_a_stopping_member_confirms_the_events() {
-    let [closes, never_closes, times_out] = events_after_a_restart(
-        "corral.closeConfirmsDelivery=true",
-        [Reaction::ReadsAndCloses, Reaction::NeverCloses, Reaction::TimesOut],
-    );
-    assert_eq!(closes, ["/after"]);
-    assert_eq!(never_closes, ["/before", "/after"]);
-    assert_eq!(times_out, ["/before", "/after"]);
-}
-
-#[test]
-fn close_confirms_nothing_by_default_because_it_may_come_from_a_proxy() {
-    let [events] = events_after_a_restart("", [Reaction::ReadsAndCloses]);
-    assert_eq!(events, ["/before", "/after"]);
+    assert_eq!(reconnect_with_list(&ensemble, &mut client, &RECURSIVE), ["/before", "/after"]);
 }
 
 #[test]
 fn without_inference_only_the_zxid_of_the_client_counts() {
-    let lines = "corral.inferDelivery=false\ncorral.closeConfirmsDelivery=true";
-    let [events] = events_after_a_restart(lines, [Reaction::ReadsAndCloses]);
-    assert_eq!(events, ["/before", "/after"]);
+    assert_eq!(events_after_a_confirmation("corral.inferDelivery=false"), ["/before", "/after"]);
 }
 
 #[test]
 fn last_event_of_a_client_that_only_pings_is_confirmed() {
-    let ensemble = start("");
+    assert_eq!(events_after_a_confirmation(""), ["/after"]);
+}
+
+/// Returns the events that a client which only pings receives after a reconnect.
+fn events_after_a_confirmation(config_line: &str) -> Vec<String> {
+    let ensemble = start(config_line);
     let mut client = Client::watching(&ensemble, SHORT_TIMEOUT_MS, &RECURSIVE);
     let updates = || ensemble.metric(1, "corral_watch_reports");
     let updates_before = updates();
@@ -111,7 +76,7 @@ fn last_event_of_a_client_that_only_pings_is_confirmed() {
     // The log entry for the reconnect follows that update.
     client.reconnect(&ensemble);
     create(&ensemble, &["/after"]);
-    assert_eq!(client.ping(), ["/after"]);
+    client.ping()
 }
 
 #[test]

@@ -10,6 +10,7 @@
 //!
 //! ZooKeeper sends no missed events to persistent watches, so these tests always run Corral.
 
+mod added_watches;
 mod beyond_history;
 mod bursts;
 mod delivery;
@@ -90,8 +91,12 @@ impl Client {
 
     /// Resumes the session on a new connection. Unread packets of the old one are lost.
     fn reconnect(&mut self, ensemble: &Ensemble) {
+        self.reconnect_to(ensemble, 1);
+    }
+
+    fn reconnect_to(&mut self, ensemble: &Ensemble, member: usize) {
         let request = ConnectRequest::resume(&self.session, self.last_zxid);
-        let (connection, response) = Connection::connect(ensemble.address(1), &request);
+        let (connection, response) = Connection::connect(ensemble.address(member), &request);
         assert_eq!(response.session, self.session.session, "the session has expired");
         self.connection = connection;
     }

@@ -7,6 +7,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use harness::codes::DELETED;
+use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::watches::Watch;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, output_text, run_corral};
@@ -28,6 +30,8 @@ const DATA_FORMAT_4: (&str, &str) = ("0x14", "a87d3ca8e17449a9");
 const BLOB_FILES: (&str, &str) = ("0x15", "fc3f2497a1841d55");
 /// At feature level 3, with raised counters in the log.
 const LEVEL_3: (&str, &str) = ("0x16", "08a54dc6e85ca073");
+/// At feature level 4. Its history had room for eight changes, so a deletion has left it.
+const LEVEL_4: (&str, &str) = ("0x16", "ae2f032acb2c6262");
 
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("data/fixtures")
@@ -81,12 +85,25 @@ fn data_of_level_3_opens() {
     check_fixture("level-3", LEVEL_3);
 }
 
-fn check_fixture(fixture: &str, expected: (&str, &str)) {
-    if ServerKind::under_test().is_apache() {
-        return;
-    }
+/// The digest leaves out the deletion logs, so the fixture's session returns for its deletion.
+#[test]
+fn data_of_level_4_opens_with_its_old_deletion() {
+    let ensemble = check_fixture("level-4", LEVEL_4);
+    let resume = ConnectRequest {
+        last_zxid: 3,
+        timeout_ms: 30_000,
+        session: 0x0168_b9ca_b1c7_0003,
+        password: vec![67, 232, 200, 87, 208, 150, 116, 228, 175, 252, 32, 135, 167, 61, 152, 161],
+        read_only: Some(false),
+    };
+    let (mut client, _) = Connection::connect(ensemble.address(1), &resume);
+    assert_eq!(client.call_with_events(&Op::exists("/", false)).0, [(DELETED, "/gone".to_owned())]);
+}
 
-    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(1).on_disk());
+/// Returns the running member. ZooKeeper cannot read the fixtures, so this always runs Corral.
+fn check_fixture(fixture: &str, expected: (&str, &str)) -> Ensemble {
+    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(1) };
+    let mut ensemble = Ensemble::prepare(&options.on_disk());
     copy(&fixtures().join(fixture), &ensemble.directory(1).join("data"));
     let (zxid, digest) = digest(&ensemble, 1);
     assert_eq!((&*zxid, &*digest), expected);
@@ -100,6 +117,7 @@ fn check_fixture(fixture: &str, expected: (&str, &str)) {
         assert_eq!(read.data().0.as_deref(), Some(&*expected));
     }
     assert_eq!(client.call(&Op::create("/goes-on", b"", PERSISTENT)).err, 0);
+    ensemble
 }
 
 /// Writes a fixture of the current format. Each changed format gets a new fixture, because the
@@ -111,12 +129,13 @@ fn write(fixture: &Path) {
     let newest = i64::from(machine::FeatureLevel::NEWEST.number());
     ensemble.wait_for_metric(1, "corral_feature_level", newest);
 
-    let (mut client, _) = Connection::open(ensemble.address(1), 30_000);
+    let (mut client, session) = Connection::open(ensemble.address(1), 30_000);
+    client.call(&Watch::Recursive.set_request("/gone"));
+    client.call_with_events(&Op::create("/gone", b"x", PERSISTENT));
+    client.call_with_events(&Op::delete("/gone"));
     for number in 0..10 {
         client.call(&Op::create(&format!("/filled-{number}"), &znode_data(number), PERSISTENT));
     }
-    client.call(&Op::create("/filled-0/gone", b"x", PERSISTENT));
-    client.call(&Op::delete("/filled-0/gone"));
     client.call(&Op::create("/ephemeral", b"", EPHEMERAL));
     client.call(&Op::create("/large", &large_value(0, 10_000), PERSISTENT));
     client.call(&Op::create_container("/container"));
@@ -138,7 +157,7 @@ fn write(fixture: &Path) {
     for directory in ["log", "state"] {
         copy(&ensemble.directory(1).join("data").join(directory), &fixture.join(directory));
     }
-    eprintln!("{:?}", digest(&ensemble, 1));
+    eprintln!("{:?} {session:?}", digest(&ensemble, 1));
 }
 
 /// Returns zxid and digest of the state of a stopped member.

@@ -136,21 +136,3 @@ fn each_client_of_an_address_gets_its_verdict() {
         .map(|row| [&row["session"], &row["verdict"]]);
     assert_eq!(Vec::from_iter(verdicts.take(2)), [[served.as_str(), "sent"], [missed.as_str(), "waiting"]]);
 }
-
-#[test]
-fn watch_that_the_member_has_rejected_is_not_blamed_on_the_application() {
-    let ensemble = start(1, &["corral.memoryMaxMiB=16"]);
-    let (mut client, id, _) = open(&ensemble, 1, TIMEOUT_MS);
-    succeed(&mut client, &[create("/a")]);
-
-    let long = "x".repeat(10_000);
-    assert!(
-        (0..10_000)
-            .any(|number| client.call(&Watch::Persistent.set_request(&format!("/{long}{number}"))).err != 0)
-    );
-    assert_ne!(client.call(&Op::get_data("/a", true)).err, 0);
-    succeed(&mut client, &[set("/a")]);
-
-    let answer = expect(&ensemble, "/a", &id, "no_watch");
-    assert!(answer["advice"][0].as_str().unwrap().contains("corral.memoryMaxMiB"), "{answer:#}");
-}

@@ -5,11 +5,11 @@
 
 use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use harness::codes::{CREATED, NO_NODE};
+use harness::codes::NO_NODE;
 use harness::connection::{ConnectRequest, encode_request};
-use harness::op::flags::PERSISTENT;
+use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::tree::pipeline;
 use harness::watches::Watch;
 use harness::{Connection, Op, wait};
@@ -147,30 +147,49 @@ fn cache_that_pauses_in_its_catch_up_leaves_others_their_pipelines() {
 }
 
 #[test]
-fn all_granted_watches_are_restored_after_a_reconnect() {
-    let ensemble = start(1, "corral.memoryMaxMiB=560");
-    let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    let paths = (0..).map(|number| format!("/{number:060000}"));
-    let is_granted = |path: &String| client.call(&Op::exists(path, true)).err == NO_NODE;
-    let granted: Vec<_> = paths.take_while(is_granted).collect();
-    let seen = client.call(&create("/last")).zxid;
-
-    let (mut client, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, seen));
-    let paths: Vec<_> = granted.iter().map(String::as_str).collect();
-    succeed(&mut client, paths.chunks(3).map(|part| Op::set_watches(seen, [&[], part, &[]])));
-
-    let last = granted.last().unwrap();
-    assert_eq!(client.call_with_events(&create(last)).0, [(CREATED, last.clone())]);
-}
-
-#[test]
-fn endless_list_of_the_same_watches_is_refused() {
-    let ensemble = start(1, "corral.memoryMaxMiB=16");
+fn endless_list_of_the_same_watches_takes_no_endless_memory() {
+    let ensemble = start(1, "corral.memoryMaxMiB=4");
     let (_, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     let (mut client, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, 0));
-
     let list = Op::set_watches(0, [&[], &[&format!("/{:060000}", 0)], &[]]);
-    let is_closed = (0..400).any(|_| client.send(&list).is_err() || client.receive().is_err());
-    assert!(is_closed);
-    ensemble.wait_for_metric(1, "corral_watches_refused", 1);
+    succeed(&mut client, vec![list; 400]);
+
+    // The member has not kept the list, so it cannot tell which events a login would reveal.
+    assert_eq!(client.call(&Op::auth("digest", b"late:secret")).err, 0);
+    client.expect_disconnect();
+}
+
+/// The member does not read the holder's socket, and so cannot see that the holder is gone.
+#[test]
+fn lock_of_a_dead_client_ends_beside_slow_uploads() {
+    let ensemble = start(1, "corral.memoryMaxMiB=204\nmaxClientCnxns=0");
+    let mut observer = ensemble.open(1);
+    let write = encode_request(1, &Op::set_data("/", &vec![7; 900_000], -1));
+    let mut uploads: Vec<_> =
+        (0..120).map(|_| (Connection::open(ensemble.address(1), TIMEOUT_MS).0.into_stream(), 0)).collect();
+    uploads.iter().for_each(|(stream, _)| stream.set_nonblocking(true).unwrap());
+
+    // Each upload sends half of its write at once, and then enough not to count as stalled.
+    let start = Instant::now();
+    let mut upload = || {
+        let due = 450_000 + start.elapsed().as_millis() as usize * 20;
+        for (stream, sent) in &mut uploads {
+            *sent += stream.write(&write[*sent..due.min(write.len() - 1)]).unwrap_or(0);
+        }
+    };
+    wait::until("the uploads had filled the pools", || {
+        upload();
+        (ensemble.metric(1, "corral_client_buffer_bytes") > 48 << 20).then_some(())
+    });
+
+    let (mut holder, _) = Connection::open(ensemble.address(1), 4_000);
+    succeed(&mut holder, [Op::create("/lock", b"", EPHEMERAL)]);
+    holder.write(&write[..100_000]).unwrap();
+    drop(holder);
+
+    wait::until("the lock had ended", || {
+        upload();
+        (observer.call(&Op::exists("/lock", false)).err == NO_NODE).then_some(())
+    });
+    ensemble.wait_for_line(1, &["has waited for buffer memory"]);
 }

@@ -43,13 +43,7 @@ pub(super) const CONNECTIONS: Topic = Topic {
             &["corral.inferDelivery"],
             "`true`",
             "whether a reconnected client is spared events that have evidently arrived. Set `false` \
-             [for very slow clients](../develop/guarantees.md#when-events-can-be-lost)",
-        ),
-        row(
-            &["corral.closeConfirmsDelivery"],
-            "`false`",
-            "whether a client that answers the close of a stopping member has received all events. Set \
-             `true` only [without a proxy that closes both sides](../develop/guarantees.md#proxies)",
+             [for very slow clients](../develop/guarantees.md#what-the-protocol-cannot-do)",
         ),
         row(&["corral.keeperPort"], "none", "[port for ClickHouse](../evaluate/clickhouse.md), usually 9181"),
         row(

@@ -155,7 +155,7 @@ pub(super) const STORAGE: Topic = Topic {
         row(
             &["corral.memoryMaxMiB"],
             "[by available memory](sizing.md#memory-limit)",
-            "largest estimated size of znodes, sessions and watches in MiB; 0 for no limit. See [memory \
+            "largest estimated size of znodes and sessions in MiB; 0 for no limit. See [memory \
              limit](sizing.md#memory-limit)",
         ),
         row(

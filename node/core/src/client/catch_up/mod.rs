@@ -11,12 +11,13 @@
 //! 2. **Late watches.** The member that the client left may replicate the client's last watches
 //!    only after the reconnect, so step 1 may not know them. Their events are due when the watches
 //!    arrive, but not before step 1. They begin at the zxid that the client had seen when it left.
+//!    Only one-shot watches have such events, because `addWatch` is answered after replication.
 //!
 //! Many clients also list their watches in `setWatches` requests, as ZooKeeper expects. The
 //! events of a list are due before its reply, unless that is sent early, with the zxid 0. A list
 //! that comes before all other requests replaces the replicated watches: see [`watch_list`]. Late
 //! watches that a list covers need no step of their own. [`DeliveredEvents`] prevents an event from
-//! being sent twice.
+//! being sent twice, and [`resume_point`] decides after which zxid the events begin.
 //!
 //! Each step runs under one read lock on the replica: it puts the watches that remain into the
 //! watch table, and a [`Replay`](machine::Replay) up to the present zxid into the mailbox. So the
@@ -25,21 +26,19 @@
 //! ([`late_login`]).
 
 mod late_login;
+mod resume_point;
 mod watch_list;
-
-use std::ops::ControlFlow;
 
 use consensus::Consensus;
 use late_login::LateLogin;
-use machine::{DeliveredEvents, EventSearch, Machine, WatchKind};
-use proto::limits::CONNECTION_WATCH_BYTES_MIN;
+use machine::{DeliveredEvents, EventSearch, Machine};
+use proto::Zxid;
 use proto::request::SetWatches;
-use proto::{ZnodePath, Zxid};
+pub(super) use resume_point::ResumePoint;
 use watch_list::{ListedKinds, WatchList};
 
 use super::client_state::ClientState;
 use crate::session::mailbox::{CloseReason, Delivery, Mailbox};
-use crate::watch::{Watcher, unshared_bytes};
 use node_telemetry::metrics::CatchUpCause;
 
 /// Why missed events are due.
@@ -79,13 +78,7 @@ pub(super) struct CatchUpState {
     has_reconnected: bool,
     /// How far the catch-up has come.
     phase: Phase,
-    /// The last zxid that the client named in its connect request.
-    client_zxid: Zxid,
-    /// A list of watches with a lower zxid is stale.
-    lists_current_from: Zxid,
-    /// Whether events up to the session's replicated `received` zxid count as delivered, even if
-    /// `client_zxid` is older (`corral.inferDelivery`).
-    infers_delivery: bool,
+    resume: ResumePoint,
     /// Late watches whose events are not sent yet. Their number is bounded by what earlier members
     /// of the session may have in flight.
     late_watches: Vec<SetWatches>,
@@ -94,10 +87,6 @@ pub(super) struct CatchUpState {
     listed_kinds: ListedKinds,
     /// Whether an ACL has withheld a missed event.
     has_withheld_event: bool,
-    /// The estimated memory of the watches in the client's lists.
-    listed_bytes: u64,
-    /// The estimated memory of its replicated watches, when a list first hit the memory limit.
-    granted_bytes: Option<u64>,
     /// The events sent by the catch-up, for deduplication. Kept until the client sets a new watch.
     delivered: DeliveredEvents,
     /// The same events after the client has set a new watch. They still deduplicate the events of
@@ -117,26 +106,15 @@ enum Phase {
 }
 
 impl CatchUpState {
-    /// Creates the state of a connection whose client has named `client_zxid` in its connect
-    /// request, and has sent nothing else. A new session has the zxid that it was `opened_at`.
-    pub(super) fn new(
-        has_reconnected: bool,
-        client_zxid: Zxid,
-        opened_at: Option<Zxid>,
-        infers_delivery: bool,
-    ) -> Self {
+    /// Creates the state of a connection whose client has sent nothing but its connect request.
+    pub(super) fn new(has_reconnected: bool, resume: ResumePoint) -> Self {
         Self {
             has_reconnected,
             phase: if has_reconnected { Phase::LoggingIn } else { Phase::Done },
-            client_zxid,
-            // A list must not name 0, or less than its client has already named.
-            lists_current_from: opened_at.unwrap_or(client_zxid).max(Zxid::ZERO.next()),
-            infers_delivery,
+            resume,
             late_watches: Vec::new(),
             listed_kinds: ListedKinds::None,
             has_withheld_event: false,
-            listed_bytes: 0,
-            granted_bytes: None,
             delivered: DeliveredEvents::default(),
             delivered_to_old_watches: None,
         }
@@ -149,7 +127,7 @@ impl CatchUpState {
 
     /// Returns the last zxid that the client named in its connect request.
     pub(super) const fn client_zxid(&self) -> Zxid {
-        self.client_zxid
+        self.resume.named
     }
 
     /// Returns whether the next request may cause missed events, whatever it is.
@@ -179,7 +157,7 @@ impl CatchUpState {
     /// Returns the zxid for the reply to a list whose events reach up to `zxid`. If the connection
     /// broke before a late login, the client would take its withheld events as seen.
     pub(super) fn zxid_of_list_reply(&self, zxid: Zxid) -> Zxid {
-        if self.has_withheld_event && self.has_reconnected { zxid.min(self.client_zxid) } else { zxid }
+        if self.has_withheld_event && self.has_reconnected { zxid.min(self.resume.named) } else { zxid }
     }
 
     /// Records that the client has set a new watch. From now on it may list this watch too, at the
@@ -205,7 +183,7 @@ impl CatchUpState {
     /// requests of its list at the reconnect, and its application may set watches again before they
     /// are sent.
     fn delivered_to(&mut self, request: &SetWatches) -> &mut DeliveredEvents {
-        let is_from_reconnect = self.has_reconnected && request.relative_zxid == self.client_zxid;
+        let is_from_reconnect = self.has_reconnected && request.relative_zxid == self.resume.named;
         if is_from_reconnect { self.delivered_to_old_watches() } else { &mut self.delivered }
     }
 }
@@ -220,11 +198,9 @@ pub(super) fn catch_up_before_reply(machine: &Machine, client: &mut ClientState,
 
     match std::mem::replace(&mut client.catch_up.phase, Phase::Done) {
         Phase::LoggingIn => {
-            let client_zxid = client.catch_up.client_zxid;
-            let received = received_zxid(machine, client);
-            let mut search =
-                EventSearch::new(machine, client.watcher.recipient(), &mut client.catch_up.delivered);
-            add_known_watches(&mut search, &client.watcher, client_zxid, received, None);
+            let ClientState { catch_up: state, watcher, .. } = client;
+            let mut search = EventSearch::new(machine, watcher.recipient(), &mut state.delivered);
+            watcher.register_all(&search.add_replicated(&state.resume.of_replicated(machine, None)));
             out.extend(Delivery::missed_events(search.finish(), CatchUpCause::Attach));
         }
         Phase::Listing(list, _) => {
@@ -237,52 +213,50 @@ pub(super) fn catch_up_before_reply(machine: &Machine, client: &mut ClientState,
 }
 
 /// Sends the events of listed watches that the client may see only since this login.
-pub(super) fn catch_up_after_login(machine: &Machine, client: &mut ClientState, out: &mut Vec<Delivery>) {
-    if let Phase::Listing(_, late_login) = &mut client.catch_up.phase
-        && let Some(replay) =
-            late_login.replay(machine, client.watcher.recipient(), client.catch_up.lists_current_from)
-    {
-        out.extend(Delivery::missed_events(replay, CatchUpCause::SetWatches));
-    }
+pub(super) fn catch_up_after_login(
+    machine: &Machine,
+    client: &mut ClientState,
+    out: &mut Vec<Delivery>,
+) -> Result<(), CloseReason> {
+    let CatchUpState { phase: Phase::Listing(_, late_login), resume, .. } = &mut client.catch_up else {
+        return Ok(());
+    };
+    let replay = late_login.replay(machine, client.watcher.recipient(), resume.lists_current_from())?;
+    out.extend(replay.and_then(|replay| Delivery::missed_events(replay, CatchUpCause::SetWatches)));
+    Ok(())
 }
 
 /// Sends the missed events for a `setWatches` or `setWatches2` request, and runs both steps if they
-/// are due. Returns the zxid of the reply, or `Break` if the connection closes without one.
+/// are due. Returns the zxid of the reply.
 pub(super) fn restore_watches(
     machine: &Machine,
     client: &mut ClientState,
     op: i32,
     watches: &SetWatches,
     out: &mut Vec<Delivery>,
-) -> ControlFlow<CloseReason, Zxid> {
-    if !may_restore(machine, client, watches) {
-        client.metrics.watches.refused.inc();
-        // The client would take the zxid of a reply as seen, although it has received no events.
-        return ControlFlow::Break(CloseReason::WatchLimit);
-    }
-
+) -> Zxid {
     let kinds = ListedKinds::of(op);
     client.catch_up.listed_kinds = client.catch_up.listed_kinds.max(kinds);
     if kinds == ListedKinds::All {
         client.watcher.expect_late_watches(false);
     }
 
-    let list_start = received_zxid(machine, client).max(start_of_list(machine, client, watches));
+    let since = client.catch_up.resume.of_list(machine, watches);
     let first_list = match client.catch_up.phase {
         Phase::LoggingIn => Some(begin_list(machine, client, kinds, watches)),
         Phase::Listing(..) | Phase::Done => None,
     };
-    out.extend(search_listed_watches(machine, client, watches, list_start, first_list.as_ref()));
+    out.extend(search_listed_watches(machine, client, watches, since, first_list.as_ref()));
 
     // The list may continue, and a login may follow it.
     let phase = &mut client.catch_up.phase;
     if let Some(list) = first_list {
         let mut late_login = LateLogin::new(client.watcher.recipient().identities);
-        late_login.keep(watches, list_start);
+        late_login.keep(watches, since, &client.watcher);
         *phase = Phase::Listing(Box::new(list), late_login);
     } else if let Phase::Listing(list, late_login) = phase {
         list.extend(kinds, watches);
-        late_login.keep(watches, list_start);
+        late_login.keep(watches, since, &client.watcher);
     }
 
     send_events_of_late_watches(machine, client, out);
@@ -292,8 +266,7 @@ pub(super) fn restore_watches(
     // send its remaining lists with this zxid, and would lose the events that those watches missed
     // before it. So the reply does not exceed the zxid that the client named.
     let zxid = machine.last_zxid();
-    let reply_zxid = if client.catch_up.is_complete() { zxid } else { zxid.min(watches.relative_zxid) };
-    ControlFlow::Continue(reply_zxid)
+    if client.catch_up.is_complete() { zxid } else { zxid.min(watches.relative_zxid) }
 }
 
 /// Compares the first request of a list with the replicated watches of the session.
@@ -304,10 +277,9 @@ fn begin_list(
     watches: &SetWatches,
 ) -> WatchList {
     // A watch whose event the client has seen has ended, whatever the list says.
-    let client_zxid = client.catch_up.client_zxid;
     let known = machine
         .watches_of(client.session, None)
-        .filter(|(_, watch)| watch.fired.is_none_or(|event| event.zxid > client_zxid))
+        .filter(|(_, watch)| watch.fired.is_none_or(|event| event.zxid > client.catch_up.resume.named))
         .map(|(path, watch)| (path, watch.kind));
     WatchList::begin(known, kinds, watches)
 }
@@ -318,92 +290,31 @@ fn search_listed_watches(
     machine: &Machine,
     client: &mut ClientState,
     watches: &SetWatches,
-    list_start: Zxid,
+    since: Zxid,
     first_list: Option<&WatchList>,
 ) -> Option<Delivery> {
-    let received = received_zxid(machine, client);
-    let ClientState { session, catch_up: state, watcher, watch_replicator, metrics, .. } = client;
-    let client_zxid = state.client_zxid;
-    let current_from = state.lists_current_from;
+    let ClientState { session, catch_up: state, watcher, metrics, .. } = client;
+    let resume = state.resume;
     let mut search = EventSearch::new(machine, watcher.recipient(), state.delivered_to(watches))
-        .for_client_lists(current_from);
+        .for_client_lists(resume.lists_current_from());
 
     let mut cause = CatchUpCause::SetWatches;
     if first_list.is_some() && machine.watch_count_of(*session) > 0 {
-        add_known_watches(&mut search, watcher, client_zxid, received, first_list);
+        watcher.register_all(&search.add_replicated(&resume.of_replicated(machine, first_list)));
         if !search.is_empty() {
             cause = CatchUpCause::Attach;
         }
     }
 
     // The request may contain watches that were never replicated, and their events may be older.
-    watcher.register_all(&search.add_listed(watches, list_start), |path, kind| {
-        metrics.watches.armed_of(kind).inc();
-        watch_replicator.record(path, kind, machine.last_zxid(), true);
-    });
-    Delivery::missed_events(search.finish(), cause)
-}
+    let new_watches = watcher.register_all(&search.add_listed(watches, since));
+    let missed = Delivery::missed_events(search.finish(), cause);
 
-/// Returns whether the memory limit allows this list. A client whose list is refused loses its
-/// session unless another member has more memory. So it may always restore the watches that it was
-/// granted.
-fn may_restore(machine: &Machine, client: &mut ClientState, watches: &SetWatches) -> bool {
-    let state = &mut client.catch_up;
-    let listed = WatchKind::lists(watches).into_iter().flat_map(|(_, paths)| paths);
-    state.listed_bytes += listed.map(|path| unshared_bytes(path)).sum::<u64>();
-    if client.watcher.may_restore() {
-        return true;
+    for (_, kind) in &new_watches {
+        metrics.watches.armed_of(*kind).inc();
     }
-
-    // Computed once, because the listed watches are replicated too.
-    let granted = || machine.watches_of(client.session, None).map(|(path, _)| unshared_bytes(path)).sum();
-    let granted_bytes = *state.granted_bytes.get_or_insert_with(granted);
-    state.listed_bytes <= granted_bytes + CONNECTION_WATCH_BYTES_MIN
-}
-
-/// Returns the zxid up to which the client has evidently received all events. It is read as late as
-/// possible, because a member that stops replicates it while the client reconnects.
-fn received_zxid(machine: &Machine, client: &ClientState) -> Zxid {
-    if !client.catch_up.infers_delivery {
-        return Zxid::ZERO;
-    }
-    machine.session(client.session).map_or(Zxid::ZERO, |session| session.received)
-}
-
-/// Returns the zxid after which the persistent watches of a list have missed their events. A list
-/// that names 0 would otherwise receive the whole history, from before its session.
-fn start_of_list(machine: &Machine, client: &ClientState, watches: &SetWatches) -> Zxid {
-    let current_from = client.catch_up.lists_current_from;
-    if watches.relative_zxid != Zxid::ZERO {
-        return watches.relative_zxid;
-    }
-    if current_from > Zxid::ZERO.next() {
-        return current_from;
-    }
-
-    // The connect request has named no zxid either.
-    let persistent = machine.watches_of(client.session, None).filter(|(_, watch)| !watch.kind.is_one_shot());
-    persistent.map(|(_, watch)| watch.set_at).min().unwrap_or(machine.last_zxid())
-}
-
-/// Runs step 1: adds the replicated watches, except for those that `list` holds back.
-fn add_known_watches(
-    search: &mut EventSearch<'_>,
-    watcher: &Watcher,
-    client_zxid: Zxid,
-    received: Zxid,
-    list: Option<&WatchList>,
-) {
-    // The zxid after which the events of a watch count as missed.
-    let seen = |path: &ZnodePath, kind: WatchKind| match list {
-        Some(list) if list.holds_back(path, kind) => None,
-        Some(list) if list.proves_waiting(path, kind) => Some(client_zxid),
-        _ => Some(received.max(client_zxid)),
-    };
-
-    // These watches are replicated already.
-    watcher.register_all(&search.add_replicated(&seen), |_, _| {});
-    watcher.expect_replacements(search.fired().map(|path| unshared_bytes(path)).sum());
+    client.replicate_watches(new_watches, machine.last_zxid());
+    missed
 }
 
 /// Removes the watches that the client's list lacks, here and on all members.
@@ -438,14 +349,14 @@ fn send_events_of_late_watches(machine: &Machine, client: &mut ClientState, out:
         }
         let mut search =
             EventSearch::new(machine, client.watcher.recipient(), state.delivered_to_old_watches());
-        client.watcher.register_all(&search.add_late(&late), |_, _| {});
+        client.watcher.register_all(&search.add_late(&late));
         out.extend(Delivery::missed_events(search.finish(), CatchUpCause::Late));
     }
 }
 
-/// Counts what the catch-up keeps of the lists against the memory limit for watches.
-fn count_list_memory(client: &mut ClientState) {
-    let state = &mut client.catch_up;
+/// Counts what the catch-up keeps of the lists in the memory for watches.
+fn count_list_memory(client: &ClientState) {
+    let state = &client.catch_up;
     let kept = if let Phase::Listing(_, late_login) = &state.phase { late_login.bytes } else { 0 };
     let recorded =
         state.delivered.bytes() + state.delivered_to_old_watches.as_ref().map_or(0, DeliveredEvents::bytes);

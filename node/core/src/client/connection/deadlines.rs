@@ -28,6 +28,9 @@ enum Deadline {
     Stall,
     /// The member has stopped reading the client's socket, and must keep its session alive.
     Touch,
+    /// The member has not read the client's socket for its session timeout, because it has waited
+    /// for memory. The client may be dead, and only its reconnect can show that it is not.
+    MemoryWait,
     /// The client has waited for a write for half of its timeout, and sends no pings meanwhile.
     SlowWrite,
     /// A ping waits behind other requests, and its client would soon give up.
@@ -40,11 +43,12 @@ enum Deadline {
     Throttle,
 }
 
-const DEADLINES: [Deadline; 10] = [
+const DEADLINES: [Deadline; 11] = [
     Deadline::Lease,
     Deadline::Close,
     Deadline::Silence,
     Deadline::Stall,
+    Deadline::MemoryWait,
     Deadline::Touch,
     Deadline::SlowWrite,
     Deadline::KeepAlive,
@@ -87,8 +91,13 @@ impl Connection<'_> {
 
             (Deadline::Silence, _) => self.liveness.silent_at(),
             (Deadline::Stall, _) => self.liveness.stall_check_at(),
+            (Deadline::MemoryWait, _) => self.liveness.memory_wait_ends_at(),
             (Deadline::Touch, _) => self.liveness.touch_at(),
-            (Deadline::SlowWrite, _) if self.pipeline.in_flight_count() == 0 => None,
+            (Deadline::SlowWrite, _)
+                if self.pipeline.in_flight_count() == 0 && !self.awaits_added_watch() =>
+            {
+                None
+            }
             (Deadline::SlowWrite, _) => self.liveness.slow_write_at(),
             (Deadline::Throttle, _) => self.permits.retry_at().map(Instant::from_std),
             (Deadline::KeepAlive, _) => {
@@ -105,6 +114,7 @@ impl Connection<'_> {
             Deadline::Close => self.end_if_closing()?,
             Deadline::Silence => return Err(ConnectionEnd::SessionTimeout),
             Deadline::Stall => self.check_stall(now)?,
+            Deadline::MemoryWait => return Err(ConnectionEnd::ClosedByServer(CloseReason::MemoryWait)),
             Deadline::Touch => self.touch(),
             Deadline::SlowWrite => {
                 self.liveness.count_slow_write();

@@ -22,7 +22,7 @@ use crate::client::close::ConnectionEnd;
 use crate::client::pipeline::LocalRequest;
 use crate::client::read::count_read;
 use crate::overload::budget::PinnedValue;
-use crate::session::mailbox::{CloseReason, Delivery};
+use crate::session::mailbox::{CloseReason, Delivery, ReplayProgress};
 
 /// The outcome of an attempt to encode the next delivery.
 pub(super) enum EncodeStep {
@@ -61,7 +61,8 @@ impl Connection<'_> {
     /// stays at the front of the queue.
     fn encode_next(&mut self, now: Instant) -> Result<EncodeStep, ConnectionEnd> {
         let Some(next) = self.taken.front() else { return self.encode_last_events() };
-        let is_replaying = matches!(next, Delivery::MissedEvents(missed) if missed.has_begun);
+        let is_replaying =
+            matches!(next, Delivery::MissedEvents(missed) if missed.progress == ReplayProgress::Sending);
         if let Some(place) = next.place()
             && let Some(step) = self.encode_queued_events(place)?
         {
@@ -71,6 +72,8 @@ impl Connection<'_> {
         if self.must_hold_next() {
             // A closed connection does not wait: its client sees a connection loss.
             self.end_if_closing()?;
+            // A reply waits for the client's watches, so they do not wait for their pace.
+            self.replicate_all_watches();
             return Ok(EncodeStep::Blocked);
         }
 
@@ -164,7 +167,6 @@ impl Connection<'_> {
             }
             Delivery::InterleavedReply { zxid, result } => {
                 let (info, request) = self.pipeline.complete_read().ok_or(ConnectionEnd::ReplyOutOfOrder)?;
-                let result = result.unwrap_or_else(|| Err(self.client.reject_watch()));
                 if let LocalRequest::Read(read) = &request {
                     count_read(read, &result, &mut self.traffic);
                 }
@@ -184,9 +186,6 @@ impl Connection<'_> {
 
                 // The missed events go to the end of the queue, because it may hold older events.
                 self.catch_up(Due::LateWatches(*watches));
-
-                // A closed mailbox drops the missed events, so no zxid is known to be complete.
-                self.phase.set_final_zxid(None);
             }
             Delivery::SnapshotInstalled { next_seq } => {
                 // Such a write was applied or rejected before the snapshot. Its outcome is unknown.
@@ -273,9 +272,24 @@ impl Connection<'_> {
         self.on_watch_notices(notices)
     }
 
+    /// Returns whether the next delivery answers an `addWatch` that is not replicated yet. Some
+    /// libraries never list such a watch again, so it must outlive this member.
+    pub(super) fn awaits_added_watch(&self) -> bool {
+        match self.taken.front() {
+            // No other request has this reply.
+            Some(
+                Delivery::Reply { zxid, result: Ok(Reply::NoError), .. }
+                | Delivery::InterleavedReply { zxid, result: Ok(Reply::NoError) },
+            ) => self.client.watch_replicator.lacks_watch_before(zxid.next()),
+            _ => false,
+        }
+    }
+
     /// Returns whether the next delivery must wait, and all others with it.
     fn must_hold_next(&self) -> bool {
         match self.taken.front() {
+            // The session is about to expire.
+            Some(Delivery::MissedEvents(missed)) => missed.progress == ReplayProgress::Failed,
             // A session that its client has closed needs no watches.
             _ if self.phase.close_reason() == Some(CloseReason::ClosedByClient) => false,
             // A client whose write is answered may rely on its earlier watches.
@@ -288,7 +302,7 @@ impl Connection<'_> {
             Some(Delivery::InterleavedReply { zxid, .. }) if self.pipeline.completes_removal_next() => {
                 self.client.watch_replicator.lacks_watch_before(zxid.next())
             }
-            _ => false,
+            _ => self.awaits_added_watch(),
         }
     }
 

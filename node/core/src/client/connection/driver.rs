@@ -18,7 +18,7 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 use super::receive_window::ReceiveWindow;
 use super::tls_records::RecordWriter;
 use super::{Connection, Intake};
-use crate::client::close::{ConnectionEnd, close_with_confirmation, lift_unsent_limit};
+use crate::client::close::{ConnectionEnd, lift_unsent_limit};
 use crate::client::stream::ClientStream;
 use crate::overload::budget::Slice;
 
@@ -209,12 +209,4 @@ async fn finish(connection: &mut Connection<'_>, stream: &mut impl ClientStream,
     {
     }
     connection.propose_rest(end);
-
-    // A client that answers our close with its own has read all events. Tell all members so.
-    if let Some(zxid) = connection.confirmable_zxid()
-        && close_with_confirmation(stream).await
-    {
-        connection.client.watch_replicator.events_received(zxid);
-        connection.replicate_all_watches();
-    }
 }

@@ -1,24 +1,23 @@
 //! Sends the events that happen while the client is connected, each once and in order.
 //!
 //! Events of one-shot watches come from the *mailbox*, the connection's queue of replies. Those of
-//! persistent watches come from the [event queues](crate::events), or from the history if the
-//! client has fallen behind them. The connection's [`EventReader`] knows how far it has come in the
-//! order of all events. An event is *withheld* if the client may not read its znode.
+//! persistent watches come from the [event queues](crate::events). The connection's
+//! [`EventReader`] knows how far it has come in the order of all events. An event is *withheld* if
+//! the client may not read its znode.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use machine::{AclCheckCache, EventId, Identities, RecordedEvent, permits};
-use proto::limits::CONNECTION_TIME_SLICE;
+use machine::{AclCheckCache, EventId, Identities, WatchEvent, permits};
 use proto::{Acl, ArcSlice, Id, Permissions, Zxid};
 
 use super::deliveries::EncodeStep;
 use super::{Connection, Outbox};
 use crate::client::client_state::ClientState;
 use crate::client::close::ConnectionEnd;
-use crate::events::{BeyondHistory, Event, EventReader, QueuedEvents};
+use crate::events::{Event, EventReader, EventsDropped};
 use crate::session::mailbox::CloseReason;
-use node_telemetry::recorder::connections::{NoticeKind, path_hash};
+use node_telemetry::recorder::connections::NoticeKind;
 use node_telemetry::stats::ConnectionTraffic;
 
 impl Connection<'_> {
@@ -26,22 +25,20 @@ impl Connection<'_> {
     /// left.
     pub(super) fn encode_queued_events(&mut self, end: EventId) -> Result<Option<EncodeStep>, ConnectionEnd> {
         let batch = match self.reader.next_before(end) {
-            QueuedEvents::None => {
+            Ok(Some(batch)) => batch,
+            Ok(None) => {
                 self.reader.advance_to(end);
                 return Ok(None);
             }
-            QueuedEvents::Dropped => return self.encode_from_history(end).map(Some),
-            QueuedEvents::Some(batch) => batch,
+            Err(EventsDropped) => return Err(ConnectionEnd::ClosedByServer(CloseReason::EventsDropped)),
         };
 
         let (reader, mut sender) = self.event_sender();
-        for event in batch.events() {
-            if sender.outbox.space() == 0 {
-                break;
-            }
-            sender.send(event);
+        batch.send_while(|event, path_hash| {
+            sender.send_queued(event, path_hash);
             reader.advance_to(event.id.successor());
-        }
+            sender.outbox.space() > 0
+        });
 
         // Withheld events do not fill the outbox, and yet the pass must end.
         let counts = sender.counts;
@@ -64,29 +61,6 @@ impl Connection<'_> {
 
         let counts = sender.counts;
         self.count_events(counts);
-    }
-
-    /// Encodes one step's worth of events from the history.
-    fn encode_from_history(&mut self, end: EventId) -> Result<EncodeStep, ConnectionEnd> {
-        if !self.may_read_replica() {
-            return Ok(EncodeStep::Blocked);
-        }
-
-        let context = self.context;
-        let bytes = context.budget.replay_step_bytes.min(self.outbox.space());
-        let (reader, mut sender) = self.event_sender();
-        let result = context.consensus.read(|machine| {
-            if !machine.has_history() {
-                return Err(CloseReason::NoHistory);
-            }
-            let read = reader.read_history(machine, end, bytes, |event| sender.send_recorded(event));
-            read.map_err(|BeyondHistory| CloseReason::BeyondHistory)
-        });
-
-        let counts = sender.counts;
-        self.count_events(counts);
-        self.time_slice.spend(CONNECTION_TIME_SLICE);
-        result.map(|()| EncodeStep::Interrupted).map_err(ConnectionEnd::ClosedByServer)
     }
 
     fn event_sender(&mut self) -> (&mut EventReader, EventSender<'_>) {
@@ -142,8 +116,8 @@ impl EventSender<'_> {
         }
     }
 
-    fn send_recorded(&mut self, RecordedEvent { id, path, acl }: RecordedEvent<'_>) {
-        if self.admit(id, acl, path_hash(path)) {
+    fn send_queued(&mut self, WatchEvent { id, path, acl }: WatchEvent<'_>, path_hash: u32) {
+        if self.admit(id, acl, path_hash) {
             self.counts.bytes += self.outbox.push_event(Some(id.zxid), id.kind, path);
         }
     }

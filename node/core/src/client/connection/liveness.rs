@@ -13,6 +13,10 @@
 //! | no | yes | the client reads |
 //! | no | no | none is needed |
 //!
+//! In the last row, the member keeps a session alive without evidence. A wait for memory can take
+//! as long as other clients are slow, so the member closes a connection that has been held back for
+//! that reason for its whole timeout. A live client reconnects, and a dead one expires.
+//!
 //! Only this verdict ends the session of a connected client. However late the connection gets to
 //! its socket, the member never reports a whole timeout of silence before that verdict.
 //!
@@ -56,6 +60,8 @@ pub(super) struct Liveness {
     stall_checked_at: Instant,
     /// From when a write shows that the client reads steadily.
     steady_from: Instant,
+    /// Since when the client has been held back while the member waits for memory.
+    memory_wait_since: Option<Instant>,
 }
 
 impl Liveness {
@@ -69,6 +75,7 @@ impl Liveness {
             transfer: None,
             stall_checked_at: now,
             steady_from: now,
+            memory_wait_since: None,
         }
     }
 
@@ -87,6 +94,17 @@ impl Liveness {
         self.is_reading = is_reading;
         let awaits_client = self.is_write_blocked || (is_reading && is_within_frame);
         self.transfer = awaits_client.then(|| self.transfer.unwrap_or(Progress::new(now)));
+    }
+
+    /// Records whether the member waits for a memory pool. It follows [`Self::set_reading`].
+    pub(super) fn set_waiting_for_memory(&mut self, is_waiting: bool, now: Instant) {
+        self.memory_wait_since =
+            (is_waiting && !self.is_reading).then(|| self.memory_wait_since.unwrap_or(now));
+    }
+
+    /// When such a wait has held the client back for its session timeout.
+    pub(super) fn memory_wait_ends_at(&self) -> Option<Instant> {
+        Some(self.memory_wait_since? + self.timeout)
     }
 
     /// Records bytes from the client.
@@ -191,6 +209,29 @@ mod tests {
             let seconds = |at: Instant| (at - now).as_secs();
             assert_eq!(liveness.silent_at().map(seconds), silent_after);
             assert_eq!(liveness.touch_at().map(seconds), touched_after);
+        }
+    }
+
+    #[test]
+    fn wait_for_memory_ends_only_if_it_hides_the_client_for_a_whole_timeout() {
+        let start = Instant::now();
+        let mut liveness = Liveness::new(TIMEOUT, start);
+        // The second, whether the member reads, whether it waits, and the second of the close.
+        for (second, is_reading, is_waiting, ends_at) in [
+            (0, true, true, None),
+            (1, false, true, Some(9)),
+            (5, false, true, Some(9)),
+            (6, false, false, None),
+            (7, false, true, Some(15)),
+        ] {
+            let now = start + Duration::from_secs(second);
+            liveness.set_reading(is_reading, false, now);
+            liveness.set_waiting_for_memory(is_waiting, now);
+            assert_eq!(
+                liveness.memory_wait_ends_at().map(|at| (at - start).as_secs()),
+                ends_at,
+                "at {second}"
+            );
         }
     }
 

@@ -73,7 +73,7 @@ use super::request_permits::RequestPermits;
 use super::session_lease::SessionLease;
 use crate::context::ServerContext;
 use crate::events::EventReader;
-use crate::overload::budget::{LogShare, Priority, Slice, TimeSlice};
+use crate::overload::budget::{Account, LogShare, Priority, Slice, TimeSlice};
 use crate::session::ConnectionSlot;
 use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
 use node_telemetry::stats::{self, ConnectionTraffic};
@@ -381,12 +381,13 @@ impl<'a> Connection<'a> {
         let is_reading = wants_data && self.inbox.make_room();
         self.liveness.set_reading(is_reading, self.inbox.is_within_frame(), now);
 
-        let waits_for_resource = waits_for_slice
-            || self.waits_for_replica
-            || self.inbox.account.is_waiting()
-            || self.inbox.upload.is_waiting()
-            || self.outbox.account.is_waiting()
-            || self.log_share.is_waiting();
+        let waits_for_memory = [&self.inbox.account, &self.inbox.upload, &self.outbox.account]
+            .into_iter()
+            .any(Account::is_waiting);
+        self.liveness.set_waiting_for_memory(waits_for_memory, now);
+
+        let waits_for_resource =
+            waits_for_slice || waits_for_memory || self.waits_for_replica || self.log_share.is_waiting();
         let is_replaying =
             self.reader.has_cursors() || matches!(self.taken.front(), Some(Delivery::MissedEvents(_)));
         let is_delayed = waits_for_resource || is_replaying || self.pipeline.is_reconfig_started();

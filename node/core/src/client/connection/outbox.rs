@@ -157,7 +157,7 @@ impl Outbox {
         }
     }
 
-    /// Adds an event from the history, and returns its bytes.
+    /// Encodes an event, and returns its bytes.
     pub(in crate::client) fn push_event(&mut self, zxid: Option<Zxid>, kind: EventKind, path: &str) -> usize {
         let before = self.buffer.len();
         jute::reply::write_event(&mut self.buffer, zxid, kind, path);

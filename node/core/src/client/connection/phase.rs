@@ -6,17 +6,11 @@
 //! ```
 //!
 //! The *mailbox* is the connection's queue of replies and events. Once closed, it takes no more.
-//! A member that stops or is drained closes the mailbox at a known zxid, sends what is left, and
-//! closes its side of the stream. A client that closes its own side in answer has read everything.
-//! The member then replicates that zxid, and the client's next member sends only the events after
-//! it.
-//!
-//! But a proxy such as nginx closes both sides at once, whatever its client has read. No member can
-//! tell it from a client, so the close counts only with `corral.closeConfirmsDelivery`.
+//! A member that stops or is drained sends all replies and events so far, and then closes its side
+//! of the stream.
 
 use std::time::Duration;
 
-use proto::Zxid;
 use proto::limits::CLOSE_TIMEOUT;
 use tokio::time::Instant;
 
@@ -37,8 +31,6 @@ pub(super) enum Phase {
         reason: CloseReason,
         /// When the connection drops whatever is still unsent.
         until: Instant,
-        /// The zxid up to which the mailbox has received all events, if that is known.
-        final_zxid: Option<Zxid>,
     },
 }
 
@@ -55,14 +47,7 @@ impl Phase {
     pub(super) fn close(&mut self, reason: CloseReason, now: Instant) {
         if !self.is_closing() {
             let grace = if reason.drops_backlog() { Duration::ZERO } else { CLOSE_TIMEOUT };
-            *self = Self::Closing { reason, until: now + grace, final_zxid: None };
-        }
-    }
-
-    /// Records whether the closed mailbox has all events up to a zxid.
-    pub(super) const fn set_final_zxid(&mut self, zxid: Option<Zxid>) {
-        if let Self::Closing { final_zxid, .. } = self {
-            *final_zxid = zxid;
+            *self = Self::Closing { reason, until: now + grace };
         }
     }
 }
@@ -78,7 +63,7 @@ impl Connection<'_> {
     /// Enters the next phase, or ends the connection, if the socket has taken all that is due.
     pub(super) fn advance_phase(&mut self, now: Instant) -> Result<(), ConnectionEnd> {
         if self.phase == Phase::Leaving && self.pipeline.len() == 0 && self.has_sent_all() {
-            self.close_between_transactions(now);
+            self.close_after_events(now);
         }
 
         if self.has_sent_all() { self.end_if_closing() } else { Ok(()) }
@@ -106,9 +91,6 @@ impl Connection<'_> {
     pub(super) fn record_end(&mut self, end: &ConnectionEnd, has_unread_bytes: bool) {
         self.context.consensus.disconnected(self.client.session, self.session.attachment);
         self.traffic.set_end(end.cause(), end.to_string(), has_unread_bytes);
-        if !self.has_sent_all() || end.is_by_client() {
-            self.phase.set_final_zxid(None);
-        }
 
         self.time_slice = TimeSlice::new(&self.context.budget.threads);
         self.log_share.clear();
@@ -128,32 +110,16 @@ impl Connection<'_> {
         self.context.consensus.keep_until_applied(self.inbox.take_charge(&self.context.budget));
     }
 
-    /// The zxid up to which the client confirms its events, if it answers the member's close.
-    pub(super) fn confirmable_zxid(&self) -> Option<Zxid> {
-        let Phase::Closing { final_zxid, .. } = self.phase else { return None };
-        let is_useful = self.delivery_ack.has_unconfirmed_events();
-        final_zxid.filter(|_| self.context.config.close_confirms_delivery && is_useful)
-    }
-
     fn has_sent_all(&self) -> bool {
         self.taken.is_empty() && self.outbox.is_all_sent()
     }
 
-    /// Closes the mailbox under the replica's lock, so that it has all events up to a known zxid.
-    fn close_between_transactions(&mut self, now: Instant) {
+    /// Closes the mailbox behind the events of all transactions so far.
+    fn close_after_events(&mut self, now: Instant) {
         let reason =
             if self.mailbox.is_asked_to_leave() { CloseReason::Drained } else { CloseReason::Shutdown };
-        let zxid = self.context.consensus.read(|machine| {
-            // A mailbox that was closed earlier has dropped events.
-            let zxid = self.mailbox.is_open().then(|| machine.last_zxid());
-
-            // The queued events up to this zxid precede the close.
-            self.mailbox.extend([Delivery::ReaderUpdates(machine.last_zxid(), Vec::new())]);
-            self.mailbox.close(reason);
-            zxid
-        });
-
+        self.mailbox.extend([Delivery::ReaderUpdates(self.context.watches.last_zxid(), Vec::new())]);
+        self.mailbox.close(reason);
         self.take_deliveries(now);
-        self.phase.set_final_zxid(zxid.filter(|_| self.client.catch_up.is_complete()));
     }
 }

@@ -3,14 +3,19 @@
 //! A *replay* is a cursor into the history, which stands in for the events that a client has
 //! missed. The connection reads it in *steps* of a limited number of bytes, each under one read
 //! lock on the replica. After a step that leaves events over, it lets other connections run.
+//!
+//! If a replay cannot deliver even the last event of each znode, the connection proposes the expiry
+//! of its session. Nothing behind the replay is sent, because the client would take the zxid of a
+//! reply as seen, and the loss would go unnoticed after its next reconnect.
 
-use machine::{Machine, MissedEvent};
+use consensus::Proposal;
+use machine::{DeletionForgotten, Machine, MissedEvent};
 use proto::Zxid;
 use proto::limits::CONNECTION_TIME_SLICE;
 
 use super::Connection;
 use crate::client::close::ConnectionEnd;
-use crate::session::mailbox::{CloseReason, MissedEvents};
+use crate::session::mailbox::{CloseReason, MissedEvents, ReplayProgress};
 use node_telemetry::metrics::CatchUpCause;
 use node_telemetry::recorder::connections::{NoticeKind, path_hash};
 
@@ -21,12 +26,28 @@ impl Connection<'_> {
     /// Takes the next step of a replay. Returns whether the replay is finished.
     pub(super) fn replay(&mut self, missed: &mut MissedEvents) -> Result<bool, ConnectionEnd> {
         let context = self.context;
-        let divisor = if missed.has_begun { 1 } else { FIRST_STEP_DIVISOR };
+        let divisor = if missed.progress == ReplayProgress::Waiting { FIRST_STEP_DIVISOR } else { 1 };
         let bytes = context.budget.replay_step_bytes.div_ceil(divisor);
-        context
-            .consensus
-            .read(|machine| self.step(machine, missed, bytes))
-            .map_err(ConnectionEnd::ClosedByServer)?;
+
+        context.consensus.read(|machine| {
+            if !machine.has_history() {
+                return Err(ConnectionEnd::ClosedByServer(CloseReason::NoHistory));
+            }
+            if missed.are_live() && missed.replay.lacks_history(machine) {
+                return Err(ConnectionEnd::ClosedByServer(CloseReason::BeyondHistory));
+            }
+
+            missed.progress = ReplayProgress::Sending;
+            if self.step(machine, missed, bytes) == Err(DeletionForgotten) {
+                missed.progress = ReplayProgress::Failed;
+                self.expire_session();
+            } else if let Some(range) =
+                missed.replay.condensed_range().filter(|_| missed.replay.is_finished())
+            {
+                self.report_condensed(machine, range);
+            }
+            Ok(())
+        })?;
 
         // Watchers reconnect by the thousand, so even their first slices would add up to a pause.
         let is_finished = missed.replay.is_finished();
@@ -42,24 +63,18 @@ impl Connection<'_> {
         machine: &Machine,
         missed: &mut MissedEvents,
         bytes: usize,
-    ) -> Result<(), CloseReason> {
-        if !machine.has_history() {
-            return Err(CloseReason::NoHistory);
-        }
-        if missed.are_live() && missed.replay.lacks_history(machine) {
-            return Err(CloseReason::BeyondHistory);
-        }
-
+    ) -> Result<(), DeletionForgotten> {
         let Self { client, outbox, traffic, .. } = self;
-        let is_first_step = !std::mem::replace(&mut missed.has_begun, true);
-        if is_first_step && missed.cause == CatchUpCause::Late {
-            // Other watches, or the same ones set again, have fired since the reconnect.
-            missed.replay.skip(client.watcher.sent_events());
-        }
+        let is_late = missed.cause == CatchUpCause::Late;
 
         let mut count = 0;
         let mut sent_bytes = 0;
-        missed.replay.step(machine, bytes.min(outbox.space()), &mut |event: MissedEvent<'_>| {
+        let result = missed.replay.step(machine, bytes.min(outbox.space()), &mut |event: MissedEvent<'_>| {
+            // Another watch, or the same one set again, may have fired since the reconnect.
+            if is_late && event.id.is_some_and(|id| client.watcher.has_sent(id)) {
+                return;
+            }
+
             let zxid = event.id.map_or(Zxid::ZERO, |id| id.zxid);
             if event.is_withheld {
                 client.catch_up.event_withheld();
@@ -82,28 +97,34 @@ impl Connection<'_> {
             self.delivery_ack.event_encoded();
         }
         client.metrics.watches.replayed(missed.cause).inc_by(count as u64);
-
-        if let Some((since, until)) = missed.replay.possible_loss()
-            && missed.replay.is_finished()
-        {
-            self.report_possible_loss(machine, since, until);
-        }
-        Ok(())
+        result
     }
 
-    /// Reports that the history lacks changes between these zxids, so that events may be lost.
-    fn report_possible_loss(&self, machine: &Machine, since: Zxid, until: Zxid) {
+    /// Proposes the end of a session that has missed a deletion which no member knows any more.
+    fn expire_session(&self) {
         let session = self.client.session;
         self.context.metrics.watches.incomplete_catch_ups.inc();
+        self.context.recorder.notice(session, NoticeKind::DeletionForgotten);
+        tracing::warn!(
+            %session, peer = %self.client.address,
+            "history does not cover all missed events: expiring the session, so that its client reads its znodes again"
+        );
+        self.context
+            .consensus
+            .propose(Proposal::ExpireSession { session, attachment: self.session.attachment });
+    }
+
+    /// Reports that the client has received only the last event of each znode between these zxids.
+    fn report_condensed(&self, machine: &Machine, (since, until): (Zxid, Zxid)) {
+        let session = self.client.session;
+        self.context.metrics.watches.condensed_catch_ups.inc();
         self.context.recorder.notice(session, NoticeKind::IncompleteCatchUp { since, until });
 
-        // No warning for zxids of an earlier epoch, the upper half of ZooKeeper's zxids: the
-        // history never covers ZooKeeper's transactions.
-        let is_same_epoch = since.get() >> 32 == machine.last_zxid().get() >> 32;
-        if is_same_epoch {
+        if !machine.feature_level().logs_deletions() {
+            self.context.metrics.watches.incomplete_catch_ups.inc();
             tracing::warn!(
                 %session, %since,
-                "history does not cover all missed events: persistent watches receive only those visible in the tree"
+                "history does not cover all missed events: the client may lack deletions. `corral level raise` prevents this"
             );
         }
     }

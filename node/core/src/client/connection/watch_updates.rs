@@ -2,9 +2,9 @@
 //!
 //! The connection collects these changes, and proposes them in one log entry, a *watch update*. An
 //! update normally waits for its time ([`UpdatePace`]), so that many share an fsync. But all
-//! changes are proposed at once before a write, for a removal, and when the connection ends. An
-//! update also carries the zxid up to which the client has received its events. See
-//! `docs/internals/watches.md`.
+//! changes are proposed at once before a write, for an `addWatch` or a removal, and when the
+//! connection ends. An update also carries the zxid up to which the client has received its events.
+//! See `docs/internals/watches.md`.
 
 use consensus::Proposal;
 use tokio::time::Instant;
@@ -81,23 +81,21 @@ impl Connection<'_> {
     /// Applies what apply reports about this connection's watches. Returns whether a request that
     /// removes a watch has waited for that.
     pub(super) fn on_watch_notices(&mut self, notices: Vec<WatchNotice>) -> bool {
-        let replicator = &mut self.client.watch_replicator;
         let mut has_changes = false;
         for notice in notices {
             match notice {
                 WatchNotice::Set(path, kind, zxid) => {
-                    let is_set = true;
-                    replicator.record(&path, kind, zxid, is_set);
+                    self.client.replicate_watches([(path, kind)], zxid);
                     self.client.catch_up.watch_added();
                     has_changes = true;
                 }
                 WatchNotice::Removed(path, kind, zxid) => {
                     let is_set = false;
-                    replicator.record(&path, kind, zxid, is_set);
+                    self.client.watch_replicator.record(&path, kind, zxid, is_set);
                     has_changes = true;
                 }
                 WatchNotice::PersistentEnded => self.client.catch_up.persistent_watch_removed(),
-                WatchNotice::UpdateApplied(number) => replicator.applied(number),
+                WatchNotice::UpdateApplied(number) => self.client.watch_replicator.applied(number),
             }
         }
 

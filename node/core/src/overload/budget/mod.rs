@@ -41,6 +41,9 @@
 //! pool for uploads if that takes long. A value in a reply counts only after a write has replaced
 //! it ([`pinned_values`]), and other data that replies share counts once ([`shared_chunks`]).
 //!
+//! **No wait hides a dead client.** A connection that is not read for its whole session timeout,
+//! because it waits for a pool, is closed.
+//!
 //! Apply cannot wait. So the replies that it adds, and the values that it replaces, may overdraw
 //! their pool. The connections that hold the most are closed then, and their clients keep their
 //! sessions. [Events](crate::events) have a limit of their own, and never queue for a pool.
@@ -92,8 +95,6 @@ pub struct ClientBudget {
     pub replies: Arc<Pool>,
     /// The values in those replies.
     pub(crate) pinned_values: Arc<PinnedValues>,
-    /// The limit of the event queues.
-    pub(crate) event_queue_bytes: usize,
     /// Writes, from their proposal until they are answered.
     pub(crate) log: Arc<Pool>,
     /// The threads that serve clients. Each has one busy connection at a time.
@@ -129,7 +130,6 @@ impl ClientBudget {
             uploads: memory(2 * bytes),
             pinned_values: Arc::new(PinnedValues::new(&replies)),
             replies,
-            event_queue_bytes: bytes,
             log: Arc::new(Pool::new(WRITES_IN_FLIGHT_BYTES_MAX.min(bytes), SMALL_WRITE_BYTES_MAX)),
             threads: Arc::new(Pool::new(threads, 0)),
             wide_windows: Semaphore::new(bytes / POOL_BYTES_PER_WIDE_WINDOW),

@@ -33,14 +33,20 @@ pub enum CloseReason {
     /// The client needs its missed events while a snapshot replaces the history.
     #[error("a snapshot is being installed, so missed events cannot be sent now")]
     NoHistory,
-    /// The client's next events have left the history while it was connected.
-    #[error("client or member has fallen too far behind: the history no longer has the next events")]
+    /// The member has lagged so far that the history lacks events of a connected client.
+    #[error("member has fallen too far behind: the history no longer has the client's next events")]
     BeyondHistory,
-    /// The client reconnected with more watches than the memory limit allows.
+    /// The client's next events were dropped from the largest event queue.
+    #[error("client reads too slowly: its unread watch events exceed the memory for them")]
+    EventsDropped,
+    /// The memory for watches has run out, and this client has the most.
     #[error(
-        "memory limit for watches exceeded: the client's watches cannot be restored. Raise `corral.memoryMaxMiB`"
+        "no memory is left for watches, and this client has the most. It keeps its session. Raise `corral.memoryMaxMiB`"
     )]
     WatchLimit,
+    /// The member has not read the client's socket for its session timeout, for lack of memory.
+    #[error("client has waited for buffer memory for its whole session timeout")]
+    MemoryWait,
     /// The reply to a multiRead would exceed its limit.
     #[error("the reply to a multiRead would exceed 32 MiB: the client must read fewer znodes at once")]
     ReplyTooLarge,
@@ -68,6 +74,9 @@ impl CloseReason {
     /// Whether the connection ends without sending its backlog. A library takes each old event for
     /// a sign that its session is alive here. If it is alive, the catch-up sends the events.
     pub(crate) const fn drops_backlog(self) -> bool {
-        matches!(self, Self::SessionExpired | Self::SessionMoved | Self::NoLeader | Self::SlowReader)
+        matches!(
+            self,
+            Self::SessionExpired | Self::SessionMoved | Self::NoLeader | Self::SlowReader | Self::WatchLimit
+        )
     }
 }

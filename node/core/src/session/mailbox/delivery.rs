@@ -12,7 +12,7 @@ use machine::{EventId, Replay, WatchKind};
 use proto::request::{Read, SetWatches, WatcherType};
 use proto::{Attachment, Code, Reply, Seq, SessionId, Text, Xid, Zxid};
 
-use super::MissedEvents;
+use super::{MissedEvents, ReplayProgress};
 use crate::events::{Event, ReaderUpdate};
 use crate::overload::budget::PinnedValue;
 use node_telemetry::metrics::CatchUpCause;
@@ -61,8 +61,8 @@ pub enum Delivery {
     InterleavedReply {
         /// The last zxid after the write before it.
         zxid: Zxid,
-        /// The result of the read; `None` if the memory limit has rejected its watch.
-        result: Option<Result<Reply, Code>>,
+        /// The result of the read.
+        result: Result<Reply, Code>,
     },
     /// The membership change that the client requested has passed its checks and is in progress.
     ReconfigStarted,
@@ -81,8 +81,9 @@ impl Delivery {
     /// still counts as its request.
     pub(crate) fn estimated_bytes(&self) -> usize {
         match self {
-            Self::Reply { result: Ok(reply), .. }
-            | Self::InterleavedReply { result: Some(Ok(reply)), .. } => reply.estimated_bytes(),
+            Self::Reply { result: Ok(reply), .. } | Self::InterleavedReply { result: Ok(reply), .. } => {
+                reply.estimated_bytes()
+            }
             Self::Reply { .. } | Self::ListReply { .. } => size_of::<Self>(),
             Self::MissedEvents(events) => events.replay.bytes(),
             _ => 0,
@@ -116,8 +117,9 @@ impl Delivery {
 
     /// Packs a replay. Returns `None` if it certainly has no events.
     pub(crate) fn missed_events(replay: Replay, cause: CatchUpCause) -> Option<Self> {
-        (!replay.is_finished())
-            .then(|| Self::MissedEvents(Box::new(MissedEvents { replay, cause, has_begun: false })))
+        (!replay.is_finished()).then(|| {
+            Self::MissedEvents(Box::new(MissedEvents { replay, cause, progress: ReplayProgress::Waiting }))
+        })
     }
 }
 

@@ -14,8 +14,18 @@ pub struct MissedEvents {
     pub(crate) replay: Replay,
     /// Why the client has missed them.
     pub(crate) cause: CatchUpCause,
-    /// Whether the connection has read the first step.
-    pub(crate) has_begun: bool,
+    pub(crate) progress: ReplayProgress,
+}
+
+/// How far the connection has come with missed events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReplayProgress {
+    /// It has not taken the first step.
+    Waiting,
+    /// It has taken a step.
+    Sending,
+    /// Some events are lost, and it has proposed the expiry of the session.
+    Failed,
 }
 
 impl MissedEvents {

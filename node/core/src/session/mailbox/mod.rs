@@ -17,7 +17,7 @@ use std::task::{Poll, Waker};
 
 pub use close_reason::CloseReason;
 pub(crate) use delivery::{ConnectResponse, Delivery, Interleaved, WaitingReads, WatchNotice, WatcherId};
-pub(crate) use missed_events::MissedEvents;
+pub(crate) use missed_events::{MissedEvents, ReplayProgress};
 use parking_lot::{Mutex, MutexGuard};
 use proto::{Code, Reply, Seq, Zxid};
 use wakeup::Wakeup;

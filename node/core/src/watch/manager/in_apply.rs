@@ -36,18 +36,13 @@ impl WatchManager {
 }
 
 impl WatcherInApply<'_> {
-    /// Sets a watch. Returns `false` if the memory limit rejects it.
-    pub(crate) fn set(&self, path: &Text, kind: WatchKind) -> bool {
-        let Some(mut state) = self.lock() else { return false };
-        if !self.manager.admit(&mut state, self.waiting.watcher, path, kind) {
-            return false;
-        }
-
+    /// Sets a watch.
+    pub(crate) fn set(&self, path: &Text, kind: WatchKind) {
+        let Some(mut state) = self.lock() else { return };
         self.manager.metrics.watches.armed_of(kind).inc();
         if self.manager.edit(&mut state, self.waiting.watcher, |watches| watches.add(path, kind)) {
             self.mailbox.notify(WatchNotice::Set(path.clone(), kind, self.zxid));
         }
-        true
     }
 
     /// Returns whether the connection has such a watch, and removes it if `remove` is set.

@@ -1,4 +1,4 @@
-//! Registers the watches of all connections, within their memory limit.
+//! Registers the watches of all connections, within their memory.
 //!
 //! The [`WatchManager`] owns this member's watch table, behind one lock. Each connection has a
 //! [`Watcher`], its handle for that table. A change to a persistent watch also goes through the
@@ -8,21 +8,22 @@
 //! A *late watch* was set over an earlier connection, and is replicated only after the client has
 //! reconnected. [`crate::watch`] has the overview.
 
+mod eviction;
 mod in_apply;
-mod memory_limit;
 mod replays;
 mod trigger;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use machine::{EventId, ImportedDeletions, WatchKind};
+use machine::{EventId, Machine, WatchKind};
 use parking_lot::Mutex;
-use proto::limits::{CLIENT_WATCHES_DIVISOR, SENT_EVENTS_DIVISOR};
+use proto::limits::SENT_EVENTS_DIVISOR;
 use proto::request::{SetWatches, WatcherType};
 use proto::{Id, SessionId, Text, Zxid};
 
 use super::kinds::kinds_of;
+use super::memory::WatchMemory;
 use super::sent_events::{SentEvents, SentEventsMemory};
 use super::table::Table;
 use crate::events::{EventQueues, ReaderUpdate, WatchedPath};
@@ -42,13 +43,10 @@ pub struct WatchManager {
     pub(crate) queues: Arc<EventQueues>,
     /// See [`Self::last_zxid`].
     last_zxid: AtomicU64,
-    /// The memory of the [`SentEvents`] of all connections, which counts against `bytes_max`.
+    /// The memory of the [`SentEvents`] of all connections, which counts as that of watches.
     sent_memory: SentEventsMemory,
-    /// The memory limit for all watches, in bytes.
-    bytes_max: Option<u64>,
+    memory: WatchMemory,
     metrics: Arc<Metrics>,
-    /// ZooKeeper's last deletions, for the watchers that reconnect after a migration.
-    imported: Arc<ImportedDeletions>,
 }
 
 /// The part of the [`WatchManager`] that its lock protects.
@@ -60,10 +58,20 @@ struct State {
     watchers: Vec<Option<WatcherState>>,
     /// The ids of closed connections whose watches are all removed, for reuse.
     free_ids: Vec<WatcherId>,
-    /// The sum of [`Watcher::list_bytes`].
+    /// The sum of [`WatcherState::list_bytes`].
     list_bytes: u64,
-    /// When the memory limit last rejected a watch.
-    rejected_at: Option<tokio::time::Instant>,
+    /// The memory of the connections that were closed for it, until their watches are removed.
+    evicted_bytes: u64,
+    /// When the last one was closed.
+    evicted_at: Option<tokio::time::Instant>,
+    /// Up to this memory of all watches, no connection is large enough to be closed.
+    searched_at_bytes: u64,
+}
+
+impl State {
+    fn watcher(&mut self, id: WatcherId) -> &mut WatcherState {
+        self.watchers[id as usize].as_mut().expect("it stays until its `Watcher` is dropped")
+    }
 }
 
 /// A connection that watches: its mailbox, and the identities that decide which missed events it
@@ -74,6 +82,11 @@ struct WatcherState {
     mailbox: Arc<Mailbox>,
     address: Text,
     identities: Arc<[Id]>,
+    /// The memory that the connection keeps of the client's `setWatches` requests after a
+    /// reconnect.
+    list_bytes: u64,
+    /// Its part of [`State::evicted_bytes`]; 0 unless it was closed for lack of memory.
+    evicted_bytes: u64,
 }
 
 /// A connection's place in the watch table. Its watches are removed when it is dropped.
@@ -82,32 +95,15 @@ pub(crate) struct Watcher {
     manager: Arc<WatchManager>,
     /// The connection's index in the table.
     id: WatcherId,
-    /// The memory that the connection keeps of the client's `setWatches` requests after a
-    /// reconnect, beyond the size of its watches.
-    list_bytes: u64,
     /// The first events that the connection has sent, while late watches may arrive.
     sent: SentEvents,
 }
 
 impl WatchManager {
-    /// Creates an empty table. Its memory limit is a fixed share of the limit for the replicated
-    /// state.
-    pub fn new(
-        state_bytes_max: Option<u64>,
-        queue_bytes_max: usize,
-        metrics: Arc<Metrics>,
-        imported: ImportedDeletions,
-    ) -> Self {
-        let bytes_max = state_bytes_max.map(|max| max / CLIENT_WATCHES_DIVISOR);
-        Self {
-            state: Mutex::default(),
-            queues: Arc::new(EventQueues::new(queue_bytes_max)),
-            last_zxid: AtomicU64::new(0),
-            sent_memory: SentEventsMemory::new(bytes_max.unwrap_or(u64::MAX) / SENT_EVENTS_DIVISOR),
-            bytes_max,
-            metrics,
-            imported: Arc::new(imported),
-        }
+    /// Creates an empty table.
+    pub(crate) fn new(memory: WatchMemory, metrics: Arc<Metrics>) -> Self {
+        let sent_memory = SentEventsMemory::new(memory.for_watches() / SENT_EVENTS_DIVISOR);
+        Self { sent_memory, memory, metrics, ..Self::default() }
     }
 
     /// Adds a connection to the table.
@@ -118,7 +114,8 @@ impl WatchManager {
         address: Text,
         identities: Arc<[Id]>,
     ) -> Watcher {
-        let watcher = Some(WatcherState { session, mailbox, address, identities });
+        let watcher =
+            Some(WatcherState { session, mailbox, address, identities, list_bytes: 0, evicted_bytes: 0 });
 
         let mut state = self.state.lock();
         let id = match state.free_ids.pop() {
@@ -132,7 +129,7 @@ impl WatchManager {
                 u32::try_from(state.watchers.len() - 1).unwrap_or(u32::MAX)
             }
         };
-        Watcher { manager: self.clone(), id, list_bytes: 0, sent: SentEvents::default() }
+        Watcher { manager: self.clone(), id, sent: SentEvents::default() }
     }
 
     /// The last transaction whose events are all in their queues and mailboxes. While the replica
@@ -141,9 +138,11 @@ impl WatchManager {
         Zxid::new(self.last_zxid.load(Ordering::Acquire))
     }
 
-    /// Sets [`Self::last_zxid`]. The caller holds a lock on the replica.
-    pub(crate) fn set_last_zxid(&self, zxid: Zxid) {
-        self.last_zxid.store(zxid.get(), Ordering::Release);
+    /// Notes the zxid and the size of the state, whose events must all be in their queues and
+    /// mailboxes. The caller holds a lock on the replica.
+    pub(crate) fn follow(&self, machine: &Machine) {
+        self.last_zxid.store(machine.last_zxid().get(), Ordering::Release);
+        self.memory.measure(machine);
     }
 
     /// Returns the number of watches, which is ZooKeeper's `zk_watch_count`.
@@ -174,6 +173,7 @@ impl WatchManager {
         {
             watcher.mailbox.push(Delivery::ReaderUpdates(self.last_zxid(), updates));
         }
+        self.make_room(state);
         result
     }
 }
@@ -206,10 +206,9 @@ impl Watcher {
         self.id
     }
 
-    /// Registers watches, and leaves only the new ones in `watches`. Returns whether the memory
-    /// limit allows more. The caller has held the read lock on the replica since it read the
-    /// watched znodes.
-    pub(crate) fn register(&self, watches: &mut Vec<(Text, WatchKind)>) -> bool {
+    /// Registers watches, and leaves only the new ones in `watches`. The caller has held the read
+    /// lock on the replica since it read the watched znodes.
+    pub(crate) fn register(&self, watches: &mut Vec<(Text, WatchKind)>) {
         for kind in WatchKind::ALL {
             let count = watches.iter().filter(|(_, watch_kind)| *watch_kind == kind).count();
             if count > 0 {
@@ -217,24 +216,14 @@ impl Watcher {
             }
         }
 
-        let mut state = self.manager.state.lock();
-        self.manager.edit(&mut state, self.id, |edit| watches.retain(|(path, kind)| edit.add(path, *kind)));
-        self.manager.has_room(&state, self.id)
+        self.edit(|edit| watches.retain(|(path, kind)| edit.add(path, *kind)));
     }
 
-    /// Registers the watches that a reconnected client still has. Calls `new` for each one that was
-    /// not registered.
-    pub(crate) fn register_all(&self, waiting: &SetWatches, mut new: impl FnMut(&str, WatchKind)) {
-        self.edit(|watches| {
-            for (kind, paths) in WatchKind::lists(waiting) {
-                for path in paths {
-                    let is_new = watches.add(path, kind);
-                    if is_new {
-                        new(path, kind);
-                    }
-                }
-            }
-        });
+    /// Registers the watches that a reconnected client still has, and returns the new ones.
+    pub(crate) fn register_all(&self, waiting: &SetWatches) -> Vec<(Text, WatchKind)> {
+        let lists = WatchKind::lists(waiting).into_iter();
+        let watches = lists.flat_map(|(kind, paths)| paths.iter().map(move |path| (path.clone(), kind)));
+        self.edit(|edit| watches.filter(|(path, kind)| edit.add(path, *kind)).collect())
     }
 
     /// Returns which of the requested kinds of watch this connection has on exactly this path.
@@ -257,7 +246,7 @@ impl Watcher {
 
     /// Updates the identities that a search for missed events uses.
     pub(crate) fn set_identities(&self, identities: Arc<[Id]>) {
-        self.with_state(|watcher| watcher.identities = identities);
+        self.manager.state.lock().watcher(self.id).identities = identities;
     }
 
     /// Begins to remember the events of this connection, or forgets them: see [`SentEvents`].
@@ -270,18 +259,13 @@ impl Watcher {
         self.sent.record(event, &self.manager.sent_memory);
     }
 
-    /// Returns the events that a late watch need not send again.
-    pub(crate) fn sent_events(&self) -> Vec<EventId> {
-        self.sent.to_vec()
+    /// Returns whether the connection has sent this event, so that a late watch need not.
+    pub(crate) fn has_sent(&self, event: EventId) -> bool {
+        self.sent.contains(event)
     }
 
     fn edit<T>(&self, edit: impl FnOnce(&mut WatchEdit<'_>) -> T) -> T {
         self.manager.edit(&mut self.manager.state.lock(), self.id, edit)
-    }
-
-    fn with_state<T>(&self, access: impl FnOnce(&mut WatcherState) -> T) -> T {
-        let mut state = self.manager.state.lock();
-        access(state.watchers[self.id as usize].as_mut().expect("it stays until the drop"))
     }
 }
 
@@ -290,8 +274,9 @@ impl Drop for Watcher {
         self.expect_late_watches(false);
 
         let mut state = self.manager.state.lock();
+        let WatcherState { list_bytes, evicted_bytes, .. } = *state.watcher(self.id);
         state.watchers[self.id as usize] = None;
-        state.list_bytes -= self.list_bytes;
+        state.list_bytes -= list_bytes;
         let mut paths = state.table.take_paths(self.id);
         drop(state);
 
@@ -306,7 +291,8 @@ impl Drop for Watcher {
             // The id is reused only after all of its entries are gone.
             if removed < PATHS_REMOVED_PER_LOCK {
                 state.free_ids.push(self.id);
-                return;
+                state.evicted_bytes -= evicted_bytes;
+                return self.manager.make_room(&mut state);
             }
         }
     }

@@ -8,14 +8,11 @@
 //! 3. Keep only the watches that still wait.
 //! 4. Put the replay into the *mailbox*, the connection's queue of replies.
 
-use std::sync::Arc;
-
-use machine::{DeliveredEvents, EventSearch, ImportedDeletions, Machine, Recipient, WatchKind};
+use machine::{DeliveredEvents, EventSearch, Machine, Recipient, WatchKind};
 use proto::Text;
 use proto::request::SetWatches;
 
 use super::{State, WatchManager, Watcher, WatcherState};
-use crate::events::ReaderUpdate;
 use crate::session::mailbox::{Delivery, WatcherId};
 use crate::watch::table::{Kind, Table};
 use node_telemetry::metrics::CatchUpCause;
@@ -31,7 +28,7 @@ impl WatchManager {
             // The connection is treated as a client that reconnects and lists its watches.
             let before = watches_of(table, id, old);
             let mut delivered = DeliveredEvents::default();
-            let mut search = EventSearch::new(new, watcher.recipient(&self.imported), &mut delivered);
+            let mut search = EventSearch::new(new, watcher.recipient(), &mut delivered);
             let waiting = search.add_listed(&before, old.last_zxid());
 
             for (kind, paths) in WatchKind::lists(&before) {
@@ -45,13 +42,7 @@ impl WatchManager {
                 }
             }
 
-            // A reader that has fallen behind must not find the same events in the history again.
-            let skip =
-                || Delivery::ReaderUpdates(old.last_zxid(), vec![ReaderUpdate::SkipTo(new.last_zxid())]);
-            let missed = Delivery::missed_events(search.finish(), CatchUpCause::Snapshot);
-
-            // The reply to a ping between the two would promise the missed events too early.
-            watcher.mailbox.push_all(table.has_subscribed(id).then(skip).into_iter().chain(missed));
+            watcher.mailbox.push_all(Delivery::missed_events(search.finish(), CatchUpCause::Snapshot));
         }
     }
 }
@@ -59,18 +50,17 @@ impl WatchManager {
 impl Watcher {
     /// Describes the client for a search of its missed events.
     pub(crate) fn recipient(&self) -> Recipient {
-        self.with_state(|watcher| watcher.recipient(&self.manager.imported))
+        self.manager.state.lock().watcher(self.id).recipient()
     }
 }
 
 impl WatcherState {
-    fn recipient(&self, imported: &Arc<ImportedDeletions>) -> Recipient {
+    fn recipient(&self) -> Recipient {
         Recipient {
             session: self.session,
             address: self.address.clone(),
             identities: self.identities.clone(),
             identities_before: None,
-            imported: imported.clone(),
         }
     }
 }

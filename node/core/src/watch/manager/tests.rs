@@ -20,7 +20,8 @@ use machine::{Change, ChangeKind};
 use proto::{Acl, ArcSlice, EventKind, Permissions, ZnodePath};
 
 use super::*;
-use crate::events::{Event, EventReader, QueuedEvents};
+use crate::events::{Event, EventReader};
+use crate::session::mailbox::CloseReason;
 
 struct Fixture {
     watches: Arc<WatchManager>,
@@ -99,7 +100,7 @@ impl Fixture {
         self.zxid = self.zxid.next();
         let change = Change { path: ZnodePath::parse(path).unwrap(), kind, acl, parent_acl: open };
         self.watches.trigger(self.zxid, &[change]);
-        self.watches.set_last_zxid(self.zxid);
+        self.watches.last_zxid.store(self.zxid.get(), Ordering::Release);
     }
 }
 
@@ -120,10 +121,13 @@ fn receive(mailbox: &Mailbox, reader: &mut EventReader) -> Vec<Arc<Event>> {
     }
 
     while let Some(end) = reader.end_of_queues()
-        && let QueuedEvents::Some(batch) = reader.next_before(end)
+        && let Ok(Some(batch)) = reader.next_before(end)
     {
-        events.extend_from_slice(batch.events());
-        batch.events().iter().for_each(|event| reader.advance_to(event.id.successor()));
+        batch.send_while(|event, _| {
+            events.push(Arc::new(Event::new(event.id, event.path, event.acl.cloned())));
+            reader.advance_to(event.id.successor());
+            true
+        });
     }
     events.sort_by_key(|event| event.id);
     events.dedup();
@@ -408,68 +412,81 @@ fn watches_are_removed_in_several_steps() {
     assert_eq!(watches.state.lock().free_ids, [0], "its id can be reused");
 }
 
-#[test]
-fn watches_stay_within_the_memory_limit() {
-    // 64 KiB for all connections, and half of it for one. Each watch takes 128 bytes plus its path.
-    let watches =
-        Arc::new(WatchManager::new(Some(256 << 10), 0, Arc::default(), ImportedDeletions::default()));
-    let add_watcher =
-        || watches.add_watcher(SessionId::NONE, Arc::default(), "10.0.0.1".into(), Arc::from([]));
-    let path = |watcher: &Watcher, n: usize| format!("/{}{n:01022}", watcher.id);
-    let fill = |watcher: &Watcher| {
-        let set =
-            |n: &usize| watcher.register(&mut vec![(path(watcher, *n).as_str().into(), WatchKind::Data)]);
-        (1..100).find(|n| !set(n))
-    };
+/// The connections of a member without data, whose watches have 124 KiB, or 76 KiB while a snapshot
+/// arrives.
+struct SmallMember(Arc<WatchManager>);
 
-    let first = add_watcher();
-    let second = add_watcher();
-    let third = add_watcher();
-    assert_eq!(fill(&first), Some(29), "half of the limit");
-    let admits = |watcher: &Watcher, n| watcher.admit(&path(watcher, n), WatchKind::Data);
-    assert!(!watches.rejects_watches());
-    assert!(!admits(&first, 100) && admits(&second, 100), "only the first connection has reached its limit");
-    assert!(watches.rejects_watches());
+impl SmallMember {
+    fn new() -> Self {
+        Self(Arc::new(WatchManager::new(WatchMemory::new(Some(64 << 10)), Arc::default())))
+    }
 
-    assert_eq!(fill(&second), Some(28), "the other half");
-    assert_eq!(fill(&third), Some(19), "beyond the common limit, a connection has an equal share");
-    assert!(third.may_restore(), "a reconnected client has a higher limit");
+    /// Adds a connection whose watches take this many KiB.
+    fn connect(&self, kibibytes: usize) -> (Watcher, Arc<Mailbox>) {
+        let mailbox = Arc::new(Mailbox::default());
+        let watcher = self.0.add_watcher(SessionId::NONE, mailbox.clone(), "10.0.0.1".into(), Arc::from([]));
+        for number in 0..kibibytes {
+            // A watch takes 128 bytes plus its path.
+            let path = format!("/{:03}{number:0892}", watcher.id);
+            watcher.register(&mut vec![(path.as_str().into(), WatchKind::Data)]);
+        }
+        (watcher, mailbox)
+    }
+}
 
-    assert!(admits(&first, 1), "a watch that exists takes no memory");
-    first.find(&path(&first, 1), WatcherType::Data, true);
-    assert!(admits(&first, 100), "a connection may replace its watches");
-    assert!(!admits(&second, 100), "but it may not grow");
-
-    let others = [(); 61].map(|()| add_watcher());
-    assert_eq!(fill(&others[0]), Some(8), "however small the share, a connection has 8 KiB");
-
-    drop((first, second));
-    assert!(admits(&third, 100), "a closed connection frees its memory");
-    watches.state.lock().table.assert_invariants();
+fn is_evicted((_, mailbox): &(Watcher, Arc<Mailbox>)) -> bool {
+    mailbox.take(&mut VecDeque::new()) == Some(CloseReason::WatchLimit)
 }
 
 #[test]
-fn records_of_sent_events_count_in_the_memory_limit() {
-    // 64 KiB for watches, and a quarter of that for the records.
-    let watches =
-        Arc::new(WatchManager::new(Some(256 << 10), 0, Arc::default(), ImportedDeletions::default()));
-    let events = [EventId { zxid: Zxid::new(1), ordinal: 0, kind: EventKind::Created }; 512];
+fn only_the_largest_watcher_is_closed_and_only_beyond_the_limit() {
+    let member = SmallMember::new();
+    let [large, medium] = [100, 24].map(|kibibytes| member.connect(kibibytes));
+    assert!(!member.0.has_evicted_recently() && !is_evicted(&large));
 
-    let watchers = [(); 3].map(|()| {
-        let mut watcher =
-            watches.add_watcher(SessionId::NONE, Arc::default(), "10.0.0.1".into(), Arc::from([]));
-        watcher.expect_late_watches(true);
-        events.into_iter().for_each(|event| watcher.record_sent(event));
-        watcher
-    });
-    assert_eq!(watchers.each_ref().map(|watcher| watcher.sent_events().len()), [512, 512, 0]);
+    let newcomer = member.connect(30);
+    assert_eq!([&large, &medium, &newcomer].map(is_evicted), [true, false, false]);
+    assert!(member.0.has_evicted_recently());
 
-    let is_below_limit = |watcher: &Watcher| {
-        let path = format!("/{}{}", watcher.id, "x".repeat(25 << 10));
-        watcher.register(&mut vec![(path.as_str().into(), WatchKind::Data)])
-    };
-    assert_eq!([&watchers[0], &watchers[1]].map(is_below_limit), [true, false]);
+    drop(large);
+    assert_eq!([&member.connect(70), &medium, &newcomer].map(is_evicted), [false; 3]);
+    member.0.state.lock().table.assert_invariants();
+}
 
-    drop(watchers);
-    assert_eq!(watches.sent_memory.bytes(), 0);
+#[test]
+fn small_watchers_are_never_closed_and_do_not_hide_a_large_one() {
+    let member = SmallMember::new();
+    let small = [8; 30].map(|kibibytes| member.connect(kibibytes));
+    assert!(is_evicted(&member.connect(20)));
+    assert!(!small.iter().any(is_evicted));
+}
+
+#[test]
+fn snapshot_takes_its_memory_back() {
+    let member = SmallMember::new();
+    let [large, medium] = [60, 40].map(|kibibytes| member.connect(kibibytes));
+
+    let reservation = member.0.reserve_for_snapshot();
+    assert_eq!([&large, &medium].map(is_evicted), [true, false]);
+
+    drop((reservation, large));
+    assert!(!is_evicted(&member.connect(80)));
+}
+
+#[test]
+fn lists_and_records_of_sent_events_count_as_watches() {
+    let member = SmallMember::new();
+    let mut reconnected = member.connect(0);
+    let event = |ordinal| EventId { zxid: Zxid::new(1), ordinal, kind: EventKind::Created };
+    reconnected.0.expect_late_watches(true);
+    (0..1_000).for_each(|ordinal| reconnected.0.record_sent(event(ordinal)));
+    assert_eq!([255, 256].map(|ordinal| reconnected.0.has_sent(event(ordinal))), [true, false]);
+
+    for (list_bytes, is_too_much) in [(120 << 10, false), (121 << 10, true)] {
+        reconnected.0.set_list_bytes(list_bytes);
+        assert_eq!(is_evicted(&reconnected), is_too_much);
+    }
+
+    drop(reconnected);
+    assert_eq!((member.0.sent_memory.bytes(), member.0.state.lock().list_bytes), (0, 0));
 }

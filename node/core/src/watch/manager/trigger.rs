@@ -3,7 +3,7 @@
 use std::cell::LazyCell;
 use std::sync::Arc;
 
-use machine::{AclCheckCache, Change, ChangeKind, EventId, is_readable};
+use machine::{AclCheckCache, Change, ChangeKind, EventId, WatchEvent, is_readable};
 use proto::{Acl, ArcSlice, EventKind, Zxid};
 
 use super::{State, WatchManager};
@@ -21,6 +21,9 @@ impl WatchManager {
         if state.table.len() == 0 {
             return;
         }
+
+        // The data may have grown.
+        self.make_room(&mut state);
 
         let mut trigger = Trigger { manager: self, state: &mut state, acl_checks: AclCheckCache::default() };
         for (ordinal, change) in (0..).zip(changes) {
@@ -65,11 +68,10 @@ impl Trigger<'_> {
     /// Delivers one event, and returns the number of watches that it concerns. A connection may
     /// have several of them. It checks the ACL, and sends the event once.
     fn fire(&mut self, id: EventId, path: &str, acl: &ArcSlice<Acl>, one_shot: &[Kind]) -> u64 {
-        let event = LazyCell::new(|| {
-            // Most znodes are readable by all clients, and then no identity is checked.
-            let is_public = self.acl_checks.get_or_check(acl, (), || is_readable(acl));
-            Arc::new(Event::new(id, path, (!is_public).then(|| acl.clone())))
-        });
+        // Most znodes are readable by all clients, and then no identity is checked.
+        let is_public = self.acl_checks.get_or_check(acl, (), || is_readable(acl));
+        let acl = (!is_public).then_some(acl);
+        let event = LazyCell::new(|| Arc::new(Event::new(id, path, acl.cloned())));
 
         let mut watches = 0;
         for &kind in one_shot {
@@ -81,6 +83,6 @@ impl Trigger<'_> {
         }
 
         // The queues come last, because a reader may send from them before it sees its mailbox.
-        watches + self.manager.queues.append(id.kind, path, || Arc::clone(&event)) as u64
+        watches + self.manager.queues.append(WatchEvent { id, path, acl }) as u64
     }
 }

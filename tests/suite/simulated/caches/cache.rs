@@ -1,0 +1,175 @@
+//! Simulates a client that keeps a cache from its events, and compares the cache with the tree.
+//!
+//! The cache has the zxid of the last change of each znode, which stands for its data. It begins as
+//! a copy of the tree at the reply to the last `addWatch`, and afterwards only events change it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use checkers::watch_checker::history::ChangeKind;
+use checkers::watch_checker::paths::PathId;
+use harness::Op;
+use harness::codes::event_kind;
+use harness::watches::Watch;
+use proto::EventKind;
+use proto::path::is_within;
+use tokio::time::sleep;
+
+use super::session::{Interruption, ReceivedEvent, Session};
+use super::{EQUAL, EXPIRED, INFERRED_DELETIONS, Testbed};
+
+const WATCHES: [(Watch, &str); 6] = [
+    (Watch::Recursive, "/c"),
+    (Watch::Recursive, "/c/a"),
+    (Watch::Recursive, "/c/b"),
+    (Watch::Recursive, "/c/a/0"),
+    (Watch::Persistent, "/c/a"),
+    (Watch::Persistent, "/c/b/0"),
+];
+
+/// Keeps one cache after another, until one is compared with the tree.
+pub(super) async fn run(testbed: Arc<Testbed>) {
+    let mut cache = Cache::new(testbed.clone());
+    while !testbed.sim.has_violation() {
+        match cache.act().await {
+            Ok(Progress::Compared) => return,
+            Ok(Progress::Running) | Err(Interruption::Disconnected) => {}
+            Err(Interruption::Expired) => {
+                cache.check_expiry();
+                cache = Cache::new(testbed.clone());
+            }
+        }
+    }
+}
+
+enum Progress {
+    Running,
+    Compared,
+}
+
+struct Cache {
+    testbed: Arc<Testbed>,
+    session: Session,
+    /// The watches that it must still add.
+    wanted: Vec<(Watch, &'static str)>,
+    /// The zxid of the reply to the last `addWatch`.
+    loaded_at: i64,
+}
+
+impl Cache {
+    fn new(testbed: Arc<Testbed>) -> Self {
+        let session = Session::new(testbed.clone());
+        let wanted = (0..session.rng.in_range(1..4)).map(|_| session.rng.choose(&WATCHES)).collect();
+        Self { testbed, session, wanted, loaded_at: 0 }
+    }
+
+    async fn act(&mut self) -> Result<Progress, Interruption> {
+        let session = &mut self.session;
+        session.connect().await?;
+
+        if let Some(&(watch, path)) = self.wanted.last() {
+            self.loaded_at = session.call(&watch.set_request(path)).await?.zxid;
+            session.watches.extend(self.wanted.pop());
+            session.events.clear();
+            return Ok(Progress::Running);
+        }
+
+        let end = *self.testbed.end.borrow();
+        if end != 0 && session.call(&Op::sync("/")).await?.zxid >= end {
+            self.compare();
+            return Ok(Progress::Compared);
+        }
+
+        let absence = session.rng.millis(0..session.rng.choose(&[100, 500, 2_000]));
+        match session.rng.in_range(0..10) {
+            0 => {
+                session.disconnect();
+                sleep(absence).await;
+            }
+            1 => sleep(absence).await,
+            2 => drop(session.call(&Op::ping()).await?),
+            3..6 => drop(session.call(&Op::exists("/", false)).await?),
+            _ => drop(session.receive(session.rng.millis(1..100)).await?),
+        }
+        Ok(Progress::Running)
+    }
+
+    fn covers(&self, path: PathId) -> bool {
+        let path = self.testbed.applied.paths().name(path);
+        let covers = |(watch, root): &(Watch, &str)| {
+            path == *root || (*watch == Watch::Recursive && is_within(path, root))
+        };
+        self.session.watches.iter().any(covers)
+    }
+
+    /// The cache after all its events.
+    fn contents(&self) -> BTreeMap<PathId, i64> {
+        let applied = &self.testbed.applied;
+        let changes = applied.changes();
+        let mut znodes = applied.tree_at(self.loaded_at);
+
+        for ReceivedEvent { zxid, arrived_at, kind, path } in &self.session.events {
+            let path = applied.paths().find(path).unwrap();
+            let kind = event_kind(*kind).unwrap();
+            if kind == EventKind::ChildrenChanged {
+                continue;
+            }
+
+            // An event without a zxid makes the client read the newest data.
+            let until = if *zxid > 0 { *zxid } else { *arrived_at };
+            let mut past = changes.iter().rev().filter(|change| change.path == path && change.zxid <= until);
+            let Some(last) = past.clone().next().filter(|_| past.any(|change| change.kind.event() == kind))
+            else {
+                self.testbed
+                    .sim
+                    .report_violation(&format!("`{kind} {}` is invented", applied.paths().name(path)));
+                continue;
+            };
+
+            if kind != EventKind::Deleted {
+                znodes.insert(path, last.zxid);
+            } else if znodes.remove(&path).is_some() && *zxid < 0 {
+                self.testbed.sim.record(INFERRED_DELETIONS, &[]);
+            }
+        }
+        znodes
+    }
+
+    fn compare(&self) {
+        let Testbed { sim, applied, znodes, .. } = &*self.testbed;
+        let cached = self.contents();
+        let tree = applied.tree_at(i64::MAX);
+
+        for path in znodes.iter().filter(|path| self.covers(**path)) {
+            let fault = match (cached.get(path), tree.get(path)) {
+                (Some(_), None) => "was deleted".to_owned(),
+                (cached, Some(zxid)) if cached != Some(zxid) => format!("has changed at {zxid:#x}"),
+                _ => continue,
+            };
+            let name = applied.paths().name(*path);
+            let watches = &self.session.watches;
+            return sim
+                .report_violation(&format!("{name} {fault}, but the cache of {watches:?} does not know"));
+        }
+        sim.record(EQUAL, &[]);
+    }
+
+    /// An expiry needs a watched deletion that has left the history, and that no reply has covered.
+    fn check_expiry(&self) {
+        let Testbed { sim, applied, .. } = &*self.testbed;
+        let may_be_lost = self.session.last_zxid + 1..=applied.pruned_to(i64::MAX);
+        let mut deletions = applied.changes().into_iter().filter(|change| change.kind == ChangeKind::Deleted);
+
+        // A watch counts even if the reply to its `addWatch` was lost.
+        let was_adding = !self.wanted.is_empty();
+        if !deletions
+            .any(|change| may_be_lost.contains(&change.zxid) && (was_adding || self.covers(change.path)))
+        {
+            sim.report_violation(&format!(
+                "the session of {:?} has expired without a loss",
+                self.session.watches
+            ));
+        }
+        sim.record(EXPIRED, &[]);
+    }
+}
