@@ -111,7 +111,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} disconnects its largest watcher for lack of memory"
+          summary: "{{ $labels.instance }} has no memory left for a client's watches"
           action: >-
             Find the client in the log line `Too many watches`. Let it use one recursive watch
             instead of many watches, or give all members more memory. See "Too many watches" in

@@ -18,6 +18,13 @@ use crate::level::OldDeletions;
 use crate::packed_events::WatchEvent;
 
 impl Machine {
+    /// Whether deletions after `since` may have been dropped before the logs began. No log proves
+    /// such a loss, so it expires no session.
+    pub fn predates_deletion_logs(&self, since: Zxid) -> bool {
+        let imported = self.watches.deletions.log(&DeletionScope::Imported);
+        !self.feature_level().logs_deletions() || imported.is_some_and(|log| since < log.forgotten_to().zxid)
+    }
+
     /// Must be called after each change of the history.
     pub(crate) fn history_changed(&mut self, dropped: DroppedDeletions) {
         self.globals.pruned_to = self.history.pruned_to();
@@ -63,6 +70,8 @@ impl Machine {
     }
 
     fn move_notes_to_logs(&mut self) {
+        self.watches.deletions.begin_after(self.history.pruned_to());
+
         let mut newest = BTreeMap::new();
         for (path, kind, zxid) in self.watches.take_noted_deletions() {
             let known = newest.entry((path, kind)).or_insert(zxid);

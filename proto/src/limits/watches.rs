@@ -30,6 +30,13 @@ pub const EVENT_QUEUES_BYTES_MAX: u64 = 1 << 30;
 /// At the limit: as for [`super::WATCHES_PER_SESSION_MAX`].
 pub const REPLICATED_WATCHES_DIVISOR: u64 = 8;
 
+/// Memory of the replicated watches, up to which a member accepts persistent watches:
+/// `corral.memoryMaxMiB` divided by this. They stay on all members while their client is away, so no
+/// disconnect could free them. One connection may have as much as is left of it.
+/// At the limit: `addWatch` fails with `corral.limitError`. Counted in
+/// `corral_watches_refused_total`.
+pub const PERSISTENT_WATCHES_DIVISOR: u64 = 2;
+
 /// Memory for watches that each connection has beyond these limits: about fifty watches. So the
 /// client of a lock can wait for it, whatever other clients watch.
 pub const CONNECTION_WATCH_BYTES_MIN: u64 = 8 << 10;

@@ -3,10 +3,11 @@
 //! Watches have what the data leaves of twice the memory limit. The tests watch missing znodes, so
 //! `NoNode` (-101) means that the watch was set.
 
-use harness::codes::{CREATED, NO_NODE};
+use harness::codes::{CREATED, NO_NODE, SYSTEM_ERROR};
 use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::tree::pipeline;
+use harness::watches::Watch;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind};
 
 const TIMEOUT_MS: i32 = 60_000;
@@ -96,4 +97,23 @@ fn watches_of_many_caches_stop_no_write() {
     let (mut waiter, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, seen));
     writer.call(&Op::create("/lock", b"", EPHEMERAL));
     assert_eq!(waiter.call_with_events(&Op::ping()).0, [(CREATED, "/lock".to_owned())]);
+}
+
+/// No disconnect frees a persistent watch, so these must not fill the memory of other watchers.
+#[test]
+fn persistent_watches_of_absent_clients_disconnect_nobody() {
+    let ensemble = start(4);
+    let mut modest = ensemble.open(1);
+    assert!((2_000..2_020).all(|number| watch(&mut modest, number)));
+
+    let add = |number| Watch::Persistent.set_request(&long_path(number));
+    for _ in 0..8 {
+        let (mut greedy, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+        let error = (0..1_000).map(|number| greedy.call(&add(number)).err).find(|err| *err != 0);
+        assert_eq!(error, Some(SYSTEM_ERROR));
+    }
+
+    assert!(watch(&mut modest, 2_020));
+    assert_eq!(ensemble.open(1).call(&Watch::Recursive.set_request("/")).err, 0);
+    ensemble.wait_for_metric(1, "corral_watches_refused", 8);
 }

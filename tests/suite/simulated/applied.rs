@@ -105,6 +105,14 @@ impl AppliedChanges {
         self.changes.lock().unwrap().values().flatten().copied().collect()
     }
 
+    /// The paths of the deletions after `zxid` that have left the history.
+    pub(crate) fn old_deletions_after(&self, zxid: i64) -> impl Iterator<Item = PathId> {
+        let old = zxid + 1..=self.pruned_to(i64::MAX);
+        let deletions =
+            self.changes().into_iter().filter(|change| change.kind == history::ChangeKind::Deleted);
+        deletions.filter(move |change| old.contains(&change.zxid)).map(|change| change.path)
+    }
+
     /// Returns the newest zxid that any member has applied.
     pub(crate) fn last_zxid(&self) -> i64 {
         self.pruned_to.lock().unwrap().last_key_value().map_or(0, |(zxid, _)| *zxid)

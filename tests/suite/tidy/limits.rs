@@ -98,11 +98,14 @@ fn watch_limits() -> String {
          | replicated one-shot watches | {of_session} for one session. For all sessions, 1/{divisor} of the \
          [memory limit](sizing.md#memory-limit), and at most {of_all} \
          | as in ZooKeeper, further ones are lost if the client reconnects and does not list them |\n\
+         | persistent watches | 1/{persistent_divisor} of the memory limit. One connection may have as much as \
+         it leaves, and always about fifty | `addWatch` fails with [`SystemError` (-1)](#the-error-at-a-limit) |\n\
          | history of changes, for missed events | {changes} changes, or {change_bytes} \
          | a watcher receives [the last event of each znode](../../proto/protocol.md#145-beyond-the-history) |\n\
          | older deletions below persistent watches | {deletions}, or down to {deletions_min} if long paths \
          fill the history | the path with the most forgets its oldest, and a session that has missed those expires |\n",
         divisor = limits::REPLICATED_WATCHES_DIVISOR,
+        persistent_divisor = limits::PERSISTENT_WATCHES_DIVISOR,
         of_session = count(limits::WATCHES_PER_SESSION_MAX),
         of_all = size(limits::WATCHES_BYTES_MAX),
         changes = count(limits::HISTORY_CHANGES_MAX),

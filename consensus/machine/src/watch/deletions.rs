@@ -8,12 +8,15 @@
 //! The logs are stored and travel in snapshots, but they decide no outcome of apply. The digest
 //! leaves them out, because each member has seen a different range of ZooKeeper's last deletions.
 
-use proto::ZnodePath;
+use std::sync::Arc;
+
 use proto::path::ancestors;
+use proto::{EventKind, ZnodePath, Zxid};
 
 use crate::changed_keys::ChangedKeys;
 use crate::command::WatchKind;
 use crate::deletion_log::{DeletionLog, DeletionScope, DeletionsRecord};
+use crate::event_id::EventId;
 use crate::incremental_map::IncrementalMap;
 use crate::largest_first::LargestFirst;
 use crate::packed_events::WatchEvent;
@@ -65,6 +68,16 @@ impl Deletions {
 
         self.sizes.resize(scope, before, log.bytes());
         self.changed.insert((scope.clone(), log.numbers().end - 1));
+    }
+
+    /// Records that the deletions up to `zxid` were dropped before there were logs.
+    pub(crate) fn begin_after(&mut self, zxid: Zxid) {
+        let scope = DeletionScope::Imported;
+        let follows = EventId { zxid, ordinal: 0, kind: EventKind::Deleted };
+        let record = DeletionsRecord { scope: scope.clone(), number: 0, follows, deletions: Arc::default() };
+        if zxid > Zxid::ZERO && self.log(&scope).is_none() && self.restore(&record) {
+            self.changed.insert((scope, 0));
+        }
     }
 
     /// Forgets the oldest deletions of the largest logs, until all fit into `bytes_max`.

@@ -12,6 +12,8 @@ pub(crate) struct CatchUp {
     pub(crate) waiting: SetWatches,
     /// Whether it is certain that no event was lost.
     pub(crate) is_complete: bool,
+    /// Whether the deletion logs begin too late for this client.
+    pub(crate) predates_logs: bool,
     /// Whether the session must expire.
     pub(crate) has_failed: bool,
 }
@@ -79,6 +81,7 @@ impl CatchUp {
                 events: Vec::new(),
                 waiting: SetWatches::default(),
                 is_complete: true,
+                predates_logs: false,
                 has_failed: true,
             };
         };
@@ -87,6 +90,9 @@ impl CatchUp {
             events.extend(step(&mut replay, machine, 1).expect("the same deletions"));
         }
         assert_eq!(events, at_once);
-        Self { events, waiting, is_complete: replay.condensed_range().is_none(), has_failed: false }
+        let condensed = replay.condensed_range();
+        let predates_logs = machine.feature_level().logs_deletions()
+            && condensed.is_some_and(|(since, _)| machine.predates_deletion_logs(since));
+        Self { events, waiting, is_complete: condensed.is_none(), predates_logs, has_failed: false }
     }
 }

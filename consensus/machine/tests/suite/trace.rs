@@ -606,6 +606,9 @@ fn format_catch_up(catch_up: &CatchUp) -> String {
     if catch_up.has_failed {
         out.push_str("a deletion is forgotten: the session must expire\n");
     }
+    if catch_up.predates_logs {
+        out.push_str("deletions from before the logs may be missing\n");
+    }
     if !catch_up.is_complete {
         out.push_str("not the whole story\n");
     }

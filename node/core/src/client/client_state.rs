@@ -146,6 +146,18 @@ impl ClientState {
         }
     }
 
+    /// Counts and logs that `addWatch` has failed for lack of memory.
+    pub(super) fn persistent_watch_refused(&mut self) {
+        self.metrics.watches.refused.inc();
+        if self.limit_log.allows(&"persistent watches") {
+            tracing::warn!(
+                session = %self.session, peer = %self.address,
+                "Too many watches: `addWatch` fails for this client. Let it use one recursive watch, or raise \
+                 `corral.memoryMaxMiB`"
+            );
+        }
+    }
+
     /// Records the watch of a reply, for [`Self::register_watches`].
     pub(super) fn add_watch(&mut self, path: &Text, kind: WatchKind) {
         self.catch_up.watch_added();

@@ -29,6 +29,8 @@ pub(super) struct AnswerSettings<'a> {
     pub(super) pinned_values: &'a Arc<PinnedValues>,
     /// From this size on, a reply refers to its value instead of copying it.
     pub(super) pinned_bytes_min: usize,
+    /// The error of a request that exceeds a limit.
+    pub(super) limit_error: Code,
 }
 
 /// Answers a request. The events that belong before the reply are queued first. Returns `Break`
@@ -98,6 +100,10 @@ pub(super) fn answer(
             out.push(Delivery::ListReply { xid, zxid });
             return outcome;
         }
+        LocalRequest::AddWatch { .. } if !client.watcher.may_add_persistent() => {
+            client.persistent_watch_refused();
+            Err(settings.limit_error)
+        }
         LocalRequest::AddWatch { path, recursive } => {
             client.add_watch(&path, persistent_kind(recursive));
             Ok(Reply::NoError)
@@ -150,7 +156,9 @@ pub(super) fn interleaved(
     use Interleaved::Known;
     Some(match request.clone() {
         LocalRequest::Read(read) => Interleaved::Read(read),
-        LocalRequest::AddWatch { path, recursive } => Interleaved::AddWatch(path, persistent_kind(recursive)),
+        LocalRequest::AddWatch { path, recursive } if client.watcher.may_add_persistent() => {
+            Interleaved::AddWatch(path, persistent_kind(recursive))
+        }
         LocalRequest::FindWatches { path, kind, remove } => Interleaved::FindWatches { path, kind, remove },
         LocalRequest::Fact(data) => Known(Ok(fact(&data))),
         LocalRequest::Synced(path) => Known(Ok(Reply::SyncPath(path))),

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use machine::Machine;
 use proto::limits::{
     CLIENT_WATCHES_DIVISOR, CONNECTION_WATCH_BYTES_MIN, EVENT_QUEUES_BYTES_MAX, EVENT_QUEUES_DIVISOR,
-    REPLICATED_WATCHES_DIVISOR,
+    PERSISTENT_WATCHES_DIVISOR, REPLICATED_WATCHES_DIVISOR,
 };
 
 /// The memory for the watches of one member.
@@ -69,8 +69,19 @@ impl WatchMemory {
     /// Whether a connection whose watches take `own_bytes` may replicate further one-shot watches.
     /// It may take only as much as it leaves, so large caches do not crowd out other clients.
     pub(super) fn may_replicate(&self, own_bytes: u64) -> bool {
-        let share = self.limit.map_or(u64::MAX, |limit| limit / REPLICATED_WATCHES_DIVISOR);
-        own_bytes < share.saturating_sub(self.replicated_bytes.load(Relaxed)).max(CONNECTION_WATCH_BYTES_MIN)
+        own_bytes < self.replicated_room(REPLICATED_WATCHES_DIVISOR)
+    }
+
+    /// Whether such a connection may add a persistent watch, by the same rule. Its watches that are
+    /// not replicated do not count against it.
+    pub(super) fn may_add_persistent(&self, own_bytes: u64) -> bool {
+        own_bytes.min(self.replicated_bytes.load(Relaxed)) < self.replicated_room(PERSISTENT_WATCHES_DIVISOR)
+    }
+
+    /// What one connection may have, if the replicated table has this fraction of the limit.
+    fn replicated_room(&self, divisor: u64) -> u64 {
+        let share = self.limit.map_or(u64::MAX, |limit| limit / divisor);
+        share.saturating_sub(self.replicated_bytes.load(Relaxed)).max(CONNECTION_WATCH_BYTES_MIN)
     }
 
     /// What the replicated state leaves free.

@@ -321,8 +321,8 @@ fn check_resources(state: &MemberState, found: &mut Vec<Finding>) {
     }
 
     if state.rejects_watches {
-        let remedy = "Raise `corral.memoryMaxMiB`, or stop a client with many watches: \
-                      `corral sessions` counts them.";
+        let remedy = "Find the client in the log line `Too many watches`. Let it use one recursive watch, \
+                      or raise `corral.memoryMaxMiB`.";
         found.push(Finding::warning(
             "watches",
             "has disconnected its largest watcher for lack of memory",

@@ -91,7 +91,7 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
     match *cause {
         Cause::Operator(operator) => (format!("{operator} ended it"), "Ask that operator."),
         Cause::EventsLost => (
-            format!("its watches had missed more deletions than member {member} could tell it of"),
+            format!("its watches had missed deletions that member {member} no longer knew"),
             "Let the client read its events faster, or let it watch a smaller subtree. \
              Or spread the job that deletes these znodes over more time.",
         ),

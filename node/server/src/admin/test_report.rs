@@ -56,7 +56,7 @@ fn metrics() -> Metrics {
     watches.updated_watches.inc_by(17);
     watches.unreplicated_watches.set(18);
     watches.left_out.inc_by(19);
-    watches.evictions.inc_by(20);
+    watches.refused.inc_by(20);
     watches.over_quota(true).inc_by(21);
 
     metrics.large_replies.inc_by(22);

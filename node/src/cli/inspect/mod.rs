@@ -233,7 +233,7 @@ fn print_record(record: &Record, as_json: bool) {
         }
         Record::Deletions(record) => {
             let name = match &record.scope {
-                machine::DeletionScope::Imported => "from ZooKeeper".to_owned(),
+                machine::DeletionScope::Imported => "from before a migration or an upgrade".to_owned(),
                 machine::DeletionScope::Watched(path, _) => path.to_string(),
             };
             ("deletions", name, format!("{} znodes", record.deletions.len()))

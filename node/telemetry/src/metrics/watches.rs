@@ -31,8 +31,8 @@ pub struct WatchMetrics {
     pub unreplicated_watches: Gauge,
     /// Watches that did not fit into the replicated table.
     pub left_out: Counter,
-    /// Connections that were closed because no memory was left for watches.
-    pub evictions: Counter,
+    /// Connections that were closed, and calls of `addWatch` that failed, for lack of memory.
+    pub refused: Counter,
     /// Writes over a soft quota, and over a hard one.
     quotas_exceeded_by_limit: [Counter; 2],
 }
@@ -106,7 +106,7 @@ impl WatchMetrics {
             ),
             Sample::count(
                 "corral_catch_ups_not_whole",
-                "Times that a client missed a deletion that was no longer known, which expires its session",
+                "Times that a client missed a deletion that was no longer known",
                 &self.incomplete_catch_ups,
             ),
             Sample::count(
@@ -131,8 +131,8 @@ impl WatchMetrics {
             ),
             Sample::count(
                 "corral_watches_refused",
-                "Connections closed because no memory was left for watches, and they had the most",
-                &self.evictions,
+                "Times that a large watcher was disconnected, or its addWatch failed, for lack of memory",
+                &self.refused,
             ),
             labelled_count(
                 "corral_quotas_exceeded",

@@ -97,7 +97,8 @@ fn data_of_level_4_opens_with_its_old_deletion() {
         read_only: Some(false),
     };
     let (mut client, _) = Connection::connect(ensemble.address(1), &resume);
-    assert_eq!(client.call_with_events(&Op::exists("/", false)).0, [(DELETED, "/gone".to_owned())]);
+    let (events, _) = client.call_with_events(&Op::exists("/", false));
+    assert!(events.contains(&(DELETED, "/gone".to_owned())), "{events:?}");
 }
 
 /// Returns the running member. ZooKeeper cannot read the fixtures, so this always runs Corral.

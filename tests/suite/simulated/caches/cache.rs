@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use checkers::watch_checker::history::ChangeKind;
 use checkers::watch_checker::paths::PathId;
 use harness::Op;
 use harness::codes::event_kind;
@@ -157,14 +156,11 @@ impl Cache {
     /// An expiry needs a watched deletion that has left the history, and that no reply has covered.
     fn check_expiry(&self) {
         let Testbed { sim, applied, .. } = &*self.testbed;
-        let may_be_lost = self.session.last_zxid + 1..=applied.pruned_to(i64::MAX);
-        let mut deletions = applied.changes().into_iter().filter(|change| change.kind == ChangeKind::Deleted);
+        let mut deletions = applied.old_deletions_after(self.session.last_zxid);
 
         // A watch counts even if the reply to its `addWatch` was lost.
         let was_adding = !self.wanted.is_empty();
-        if !deletions
-            .any(|change| may_be_lost.contains(&change.zxid) && (was_adding || self.covers(change.path)))
-        {
+        if !deletions.any(|path| was_adding || self.covers(path)) {
             sim.report_violation(&format!(
                 "the session of {:?} has expired without a loss",
                 self.session.watches

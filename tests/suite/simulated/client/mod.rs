@@ -255,7 +255,9 @@ impl Client {
             let Some(previous) = &self.response else { return Ok(false) };
             let silent = self.connected_at.elapsed();
             let timeout = Duration::from_millis(u64::from(previous.timeout_ms.unsigned_abs()));
-            if !self.is_closing && silent < timeout {
+            // The simulation of `caches` checks the expiry for a forgotten deletion more closely.
+            let may_have_lost = self.context.applied.old_deletions_after(self.last_zxid).next().is_some();
+            if !self.is_closing && !may_have_lost && silent < timeout {
                 self.log.violations.push(format!("{previous:?} expired after {silent:?}"));
             }
             return Err(End::Session);

@@ -120,11 +120,12 @@ impl Connection<'_> {
         self.context.metrics.watches.condensed_catch_ups.inc();
         self.context.recorder.notice(session, NoticeKind::IncompleteCatchUp { since, until });
 
-        if !machine.feature_level().logs_deletions() {
+        if machine.predates_deletion_logs(since) {
             self.context.metrics.watches.incomplete_catch_ups.inc();
             tracing::warn!(
                 %session, %since,
-                "history does not cover all missed events: the client may lack deletions. `corral level raise` prevents this"
+                "history does not cover all missed events: the client may lack deletions from before a \
+                 migration or an upgrade. Let it read its znodes again"
             );
         }
     }

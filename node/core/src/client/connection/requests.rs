@@ -273,6 +273,7 @@ impl Connection<'_> {
             auth: &context.config.auth,
             pinned_values: &context.budget.pinned_values,
             pinned_bytes_min: outbox.pinned_bytes_min(),
+            limit_error: mailbox.limit_error,
         };
         let mut may_continue = true;
         let mut reply_bytes = 0;

@@ -1,6 +1,6 @@
 //! Keeps the watches and their queued events within their [memory](crate::watch::WatchMemory).
 //!
-//! A request is never refused because it sets a watch. Curator's `TreeCache` and kazoo's
+//! A read is never refused because it sets a watch. Curator's `TreeCache` and kazoo's
 //! `DataWatch` ignore such an error, and stay incomplete without a sign. So if the memory runs out:
 //!
 //! 1. The event queues get less, down to a minimum.
@@ -67,7 +67,7 @@ impl WatchManager {
         watcher.evicted_bytes = bytes;
         state.evicted_bytes += bytes;
         state.evicted_at = Some(Instant::now());
-        self.metrics.watches.evictions.inc();
+        self.metrics.watches.refused.inc();
         true
     }
 }
@@ -90,6 +90,11 @@ impl Watcher {
     /// Returns whether the replicated table has room for more one-shot watches of this connection.
     pub(crate) fn may_replicate(&self) -> bool {
         self.manager.memory.may_replicate(self.manager.state.lock().table.bytes_of(self.id))
+    }
+
+    /// Returns whether it has room for another persistent watch of this connection.
+    pub(crate) fn may_add_persistent(&self) -> bool {
+        self.manager.memory.may_add_persistent(self.manager.state.lock().table.bytes_of(self.id))
     }
 }
 
