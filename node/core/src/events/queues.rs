@@ -202,7 +202,7 @@ impl State {
     fn shrink(&mut self) {
         while let Some(largest) = self.sizes.beyond(self.bytes_max) {
             self.change(&largest, |queue| {
-                queue.dropped = queue.pop().and_then(|chunk| chunk.events.last_id())
+                queue.dropped = queue.pop().and_then(|chunk| chunk.events.last_id());
             });
         }
     }

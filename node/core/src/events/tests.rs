@@ -230,7 +230,7 @@ fn busy_queue_drops_its_own_events_and_no_others() {
 
     (0..1_000).for_each(|_| quiet.expect(&member.write(set("/zookeeper/quota"))));
     (0..10_000).for_each(|_| busy.expect(&member.write(set("/"))));
-    assert_eq!([&mut quiet, &mut busy].map(|client| client.read_all()), [Ok(()), Err(EventsDropped)]);
+    assert_eq!([&mut quiet, &mut busy].map(Client::read_all), [Ok(()), Err(EventsDropped)]);
 }
 
 #[test]
