@@ -16,8 +16,9 @@ use crate::packed_events::{PackedEvents, WatchEvent};
 /// Says which deletions a log has.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DeletionScope {
-    /// Those from before the other logs began: of the ZooKeeper ensemble that this one has replaced,
-    /// or of a lower feature level. A client that lacks one of them is reported, but never expires.
+    /// Those from before the other logs began: of the ZooKeeper ensemble that this one has
+    /// replaced, or of a lower feature level. A client that lacks one of them is reported, but
+    /// never expires.
     Imported,
     /// Those that a persistent or recursive watch at this path receives.
     Watched(ZnodePath, WatchKind),

@@ -31,8 +31,8 @@ pub const EVENT_QUEUES_BYTES_MAX: u64 = 1 << 30;
 pub const REPLICATED_WATCHES_DIVISOR: u64 = 8;
 
 /// Memory of the replicated watches, up to which a member accepts persistent watches:
-/// `corral.memoryMaxMiB` divided by this. They stay on all members while their client is away, so no
-/// disconnect could free them. One connection may have as much as is left of it.
+/// `corral.memoryMaxMiB` divided by this. They stay on all members while their client is away, so
+/// no disconnect could free them. One connection may have as much as is left of it.
 /// At the limit: `addWatch` fails with `corral.limitError`. Counted in
 /// `corral_watches_refused_total`.
 pub const PERSISTENT_WATCHES_DIVISOR: u64 = 2;
