@@ -67,7 +67,7 @@ impl WatchMemory {
     }
 
     /// Whether a connection whose watches take `own_bytes` may replicate further one-shot watches.
-    /// It may take only as much as it leaves, so large caches do not crowd out other clients.
+    /// It may take only as much as it leaves, so large caches leave room for other clients.
     pub(super) fn may_replicate(&self, own_bytes: u64) -> bool {
         own_bytes < self.replicated_room(REPLICATED_WATCHES_DIVISOR)
     }
