@@ -1,5 +1,6 @@
 {{- $values := .Values -}}
 {{- $ports := include "corral.ports" . | fromJson -}}
+{{- $clientPort := $ports.secure | default $ports.client -}}
 {{- $waits := and .Values.rollout.waitForVoters (empty .Values.migrateFrom) -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -23,7 +24,7 @@ spec:
       annotations: {{ merge (include "corral.annotations" . | fromYaml) .Values.podAnnotations | toJson }}
     spec:
       {{- include "corral.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: {{ $waits | ternary 600 15 }}
+      terminationGracePeriodSeconds: {{ $waits | ternary 600 30 }}
       {{- $affinity := deepCopy .Values.affinity }}
       {{- if eq .Values.spread "OnePerNode" }}
       {{- $key := "requiredDuringSchedulingIgnoredDuringExecution" }}
@@ -59,25 +60,36 @@ spec:
           lifecycle:
             # The member keeps its vote while another voter is down. That is useless if it does not
             # serve, or if all members end, as in a restore: then the Service has no pod left.
-            # The last pause lets the Service drop the pod, so that its clients go to other members.
+            #
+            # It then serves until its own Service refuses connections. A Service without a ready
+            # pod uses a terminating one as long as that passes its probe, even after its network is
+            # gone, and a connection attempt then hangs. The shared Service drops the pod no later.
+            # nc exits with 1 if it is refused. kube-proxy on other nodes may be a second behind.
             preStop:
               exec:
                 command:
                   - sh
                   - -c
                   - |
-                    {{- if $waits }}
                     touch /data/leaving
+                    {{- if $waits }}
                     failures=0
                     until corral health --in-sync=all || [ $failures -ge 5 ]; do
                       failures=$((failures + 1))
-                      if corral health && corral health {{ include "corral.name" . }}-client:{{ $ports.secure | default $ports.client }}; then
+                      if corral health && corral health {{ include "corral.name" . }}-client:{{ $clientPort }}; then
                         failures=0
                       fi
                       sleep 2
                     done
                     {{- end }}
-                    sleep 3
+                    service={{ include "corral.name" . }}-client-${HOSTNAME##*-}
+                    deadline=$((SECONDS + 15))
+                    status=0
+                    until [ $status = 1 ] || [ $SECONDS -ge $deadline ]; do
+                      timeout 1 /bin/nc -z "$service" {{ $clientPort }}
+                      status=$?
+                      sleep 1
+                    done
           {{- /* The client port is closed while a member follows ZooKeeper. */}}
           {{- if not .Values.migrateFrom }}
           startupProbe:
@@ -101,8 +113,8 @@ spec:
                 - sh
                 - -c
                 - |
-                  {{- if .Values.rollout.waitForVoters }}
                   [ ! -e /data/leaving ] || exit
+                  {{- if .Values.rollout.waitForVoters }}
                   if [ "$(cat /data/ready-revision 2>/dev/null)" != "$REVISION" ]; then
                     corral health --in-sync=all || exit
                     echo "$REVISION" >/data/ready-revision
