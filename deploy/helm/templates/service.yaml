@@ -31,7 +31,18 @@ spec:
     {{- range $name, $port := pick $ports "client" "secure" "keeper" }}
     - { name: {{ $name }}, port: {{ $port }} }
     {{- end }}
-{{- range until (int .Values.replicas) }}
+{{- /*
+The Service of a removed member stays, and refuses the clients that still have its address. Without
+it, their connection attempts would hang for as long as DNS caches that address.
+*/}}
+{{- $ordinals := until (int .Values.replicas) }}
+{{- range (lookup "v1" "Service" .Release.Namespace "").items }}
+{{- $ordinal := splitList "-" .metadata.name | last | atoi }}
+{{- if eq .metadata.name (printf "%s-client-%d" (include "corral.name" $) $ordinal) }}
+{{- $ordinals = append $ordinals $ordinal | uniq }}
+{{- end }}
+{{- end }}
+{{- range $ordinals }}
 ---
 # One member. A client whose member falls silent has time for one more attempt, and the shared
 # Service could send it to the same pod.
