@@ -207,7 +207,7 @@ enter_own_cgroups() {
 
 # The kubelet and containerd have fixed paths, and must see neither the host's files nor its cgroups.
 isolate() {
-    local controllers directory setting copy
+    local controllers directory setting copy interface
     findmnt --list --noheadings --output TARGET | { grep -E '^/(run|var/lib)/' || true; } | sort -r |
         xargs -r umount --lazy --no-mtab
 
@@ -245,6 +245,9 @@ isolate() {
     ip address add $node/24 dev pods
     ip link set pods up
     ip route add 10.96.0.0/24 dev pods
+    # This route would make the node send ICMP redirects to pods. They use up the rate limit for
+    # ICMP errors, by which a Service without endpoints refuses a connection.
+    for interface in all pods; do echo 0 >/proc/sys/net/ipv4/conf/$interface/send_redirects; done
 }
 
 start() { "$@" >"$state/logs/$1.log" 2>&1 & }
