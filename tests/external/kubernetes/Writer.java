@@ -10,6 +10,10 @@ import org.apache.zookeeper.ZooKeeper;
  */
 public class Writer {
     public static void main(String[] arguments) throws Exception {
+        // The client logs an address that does not resolve to standard output.
+        var writes = System.out;
+        System.setOut(System.err);
+
         var client = new ZooKeeper(arguments[0], Integer.parseInt(arguments[1]) * 1000, event -> {});
         String path = null;
         while (true) {
@@ -18,7 +22,7 @@ public class Writer {
                     path = client.create("/java", null, ZooDefs.Ids.OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL_SEQUENTIAL);
                 }
                 int version = client.setData(path, null, -1).getVersion();
-                System.out.println(System.currentTimeMillis() / 1000.0 + " " + version);
+                writes.println(System.currentTimeMillis() / 1000.0 + " " + version);
             } catch (KeeperException.ConnectionLossException unknownOutcome) {
                 // Any other error, such as an expired session, ends the program.
             }

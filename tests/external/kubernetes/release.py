@@ -4,6 +4,7 @@ scenarios.py builds its tests from `Release`, which wraps helm and kubectl, and 
 """
 
 import json
+import math
 import re
 import subprocess
 import sys
@@ -87,6 +88,15 @@ class Release:
     def corral(self, *arguments: str, pod: int = 0, fails: bool = False) -> str:
         return self.kubectl("exec", f"zk-corral-{pod}", "--", "corral", *arguments, fails=fails)
 
+    def evict(self, pod: str) -> None:
+        """Evicts a pod as a node drain does, and waits until it has been replaced."""
+        self.kubectl("wait", "pdb/zk-corral", "--for=jsonpath={.status.disruptionsAllowed}=1")
+        uid = self.pods()[pod][0]
+        eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}})
+        path = f"/api/v1/namespaces/{self.namespace}/pods/{pod}/eviction"
+        self.kubectl("create", f"--raw={path}", "--filename=-", stdin=eviction)
+        wait_until(f"{pod} was replaced", lambda: self.pods().get(pod, (uid,))[0] != uid)
+
     def wait_until_ready(self, members: int = 3) -> None:
         wait_until("all were ready", lambda: [pod[1] for pod in self.pods().values()] == [True] * members)
 
@@ -105,16 +115,26 @@ class Release:
 
 
 @contextmanager
-def writers(connect_string: str, timeout: int = 10) -> Iterator[None]:
-    """Runs Java and kazoo writers during the block. None may lose its session or an acknowledged write."""
-    programs = {"java": ["java", "-Xmx64m", "Writer"], "kazoo": [sys.executable, str(HERE / "writer.py")]}
+def writers(
+    connect_string: str, timeout: int = 10, kazoo: int = 3, short_lived: int = 0, max_stall: float = math.inf
+) -> Iterator[None]:
+    """Runs two Java writers, and the given numbers of kazoo writers, during the block.
+
+    None may lose its session or an acknowledged write, or stall for more than `max_stall` seconds.
+    """
+    programs = [
+        ("java", 2, ["java", "-Xmx64m", "Writer"]),
+        ("kazoo", kazoo, [sys.executable, str(HERE / "writer.py")]),
+        ("short-lived", short_lived, [sys.executable, str(HERE / "short_lived_writer.py")]),
+    ]
     with tempfile.TemporaryDirectory() as directory:
         clients = {}
-        for name in ["java-1", "java-2", "kazoo-1", "kazoo-2", "kazoo-3"]:
-            log = Path(directory, name)
-            with log.open("w") as out, log.with_suffix(".err").open("w") as errors:
-                command = [*programs[name.split("-")[0]], connect_string, str(timeout)]
-                clients[log] = subprocess.Popen(command, stdout=out, stderr=errors)
+        for kind, count, program in programs:
+            for number in range(1, count + 1):
+                log = Path(directory, f"{kind}-{number}")
+                with log.open("w") as out, log.with_suffix(".err").open("w") as errors:
+                    command = [*program, connect_string, str(timeout)]
+                    clients[log] = subprocess.Popen(command, stdout=out, stderr=errors)
 
         def wait_for_writes() -> None:
             for log, client in clients.items():
@@ -134,6 +154,7 @@ def writers(connect_string: str, timeout: int = 10) -> Iterator[None]:
                 client.kill()
                 client.wait()
 
+        stalled = []
         for log in clients:
             writes = [
                 (float(at), int(version)) for at, version in map(str.split, log.read_text().splitlines())
@@ -142,3 +163,6 @@ def writers(connect_string: str, timeout: int = 10) -> Iterator[None]:
             stall, at = max((b[0] - a[0], a[0]) for a, b in pairwise(writes) if b[0] > started)
             moment = time.strftime("%T", time.gmtime(at))
             print(f"  {log.name}: {len(writes)} writes, none lost; longest stall {stall:.2f} s, at {moment}")
+            if stall > max_stall:
+                stalled.append(log.name)
+        assert not stalled, f"stalled for more than {max_stall} s: {', '.join(stalled)}"

@@ -21,9 +21,9 @@ from release import CHART, HERE, IMAGE, JAVA_IMAGE, PREVIOUS_IMAGE, Release, run
 
 
 def rollouts(zk: Release) -> None:
-    """A new image, a new configuration and a plain restart each replace all pods."""
+    """A new image, a new configuration and a plain restart each replace all pods, and stall no client."""
     zk.install()
-    with writers(zk.connect_string):
+    with writers(zk.connect_string, kazoo=15, short_lived=2, max_stall=2):
         for rollout in range(int(os.environ.get("ROLLOUTS", "10"))):
             before = zk.pods()
             if rollout % 3 == 0:
@@ -34,6 +34,20 @@ def rollouts(zk: Release) -> None:
                 zk.kubectl("rollout", "restart", "statefulset/zk-corral")
                 zk.kubectl("rollout", "status", "statefulset/zk-corral", "--timeout=5m")
             assert all(ready and uid != before[name][0] for name, (uid, ready) in zk.pods().items())
+
+
+def departures(zk: Release) -> None:
+    """Evictions and a scale-down stall no client, even if pods do not wait for the other voters."""
+    zk.install("replicas=5,rollout.waitForVoters=false")
+    # The Java client pauses for up to a second before each address, and three may refuse it.
+    with writers(zk.connect_string, short_lived=2, max_stall=5):
+        for pod in ["zk-corral-0", "zk-corral-1"]:
+            zk.evict(pod)
+            zk.wait_until_ready(5)
+
+        # The writers still have the addresses of the removed members when the others restart.
+        zk.upgrade("replicas=3,rollout.waitForVoters=true")
+        zk.wait_until_ready(3)
 
 
 def scaling(zk: Release) -> None:
@@ -287,6 +301,7 @@ SCENARIOS = [
     no_majority,
     restore,
     scaling,
+    departures,
     earlier_chart,
     previous_release,
     migration,
