@@ -63,15 +63,15 @@ impl Cluster {
         command
     }
 
-    /// Builds a command for a script from the manual. The script uses this project and kazoo, and
-    /// stops at its first error.
+    /// Builds a command for a script from the manual. The script uses this project and kazoo. As
+    /// in the reader's shell, it continues after an error.
     pub(crate) fn shell(&self, script: &str) -> Command {
         let script = script
             .replace("docker compose", &compose_command().join(" "))
             .replace("python3", &python_with_kazoo().display().to_string());
 
         let mut command = self.command("bash");
-        command.args(["-e", "-c", &script]).current_dir(root());
+        command.args(["-c", &script]).current_dir(root());
         command.env("CORRAL_SERVER", self.connect_string());
         command
     }

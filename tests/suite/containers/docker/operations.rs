@@ -1,13 +1,14 @@
-//! Runs the routine operations of the manual in containers: restart, restore and replacement.
+//! Runs the routine operations of the manual in containers: restart, reload, restore, replacement.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use harness::containers::{Container, Network, docker, run_successfully};
+use harness::containers::{Container, Network, docker, docker_log, root, run_successfully};
 use harness::load_check::check_load;
 use harness::manual::runnable_blocks;
 use harness::{Load, corral_command, run_corral, scratch_directory, wait};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::cluster::{Cluster, SERVICES};
 use crate::prepared;
@@ -32,9 +33,32 @@ fn restart_recipe_keeps_the_quorum() {
 
     // With one member down, the recipe must refuse to restart another.
     docker(&["kill", &cluster.container(2)]);
-    let check_and_restart = restart.text.lines().next().unwrap();
-    assert!(!cluster.shell(check_and_restart).status().unwrap().success());
+    assert!(!cluster.shell(&restart.text).status().unwrap().success());
     assert_eq!(started_at(), second_start);
+}
+
+/// Docker records any signal of `docker kill` as a manual stop, which disables the restart policy.
+#[test]
+fn docker_restarts_a_member_that_crashes_after_the_documented_reload() {
+    let page = fs::read_to_string(root().join("docs/operate/members.md")).unwrap();
+    let is_reload = |code: &&str| code.starts_with("docker") && code.contains("HUP");
+    let reload = page.split('`').find(is_reload).expect("the page has a reload for compose");
+    let cluster = Cluster::up();
+    cluster.wait_until_serving();
+    let container = cluster.container(0);
+    let inspect = |field: &str| docker(&["inspect", "--format", &format!("{{{{{field}}}}}"), &container]);
+
+    // The test has no terminal, which `exec` needs without `-T`.
+    let reload = reload.replace("exec -T", "exec").replace("exec", "exec -T").replace('\n', " ");
+    run_successfully(&mut cluster.shell(&reload));
+    wait::until("the member reloaded", || docker_log(&container).contains("reload").then_some(()));
+
+    // Process 1 ignores a SIGKILL from inside its container, so it must come from the host.
+    let member = Pid::from_raw(inspect(".State.Pid").parse().unwrap()).unwrap();
+    kill_process(member, Signal::KILL).unwrap();
+
+    wait::until("Docker restarted the member", || (inspect(".RestartCount") == "1").then_some(()));
+    cluster.wait_until_serving();
 }
 
 #[test]
@@ -51,6 +75,10 @@ fn restore_recipe_returns_to_the_backup() {
     corral(&["create", "/before", "data"]);
     corral(&["backup", &backup]);
     corral(&["create", "/after", "data"]);
+
+    // A failed restore must not start the members with their old data.
+    assert!(!cluster.shell(&restore.text.replace("today.backup", "/dev/null")).status().unwrap().success());
+    assert_eq!(docker(&["inspect", "--format", "{{.State.Running}}", &cluster.container(0)]), "false");
 
     run_successfully(&mut cluster.shell(&restore.text.replace("today.backup", &backup)));
     cluster.wait_until_serving();
@@ -93,7 +121,9 @@ fn dead_container_is_replaced_by_a_reload_without_a_disconnect() {
 
     write_config(directory.path(), &[1, 2, 4]);
     let fourth = start(4);
-    docker(&["kill", "--signal=HUP", &first.0, &second.0]);
+    for survivor in [&first, &second] {
+        docker(&["exec", &survivor.0, "kill", "-HUP", "1"]);
+    }
     fourth.wait_for(&in_sync);
     wait::until("the dead member was removed", || {
         run_corral(&["health", "--in-sync=all", &addresses[0].to_string()]).status.success().then_some(())

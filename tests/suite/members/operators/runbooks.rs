@@ -45,17 +45,41 @@ fn start_with_lines_of(ensemble: &mut Ensemble, id: usize, members: &[usize]) {
     ensemble.start_member(id);
 }
 
+/// A shell whose `systemctl restart` stops the member, and waits for the file `started`.
+fn shell_with_systemd(ensemble: &Ensemble, id: usize) -> Shell {
+    let pid = ensemble.pid(id).unwrap();
+    let restart = format!("touch stopped && kill {pid} && until [ -e started ]; do sleep 0.1; done");
+    shell_on(ensemble, id)
+        .replacing("sudo -u corral ", "")
+        .replacing("sudo systemctl restart corral", &restart)
+}
+
 /// Runs the restart block on one member. The test stands in for systemd.
 fn restart(ensemble: &mut Ensemble, id: usize, block: &Block) {
-    let [check_and_restart, wait_for_member] = &block.steps()[..] else { panic!("{block:?}") };
-    let shell = shell_on(ensemble, id)
-        .replacing("sudo -u corral ", "")
-        .replacing("sudo systemctl restart corral", &format!("kill {}", ensemble.pid(id).unwrap()));
+    let shell = shell_with_systemd(ensemble, id);
+    std::thread::scope(|scope| {
+        scope.spawn(|| shell.run(block));
+        assert!(ensemble.wait_for_exit(id).success());
+        ensemble.start_member(id);
+        std::fs::write(shell.directory().join("started"), "").unwrap();
+    });
+}
 
-    shell.run_step(check_and_restart);
-    assert!(ensemble.wait_for_exit(id).success());
-    ensemble.start_member(id);
-    shell.run_step(wait_for_member);
+/// Pastes the whole restart block on member 1. It must fail for this cause, and restart nothing.
+#[track_caller]
+fn assert_restart_is_refused(ensemble: &Ensemble, cause: &str) {
+    let [restart_member, _, _] = runnable_blocks("docs/operate/restart.md");
+    // `corral health` cannot take the member's address from an invalid configuration.
+    let check = format!("--in-sync=all {}", ensemble.address(1));
+    let shell = shell_with_systemd(ensemble, 1).replacing("--in-sync=all", &check);
+
+    let refused = shell.execute(&restart_member.text);
+
+    assert_ne!(refused.code, 0, "{}", refused.printed);
+    assert_has(&refused.printed, cause);
+    assert_ne!(refused.printed.lines().last(), Some("in sync"));
+    assert!(!shell.directory().join("stopped").exists());
+    create(ensemble, 1, "/still-serving");
 }
 
 #[test]
@@ -79,16 +103,21 @@ fn rolling_restart_between_the_checks_of_an_upgrade_keeps_sessions_and_data() {
 
 #[test]
 fn restart_recipe_refuses_to_stop_a_member_that_the_quorum_needs() {
-    let [restart_member, _, _] = runnable_blocks("docs/operate/restart.md");
     let mut ensemble = start(3);
+    ensemble.wait_until_recovered();
     ensemble.kill(3);
     ensemble.wait_until_serving();
 
-    let first_line = restart_member.text.lines().next().unwrap().replace("sudo -u corral ", "");
-    let refused =
-        shell_on(&ensemble, 1).execute(&first_line.replace("sudo systemctl restart corral", "true"));
-    assert_eq!(refused.code, 1);
-    assert_has(&refused.printed, "member 3");
+    assert_restart_is_refused(&ensemble, "member 3");
+}
+
+#[test]
+fn restart_recipe_refuses_to_stop_a_member_that_would_not_start_again() {
+    let ensemble = start(3);
+    wait_until_in_sync(&shell_on(&ensemble, 1));
+    ensemble.append_config_line(1, "server.4=zoo4");
+
+    assert_restart_is_refused(&ensemble, "`zoo4` has no port");
 }
 
 #[test]
