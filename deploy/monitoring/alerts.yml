@@ -4,6 +4,9 @@
 # other programs have a metric of the same name. They work with and without
 # `corral.metricsTotalSuffix`, because they use no counter that it renames.
 #
+# An action never says to start a member. Metrics cannot tell a member that has crashed from one
+# that must stay down, because its old data could form a second ensemble.
+#
 # tests/suite/third_party/monitoring has one test for each group, which causes the faults.
 
 groups:
@@ -22,10 +25,9 @@ groups:
         annotations:
           summary: "No member of {{ $labels.job }} reports that it leads, so writes fail"
           action: >-
-            Run `corral status`. Start the members that are down, or repair the network, until a
-            majority of the voters reach each other. A member without a leader logs its contact
-            with each other member. If there is a leader, Prometheus cannot reach it. See
-            "No leader" in docs/repair/troubleshooting.md.
+            Run `corral status`, and follow its advice. If it names a leader, Prometheus cannot
+            reach that member. Start no member with data from before a forced new ensemble or a
+            restore. See "No leader" in docs/repair/troubleshooting.md.
 
       - alert: CorralMemberDown
         expr: up{job=~".*corral.*"} == 0
@@ -35,8 +37,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer Prometheus"
           action: >-
-            Run `corral status`. If the member is down, read the end of its log and start it. If it
-            serves, check its metrics port and the network from Prometheus.
+            Run `corral status` on another member's host, and follow its advice. If it does not
+            list this member, leave the member stopped, and remove it from the job. If the member
+            is healthy, check its metrics port and the network from Prometheus.
+
+      # The delay leaves room for a restart that loads a large tree, or receives a snapshot.
+      - alert: CorralMemberNotServing
+        expr: corral_serving == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is running, but accepts no sessions or writes"
+          action: >-
+            Run `corral status` on its host, and follow its advice. Do not restart the member
+            unless it says so, because the quorum may need it, and a snapshot transfer would start
+            over.
 
       - alert: CorralVoterNotInSync
         expr: synced_followers{job=~".*corral.*"} < quorum_size - 1
@@ -46,8 +62,8 @@ groups:
         annotations:
           summary: "A voter of {{ $labels.job }} is down or lags"
           action: >-
-            Run `corral status` to find the voter. Start it, or check its disk and its network to
-            the leader, {{ $labels.instance }}. Restart no other member meanwhile.
+            Run `corral status` on the host of the leader, {{ $labels.instance }}, and follow its
+            advice. Restart no other member meanwhile.
 
       - alert: CorralMemberWithoutVote
         expr: corral_log_new == 1
@@ -57,8 +73,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} began with an empty disk and is not in sync yet"
           action: >-
-            The member must reach all other voters to get its vote. Run `corral status`, and start
-            those that are down. Replace no other disk meanwhile. See "Replace a disk" in
+            The member must reach all other voters to get its vote. Run `corral status` on its host,
+            and follow its advice. Replace no other disk meanwhile. See "Replace a disk" in
             docs/operate/members.md.
 
       # The threshold leaves room for a rolling restart of five members.
@@ -91,9 +107,9 @@ groups:
         annotations:
           summary: "{{ $labels.job }} rejects writes that add data, for lack of memory or disk"
           action: >-
-            Run `corral status` to see which is lacking. Delete znodes, which still works, or free
-            disk space, or raise `corral.memoryMaxMiB`. See "Rejected writes" in
-            docs/repair/troubleshooting.md.
+            Run `corral status` to see which is lacking. Delete unused znodes, which still works, or
+            add disk space or memory. Raise `corral.memoryMaxMiB` only if the hosts have that
+            memory. See "Rejected writes" in docs/repair/troubleshooting.md.
 
       - alert: CorralMemoryNearLimit
         expr: corral_world_bytes / corral_world_bytes_max > 0.9
@@ -103,8 +119,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has used over 90 % of its memory limit"
           action: >-
-            Run `corral top` to see who writes. Delete znodes, or give all members more memory and
-            raise `corral.memoryMaxMiB`. See "Memory limit" in docs/reference/sizing.md.
+            Run `corral top` to see who writes. Delete unused znodes, or give all members more
+            memory and raise `corral.memoryMaxMiB` in a rolling restart. See "Memory limit" in
+            docs/reference/sizing.md.
 
       - alert: CorralWatchesRejected
         expr: increase(corral_watches_refused_total[5m]) > 0
@@ -125,8 +142,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is waiting for disk space and falls behind"
           action: >-
-            Stop the program that fills the disk and delete its files, or enlarge the disk. The
-            member continues without a restart. See "Full disks" in docs/repair/troubleshooting.md.
+            Enlarge the disk, or delete the files of other programs. Delete nothing in the
+            directories `log` and `state`. The member continues without a restart. See "Full disks"
+            in docs/repair/troubleshooting.md.
 
       - alert: CorralDiskLow
         expr: corral_disk_low == 1
@@ -136,8 +154,8 @@ groups:
         annotations:
           summary: "A disk of {{ $labels.instance }} is nearly full"
           action: >-
-            The member's log names the directory. Delete znodes or other files, or enlarge the
-            disk. See "Full disks" in docs/repair/troubleshooting.md.
+            The member's log names the directory. Enlarge the disk, or delete unused znodes or the
+            files of other programs. See "Full disks" in docs/repair/troubleshooting.md.
 
       - alert: CorralDiskSlow
         expr: rate(fsynctime_sum{job=~".*corral.*"}[5m]) / rate(fsynctime_count[5m]) > 100
@@ -148,7 +166,8 @@ groups:
           summary: '{{ $labels.instance }} takes {{ printf "%.0f" $value }} ms to sync its log'
           action: >-
             Run `corral explain writes` to see whether writes wait for this disk. Move other
-            programs off the disk, or put `dataLogDir` on a faster one.
+            programs off the disk. To use a faster disk, stop the member as in a rolling restart,
+            move its directory `log` there, and set `dataLogDir`.
 
       # A client's write is left out, because it only shows the effect of the other kinds.
       - alert: CorralWorkStuck
@@ -174,10 +193,27 @@ groups:
           summary: "{{ $labels.instance }} has few file descriptors left for new connections"
           action: >-
             Look for a client that leaks connections with `corral word cons HOST:PORT`. Otherwise
-            raise the limit of open files, such as `LimitNOFILE` of systemd, and restart the member.
+            raise the limit of open files, such as `LimitNOFILE` of systemd, in a rolling restart.
+            See docs/operate/restart.md.
 
   - name: corral-consistency
     rules:
+      # A member that serves without `quorum_size` is a single server, and so its own leader. The
+      # delay covers an election, during which the old leader may not have stepped down yet.
+      - alert: CorralTwoLeaders
+        expr: |
+          count by (job) (leader_uptime{job=~".*corral.*"}
+            or (corral_serving == 1 unless quorum_size)) > 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has {{ $value }} leaders, so two clients can hold one lock"
+          action: >-
+            If the job lists separate ensembles, give each its own job. Otherwise stop the members
+            of one side now, and keep their data. After a forced new ensemble or a restore, stop
+            the old members. See "Two leaders" in docs/repair/disaster-recovery.md.
+
       - alert: CorralMembersDiffer
         expr: corral_members_differ == 1
         labels:
@@ -185,8 +221,9 @@ groups:
         annotations:
           summary: "The members of {{ $labels.job }} have different data"
           action: >-
-            `corral status` names the members and the command. See "Restored snapshots and clones"
-            in docs/repair/disaster-recovery.md. The alert ends when they are equal again.
+            `corral status` names the members and the command. Repair one member at a time, and
+            only while a majority of the voters is running and identical. See "Restored snapshots
+            and clones" in docs/repair/disaster-recovery.md.
 
       - alert: CorralHistorySetAside
         expr: corral_histories_aside > 0
@@ -196,7 +233,8 @@ groups:
           summary: "{{ $labels.instance }} had writes that the ensemble has lost"
           action: >-
             Disks of other members were restored from copies. Read the directory `diverged-*` in
-            `dataDir` with `corral inspect state`, write again what is needed, and delete it.
+            `dataDir` with `corral inspect state`, and write again what is needed. Only then delete
+            it, because it has the only copy of those writes.
 
       - alert: CorralZooKeeperServesAgain
         expr: max by (job) (corral_zookeeper_serves) == 1
@@ -205,9 +243,9 @@ groups:
         annotations:
           summary: "The ZooKeeper ensemble that {{ $labels.job }} has replaced serves again"
           action: >-
-            Stop ZooKeeper now, because two clients can hold the same lock.
-            `corral migrate --status` names the server. See "Verdicts" in
-            docs/reference/migration.md.
+            Stop ZooKeeper now, because two clients can hold the same lock. Keep its files, which
+            have the only copy of its new writes. `corral migrate --status` names the server. See
+            "Verdicts" in docs/reference/migration.md.
 
       - alert: CorralWatchEventsMissed
         expr: increase(corral_catch_ups_not_whole_total[15m]) > 0
