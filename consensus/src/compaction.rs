@@ -2,11 +2,11 @@
 //!
 //! An entry may be purged once its changes are durable in the state on disk. There are two limits:
 //!
-//! * **Number of entries.** After a flush of the state, all but the last `retention.keep` entries
-//!   that it covers are purged. Those are kept for members that were down for a short time.
-//!   openraft could enforce this limit itself, but it would also purge the entries that a member
-//!   needs after the snapshot that it is receiving. Such a member has a *hold* on the log
-//!   (`peer/log_holds.rs`).
+//! * **Cost of a replay.** The last entries are kept for members that were down for a short time:
+//!   at most `retention.keep`, and only as many as are quicker to apply than a snapshot. A member
+//!   that has missed more receives the snapshot. openraft could count the entries itself, but it
+//!   would also purge those that a member needs after the snapshot that it is receiving. Such a
+//!   member has a *hold* on the log (`peer/log_holds.rs`).
 //! * **Size.** Entries may have any size, and openraft keeps every entry that it is still sending
 //!   to a slow member. So when the log exceeds its size limit, the state is flushed at once and the
 //!   log is purged until half of the limit is left. Replication to members that still need purged
@@ -21,11 +21,12 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use machine::Machine;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::metrics::WaitError;
-use proto::limits::DISK_CHECK_INTERVAL;
+use proto::limits::{DISK_CHECK_INTERVAL, REPLAY_BYTES_MIN};
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -38,6 +39,10 @@ use crate::state::durable::DurablePosition;
 
 /// Upper limit for [`LogCompaction::purge_threshold`], however rarely the state is flushed.
 const PURGE_THRESHOLD_MAX: u64 = 10_000;
+
+/// A byte of the log takes about this many times as long to apply as a byte of the state takes to
+/// transfer, by the estimate of its memory. That is the figure for small writes, the worst case.
+const REPLAY_COST_FACTOR: u64 = 8;
 
 /// Pause after a flush of the state, in which the followers receive the entries that it covers. A
 /// log that exceeds its size limit does not wait for this.
@@ -71,10 +76,11 @@ impl LogCompaction {
         // What openraft calls building a snapshot is a flush of the state.
         let mut flushes = self.node.raft.watch_snapshot_progress();
         let mut requested_end = 0;
+        let mut replay_bytes_max = self.replay_bytes_max();
 
         loop {
             self.limit_size().await?;
-            requested_end = self.limit_entries(requested_end).await?;
+            requested_end = self.limit_entries(requested_end, replay_bytes_max).await?;
 
             let flushed = async {
                 let changed = flushes.changed().await;
@@ -86,16 +92,29 @@ impl LogCompaction {
                 () = self.log.wait_for_growth() => {}
                 changed = flushed => changed.map_err(|_| Stopped)?,
                 // A low disk lowers the limit, and the end of a transfer releases entries.
-                () = metronome.next_beat(DISK_CHECK_INTERVAL) => {}
+                () = metronome.next_beat(DISK_CHECK_INTERVAL) => {
+                    // Only here, so that no rate of writes causes more flushes than beats.
+                    replay_bytes_max = self.replay_bytes_max();
+                    if self.log.purge_target(replay_bytes_max) > self.purgeable() {
+                        self.node.raft.trigger().snapshot().await?;
+                    }
+                }
             }
         }
+    }
+
+    /// The size of the log whose replay takes about as long as a snapshot.
+    fn replay_bytes_max(&self) -> u64 {
+        let stats = self.node.replica.read(Machine::stats);
+        let snapshot_bytes = stats.state_bytes + stats.watches_bytes + stats.history_bytes;
+        REPLAY_BYTES_MIN.max(snapshot_bytes / REPLAY_COST_FACTOR)
     }
 
     /// Purges all entries but the newest ones, as soon as there are enough of them.
     ///
     /// `requested_end` is the index of the first entry that the previous request has kept. Returns
     /// its new value.
-    async fn limit_entries(&self, requested_end: u64) -> Result<u64, Stopped> {
+    async fn limit_entries(&self, requested_end: u64, replay_bytes_max: u64) -> Result<u64, Stopped> {
         let (durable, purged) = {
             // Read in place: the metrics change all the time, and copying them is expensive.
             let metrics = self.node.raft.metrics();
@@ -106,8 +125,13 @@ impl LogCompaction {
         // A member that receives a snapshot up to index `held` needs the entries after it, and also
         // the id of the entry at `held`, to check that they follow its snapshot.
         let held = self.peers.holds().lowest_index().unwrap_or(u64::MAX);
-        let end = next_index(durable).saturating_sub(self.retention.keep).min(held);
-        if end < next_index(purged).max(requested_end) + self.purge_threshold() {
+        let by_count = next_index(durable).saturating_sub(self.retention.keep);
+        let by_cost = next_index(self.log.purge_target(replay_bytes_max).min(durable));
+        let end = by_count.max(by_cost).min(held);
+
+        // A purge by cost frees half of the log, however few entries that is.
+        let threshold = if by_cost > by_count { 1 } else { self.purge_threshold() };
+        if end < next_index(purged).max(requested_end) + threshold {
             return Ok(requested_end);
         }
 

@@ -9,7 +9,7 @@
 //! | the path of a write | [`forward`], [`leader`], [`entry`], [`apply`], [`replica`] |
 //! | who leads and serves | [`election`], [`timeouts`], [`status`] |
 //! | disks | [`log`], [`state`], [`snapshot`], [`compaction`], [`disk_space`] |
-//! | other members | [`peer`], [`membership`], [`lineage`] |
+//! | other members | [`peer`], [`membership`], [`server_list`], [`lineage`] |
 //! | an empty or copied disk | [`recovery`] has the rules, [`bootstrap`] asks the other members |
 //! | start and stop | [`lifecycle`]; [`node`] has the handles that its tasks share |
 //! | admin commands | [`operator`] for a running member, [`offline`] for a stopped one |
@@ -37,6 +37,7 @@ mod raft;
 mod recovery;
 mod replica;
 mod runtime;
+mod server_list;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulation;
 mod snapshot;
@@ -52,7 +53,6 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use lifecycle::Member;
 use machine::{ConnectionId, Machine};
-use membership::server_list::ServerList;
 use operator::sync_check::Fitness;
 use proto::peer::FeatureLevelsReply;
 use proto::server_line::ServerLine;
@@ -61,9 +61,7 @@ use tokio::time::Instant;
 
 pub use bootstrap::data_probe::ClusterProbe;
 pub use bootstrap::import_probe::ImportPeer;
-pub use config::{
-    Config, ContainerCleanup, ElectionTimeouts, FeatureLevelConfig, LogRetention, PublishedMembers,
-};
+pub use config::{Config, ContainerCleanup, ElectionTimeouts, FeatureLevelConfig, LogRetention};
 pub use disk_space::DiskStatus;
 pub use election::stall::{UnfinishedWork, Work};
 pub use entry::Proposal;
@@ -72,6 +70,7 @@ pub use forward::renewals::{Renewal, answer_time};
 pub use leader::TransferRefusal;
 #[doc(hidden)]
 pub use log::BenchLog;
+pub use membership::change_obstacle::ChangeObstacle;
 pub use operator::compare_digests::MemberDigest;
 pub use operator::sync_check::{NotInSync, SyncScope};
 pub use peer::connection_failure::ConnectionFailure;
@@ -86,6 +85,7 @@ pub use runtime::random;
 pub use runtime::socket::{ListeningSockets, listen};
 pub use runtime::watch_channel;
 pub use runtime::work_clock::{RunningWork, WorkClock};
+pub use server_list::ServerList;
 pub use snapshot::backup::{Backup, BackupError, StaleBackup};
 pub use state::digest::StateDigest;
 pub use status::{Role, Status};
@@ -202,12 +202,7 @@ impl Consensus {
     /// # Errors
     /// The reason why a rolling restart must wait.
     pub async fn check_in_sync(&self, scope: SyncScope) -> Result<(), NotInSync> {
-        if let Some((work, age)) = self.unfinished_work().overdue()
-            && scope != SyncScope::Differences
-        {
-            return Err(NotInSync::Overdue(work, age));
-        }
-        self.member.sync_check().run(&self.member.read_index, scope).await
+        self.member.sync_check().run(scope, self.unfinished_work().overdue()).await
     }
 
     /// A member of another ensemble that mistakes this one for its peer, and keeps connecting to
@@ -235,14 +230,29 @@ impl Consensus {
         }
     }
 
-    /// Replaces the server lines with which this member was started, as a restart with an edited
-    /// file would. A new address of a member applies at once, and the members change when a
-    /// majority has the same lines.
-    pub fn request_members(&self, members: &PublishedMembers) {
+    /// The server lines in this member's configuration, as of its start or its last reload.
+    pub fn lines(&self) -> ServerList {
+        self.member.node.addresses.lines()
+    }
+
+    /// Replaces the server lines. A peer's new address is used once the peer answers there, and the
+    /// members change when a majority has the same lines.
+    pub fn reload(&self, lines: ServerList) {
+        self.member.node.addresses.reload(lines);
+    }
+
+    /// The peers that have not answered at the address in their server line, each with the earlier
+    /// address that is still in use.
+    pub fn kept_addresses(&self) -> BTreeMap<MemberId, String> {
+        let lines = self.lines();
+        let moves = self.member.node.addresses.moves().into_iter();
+        moves.filter(|(id, ..)| lines.contains(*id)).map(|(id, old, _)| (id, old)).collect()
+    }
+
+    /// Why the server lines of the members have no effect yet. Only the leader knows it.
+    pub fn change_obstacle(&self) -> Option<ChangeObstacle> {
         let node = &self.member.node;
-        let file = ServerList::parse(&members.lines);
-        node.addresses.reload_file(node.id, &node.announcements.own(), &file);
-        node.announcements.replace_own(file);
+        node.announcements.obstacle.lock().clone().filter(|_| node.leadership.borrow().is_self)
     }
 
     /// The server lines for this member's file: the published ones, and its edits that the log does
@@ -254,9 +264,7 @@ impl Consensus {
         }
 
         let published = ServerList::parse(&self.read(Machine::member_list));
-        let lines =
-            published.with_edits(&self.member.node.announcements.own(), &self.member.node.addresses.edited());
-        Some(lines.0)
+        Some(published.with_edits(&self.lines(), &self.member.node.addresses.edited()).0)
     }
 
     /// Records a heartbeat of the session's client.

@@ -31,7 +31,7 @@ pub(crate) struct RaftNode {
     /// The digests of the state, by which members are compared.
     pub(crate) digests: MarkerDigests,
     pub(crate) disk_space: Arc<DiskSpace>,
-    /// The peer address of every member.
+    /// The server lines of this member, and the peer address of every member.
     pub(crate) addresses: PeerAddresses,
     /// The server lines in each member's configuration file.
     pub(crate) announcements: Announcements,

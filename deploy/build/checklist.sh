@@ -40,7 +40,7 @@ step check-packages "$code"
 step advisories "$dependencies_today"
 step simulate "$code" "simulate SEEDS=2000"
 step simulate-sessions "$code" "simulate-sessions SEEDS=2000"
-for simulation in two_machines old_copies no_restore; do
+for simulation in operator two_machines old_copies no_restore; do
     step $simulation "$code" "simulate SEEDS=2000 SIMULATION=$simulation"
 done
 for simulation in recurring overload_costs session_lease every_cache; do

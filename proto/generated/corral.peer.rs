@@ -124,6 +124,9 @@ pub struct AppendReply {
     /// Whether the follower can use `durable`. Not set for heartbeats, and not by older builds.
     #[prost(bool, tag = "10")]
     pub commits_early: bool,
+    /// Whether the follower applies what the leader commits. Set for heartbeats only.
+    #[prost(enumeration = "Pace", tag = "11")]
+    pub pace: i32,
     #[prost(oneof = "append_reply::Result", tags = "1, 2, 3")]
     pub result: ::core::option::Option<append_reply::Result>,
 }
@@ -407,7 +410,7 @@ pub struct OverdueWork {
     #[prost(uint32, tag = "2")]
     pub age_ms: u32,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Announcement {
     /// `server.1=…` for each member.
     #[prost(string, repeated, tag = "1")]
@@ -419,6 +422,9 @@ pub struct Announcement {
     /// the caller has left behind when it moved. Older builds do not report them.
     #[prost(uint64, repeated, tag = "3")]
     pub edited: ::prost::alloc::vec::Vec<u64>,
+    /// The latest membership in the caller's log. Older builds do not report it.
+    #[prost(message, optional, tag = "4")]
+    pub membership: ::core::option::Option<super::state::StoredMembership>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AnnouncementNoted {}
@@ -565,6 +571,39 @@ pub struct DigestReply {
     /// Number of records in the state.
     #[prost(uint64, tag = "4")]
     pub records: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Pace {
+    /// The follower has an older build.
+    Unknown = 0,
+    CatchingUp = 1,
+    InSync = 2,
+    Lagging = 3,
+}
+impl Pace {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unknown => "PACE_UNKNOWN",
+            Self::CatchingUp => "PACE_CATCHING_UP",
+            Self::InSync => "PACE_IN_SYNC",
+            Self::Lagging => "PACE_LAGGING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PACE_UNKNOWN" => Some(Self::Unknown),
+            "PACE_CATCHING_UP" => Some(Self::CatchingUp),
+            "PACE_IN_SYNC" => Some(Self::InSync),
+            "PACE_LAGGING" => Some(Self::Lagging),
+            _ => None,
+        }
+    }
 }
 /// What a new log may lack of the entries that its member has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -2376,8 +2415,8 @@ pub mod recollection_client {
                 .insert(GrpcMethod::new("corral.peer.Recollection", "Recall"));
             self.inner.unary(req, path, codec).await
         }
-        /// Sends the server lines with which the caller was started. The leader changes the membership
-        /// when a majority has the same ones.
+        /// Sends the server lines of the caller. The leader changes the membership when a majority has
+        /// the same ones.
         pub async fn announce(
             &mut self,
             request: impl tonic::IntoRequest<super::Announcement>,
@@ -2450,8 +2489,8 @@ pub mod recollection_server {
             &self,
             request: tonic::Request<super::RecallRequest>,
         ) -> std::result::Result<tonic::Response<super::RecallReply>, tonic::Status>;
-        /// Sends the server lines with which the caller was started. The leader changes the membership
-        /// when a majority has the same ones.
+        /// Sends the server lines of the caller. The leader changes the membership when a majority has
+        /// the same ones.
         async fn announce(
             &self,
             request: tonic::Request<super::Announcement>,

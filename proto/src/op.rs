@@ -218,15 +218,14 @@ impl Op {
         Self::new(OpCode::Sync, |out| out.text(path))
     }
 
-    /// An incremental `reconfig` of the member list with this version (-1 for any). `joining` has
-    /// server lines and `leaving` has ids, each separated by commas. An empty list is sent as null.
-    pub fn reconfig(joining: &str, leaving: &str, version: i64) -> Self {
+    /// A `reconfig` that replaces the member list of this version (-1 for any). `members` has all
+    /// server lines, separated by commas.
+    pub fn reconfig(members: &str, version: i64) -> Self {
         Self::new(OpCode::Reconfig, |out| {
-            for list in [joining, leaving] {
-                out.buffer(Some(list.as_bytes()).filter(|list| !list.is_empty()));
-            }
-            // The complete member list, which only a non-incremental change has.
+            // The joining and the leaving members, which only an incremental change has.
             out.buffer(None);
+            out.buffer(None);
+            out.buffer(Some(members.as_bytes()));
             out.long(version);
         })
     }

@@ -33,16 +33,16 @@ pub(crate) async fn ask_as_foreign_member(
     config: &Config,
     network: &TcpTransport,
 ) -> BTreeMap<MemberId, Disk> {
-    let others = config.members.keys().filter(|id| **id != config.member);
-    let answers = others.map(|id| async {
-        let mut disk = ask_disk(config, network, *id).await?;
+    let others = config.voters().into_iter().filter(|id| *id != config.member);
+    let answers = others.map(|id| async move {
+        let mut disk = ask_disk(config, network, id).await?;
 
         // An older build reveals its cluster id only when it rejects a request.
         if disk.has_data() && disk.cluster.is_none() {
-            disk.cluster = Some(ask_cluster_id(config, network, *id).await?);
+            disk.cluster = Some(ask_cluster_id(config, network, id).await?);
         }
 
-        Some((*id, disk))
+        Some((id, disk))
     });
 
     join_all(answers).await.into_iter().flatten().collect()
@@ -63,9 +63,9 @@ impl ClusterProbe {
 
     /// The cluster id of each voter that answers and has one.
     pub async fn ask(&self) -> BTreeMap<MemberId, ClusterId> {
-        let others = self.config.members.keys().filter(|id| **id != self.config.member);
-        let answers =
-            others.map(|id| async { Some((*id, ask_cluster_id(&self.config, &self.network, *id).await?)) });
+        let others = self.config.voters().into_iter().filter(|id| *id != self.config.member);
+        let answers = others
+            .map(|id| async move { Some((id, ask_cluster_id(&self.config, &self.network, id).await?)) });
         join_all(answers).await.into_iter().flatten().collect()
     }
 
@@ -82,7 +82,7 @@ impl ClusterProbe {
 }
 
 pub(super) async fn ask_disk(config: &Config, network: &TcpTransport, peer: MemberId) -> Option<Disk> {
-    let channel = network.connect(peer, config.members.get(&peer)?)?;
+    let channel = network.connect(peer, &config.servers.listed_address(peer)?)?;
     let client = RecollectionClient::with_interceptor(channel, foreign_identity(config, peer));
 
     let reply = log_state_query::ask(client, RecallRequest::default(), PEER_REPLY_TIMEOUT).await?;
@@ -92,7 +92,7 @@ pub(super) async fn ask_disk(config: &Config, network: &TcpTransport, peer: Memb
 
 /// Sends a request without a cluster id. Every build rejects it, and names its own id in the reply.
 async fn ask_cluster_id(config: &Config, network: &TcpTransport, peer: MemberId) -> Option<ClusterId> {
-    let channel = network.connect(peer, config.members.get(&peer)?)?;
+    let channel = network.connect(peer, &config.servers.listed_address(peer)?)?;
     let mut client = EnsembleClient::with_interceptor(channel, foreign_identity(config, peer));
     let rejection = timeout(PEER_REPLY_TIMEOUT, client.standing(StandingRequest {})).await.ok()?.err()?;
     cluster_id_of(rejection.metadata()).ok()?

@@ -54,13 +54,14 @@ impl ClusterProbe {
 
     /// Asks the other voters. Those that do not respond are omitted.
     pub async fn ask_imports(&self) -> BTreeMap<MemberId, ImportPeer> {
-        let others = self.config.members.keys().filter(|id| **id != self.config.member);
-        let answers = others.map(|id| async { Some((*id, self.ask_import(*id).await?)) });
+        let others = self.config.voters().into_iter().filter(|id| *id != self.config.member);
+        let answers = others.map(|id| async move { Some((id, self.ask_import(id).await?)) });
         join_all(answers).await.into_iter().flatten().collect()
     }
 
     async fn ask_import(&self, peer: MemberId) -> Option<ImportPeer> {
-        let mut client = ImportsClient::new(self.network.connect(peer, self.config.members.get(&peer)?)?);
+        let mut client =
+            ImportsClient::new(self.network.connect(peer, &self.config.servers.listed_address(peer)?)?);
         let reply = timeout(PEER_REPLY_TIMEOUT, client.position(ImportPositionRequest {})).await.ok()?;
 
         match reply.map(Response::into_inner) {
@@ -82,7 +83,7 @@ impl ClusterProbe {
         };
 
         // As in ZooKeeper, an observer needs a server line only in its own file.
-        let is_observer = self.config.observers.contains_key(&self.config.member);
+        let is_observer = self.config.servers.is_observer(self.config.member);
         let may_join = is_observer || disk.members.contains(&self.config.member);
 
         match (disk.has_data(), disk.cluster) {

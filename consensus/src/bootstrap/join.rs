@@ -19,10 +19,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use machine::Machine;
+use openraft::BasicNode;
 use openraft::async_runtime::WatchReceiver;
-use proto::ClusterId;
 use proto::limits::LOG_STATE_QUERY_TIMEOUT;
 use proto::peer::RecallRequest;
+use proto::{ClusterId, MemberId};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
@@ -39,7 +40,7 @@ use crate::recovery::Readiness;
 use crate::recovery::decision::{Decision, Situation, Step, decide};
 use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::{clock, watch_channel};
-use crate::{Config, NotReadyReason, Restart};
+use crate::{NotReadyReason, Restart};
 
 /// Pause between rounds while this member counts toward no quorum, or is a quorum by itself.
 const URGENT_PAUSE: Duration = Duration::from_millis(50);
@@ -53,7 +54,8 @@ const REPORT_AFTER: Duration = Duration::from_secs(5);
 
 /// The task that runs the rounds.
 pub(crate) struct JoinTask {
-    pub(crate) config: Config,
+    /// The random number of this process.
+    pub(crate) boot: u64,
     pub(crate) node: Arc<RaftNode>,
     pub(crate) peers: Peers,
     pub(crate) log: LogStore,
@@ -71,7 +73,7 @@ impl JoinTask {
         // The cluster id that the last round found.
         let mut ensemble = None;
         let mut had_leader = true;
-        let mut server_lines = self.node.announcements.watch_own();
+        let mut server_lines = self.node.addresses.changes();
 
         loop {
             let own = self.own_situation().await?;
@@ -147,16 +149,13 @@ impl JoinTask {
     /// The situation without the answers of the peers.
     async fn own_situation(&self) -> Option<Situation> {
         let Self { node, peers, log, .. } = self;
-        let RaftNode { raft, replica, election, announcements, .. } = &**node;
-        let id = self.config.member;
-        let mut configured_voters = announcements.own().voters();
-        if configured_voters.is_empty() {
-            configured_voters = self.config.members.keys().copied().collect();
-        }
+        let RaftNode { raft, replica, election, addresses, .. } = &**node;
+        let id = node.id;
+        let mut configured_voters = addresses.lines().voters_or(id);
 
         let (mut disk, membership) =
             log_state_query::decode(describe(raft, log, peers, &configured_voters).await?);
-        disk.incarnations.insert(self.config.member, log.incarnations().of(self.config.member));
+        disk.incarnations.insert(id, log.incarnations().of(id));
         // After the first reconfig, the log overrules the configuration file.
         if has_server_lines(membership.membership()) {
             configured_voters = disk.voter_ids().collect();
@@ -184,7 +183,7 @@ impl JoinTask {
 
     /// Adds the answers of the peers, and learns their addresses and incarnations.
     async fn ask_peers(&self, own: Situation, ensemble: Option<ClusterId>) -> Option<Situation> {
-        let RaftNode { id: member, addresses, .. } = &*self.node;
+        let addresses = &self.node.addresses;
         let peers = &self.peers;
 
         // The query carries this member's incarnation, the number that orders its logs. That claim
@@ -199,7 +198,7 @@ impl JoinTask {
         };
 
         let must_ask_first = own.must_ask_first() && !own.has_leader;
-        let calls = addresses.other_members(*member).into_iter().map(|peer| async move {
+        let calls = addresses.other_members().into_iter().map(|peer| async move {
             let limit = LOG_STATE_QUERY_TIMEOUT.max(peers.timeouts().for_member(peer).election_min);
             let reply = log_state_query::ask(peers.recovery_client(peer)?, request, limit).await?;
             let (disk, membership) = log_state_query::decode(reply);
@@ -255,7 +254,7 @@ impl JoinTask {
 
     /// Carries out a step. Returns `None` if this member cannot continue.
     async fn take_step(&self, step: Step, situation: &Situation) -> Option<()> {
-        let RaftNode { id: member, raft, election, .. } = &*self.node;
+        let RaftNode { id: member, raft, election, addresses, .. } = &*self.node;
         let log = &self.log;
 
         // What this member learns and promises from here on is valid for this ensemble only.
@@ -265,15 +264,15 @@ impl JoinTask {
 
         match step {
             Step::Bootstrap => {
-                // Every member writes the same first entry. Raft refuses if a peer got there first.
-                let nodes =
-                    self.config.members.iter().map(|(id, address)| (*id, openraft::BasicNode::new(address)));
-                if raft.initialize(nodes.collect::<BTreeMap<_, _>>()).await.is_ok() {
-                    info!(members = self.config.members.len(), "bootstrapped a new ensemble");
+                // These are the voters on which all have agreed, even if a reload has come since.
+                let node = |id: &MemberId| (*id, BasicNode::new(addresses.address(*id).unwrap_or_default()));
+                let nodes: BTreeMap<_, _> = situation.configured_voters.iter().map(node).collect();
+                if raft.initialize(nodes).await.is_ok() {
+                    info!(members = situation.configured_voters.len(), "bootstrapped a new ensemble");
                 }
             }
             Step::Claim(highest) => {
-                log.incarnations().raise(*member, highest.successor(clock::wall(), self.config.boot));
+                log.incarnations().raise(*member, highest.successor(clock::wall(), self.boot));
             }
             Step::Learn => election.voter_recovery.allow_learning(log).await.ok()?,
             Step::Join(assessment) => election.voter_recovery.join(raft, log, assessment).await?,

@@ -33,7 +33,7 @@ pub(crate) async fn probe(peers: Peers, mut status: watch_channel::Receiver<Stat
     let mut address_changes = peers.addresses().changes();
     let probe = &peers.election().commit_probe;
     while probe.is_open() {
-        let others = peers.addresses().other_members(peers.identity().member);
+        let others = peers.addresses().other_members();
         tokio::select! {
             biased;
             _ = status.wait_for(|now| now.recovered) => probe.end(),

@@ -16,7 +16,8 @@
 //! 1. Each member asks the voters in its configuration for their disk state, 20 times a second.
 //! 2. When all have answered, none has data, and all list the same voters, each writes the same
 //!    first entry. A majority is not enough, because the missing voter may have the only data.
-//! 3. Raft elects a leader, whose first entry assigns the cluster id. The rounds end, and resume
+//! 3. Each waits until all have that entry on disk, because a file may have been edited meanwhile.
+//! 4. Raft elects a leader, whose first entry assigns the cluster id. The rounds end, and resume
 //!    only if the member loses its leader.
 
 pub(crate) mod data_probe;

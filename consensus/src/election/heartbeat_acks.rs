@@ -94,6 +94,11 @@ impl HeartbeatAcks {
         self.acks.borrow().get(&member).is_some_and(|ack| ack.answer.health.abstains)
     }
 
+    /// What a member has last said about itself in `term`.
+    pub(super) fn health(&self, member: MemberId, term: u64) -> Option<MemberHealth> {
+        self.acks.borrow().get(&member).filter(|ack| ack.term == term).map(|ack| ack.answer.health)
+    }
+
     /// The newest answer of each member that counts in `term`.
     pub(super) fn answers(&self, term: u64) -> BTreeMap<MemberId, Answer> {
         let acks = self.acks.borrow();

@@ -63,6 +63,7 @@ pub(crate) mod vote_rules;
 
 use std::sync::Arc;
 
+use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
@@ -86,6 +87,7 @@ use self::timer::ElectionTimer;
 use self::vote_rules::{Verdict, Voter};
 use crate::apply::Raft;
 use crate::log::{LogStore, LogView};
+use crate::raft::progress::{Pace, is_responding, pace_of_log};
 use crate::raft::quorum::VoterSets;
 use crate::raft::types::{LogId, TypeConfig, Vote, term_of};
 use crate::recovery::commit_probe::CommitProbe;
@@ -224,6 +226,22 @@ impl Election {
         QuorumView { leader: self.own, voters, answers, silence_max: self.timeouts.quorum_silence_max() }
     }
 
+    /// The pace that a follower has last reported to this leader. `None` if it is not responding.
+    pub(crate) fn pace_of(&self, metrics: &RaftMetrics<TypeConfig>, follower: MemberId) -> Option<Pace> {
+        let health = self.heartbeat_acks.health(follower, metrics.current_term);
+        let pace = match health {
+            None => Pace::CatchingUp,
+            Some(health) if health.abstains => Pace::CatchingUp,
+            Some(health) => health.pace.unwrap_or_else(|| pace_of_log(metrics, follower)),
+        };
+        is_responding(metrics, follower, self.timeouts.silence_max(follower)).then_some(pace)
+    }
+
+    /// Whether this leader and its quorum can rely on a member.
+    pub(crate) fn is_in_sync(&self, metrics: &RaftMetrics<TypeConfig>, member: MemberId) -> bool {
+        member == self.own || self.pace_of(metrics, member) == Some(Pace::InSync)
+    }
+
     /// The work that keeps this member from serving. A single voter never gives up, because its
     /// clients have no other member.
     pub(crate) fn stall(&self) -> Option<Work> {
@@ -251,7 +269,7 @@ impl Election {
         }
 
         let cannot_call = self.has_one_way_link(heartbeat.leader, heartbeat.term);
-        MemberHealth { disk_wait: self.stall_detector.disk_wait(), cannot_call, abstains: false }
+        MemberHealth { disk_wait: self.stall_detector.disk_wait(), cannot_call, ..MemberHealth::default() }
     }
 
     /// Whether this member's calls to a leader go unanswered. A dead leader is noticed earlier,

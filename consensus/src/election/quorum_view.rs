@@ -11,6 +11,7 @@ use std::time::Duration;
 use proto::limits::FASTER_DISK_FACTOR;
 use tokio::time::Instant;
 
+use crate::raft::progress::Pace;
 use crate::raft::quorum::VoterSets;
 
 /// What a member says about itself in its answer to a heartbeat.
@@ -22,6 +23,8 @@ pub(crate) struct MemberHealth {
     pub(crate) cannot_call: bool,
     /// Whether it is recovering from a lost log, and does not count toward a quorum yet.
     pub(crate) abstains: bool,
+    /// Whether it is in sync; `None` if its build does not say.
+    pub(crate) pace: Option<Pace>,
 }
 
 /// The newest answer of one member.
@@ -115,8 +118,11 @@ mod tests {
     /// The view of member 1. Each answer is (member, disk wait in milliseconds, cannot call).
     fn view(voters: &[u64], answers: &[(u64, u64, bool)]) -> QuorumView {
         let answer = |&(member, millis, cannot_call)| {
-            let health =
-                MemberHealth { disk_wait: Duration::from_millis(millis), cannot_call, abstains: false };
+            let health = MemberHealth {
+                disk_wait: Duration::from_millis(millis),
+                cannot_call,
+                ..MemberHealth::default()
+            };
             (MemberId::new(member), Answer::new(Instant::now(), health))
         };
         let answers = answers.iter().map(answer).collect();

@@ -139,7 +139,7 @@ impl ReadIndexTask {
     }
 
     async fn catch_up_with(&self, leadership: Leadership) -> Result<(), String> {
-        let index = self.read_index(leadership).await?;
+        let index = ask_leader(&self.raft, &self.peers, leadership).await?;
         #[cfg(any(test, feature = "simulation"))]
         if is_injected(Bug::ReadIndexNotAwaited) {
             return Ok(());
@@ -148,17 +148,17 @@ impl ReadIndexTask {
         let applied = self.raft.wait(None).applied_index_at_least(Some(index), "read index").await;
         applied.map(drop).map_err(|error| error.to_string())
     }
+}
 
-    /// Returns the read index, after the leader has confirmed its leadership with a quorum.
-    async fn read_index(&self, leadership: Leadership) -> Result<u64, String> {
-        let leader = leadership.leader.ok_or("no leader is known")?;
-        if leadership.is_self {
-            let confirmed = self.peers.election().confirm_leadership(&self.raft).await;
-            return confirmed.map_err(|unconfirmed| unconfirmed.to_string());
-        }
-
-        let mut peer = self.peers.ensemble_client(leader).ok_or("the leader has no usable address")?;
-        let reply = peer.read_index(ReadIndexRequest {}).await;
-        reply.map(|reply| reply.into_inner().index).map_err(|status| status.to_string())
+/// Returns the read index, after the leader has confirmed its leadership with a quorum.
+pub(crate) async fn ask_leader(raft: &Raft, peers: &Peers, leadership: Leadership) -> Result<u64, String> {
+    let leader = leadership.leader.ok_or("no leader is known")?;
+    if leadership.is_self {
+        let confirmed = peers.election().confirm_leadership(raft).await;
+        return confirmed.map_err(|unconfirmed| unconfirmed.to_string());
     }
+
+    let mut peer = peers.ensemble_client(leader).ok_or("the leader has no usable address")?;
+    let reply = peer.read_index(ReadIndexRequest {}).await;
+    reply.map(|reply| reply.into_inner().index).map_err(|status| status.to_string())
 }

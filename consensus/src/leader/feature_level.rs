@@ -92,7 +92,7 @@ impl FeatureLevelRaise {
                 info!(
                     level = %next, after = ?self.raise_after,
                     "all members support the next feature level: it will be raised automatically, or run \
-                     `corral level raise`"
+                     `corral level raise`. Older versions then cannot open the data"
                 );
             }
             let since = *supported_since.get_or_insert_with(Instant::now);

@@ -15,9 +15,9 @@ use crate::recovery::close_terms::close_terms;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
-/// Transfers leadership to the voter with the most complete log, if this member leads and a voter
-/// has answered recently. Returns when another member leads, or after `LEADER_TRANSFER_TIMEOUT`.
-/// In the latter case, an election follows.
+/// Transfers leadership, if this member leads and a voter has answered recently. The successor is
+/// the voter in sync with the most complete log. Returns when another member leads, or after
+/// `LEADER_TRANSFER_TIMEOUT`. In the latter case, an election follows.
 ///
 /// Once the transfer has started, this member proposes nothing more in its term, whether or not it
 /// succeeds. New proposals stay pending and are sent to the next leader.
@@ -29,7 +29,7 @@ pub(crate) async fn transfer_leadership(raft: &Raft, election: &Election) {
 pub(super) async fn transfer_leadership_to(
     raft: &Raft,
     election: &Election,
-    may_lead: impl Fn(MemberId) -> bool,
+    may_lead: impl Fn(MemberId) -> bool + Sync,
 ) {
     let silence_max = election.timeouts.quorum_silence_max();
     // Without a quorum no member can take over. When all members stop, the last ones must not wait.
@@ -43,11 +43,12 @@ pub(super) async fn transfer_leadership_to(
     // Copied at once, because Raft blocks while a reference to its metrics is held.
     let metrics = raft.metrics().borrow_watched().clone();
 
-    // A member that is still in voter recovery refuses leadership. It may have recovered since its
-    // last request, so it remains the second choice.
-    let is_preferred = |id| may_lead(id) && !election.recovering_peers.contains(id);
-    let successor = successor(&metrics, silence_max, is_preferred)
-        .or_else(|| successor(&metrics, silence_max, &may_lead));
+    // A member that is catching up would serve nobody until it has finished. One that is still in
+    // voter recovery refuses leadership, but may have recovered since its last request.
+    let has_vote = |id| may_lead(id) && !election.recovering_peers.contains(id);
+    let is_ready = |id| has_vote(id) && election.is_in_sync(&metrics, id);
+    let choices: [&(dyn Fn(MemberId) -> bool + Sync); 3] = [&is_ready, &has_vote, &may_lead];
+    let successor = choices.into_iter().find_map(|accepts| successor(&metrics, silence_max, accepts));
     if let Some(successor) = successor {
         transfer_to(raft, election, metrics.current_term, successor).await;
     }

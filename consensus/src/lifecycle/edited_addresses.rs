@@ -4,27 +4,19 @@
 //! since the last start, and it wins until the log has caught up (`membership/file_edits.rs`). The
 //! edits are stored, so that they survive a restart.
 
-use proto::MemberId;
-use tracing::{info, warn};
+use tracing::warn;
 
 use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
 
-/// Logs the edits that were found at startup.
-pub(super) fn report(addresses: &PeerAddresses, members: impl Iterator<Item = MemberId>) {
-    let edited = addresses.edited();
-    for member in members.filter(|id| edited.contains(id)) {
-        match addresses.address(member) {
-            Some(address) => {
-                info!(%member, address, "the edited server line overrides the address in the log");
-            }
-            None => warn!(
-                %member,
-                "all peers have new addresses, and the configuration does not list this member, so it is \
-                 not contacted. If it has moved too, add its server line. Otherwise remove it from the \
-                 ensemble"
-            ),
-        }
+/// Logs the members that a moved member has left behind.
+pub(super) fn report(addresses: &PeerAddresses) {
+    for member in addresses.edited().into_iter().filter(|id| addresses.address(*id).is_none()) {
+        warn!(
+            %member,
+            "all peers have new addresses, and the configuration does not list this member, so it is not \
+             contacted. If it has moved too, add its server line. Otherwise remove it from the ensemble"
+        );
     }
 }
 

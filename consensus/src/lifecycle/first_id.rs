@@ -72,7 +72,7 @@ pub(super) async fn open_or_renumber(
 fn situation_of(config: &Config, server: &UnnumberedServer) -> Situation {
     Situation {
         id: config.member,
-        configured_voters: config.members.keys().copied().collect(),
+        configured_voters: config.voters(),
         disk: Disk {
             // No peer shares this id. A peer with the real id would be a copy that leads on its
             // own.

@@ -105,7 +105,10 @@ impl LeaderDuties {
             node: node.clone(),
             sequencer: sequencer.clone(),
             requested: reconfig_requested,
-            probe: Box::new(move |member, address| Box::pin(peers.clone().answers_at(member, address))),
+            probe: Box::new(move |member, address| {
+                let peers = peers.clone();
+                Box::pin(async move { peers.log_state_at(member, &address).await.is_some() })
+            }),
             new_cluster_id: ClusterId::new(config.boot),
             feature_level: feature_level_raise.clone(),
         };

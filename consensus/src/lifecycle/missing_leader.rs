@@ -67,7 +67,7 @@ impl MissingLeaderReport {
     }
 
     fn report(&self) {
-        for member in self.node.addresses.other_members(self.node.id) {
+        for member in self.node.addresses.other_members() {
             let address = self.node.addresses.address(member).unwrap_or_else(|| "unknown".to_owned());
             let round_trip = self.peers.timeouts().round_trips().get(member);
             match (self.peers.failure(member), round_trip) {

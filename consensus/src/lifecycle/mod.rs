@@ -304,7 +304,7 @@ async fn build(
         return Err(fault);
     }
 
-    let join_task = JoinTask { config, node, peers, log, readiness };
+    let join_task = JoinTask { boot: config.boot, node, peers, log, readiness };
     tasks.spawn("join the ensemble", async { _ = join_task.run().await });
     Ok(member)
 }

@@ -30,7 +30,7 @@ pub(super) async fn listen(
     let routes = peer::services(tasks, service);
     network.listen(tasks, &listen, routes.clone()).await?;
 
-    let configured = config.members.get(&config.member).or(config.observers.get(&config.member)).cloned();
+    let configured = config.servers.listed_address(config.member);
     let port = MovingPort { own: config.member, addresses: node.addresses.clone(), configured, listen };
     tasks.spawn("follow the peer port", port.run(tasks.clone(), network, routes, status));
     Ok(())
@@ -45,8 +45,9 @@ async fn check_is_alone(node: &RaftNode) -> Result<(), Fault> {
 
     Err(Fault::Other(format!(
         "the configuration is for a standalone server, but the log belongs to an ensemble with the voters \
-         {voters:?}. They may have acknowledged writes that are missing here. Restore the server lines, or \
-         make this member a single server: `corral recover --force-new-ensemble`"
+         {voters:?}. They may have acknowledged writes that are missing here. Restore the server lines. \
+         Only if the other voters are stopped for good, make this member a single server: `corral recover \
+         --force-new-ensemble`"
     )))
 }
 
@@ -54,7 +55,7 @@ async fn check_is_alone(node: &RaftNode) -> Result<(), Fault> {
 struct MovingPort {
     own: MemberId,
     addresses: PeerAddresses,
-    /// This member's address in its file.
+    /// This member's address in its file at the start.
     configured: Option<String>,
     /// The local address on which this member listens for it.
     listen: String,

@@ -169,8 +169,9 @@ pub(crate) fn open(
 fn explain_without_state(fault: Fault, dirs: &DataDirs) -> Fault {
     let Fault::Damaged(_) = fault else { return fault };
     Fault::Damaged(format!(
-        "the state in {} is missing, and the log in {} is incomplete or damaged. If the other members have \
-         a quorum, run `corral recover`. Otherwise put the files back, or restore a backup",
+        "the state in {} is missing, and the log in {} is incomplete or damaged. Put the files back, or \
+         start the other members and run `corral recover` once they have a quorum. Only if their data is \
+         lost too, restore a backup",
         dirs.state.display(),
         dirs.log.display()
     ))

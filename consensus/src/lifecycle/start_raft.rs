@@ -15,7 +15,6 @@ use crate::log::{CheckedLog, LogStore};
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::announcements::Announcements;
 use crate::membership::feature_levels::FeatureLevels;
-use crate::membership::server_list::ServerList;
 use crate::node::RaftNode;
 use crate::offline::DataDirs;
 use crate::peer::{self, Peers};
@@ -57,8 +56,7 @@ impl StartedRaft {
         // First, because the tasks that other hooks wake may ask for the level.
         hooks.insert(0, Arc::new(feature_levels.clone()));
 
-        let configured = config.members.iter().chain(&config.observers);
-        let addresses = PeerAddresses::new(configured.map(|(id, address)| (*id, address.clone())).collect());
+        let addresses = PeerAddresses::new(config.member, config.servers.clone());
         let peers = Peers::new(network, config, &log, addresses.clone(), election.clone(), feature_levels);
 
         let replica = Arc::new(Replica::new(machine, hooks, listener));
@@ -83,19 +81,16 @@ impl StartedRaft {
             .map_err(mismatch_fault)?;
 
         // The addresses in the log apply, except those that an operator has edited in the file.
-        let file = config.published_members.as_ref().map(|members| ServerList::parse(&members.lines));
-        let file = file.unwrap_or_default();
         let membership = raft.with_raft_state(|state| state.membership_state.effective().clone()).await;
         let membership = membership.map_err(|error| Fault::Other(error.to_string()))?;
         addresses.adopt(&membership);
-        addresses.compare_file(config.member, file.clone(), log.file_edits());
-        edited_addresses::report(&addresses, membership.nodes().map(|(id, _)| *id));
+        addresses.compare_file(log.file_edits());
+        edited_addresses::report(&addresses);
 
         // The member must not stand for election before the join task allows it.
         election.eligibility.set_excluded(Readiness::AT_START.excluded);
         let (leadership, role_changes) = election.start(tasks, &raft);
 
-        let announcements = Announcements::new(file);
         let node = Arc::new(RaftNode {
             id: config.member,
             raft,
@@ -104,7 +99,7 @@ impl StartedRaft {
             digests,
             disk_space,
             addresses,
-            announcements,
+            announcements: Announcements::default(),
             election,
             leadership,
             status,
@@ -117,8 +112,8 @@ impl StartedRaft {
     fn start_tasks(&self, config: &Config, tasks: &Tasks, durable: DurablePosition, apply_lock: ApplyLock) {
         let Self { node, peers, log, .. } = self;
 
-        let measuring = peer::measure_round_trips(node.id, node.addresses.clone(), peers.clone());
-        tasks.spawn("measure round trips", measuring);
+        tasks.spawn("measure round trips", peer::measure_round_trips(peers.clone()));
+        tasks.spawn("follow moved peers", peer::follow_moves(peers.clone()));
         let heartbeats = peer::send_heartbeats(node.raft.clone(), peers.clone(), node.leadership.clone());
         tasks.spawn("send heartbeats", heartbeats);
 
@@ -163,8 +158,8 @@ fn manage_disk_space(node: &RaftNode) -> impl Future<Output = ()> + use<> {
 fn mismatch_fault(error: impl Display) -> Fault {
     Fault::Other(format!(
         "log and state on disk do not match: {error}. Check that `dataDir` is mounted, and has its \
-         directory `state`. If that is lost, and a majority of the voters serves, run `corral recover`. \
-         Otherwise restore a backup"
+         directory `state`. If that is lost, start the other voters, and run `corral recover` once they \
+         have a quorum. Only if their data is lost too, restore a backup"
     ))
 }
 

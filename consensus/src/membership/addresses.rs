@@ -1,4 +1,4 @@
-//! Keeps the peer address of every member, from the log and from the configuration file.
+//! Keeps this member's server lines, and the peer address of every member.
 //!
 //! Which source wins depends on whether there has been a `reconfig` request:
 //!
@@ -8,6 +8,9 @@
 //! * A `reconfig` writes the complete server line of every member to the log. From then on the log
 //!   wins, except for *edits*: lines that an operator has changed afterwards
 //!   ([`file_edits`](super::file_edits)).
+//!
+//! A mistyped address must not cut a peer off. So after a reload or a restart, a member of the log
+//! *keeps* its old address until it has answered at the new one (`peer/moves.rs`).
 //!
 //! This member's own log may be behind. So the table also keeps the newer memberships that peers
 //! report while it catches up, or while it has no leader.
@@ -20,11 +23,11 @@ use proto::{MemberId, log};
 
 use super::file_edits::FileEdits;
 use super::logged_nodes::{LoggedNodes, has_server_lines, host_of, logged_address, nodes_of, parse_node};
-use super::server_list::ServerList;
 use crate::raft::types::StoredMembership;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::watch_channel;
+use crate::server_list::ServerList;
 
 /// The peer addresses of all members. Clones share them.
 #[derive(Clone, Debug)]
@@ -41,8 +44,7 @@ struct AddressTable {
 
 #[derive(Debug, Default)]
 struct KnownAddresses {
-    /// The address of each member in the configuration file, as `host:port`.
-    configured: BTreeMap<MemberId, String>,
+    member: MemberId,
     /// The membership in this member's log.
     own: StoredMembership,
     /// The newest membership of any peer, while a new log catches up. Old entries may name the
@@ -52,8 +54,10 @@ struct KnownAddresses {
     reported: StoredMembership,
     /// The members in the newer one of `own` and `ahead`.
     logged: LoggedNodes,
-    /// The members for which the file overrides the log.
+    /// The server lines, and the members for which they override the log.
     edits: FileEdits,
+    /// The old address of each peer that has not answered at its new one.
+    kept: BTreeMap<MemberId, String>,
 }
 
 impl KnownAddresses {
@@ -69,38 +73,83 @@ impl KnownAddresses {
         }
         logged_address(&nodes_of(&self.reported), member)
     }
+
+    /// The address that the file and the log give a member.
+    fn new_address(&self, member: MemberId) -> Option<String> {
+        let configured = self.edits.lines.listed_address(member);
+        if self.edits.overrules(member) {
+            return configured;
+        }
+
+        let logged = logged_address(&self.logged, member);
+        let has_line = self.logged.get(&member).is_some_and(|text| parse_node(text).is_some());
+        if has_line { logged.or(configured) } else { configured.or(logged) }
+    }
+
+    /// Keeps all addresses in use through the next change of the lines.
+    fn keep_addresses(&mut self) {
+        for &peer in self.logged.keys().filter(|id| **id != self.member) {
+            if let Some(address) = self.new_address(peer) {
+                self.kept.entry(peer).or_insert(address);
+            }
+        }
+    }
 }
 
 impl PeerAddresses {
-    /// Creates the table from the configured `host:port` addresses.
-    pub(crate) fn new(configured: BTreeMap<MemberId, String>) -> Self {
-        let (changes, _) = watch_channel::channel(0);
-        let known = Mutex::new(KnownAddresses { configured, ..KnownAddresses::default() });
-        Self { shared: Arc::new(AddressTable { known, changes }) }
+    /// Creates the table of a member with these server lines.
+    pub(crate) fn new(member: MemberId, file: ServerList) -> Self {
+        let mut known = KnownAddresses { member, ..KnownAddresses::default() };
+        known.edits.lines = file;
+        let changes = watch_channel::Sender::new(0);
+        Self { shared: Arc::new(AddressTable { known: Mutex::new(known), changes }) }
     }
 
-    /// Finds the edits in the `file` of member `own`. The membership in the log must be adopted
-    /// first.
-    pub(crate) fn compare_file(&self, own: MemberId, file: ServerList, last: Option<log::FileEdits>) {
+    /// Finds the edits since the `last` run. The membership in the log must be adopted first.
+    pub(crate) fn compare_file(&self, last: Option<log::FileEdits>) {
         #[cfg(any(test, feature = "simulation"))]
         if is_injected(Bug::FileEditsIgnored) {
             return;
         }
-        self.update(|known| known.edits = FileEdits::at_start(own, file, last, &known.logged));
+        self.update(|known| {
+            let last = last.map(FileEdits::decode);
+            let edits =
+                FileEdits::at_start(known.member, known.edits.lines.clone(), last.clone(), &known.logged);
+
+            // The old addresses of a copy lead to the original ensemble.
+            if let Some(last) = last.filter(|_| !edits.has_moved) {
+                known.edits = last;
+                known.keep_addresses();
+            }
+            known.edits = edits;
+        });
     }
 
-    /// Applies a reload in which the `file` of member `own` gives a member another address than
-    /// `previous` did. The effect is that of a restart with this file.
-    pub(crate) fn reload_file(&self, own: MemberId, previous: &ServerList, file: &ServerList) {
-        let has_moved =
-            |id: &MemberId| file.address(*id).is_some_and(|new| previous.address(*id) != Some(new));
-        if !previous.0.keys().any(has_moved) {
-            return;
-        }
+    /// The server lines of this member.
+    pub(crate) fn lines(&self) -> ServerList {
+        self.shared.known.lock().edits.lines.clone()
+    }
 
+    /// Replaces the server lines.
+    pub(crate) fn reload(&self, file: ServerList) {
         self.update(|known| {
-            known.configured.extend(file.0.keys().filter_map(|id| Some((*id, file.address(*id)?))));
-            known.edits = FileEdits::at_start(own, file.clone(), Some(known.edits.encode()), &known.logged);
+            known.keep_addresses();
+            known.edits.replace_lines(file, &known.logged);
+        });
+    }
+
+    /// The peers that keep an old address, each with that address and the new one.
+    pub(crate) fn moves(&self) -> Vec<(MemberId, String, String)> {
+        let known = self.shared.known.lock();
+        known.kept.iter().filter_map(|(id, old)| Some((*id, old.clone(), known.new_address(*id)?))).collect()
+    }
+
+    /// Abandons the old address of a peer that has answered at this one.
+    pub(crate) fn confirm(&self, peer: MemberId, address: &str) {
+        self.update(|known| {
+            if known.new_address(peer).as_deref() == Some(address) {
+                known.kept.remove(&peer);
+            }
         });
     }
 
@@ -135,13 +184,24 @@ impl PeerAddresses {
     fn update(&self, change: impl FnOnce(&mut KnownAddresses)) {
         let mut guard = self.shared.known.lock();
         let known = &mut *guard;
-        let logged_before = known.logged.clone();
-        let edits_before = known.edits.clone();
+        let before = (known.logged.clone(), known.edits.clone(), known.kept.clone());
 
         change(known);
         known.logged = nodes_of(known.newest());
         known.edits.follow(&known.logged);
-        let has_changed = known.logged != logged_before || known.edits != edits_before;
+
+        // If the ensemble has moved a peer, that address is the one to keep.
+        let mut kept = std::mem::take(&mut known.kept);
+        kept.retain(|id, old| {
+            let logged = logged_address(&known.logged, *id);
+            if let Some(moved) = logged.filter(|now| Some(now) != logged_address(&before.0, *id).as_ref()) {
+                *old = moved;
+            }
+            known.logged.contains_key(id) && known.new_address(*id).as_ref() != Some(old)
+        });
+        known.kept = kept;
+
+        let has_changed = (&known.logged, &known.edits, &known.kept) != (&before.0, &before.1, &before.2);
         drop(guard);
 
         if has_changed {
@@ -152,14 +212,7 @@ impl PeerAddresses {
     /// The `host:port` of a member. `None` if it is unknown or only known as a wildcard.
     pub(crate) fn address(&self, member: MemberId) -> Option<String> {
         let known = self.shared.known.lock();
-        let configured = || known.configured.get(&member).filter(|address| !address.is_empty()).cloned();
-        if known.edits.overrules(member) {
-            return configured();
-        }
-
-        let logged = logged_address(&known.logged, member);
-        let has_line = known.logged.get(&member).is_some_and(|text| parse_node(text).is_some());
-        if has_line { logged.or_else(configured) } else { configured().or(logged) }
+        known.kept.get(&member).cloned().or_else(|| known.new_address(member))
     }
 
     /// Whether a `reconfig` in this member's own log has listed or removed `member`. Otherwise
@@ -175,12 +228,25 @@ impl PeerAddresses {
         self.shared.known.lock().edits.members()
     }
 
-    /// The record of the edits for the next start.
+    /// The lines and edits for the leader and for the next start. The lines have the addresses in
+    /// use, so that a mistyped one reaches neither the log nor the clients.
     pub(crate) fn edits_record(&self) -> log::FileEdits {
-        self.shared.known.lock().edits.encode()
+        let known = self.shared.known.lock();
+        let mut edits = known.edits.clone();
+        for (id, line) in &mut edits.lines.0 {
+            let Some(old) = known.kept.get(id) else { continue };
+            let text = line.to_string().replacen(&line.address().host_and_port(), old, 1);
+            *line = parse_node(&text).unwrap_or_else(|| line.clone());
+        }
+        edits.encode()
     }
 
-    /// Changes whenever an address or an edit may have changed.
+    /// The membership in this member's own log.
+    pub(crate) fn membership(&self) -> StoredMembership {
+        self.shared.known.lock().own.clone()
+    }
+
+    /// Changes whenever a line, an address or an edit may have changed.
     pub(crate) fn changes(&self) -> watch_channel::Receiver<u64> {
         self.shared.changes.subscribe()
     }
@@ -222,16 +288,24 @@ impl PeerAddresses {
     /// The hosts that may connect as this member. A newer membership of a peer counts too, because
     /// the leader may have joined or moved while this member was down.
     pub(crate) fn hosts(&self, member: MemberId) -> Vec<String> {
-        let own = self.address(member);
-        let reported = self.shared.known.lock().reported_address(member);
-        own.iter().chain(&reported).filter_map(|address| host_of(address)).map(str::to_owned).collect()
+        let known = self.shared.known.lock();
+        let all =
+            [known.kept.get(&member).cloned(), known.new_address(member), known.reported_address(member)];
+        all.iter().flatten().filter_map(|address| host_of(address)).map(str::to_owned).collect()
     }
 
-    /// All known members except `own`.
-    pub(crate) fn other_members(&self, own: MemberId) -> Vec<MemberId> {
+    /// All known members except this one.
+    pub(crate) fn other_members(&self) -> BTreeSet<MemberId> {
         let known = self.shared.known.lock();
-        let all: BTreeSet<MemberId> = known.configured.keys().chain(known.logged.keys()).copied().collect();
-        all.into_iter().filter(|member| *member != own).collect()
+        known
+            .edits
+            .lines
+            .0
+            .keys()
+            .chain(known.logged.keys())
+            .copied()
+            .filter(|id| *id != known.member)
+            .collect()
     }
 
     /// Returns when the member's address is no longer `address`.
@@ -249,15 +323,17 @@ mod tests {
 
     use super::*;
     use crate::membership::logged_nodes::to_node;
-    use crate::membership::server_list::parse_member_line;
     use crate::raft::types::{LogId, Membership};
+    use crate::server_list::parse_member_line;
 
     const OTHER: MemberId = MemberId::new(2);
 
+    fn file(addresses: &[(u64, &str)]) -> ServerList {
+        ServerList::parse(&Vec::from_iter(addresses.iter().map(|(id, at)| format!("server.{id}={at}:99"))))
+    }
+
     fn addresses_from(configured: &[(u64, &str)], log: &[(u64, &str)]) -> PeerAddresses {
-        let addresses = PeerAddresses::new(
-            configured.iter().map(|(id, address)| (MemberId::new(*id), (*address).to_owned())).collect(),
-        );
+        let addresses = PeerAddresses::new(MemberId::new(1), file(configured));
         adopt_log(&addresses, log);
         addresses
     }
@@ -286,6 +362,40 @@ mod tests {
     }
 
     #[test]
+    fn peer_keeps_its_address_through_reloads_and_restarts_until_it_answers_at_the_new_one() {
+        let log = [(1, "a:1"), (2, "b:1"), (3, "c:1")];
+        let edited = [(1, "a:1"), (2, "new:1"), (3, "c:1")];
+        let mut addresses = addresses_from(&log, &log);
+        addresses.reload(file(&[(1, "a:1"), (2, "typo:1"), (3, "c:1")]));
+        addresses.reload(file(&edited));
+
+        for _ in 0..2 {
+            let record = addresses.edits_record();
+            assert_eq!(record.lines, file(&log).lines());
+            addresses = addresses_from(&edited, &log);
+            addresses.compare_file(Some(record));
+            assert_eq!(addresses.moves(), [(OTHER, "b:1".to_owned(), "new:1".to_owned())]);
+        }
+
+        addresses.confirm(OTHER, "typo:1");
+        assert_eq!(addresses.address(OTHER).as_deref(), Some("b:1"));
+        addresses.confirm(OTHER, "new:1");
+        assert_eq!(addresses.address(OTHER).as_deref(), Some("new:1"));
+    }
+
+    #[test]
+    fn address_without_a_line_is_kept_only_while_the_log_has_its_member() {
+        let addresses = addresses_from(&[(1, "a:1"), (2, "b:1")], &[(1, "a:1"), (2, "0.0.0.0:1")]);
+        addresses.reload(file(&[(1, "a:1")]));
+        assert_eq!(addresses.address(OTHER).as_deref(), Some("b:1"));
+
+        adopt_log(&addresses, &[(1, "a:1")]);
+        assert_eq!(addresses.address(OTHER), None);
+        addresses.reload(file(&[(1, "a:1"), (2, "new:1")]));
+        assert_eq!(addresses.address(OTHER).as_deref(), Some("new:1"));
+    }
+
+    #[test]
     fn wildcard_address_is_not_used() {
         let wildcard = "0.0.0.0:1:2:participant";
         assert_eq!(
@@ -301,7 +411,7 @@ mod tests {
         use futures_util::FutureExt;
 
         let addresses = addresses_from(&[(1, "a:1")], &[(2, "b:1:2"), (3, "c:1:2")]);
-        assert_eq!(addresses.other_members(MemberId::new(1)), [OTHER, MemberId::new(3)]);
+        assert_eq!(addresses.other_members(), [OTHER, MemberId::new(3)].into());
 
         let mut moved = std::pin::pin!(addresses.clone().wait_until_moved(OTHER, "b:1".to_owned()));
         assert!(moved.as_mut().now_or_never().is_none());

@@ -2,14 +2,14 @@
 //!
 //! The log owns the addresses, but they can change there only while there is a leader. A file that
 //! differs from the log is either out of date, or was edited because the members have moved or are
-//! copies. The two cases look alike, so the member remembers the lines from its last start:
+//! copies. The two cases look alike, so the member remembers its lines from one start to the next:
 //!
 //! * A line that was not edited is out of date, and the log wins.
 //! * An edited line wins until the log agrees with it, or gets a later address. The leader writes a
 //!   line to the log once a majority has the same edit.
-//! * If all peers have new addresses, the member has *moved*. It then contacts no member that its
-//!   file does not list, because such a member belongs to the original ensemble: it is *left
-//!   behind*.
+//! * If all peers have new addresses at a start, the member has *moved*. It then contacts no member
+//!   that its file does not list, because such a member belongs to the original ensemble: it is
+//!   *left behind*.
 //!
 //! For example, the log has the hosts `a b c`, and so had the last file. With the file `a b z`, the
 //! third line wins. With `x y`, the member has moved and leaves the third member behind. But if the
@@ -22,64 +22,61 @@ use proto::log;
 use proto::server_line::ServerLine;
 
 use super::logged_nodes::{LoggedNodes, logged_address, parse_node};
-use super::server_list::ServerList;
+use crate::server_list::ServerList;
 
 /// The lines of the file, and the members for which they override the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct FileEdits {
-    lines: ServerList,
+pub(super) struct FileEdits {
+    pub(super) lines: ServerList,
     /// The edited members, and those that were left behind. The value is the address in the log
     /// that the edit overrides, so that any other address there ends the edit. It is `None` until
     /// this member is first in sync, because until then an arriving address may be older than the
     /// edit.
     edits: BTreeMap<MemberId, Option<String>>,
     /// Whether this member has moved, and has not been in sync since.
-    has_moved: bool,
+    pub(super) has_moved: bool,
 }
 
 impl FileEdits {
     /// Compares the file of this start with the record of the last one.
-    pub(crate) fn at_start(
-        own: MemberId,
-        file: ServerList,
-        last: Option<log::FileEdits>,
-        log: &LoggedNodes,
-    ) -> Self {
-        let last = last.map(Self::decode);
-
-        // Whether the file still lists any peer at an address from the log or from the last file.
-        let is_known_at = |id: MemberId, address: &String| {
-            logged_address(log, id).as_ref() == Some(address)
-                || last.as_ref().is_some_and(|last| last.lines.address(id).as_ref() == Some(address))
+    pub(super) fn at_start(own: MemberId, file: ServerList, last: Option<Self>, log: &LoggedNodes) -> Self {
+        // Whether a line has an address from the log or from the last file.
+        let is_known = |id: &MemberId| {
+            let last = last.as_ref().and_then(|last| last.lines.address(*id));
+            [logged_address(log, *id), last].contains(&file.address(*id))
         };
-        let addresses = || file.0.keys().filter_map(|id| Some((*id, file.address(*id)?)));
-        let has_old_peer = addresses().any(|(id, address)| id != own && is_known_at(id, &address));
+        let listed = || file.0.keys().filter(|id| file.address(**id).is_some());
+        let has_old_peer = listed().any(|id| *id != own && is_known(id));
+        let has_new_address = listed().any(|id| !is_known(id) && (last.is_some() || log.contains_key(id)));
 
-        // The lines that have changed since the last start.
-        let is_edited = |id: &MemberId| match &last {
-            Some(last) => !last.lines.0.get(id).is_some_and(|line| has_same_addresses(line, &file.0[id])),
-            // An older build has left no record. A merely outdated file still lists an old peer.
-            None => !has_old_peer && log.contains_key(id),
-        };
-        let edited: Vec<MemberId> = addresses().map(|(id, _)| id).filter(is_edited).collect();
+        // A restore leaves no record. A file that still lists an old peer is then merely outdated.
+        let mut edits = last.unwrap_or_else(|| {
+            let mut unedited = Self { lines: file.clone(), ..Self::default() };
+            unedited.lines.0.retain(|id, _| has_old_peer || !log.contains_key(id));
+            unedited
+        });
+        edits.has_moved |= has_new_address && !has_old_peer;
+        edits.replace_lines(file, log);
+        edits
+    }
 
-        let has_new_address =
-            addresses().any(|(id, address)| edited.contains(&id) && !is_known_at(id, &address));
-        let has_moved = has_new_address && !has_old_peer;
+    /// Replaces the lines. Each line that has changed is an edit.
+    pub(super) fn replace_lines(&mut self, file: ServerList, log: &LoggedNodes) {
+        // An edit ends with its line, because an edit without a line leaves its member behind.
+        self.edits.retain(|id, _| file.address(*id).is_some() || !self.lines.contains(*id));
+        for (id, line) in file.0.iter().filter(|(_, line)| !line.address().is_wildcard()) {
+            if !self.lines.0.get(id).is_some_and(|old| has_same_addresses(old, line)) {
+                self.edits.insert(*id, None);
+            }
+        }
 
-        let Self { lines, mut edits, has_moved: had_moved } = last.unwrap_or_default();
-        // Keep the earlier edits, except those whose line has been removed since: an edit without a
-        // line means that the member is left behind.
-        edits.retain(|id, _| file.address(*id).is_some() || !lines.contains(*id));
-        edits.extend(edited.into_iter().map(|id| (id, None)));
-        let mut result = Self { lines: file, edits, has_moved: has_moved || had_moved };
-        result.follow(log);
-        result
+        self.lines = file;
+        self.follow(log);
     }
 
     /// Follows a change of the log: drops the edits that it agrees with or has superseded. After a
     /// move, each member that the file lacks is left behind.
-    pub(crate) fn follow(&mut self, log: &LoggedNodes) {
+    pub(super) fn follow(&mut self, log: &LoggedNodes) {
         if self.has_moved {
             let left_behind = log.keys().filter(|id| !self.lines.contains(**id));
             self.edits.extend(left_behind.map(|id| (*id, None)));
@@ -98,7 +95,7 @@ impl FileEdits {
     }
 
     /// Records that this member is in sync, so that each further address is later than the edits.
-    pub(crate) fn settle(&mut self, log: &LoggedNodes) {
+    pub(super) fn settle(&mut self, log: &LoggedNodes) {
         self.has_moved = false;
         for (id, overruled) in &mut self.edits {
             overruled.get_or_insert_with(|| logged_address(log, *id).unwrap_or_default());
@@ -106,22 +103,22 @@ impl FileEdits {
     }
 
     /// Whether [`Self::settle`] would change nothing.
-    pub(crate) fn is_settled(&self) -> bool {
+    pub(super) fn is_settled(&self) -> bool {
         !self.has_moved && self.edits.values().all(Option::is_some)
     }
 
     /// The members for which the file overrides the log.
-    pub(crate) fn members(&self) -> BTreeSet<MemberId> {
+    pub(super) fn members(&self) -> BTreeSet<MemberId> {
         self.edits.keys().copied().collect()
     }
 
     /// Whether the file overrides the log for this member.
-    pub(crate) fn overrules(&self, id: MemberId) -> bool {
+    pub(super) fn overrules(&self, id: MemberId) -> bool {
         self.edits.contains_key(&id)
     }
 
     /// The record for the next start.
-    pub(crate) fn encode(&self) -> log::FileEdits {
+    pub(super) fn encode(&self) -> log::FileEdits {
         let edit = |(id, overruled): (&MemberId, &Option<String>)| log::FileEdit {
             member: id.get(),
             overruled: overruled.clone(),
@@ -130,7 +127,7 @@ impl FileEdits {
         log::FileEdits { lines: self.lines.lines(), edits, has_moved: self.has_moved }
     }
 
-    fn decode(log::FileEdits { lines, edits, has_moved }: log::FileEdits) -> Self {
+    pub(super) fn decode(log::FileEdits { lines, edits, has_moved }: log::FileEdits) -> Self {
         let edits = edits.into_iter().map(|edit| (MemberId::new(edit.member), edit.overruled)).collect();
         Self { lines: ServerList::parse(&lines), edits, has_moved }
     }
@@ -157,9 +154,8 @@ mod tests {
 
     /// Member 1 has run with the file `last`, or with an older build.
     fn start(last: Option<&str>, now: &str, logged: &str) -> FileEdits {
-        let last = last.map(|last| {
-            FileEdits::at_start(MemberId::new(1), file(last), None, &LoggedNodes::new()).encode()
-        });
+        let last =
+            last.map(|last| FileEdits::at_start(MemberId::new(1), file(last), None, &LoggedNodes::new()));
         FileEdits::at_start(MemberId::new(1), file(now), last, &log(logged))
     }
 
@@ -193,8 +189,12 @@ mod tests {
     #[test]
     fn edit_outlasts_restarts_and_an_old_log() {
         let edits = start(Some("a b c"), "x y z", "a b c");
-        let mut edits =
-            FileEdits::at_start(MemberId::new(1), file("x y z"), Some(edits.encode()), &log("a b c"));
+        let mut edits = FileEdits::at_start(
+            MemberId::new(1),
+            file("x y z"),
+            Some(FileEdits::decode(edits.encode())),
+            &log("a b c"),
+        );
 
         edits.follow(&log("a b q d"));
         assert_eq!(overruled(&edits), [1, 2, 3, 4], "these changes were made before the move");

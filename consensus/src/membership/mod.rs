@@ -11,14 +11,15 @@
 //! | Is it the original, not a copy? | [`processes`] | the process that answers at its address |
 //! | Is its build new enough? | [`feature_levels`] | the metadata of its requests |
 //! | Where is a member? | [`addresses`] | the log ([`logged_nodes`]), and [`file_edits`] |
-//! | Which members do the files list? | [`announcements`], [`server_list`] | each member's file |
+//! | Which members do the files list? | [`announcements`] | each member's file |
+//! | Why do they have no effect? | [`change_obstacle`] | the leader's plan |
 
 pub(crate) mod addresses;
 pub(crate) mod announcements;
+pub(crate) mod change_obstacle;
 pub(crate) mod cluster_id;
 pub(crate) mod feature_levels;
 pub(crate) mod file_edits;
 pub(crate) mod incarnations;
 pub(crate) mod logged_nodes;
 pub(crate) mod processes;
-pub(crate) mod server_list;

@@ -118,7 +118,7 @@ pub fn force_new_ensemble(
 /// A membership with this member only.
 pub(super) fn single_member(config: &Config) -> Result<Membership, Fault> {
     let member = config.member;
-    let address = config.members.get(&config.member).cloned().unwrap_or_default();
+    let address = config.servers.listed_address(member).unwrap_or_default();
     let nodes = BTreeMap::from([(member, BasicNode::new(address))]);
     Membership::new(vec![[member].into()], nodes)
         .map_err(|error| Fault::Other(format!("create the membership: {error}")))

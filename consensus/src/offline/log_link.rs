@@ -83,7 +83,7 @@ fn is_state_complete(dirs: &DataDirs) -> bool {
 }
 
 fn has_other_members(config: &Config) -> bool {
-    config.members.len() + config.observers.len() > 1
+    config.servers.0.len() > 1
 }
 
 /// Records that the open log and state belong together. A log without an id gets `random` as its

@@ -37,7 +37,7 @@ pub struct Recovered {
 /// and `even_if_well` is not set. Data of a newer build is not damaged.
 pub fn recover(config: &Config, even_if_well: bool) -> Result<Recovered, Fault> {
     let dirs = DataDirs::of(config);
-    if config.members.len() < 2 {
+    if config.voters().len() < 2 {
         return Err(Fault::Other(format!(
             "member {} has no other members to receive its data from: restore a backup into \
              an empty directory",

@@ -27,7 +27,7 @@ impl UnnumberedServer {
     /// Loads the data, if it is that of a single server and this member can take it over.
     pub(crate) fn find(config: &Config) -> Option<Self> {
         let dirs = DataDirs { member: UNNUMBERED, ..DataDirs::of(config) };
-        let is_new_voter = config.member != UNNUMBERED && config.members.contains_key(&config.member);
+        let is_new_voter = config.member != UNNUMBERED && config.voters().contains(&config.member);
         if !is_new_voter || OfflineLog::open(&dirs.log).ok()?.member().ok()? != Some(UNNUMBERED) {
             return None;
         }

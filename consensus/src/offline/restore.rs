@@ -195,10 +195,9 @@ fn check_zxids_increase(
 /// Every member writes the same membership. The addresses may differ, because each member uses its
 /// own configuration.
 pub(super) fn membership(config: &Config) -> Result<Membership, Fault> {
-    let address = |(id, address): (&MemberId, &String)| (*id, BasicNode::new(address));
-    let nodes: BTreeMap<MemberId, BasicNode> =
-        config.members.iter().chain(&config.observers).map(address).collect();
-    let voters = config.members.keys().copied().collect();
+    let voters = config.voters();
+    let node = |id: &MemberId| (*id, BasicNode::new(config.servers.listed_address(*id).unwrap_or_default()));
+    let nodes: BTreeMap<MemberId, BasicNode> = config.servers.0.keys().chain(&voters).map(node).collect();
     Membership::new(vec![voters], nodes).map_err(|error| Fault::Other(format!("invalid membership: {error}")))
 }
 

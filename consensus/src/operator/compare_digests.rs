@@ -103,8 +103,8 @@ impl DigestComparison {
         if !differing.is_subset(&before) {
             error!(
                 ?differing,
-                "the data of these members differs from that of the others: see `corral digest`, and repair \
-                 them with `corral recover --even-if-well`"
+                "the data of these members differs from that of the others: `corral status` says how to \
+                 repair them"
             );
         }
         if differing != before {

@@ -4,8 +4,8 @@
 //! stages, and the [`SyncScope`] says after which one it ends:
 //!
 //! 1. No member is known to have a diverged log or different data.
-//! 2. This member has a leader, may vote, and has applied all committed entries.
-//! 3. Each peer reports the same, and is neither out of disk space nor blocked.
+//! 2. This member has a leader, may vote, and is in sync (`status/commit_lag.rs`).
+//! 3. Each other voter reports the same, and no voter is out of disk space or blocked.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +16,12 @@ use proto::peer::{StandingReply, StandingRequest};
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::forward::read_index::ReadIndex;
+use crate::forward::read_index::ask_leader;
 use crate::node::RaftNode;
 use crate::peer::{Peers, decode_overdue};
 use crate::{NotReadyReason, Status, Work};
 
-/// Longest wait for the leader's commit index, and then for the peers.
+/// Longest wait for the leader, and then for the peers.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The members that must be in sync.
@@ -31,7 +31,7 @@ pub enum SyncScope {
     Differences,
     /// Only this member.
     Own,
-    /// This member and every other running member.
+    /// This member and every other running voter.
     Running,
     /// Like `Running`, but every voter must be running.
     AllVoters,
@@ -43,6 +43,9 @@ pub enum NotInSync {
     /// This member knows no leader.
     #[error("this member has no leader")]
     NoLeader,
+    /// The leader has not proved that it still leads.
+    #[error("the leader has not confirmed that it has a quorum")]
+    LeaderUnconfirmed,
     /// The logs of two members have diverged. Either of them may be the one that is wrong.
     #[error("the logs of members {0} and {1} have diverged, because a disk was restored or copied")]
     Diverged(MemberId, MemberId),
@@ -112,8 +115,24 @@ pub(crate) struct SyncCheck {
 }
 
 impl SyncCheck {
-    pub(crate) async fn run(&self, read_index: &ReadIndex, scope: SyncScope) -> Result<(), NotInSync> {
+    /// Runs the check. `overdue` is this member's oldest blocked work.
+    pub(crate) async fn run(
+        &self,
+        scope: SyncScope,
+        overdue: Option<(Work, Duration)>,
+    ) -> Result<(), NotInSync> {
         let status = self.node.status.borrow().clone();
+
+        // A slow disk forbids a restart, but its member stays ready unless the disk hangs. With a
+        // blocked thread, the status may be out of date.
+        let sync_limit = self.node.election.timeouts.sync_limit();
+        if let Some((work, age)) = overdue.filter(|(work, age)| match scope {
+            SyncScope::Differences => false,
+            SyncScope::Own => *work == Work::Raft || status.stall.is_some() || *age > sync_limit,
+            SyncScope::Running | SyncScope::AllVoters => true,
+        }) {
+            return Err(NotInSync::Overdue(work, age));
+        }
 
         // Differences come first, because they explain a missing leader.
         self.check_differences(&status, scope)?;
@@ -121,38 +140,43 @@ impl SyncCheck {
             return Ok(());
         }
 
-        self.check_own(&status, read_index).await?;
+        self.check_own(&status)?;
+        self.confirm_leader().await?;
         if scope == SyncScope::Own {
             return Ok(());
         }
 
-        let peers = status.members.into_iter().filter(|(id, _)| *id != self.node.id);
-        let checks =
-            peers.map(|(id, (_, votes))| self.check_peer(id, votes && scope == SyncScope::AllVoters));
+        let voters = status.members.keys().filter(|id| **id != self.node.id && status.is_voter(**id));
+        let checks = voters.map(|id| self.check_peer(*id, scope == SyncScope::AllVoters));
         join_all(checks).await.into_iter().collect()
     }
 
     /// Checks that no member is known to have a diverged log or different data.
     fn check_differences(&self, status: &Status, scope: SyncScope) -> Result<(), NotInSync> {
-        // In a readiness probe, one wrong member must not take the others out of service.
-        let counts_peers = scope != SyncScope::Own;
-        if let Some(peer) = status.diverged_peers.first()
-            && (counts_peers || status.leader.is_none())
+        // In a readiness probe, one wrong member must not take the others out of service, and only
+        // voters can hold up a restart.
+        let counts = |member: MemberId| match scope {
+            SyncScope::Differences => true,
+            SyncScope::Own => false,
+            SyncScope::Running | SyncScope::AllVoters => member == self.node.id || status.is_voter(member),
+        };
+        if let Some(peer) =
+            status.diverged_peers.iter().find(|peer| counts(**peer) || status.leader.is_none())
         {
             return Err(NotInSync::Diverged(self.node.id, *peer));
         }
 
         // This member fails its own check only if the members that differ are a minority.
         let is_outnumbered = 2 * status.other_data.len() < status.members.len();
-        let counts = |member: &&MemberId| counts_peers || (**member == self.node.id && is_outnumbered);
-        if let Some(member) = status.other_data.iter().find(counts) {
+        let fails = |member: &&MemberId| counts(**member) || (**member == self.node.id && is_outnumbered);
+        if let Some(member) = status.other_data.iter().find(fails) {
             return Err(NotInSync::OtherData(*member));
         }
         Ok(())
     }
 
-    /// Checks that this member has a leader, its vote and all committed entries.
-    async fn check_own(&self, status: &Status, read_index: &ReadIndex) -> Result<(), NotInSync> {
+    /// Checks that this member has a leader and its vote, and is in sync.
+    fn check_own(&self, status: &Status) -> Result<(), NotInSync> {
         if let Some(peer) = self.peers.one_way_links().into_keys().next()
             && status.leader.is_none()
         {
@@ -173,10 +197,16 @@ impl SyncCheck {
         if status.has_stuck_proposal {
             return Err(NotInSync::StuckProposal);
         }
+        Ok(())
+    }
 
-        match timeout(ANSWER_WAIT_MAX, read_index.wait()).await {
-            Ok(Ok(())) => Ok(()),
-            _ => Err(NotInSync::Behind),
+    /// Lets the leader prove its quorum, because a member that has kept up with a deposed leader is
+    /// not in sync. The read index itself is not awaited: it may wait for a slow disk.
+    async fn confirm_leader(&self) -> Result<(), NotInSync> {
+        let leadership = *self.node.leadership.borrow();
+        match timeout(ANSWER_WAIT_MAX, ask_leader(&self.node.raft, &self.peers, leadership)).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(NotInSync::LeaderUnconfirmed),
         }
     }
 
@@ -190,8 +220,9 @@ impl SyncCheck {
             Some(Ok(reply)) => {
                 let StandingReply { overdue, recovering, other_history: diverged_peers, .. } =
                     reply.into_inner();
-                if let Some(other) = diverged_peers.first() {
-                    return Err(NotInSync::Diverged(peer, MemberId::new(*other)));
+                let is_voter = |id: &MemberId| self.node.status.borrow().is_voter(*id);
+                if let Some(other) = diverged_peers.into_iter().map(MemberId::new).find(is_voter) {
+                    return Err(NotInSync::Diverged(peer, other));
                 }
                 Fitness { overdue: overdue.map(decode_overdue), is_recovering: recovering, ..fit }
             }

@@ -51,7 +51,8 @@ impl ConnectionFailure {
         match self {
             Self::UnknownName => "Check the host names in the server lines, and the name server.",
             Self::Refused => {
-                "Start the members that are down. If they are running, check the addresses in the server lines."
+                "Start the members that are down. If they are running, check the addresses in the server \
+                 lines. Start no member with data from before a forced new ensemble or a restore."
             }
             Self::Silent => "Check that the host is up, and that no firewall blocks its peer port.",
             Self::Closed => {

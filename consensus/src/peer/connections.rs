@@ -11,10 +11,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use proto::MemberId;
 use proto::limits::{PEER_MESSAGE_BYTES_MAX, PEER_REPLY_TIMEOUT};
-use proto::peer::StandingRequest;
 use proto::peer::ensemble_client::EnsembleClient;
 use proto::peer::raft_client::RaftClient;
 use proto::peer::recollection_client::RecollectionClient;
+use proto::peer::{RecallReply, RecallRequest};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -261,11 +261,13 @@ impl Peers {
         Some(new_ensemble_client(self.identify(peer, self.connections(peer)?.snapshot.channel())))
     }
 
-    /// Whether a member answers at this address, `host:port`.
-    pub(crate) async fn answers_at(self, peer: MemberId, address: String) -> bool {
-        let Some(channel) = self.shared.network.connect(peer, &address) else { return false };
-        let mut client = new_ensemble_client(self.identify(peer, channel));
-        matches!(timeout(PEER_REPLY_TIMEOUT, client.standing(StandingRequest {})).await, Ok(Ok(_)))
+    /// The log state of a member that answers at this `host:port`, unless it belongs to another
+    /// ensemble.
+    pub(crate) async fn log_state_at(&self, peer: MemberId, address: &str) -> Option<RecallReply> {
+        let mut client =
+            RecollectionClient::new(self.identify(peer, self.shared.network.connect(peer, address)?));
+        let call = client.recall(RecallRequest { is_intact: true, ..RecallRequest::default() });
+        Some(timeout(PEER_REPLY_TIMEOUT, call).await.ok()?.ok()?.into_inner())
     }
 
     /// A client for the calls that need no cluster id. `None` if the member's address is unknown.

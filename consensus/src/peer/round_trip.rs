@@ -14,7 +14,6 @@ use proto::limits::PEER_REPLY_TIMEOUT;
 use proto::peer::StandingRequest;
 use tokio::time::{Instant, timeout};
 
-use crate::membership::addresses::PeerAddresses;
 use crate::membership::processes::ProcessId;
 use crate::peer::connections::Peers;
 
@@ -23,7 +22,7 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Pings the members that have not answered recently, so that their round trips are known when the
 /// leader fails. Also pings each member that an unknown process has claimed to be.
-pub(crate) async fn measure(own: MemberId, addresses: PeerAddresses, peers: Peers) {
+pub(crate) async fn measure(peers: Peers) {
     let processes = &peers.identity().processes;
     let mut ticks = peers.election().metronome.ticks(MEASURE_INTERVAL);
 
@@ -41,7 +40,7 @@ pub(crate) async fn measure(own: MemberId, addresses: PeerAddresses, peers: Peer
             _ = ticks.tick() => true,
         };
 
-        for member in addresses.other_members(own) {
+        for member in peers.addresses().other_members() {
             let is_unmeasured = is_due && !peers.timeouts().round_trips().is_recent(member);
             if !called.contains(&member) && (processes.take_doubt(member) || is_unmeasured) {
                 called.insert(member);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::{Instant as _, RaftMetrics};
 use proto::limits;
 
-use crate::raft::types::{LogId, TypeConfig};
+use crate::raft::types::TypeConfig;
 
 /// Whether a member has responded to the leader within `silence_max`. `metrics` are the leader's,
 /// and the leader itself always counts as responding. False if this member is not the leader.
@@ -20,12 +20,22 @@ pub(crate) fn is_responding(
         || last_responses.get(&member).copied().flatten().is_some_and(|at| at.elapsed() <= silence_max)
 }
 
-/// Whether the member is responding and has nearly all of the leader's log.
-pub(crate) fn is_in_sync(metrics: &RaftMetrics<TypeConfig>, member: MemberId, silence_max: Duration) -> bool {
-    let Some(matched) = &metrics.replication else { return false };
-    let last_index = matched.get(&member).and_then(Option::as_ref).map(LogId::index);
-    let is_near = |last_index| {
-        metrics.last_log_index.unwrap_or(0).saturating_sub(last_index) <= limits::APPEND_ENTRIES_MAX
-    };
-    is_responding(metrics, member, silence_max) && (member == metrics.id || last_index.is_some_and(is_near))
+/// Whether a member keeps up with the commit index, by what it has applied. Each member judges
+/// itself (`status/commit_lag.rs`), and tells the leader in its answers to heartbeats.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Pace {
+    /// It has not reached a commit index of this leader yet, and still has time.
+    #[default]
+    CatchingUp,
+    /// It applies each committed entry within `syncLimit`.
+    InSync,
+    /// It has failed to do so.
+    Lagging,
+}
+
+/// The pace of a member of the previous release, which reports none. The leader knows only its log.
+pub(crate) fn pace_of_log(metrics: &RaftMetrics<TypeConfig>, member: MemberId) -> Pace {
+    let matched = metrics.replication.as_ref().and_then(|all| *all.get(&member)?).map(|last| last.index());
+    let is_near = matched.map(|index| index + limits::APPEND_ENTRIES_MAX) >= metrics.last_log_index;
+    if is_near { Pace::InSync } else { Pace::CatchingUp }
 }

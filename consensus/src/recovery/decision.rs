@@ -26,6 +26,8 @@ use proto::ClusterId;
 use crate::NotReadyReason;
 use crate::membership::incarnations::Incarnation;
 use crate::recovery::{Disk, RecoveryAssessment, assess};
+#[cfg(any(test, feature = "simulation"))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
 
 /// Everything that the decision depends on.
 #[derive(Clone, Debug, Default)]
@@ -83,10 +85,11 @@ pub(crate) type Decision = (Step, Option<NotReadyReason>);
 type Rule = fn(&Situation, &Findings<'_>) -> Option<Decision>;
 
 /// The first three rules keep two trees apart, so they precede all others.
-const RULES: [Rule; 7] = [
+const RULES: [Rule; 8] = [
     discard_unwritten_tree,
     refuse_beside_other_ensemble,
     await_new_voters,
+    await_same_first_entry,
     bootstrap_ensemble,
     refuse_after_removal,
     refill_replaced_log,
@@ -176,13 +179,54 @@ fn await_new_voters(situation: &Situation, findings: &Findings<'_>) -> Option<De
     None
 }
 
+/// Raft takes all first entries for equal, because they have the same log id. But a file may be
+/// edited between the agreement on the voters and the write. So a member takes part in elections
+/// only once all its voters have the same entry on disk, and it discards an entry that has lost.
+fn await_same_first_entry(situation: &Situation, _: &Findings<'_>) -> Option<Decision> {
+    #[cfg(any(test, feature = "simulation"))]
+    if is_injected(Bug::FirstEntryNotCompared) {
+        return None;
+    }
+
+    let own = &situation.disk;
+    if own.has_data() || own.log.last_log_id.is_none() {
+        return None;
+    }
+
+    let is_rival = |disk: &Disk| disk.members_at == own.members_at && disk.voters != own.voters;
+    if situation.peers().any(|(_, disk)| disk.has_data() && is_rival(disk)) {
+        return Some((Step::BeginEmpty, None));
+    }
+
+    // A member that may acknowledge has already seen the entry on all disks.
+    let has_entry = |voter| {
+        situation
+            .disks()
+            .any(|(id, disk)| id == voter && disk.members_at.is_some() && disk.voters == own.voters)
+    };
+    let is_agreed =
+        if situation.may_acknowledge { own.is_quorum(has_entry) } else { own.voter_ids().all(has_entry) };
+    if is_agreed || own.cluster.is_some() || situation.has_had_data() {
+        return None;
+    }
+
+    if !own.voter_ids().eq(situation.configured_voters.iter().copied()) {
+        return Some((Step::BeginEmpty, None));
+    }
+    let silent = situation.silent(own.voter_ids());
+    let reason = if silent.is_empty() {
+        situation.other_voters()
+    } else {
+        Some(NotReadyReason::InitialVoters(silent))
+    };
+    Some((Step::Wait, reason))
+}
+
 /// If no disk has data, the voters bootstrap an ensemble. A majority of them is not enough, because
 /// the missing voter may be the only one with data.
 fn bootstrap_ensemble(situation: &Situation, _: &Findings<'_>) -> Option<Decision> {
     let Situation { id, disk: own, configured_voters, .. } = situation;
-    let has_had_data =
-        |disk: &Disk| !situation.is_foreign(disk) && (disk.has_data() || disk.log.lost_entries);
-    if situation.disks().any(|(_, disk)| has_had_data(disk)) {
+    if situation.has_had_data() {
         return None;
     }
 
@@ -205,10 +249,8 @@ fn bootstrap_ensemble(situation: &Situation, _: &Findings<'_>) -> Option<Decisio
     }
 
     // All initial voters must write the same first entry.
-    for (peer, disk) in &situation.answers {
-        if configured_voters.contains(peer) && disk.voters.iter().any(|voters| voters != configured_voters) {
-            return Some((Step::Wait, Some(NotReadyReason::OtherVoters(*peer, disk.voter_ids().collect()))));
-        }
+    if let Some(other_voters) = situation.other_voters() {
+        return Some((Step::Wait, Some(other_voters)));
     }
 
     match situation.ensemble() {
@@ -368,6 +410,19 @@ impl Situation {
     pub(crate) fn must_ask_first(&self) -> bool {
         self.disk.log.last_log_id.is_some()
             && !self.configured_voters.iter().all(|id| self.disk.has_voter(*id))
+    }
+
+    /// Whether any disk of its ensemble has data, or is known to have lost some.
+    fn has_had_data(&self) -> bool {
+        self.disks().any(|(_, disk)| !self.is_foreign(disk) && (disk.has_data() || disk.log.lost_entries))
+    }
+
+    /// Names a configured voter that would begin with other voters than this member.
+    fn other_voters(&self) -> Option<NotReadyReason> {
+        let differs = |disk: &Disk| disk.voters.iter().any(|voters| *voters != self.configured_voters);
+        let (peer, disk) =
+            self.answers.iter().find(|(id, disk)| self.configured_voters.contains(id) && differs(disk))?;
+        Some(NotReadyReason::OtherVoters(*peer, disk.voter_ids().collect()))
     }
 
     /// Whether this member must refuse to serve because of a foreign member: the foreign ensemble

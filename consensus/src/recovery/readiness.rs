@@ -76,10 +76,10 @@ impl NotReadyReason {
             Self::InitialVoters(_) => {
                 "Start all voters. If they are running, check their addresses and peer ports."
             }
-            Self::OtherVoters(..) => "Give all members the same server lines, and restart them.",
+            Self::OtherVoters(..) => "Give all members the same server lines, and reload them.",
             Self::NewVoters(_) => {
-                "Start the new voters with an empty `dataDir`, not with a copy. If the ensemble has run before, \
-                 start them with their own data."
+                "If the ensemble has run before, start the other voters with their own data. Only if this \
+                 server is growing into an ensemble, start them with an empty `dataDir`, not with a copy."
             }
             Self::OtherEnsemble(_) => {
                 "Check the addresses in the server lines, and that each member has its own volume: a start \
@@ -90,13 +90,14 @@ impl NotReadyReason {
             }
             Self::MajorityLost => {
                 "Stop all members. Then put the logs back and delete each `state/LOG_ID`, or run `corral \
-                 recover --force-new-ensemble` on the member with the newest data. If none has data, run \
-                 `corral restore FILE`, or move the directories `log` and `state` away on all."
+                 recover --force-new-ensemble` on the member with the newest data. Only if no member has \
+                 a `state` with data, run `corral restore --replace FILE`, or move the directories `log` \
+                 and `state` away on all."
             }
             Self::Replaced(_) => {
-                "If another machine has taken its place, stop the old one. Otherwise start all voters, so \
-                 that it can resync. If it does not, stop it, run `corral recover --even-if-well`, and \
-                 start it."
+                "If another machine has replaced the outdated member, stop the old machine. Otherwise \
+                 start all voters. If the outdated member does not resync once there is a leader, stop \
+                 that member, run `corral recover --even-if-well` there, and start it."
             }
             Self::NewerData(_) => {
                 "Keep that member running: it may have the only copy of these writes. If it is not \
@@ -105,8 +106,8 @@ impl NotReadyReason {
             Self::Removed => "Stop a removed member, or add it again: see docs/operate/members.md.",
             Self::NotAdded => {
                 "If only this member has its server line, add it to the other files and reload those \
-                 members, or use `corral member add LINE`. If they have that line, `corral status --server \
-                 HOST:PORT` shows what they are waiting for."
+                 members. If you change members by command, use `corral member add LINE` instead. If they \
+                 have that line, `corral status --server HOST:PORT` shows what they are waiting for."
             }
             Self::NotCalled => {
                 "Check its `myid`, and its address in `corral member list` and in the other files. Unlike in \
@@ -114,11 +115,13 @@ impl NotReadyReason {
                  stop it."
             }
             Self::NoVote(_) => {
-                "Start all voters, or remove those that will not return. Do not replace another disk until then."
+                "Start all voters. If there is a leader, you can remove those that will not return; \
+                 otherwise see docs/repair/disaster-recovery.md. Do not replace another disk until then."
             }
             Self::NoMajority(_) => {
                 "Start the missing voters. If they are running, check the network between the members. \
-                 Only if they are permanently lost, see `corral recover --force-new-ensemble`."
+                 Only if they are permanently lost, see `corral recover --force-new-ensemble`. Start no \
+                 member with data from before a forced new ensemble or a restore."
             }
         }
     }

@@ -46,6 +46,8 @@ pub enum Bug {
     LostMajorityIgnored,
     /// The addresses in the log are used even after the configuration was edited.
     FileEditsIgnored,
+    /// A member takes part in elections without comparing its first entry with those of the others.
+    FirstEntryNotCompared,
     /// A process counts as a member, although that member's address leads to another one.
     CloneAdmitted,
     /// A follower that lacks the entry before an append request acknowledges it, also for requests

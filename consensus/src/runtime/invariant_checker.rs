@@ -203,6 +203,10 @@ impl InvariantChecker {
     pub(crate) fn check_entry(&self, member: u64, term: u64, index: u64, before: Option<u64>, record: &[u8]) {
         let hash = hash_bytes(record);
         self.record("entries written", &[member, term, index, hash]);
+        // Each member writes the first entry itself, and discards it if the others have another.
+        if term == 0 {
+            return;
+        }
 
         let known = {
             let mut inner = self.inner.lock();

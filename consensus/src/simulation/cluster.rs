@@ -23,19 +23,18 @@ use super::builds::{BuildSchedule, MemberBuild};
 use super::configuration::Distances;
 pub(crate) use super::member::RunningMember;
 use super::member::SimMember;
-use super::requests::server_line_at;
+use super::operator::files::server_list;
 use super::workload::{MemberHandle, Workload};
-use crate::config::PublishedMembers;
 use crate::lifecycle::Member;
 use crate::lifecycle::resources;
 use crate::lifecycle::resources::Resources;
-use crate::membership::server_list;
 use crate::peer::simulated::{NetworkFaults, SimNetwork};
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::invariant_checker::InvariantChecker;
 use crate::runtime::rng::SimRng;
 use crate::runtime::sim_process::SimProcess;
 use crate::runtime::spawn_unowned;
+use crate::server_list::parse_member_line;
 use crate::{Config, Consensus, ContainerCleanup, ElectionTimeouts, Fault, LogRetention, Role, log, state};
 
 /// The election timeouts of most seeds.
@@ -95,8 +94,19 @@ impl SimCluster {
     ) -> Arc<Self> {
         let voters = rng.choose(&[3, 3, 3, 5, 4]);
         let observers = rng.choose(&[0, 0, 1]);
-        let size = voters + observers + if with_reconfig { rng.in_range(1..3) } else { 0 };
+        let spares = if with_reconfig { rng.in_range(1..3) } else { 0 };
+        Self::with_size(rng, checker, bug, [voters, observers, spares], workload)
+    }
 
+    /// Like [`Self::new`], with these numbers of machines.
+    pub(super) fn with_size(
+        rng: SimRng,
+        checker: Arc<InvariantChecker>,
+        bug: Option<Bug>,
+        [voters, observers, spares]: [u64; 3],
+        workload: Arc<dyn Workload>,
+    ) -> Arc<Self> {
+        let size = voters + observers + spares;
         let faults = NetworkFaults {
             delay: 0..rng.choose(&[1, 2, 4, 8]),
             late: rng.choose(&[0, 2, 10]),
@@ -114,7 +124,6 @@ impl SimCluster {
 
         let sim_member = |id| SimMember {
             id,
-            host_offset: 0,
             edited_file: None,
             log: log::simulated::SimLogDisk::new(bug == Some(Bug::AcknowledgedBeforeSync)),
             state: state::simulated::SimStateDisk::new(),
@@ -266,26 +275,16 @@ impl SimCluster {
 
     /// Builds the configuration of the member that runs on this machine.
     fn config(&self, machine: u64, boot: u64) -> Config {
-        let (member, offset, edited_file, build) = {
+        let (member, build) = {
             let member = &self.sim_members.lock()[&machine];
-            (member.id, member.host_offset, member.edited_file.clone(), member.build)
+            (member.id, member.build)
         };
-
-        let address = |member: u64| (MemberId::new(member), format!("member{}:1", member + offset));
-        let file = edited_file.unwrap_or_else(|| self.first_members());
-        let ids_with_vote =
-            |votes| file.iter().filter(move |(_, is_voter)| **is_voter == votes).map(|(id, _)| *id);
-        // A spare member lists the initial members in its configuration, and itself as an observer.
-        let spare = (!file.contains_key(&member)).then_some(member);
-        let lines = file.iter().map(|(id, votes)| server_line_at(*id, id + offset, !votes)).collect();
 
         Config {
             member: MemberId::new(member),
             boot,
-            members: ids_with_vote(true).map(address).collect(),
-            published_members: Some(PublishedMembers { lines }),
-            observers: ids_with_vote(false).chain(spare).map(address).collect(),
-            listen: Some(address(member).1),
+            servers: server_list(&self.file(machine)),
+            listen: Some(format!("member{machine}:1")),
             data_dir: PathBuf::new(),
             log_dir: PathBuf::new(),
             timeouts: self.timeouts,
@@ -352,14 +351,14 @@ impl SimCluster {
         let newest = running.values().max_by_key(|node| node.consensus.read(Machine::last_zxid));
         let published = newest.into_iter().flat_map(|node| node.consensus.read(Machine::member_list));
         let published: BTreeMap<u64, bool> = published
-            .filter_map(|line| server_list::parse_member_line(&line))
+            .filter_map(|line| parse_member_line(&line))
             .map(|(id, line)| (id.get(), !line.observer))
             .collect();
         if published.is_empty() { self.first_members() } else { published }
     }
 
     /// The members at the start, and whether each votes.
-    fn first_members(&self) -> BTreeMap<u64, bool> {
+    pub(super) fn first_members(&self) -> BTreeMap<u64, bool> {
         (1..=self.voters + self.observers).map(|member| (member, member <= self.voters)).collect()
     }
 

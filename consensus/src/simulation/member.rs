@@ -1,11 +1,11 @@
 //! Holds the disks of a simulated member, and its process while it runs.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::apply_recorder::ApplyRecorder;
 use super::builds::MemberBuild;
+use super::operator::files::SimFile;
 use crate::runtime::sim_process::SimProcess;
 use crate::{Consensus, log, state};
 
@@ -17,11 +17,8 @@ pub(super) struct SimMember {
     /// The id in its configuration. This is the machine's number, unless it replaces another
     /// machine.
     pub(super) id: u64,
-    /// The difference between machine numbers and member ids in its configuration. It is nonzero
-    /// for a copy of an ensemble, which runs on other machines.
-    pub(super) host_offset: u64,
-    /// The members in its edited configuration file, and whether each votes.
-    pub(super) edited_file: Option<BTreeMap<u64, bool>>,
+    /// Its server lines, if they are not those of the initial members.
+    pub(super) edited_file: Option<SimFile>,
     pub(super) log: log::simulated::SimLogDisk,
     pub(super) state: state::simulated::SimStateDisk,
     /// Whether a bit of its log was flipped. Such a member must not start.

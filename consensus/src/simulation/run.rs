@@ -13,11 +13,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::client::{Client, ClientHistory};
 use super::cluster::{RunningMember, SimCluster};
-use super::edited_files;
 use super::faults;
 use super::faults::FaultSchedule;
 use super::lasting_faults;
-use super::membership_changes;
+use super::operator::{membership_changes, rolling_edit};
 use super::view_oracles;
 use super::workload::{NoWorkload, SimContext, Workload};
 use crate::runtime::injected_bugs::Bug;
@@ -129,7 +128,7 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
 
     // Inject faults, possibly during membership changes.
     sleep(rng.millis(0..1_500)).await;
-    let edits = (with_reconfig && rng.chance(400)).then(|| spawn_unowned(edited_files::run(cluster.clone())));
+    let edits = (with_reconfig && rng.chance(400)).then(|| spawn_unowned(rolling_edit::run(cluster.clone())));
     let operator =
         (with_reconfig && edits.is_none()).then(|| spawn_unowned(membership_changes::run(cluster.clone())));
     faults.inject(&cluster, rng.millis(500..4_000)).await;
@@ -238,7 +237,7 @@ fn raft_view(running: &RunningMember) -> Option<String> {
 }
 
 /// Checks that all members converge on one state, which contains every acknowledged write.
-async fn check_final_states(cluster: &SimCluster, clients: &[Arc<ClientHistory>]) {
+pub(super) async fn check_final_states(cluster: &SimCluster, clients: &[Arc<ClientHistory>]) {
     let until = Instant::now() + RECOVERY_MAX;
     let members = cluster.members();
     let running = || cluster.all_running().into_iter().filter(|(member, _)| members.contains_key(member));

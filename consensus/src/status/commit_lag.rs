@@ -1,4 +1,4 @@
-//! Determines whether a log position keeps up with the commit index.
+//! Determines whether this member is in sync: whether it applies what the leader commits.
 //!
 //! Under load, a position is always a little behind. So it is given a *target*, the commit index at
 //! one moment, and is in sync if it reaches that target within `syncLimit`.
@@ -7,22 +7,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::raft::progress::Pace;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
-/// Whether a position keeps up.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Pace {
-    /// It has not reached a commit index yet, and still has time.
-    #[default]
-    CatchingUp,
-    /// It has reached the last target in time.
-    InSync,
-    /// It has missed the last target.
-    Lagging,
-}
-
-/// Tracks one position: what this member has applied, or what a follower has acknowledged.
+/// Tracks the position up to which this member has applied the log.
 ///
 /// The position must reach each target within the sync limit, and the next target is the commit
 /// index of that moment. Progress alone is not enough, because a slow link would let a member fall

@@ -3,9 +3,8 @@
 //! Raft's own state is not enough for that. It keeps naming a leader that has long been silent, and
 //! sees nothing wrong with a follower that receives heartbeats but no entries. So [`reporter`]
 //! combines it with the time of the last contact, several times a second and at each change of
-//! leader. [`commit_lag`] tells whether a log keeps up with the commit index, and [`leader_log`]
-//! logs each change of leader. On the leader, [`follower_progress`] applies the same test to each
-//! follower.
+//! leader. [`commit_lag`] tells whether this member is in sync, and [`leader_log`]
+//! logs each change of leader. On the leader, [`follower_progress`] logs what the followers report.
 
 mod commit_lag;
 mod follower_progress;
@@ -20,6 +19,7 @@ use proto::{ClusterId, MemberId};
 
 use crate::Restart;
 use crate::election::stall::Work;
+use crate::raft::progress::Pace;
 use crate::recovery::NotReadyReason;
 
 pub(crate) use reporter::StatusReporter;
@@ -54,8 +54,8 @@ pub struct Status {
     pub purged: u64,
     /// The cluster id, once it is known.
     pub cluster_id: Option<ClusterId>,
-    /// Whether this member has applied everything that had been acknowledged when it last found a
-    /// leader, and has kept up since. It must not serve clients otherwise.
+    /// Whether this member is in sync: it has applied everything that had been acknowledged when it
+    /// last found a leader, and has kept up since. It must not serve clients otherwise.
     pub recovered: bool,
     /// Whether this member has lacked a committed entry for longer than the sync limit.
     pub lagging: bool,
@@ -137,9 +137,23 @@ impl Status {
         Some((effect, self.not_ready_reason.as_ref()?))
     }
 
+    /// Whether a member has a vote.
+    pub fn is_voter(&self, member: MemberId) -> bool {
+        self.members.get(&member).is_some_and(|(_, votes)| *votes)
+    }
+
     /// Whether this member waits for the operator, because a majority has lost its logs.
     pub fn is_majority_lost(&self) -> bool {
         self.not_ready_reason == Some(NotReadyReason::MajorityLost)
+    }
+
+    /// The pace at which this member follows the leader of `term`.
+    pub(crate) fn pace_in(&self, term: u64) -> Pace {
+        match self {
+            Self { recovered: true, .. } if self.term == term => Pace::InSync,
+            Self { lagging: true, .. } => Pace::Lagging,
+            _ => Pace::CatchingUp,
+        }
     }
 
     /// Whether this member is still catching up or recovering its vote.

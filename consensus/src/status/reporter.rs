@@ -20,7 +20,7 @@ use proto::MemberId;
 use tokio::time::Instant;
 use tracing::error;
 
-use super::commit_lag::{CommitLag, Pace};
+use super::commit_lag::CommitLag;
 use super::follower_progress::FollowerProgress;
 use super::leader_log::{KnownLeader, LeaderLog, NoLeader};
 use super::{Role, Status};
@@ -33,7 +33,7 @@ use crate::lineage::Differences;
 use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::logged_nodes;
-use crate::raft::progress::{is_in_sync, is_responding};
+use crate::raft::progress::Pace;
 use crate::raft::types::{LogId, StoredMembership, TypeConfig};
 use crate::recovery::Readiness;
 #[cfg(any(test, feature = "simulation"))]
@@ -337,20 +337,16 @@ impl StatusReporter {
         };
         followers.retain(|member, _| matched.contains_key(member));
 
-        let committed = metrics.cluster_committed.as_ref().map_or(0, LogId::index);
-        for (&member, matched) in matched.iter().filter(|(member, _)| **member != metrics.id) {
-            let silence_max = self.election.timeouts.silence_max(member);
-            let responds = is_responding(metrics, member, silence_max);
-            let follower = followers.entry(member).or_default();
-            follower.update(member, responds, matched.as_ref().map(LogId::index), committed, self.sync_limit);
+        for &member in matched.keys().filter(|member| **member != metrics.id) {
+            let pace = self.election.pace_of(metrics, member);
+            followers.entry(member).or_default().update(member, pace);
 
-            status.responding += usize::from(responds);
-            if !responds {
+            status.responding += usize::from(pace.is_some());
+            if pace.is_none() {
                 status.silent.insert(member);
             }
 
-            let counts = !follower.is_lagging() && !self.election.heartbeat_acks.abstains(member);
-            if counts && is_in_sync(metrics, member, silence_max) {
+            if pace == Some(Pace::InSync) {
                 let is_voter =
                     metrics.membership_config.membership().voter_ids().any(|voter| voter == member);
                 if is_voter {

@@ -23,6 +23,7 @@
 mod auth;
 mod auth_to_local;
 pub mod container;
+mod drift;
 mod dynamic;
 mod error;
 mod host;
@@ -35,6 +36,7 @@ mod listen_address;
 mod members;
 mod memory;
 mod properties;
+mod published;
 pub mod rewrite;
 mod security;
 mod settings;
@@ -55,6 +57,7 @@ use std::time::Duration;
 pub use auth::{AuthConfig, DigestAlgorithm, SaslConfig, Secret};
 pub use auth_to_local::AuthToLocal;
 pub use auth_to_local::Principal;
+pub use drift::unapplied_edits;
 pub use error::{ConfigError, SettingLocation};
 pub use host::{HostEnvironment, LocalHost};
 use java_flags::JavaFlags;
@@ -124,6 +127,8 @@ pub struct Config {
     pub file: Option<PathBuf>,
     /// The settings that ZooKeeper would ignore as they are written.
     pub lenient: Vec<LenientSetting>,
+    /// The keys that are set and should be equal on all members, with their values. None is secret.
+    pub shared_keys: BTreeMap<String, String>,
     /// This member's id from `myid`, which names one of the `server.N` lines. 0 for a standalone
     /// server without `myid`.
     pub member: MemberId,
@@ -265,7 +270,7 @@ pub struct EnsembleConfig {
     pub init_limit: i32,
     /// `syncLimit`: ticks that a member may lag behind.
     pub sync_limit: i32,
-    /// The `server.N` lines.
+    /// The `server.N` lines, as they were written at the start.
     pub servers: BTreeMap<MemberId, ServerLine>,
     /// The file with these lines, if it is not `zoo.cfg` itself.
     pub dynamic_file: Option<PathBuf>,

@@ -23,12 +23,6 @@ pub(super) fn listen_address(
     let port = settings.number(port_key, 0..=u16::MAX)?;
     let host = settings.host(address_key);
 
-    let is_same = |one: &str, other: &str| {
-        one == other || {
-            let addresses = environment.resolve(one);
-            environment.resolve(other).iter().any(|address| addresses.contains(address))
-        }
-    };
     let conflict = |key: &str, configured_there: &str| {
         let configured_here = settings.text(key).unwrap_or("");
         let message =
@@ -49,8 +43,18 @@ pub(super) fn listen_address(
             Some(host) if is_wildcard(&line.host) => {
                 Ok(Some(ListenAddress { host: host.to_owned(), port: line.port }))
             }
-            Some(host) if !is_same(host, &line.host) => Err(conflict(address_key, &line.host)),
+            Some(host) if !is_same_host(host, &line.host, environment) => {
+                Err(conflict(address_key, &line.host))
+            }
             _ => Ok(Some(ListenAddress { host: line.host.clone(), port: line.port })),
         },
+    }
+}
+
+/// Whether two hosts have an address in common.
+pub(super) fn is_same_host(one: &str, other: &str, environment: &dyn HostEnvironment) -> bool {
+    one == other || {
+        let addresses = environment.resolve(one);
+        environment.resolve(other).iter().any(|address| addresses.contains(address))
     }
 }

@@ -9,21 +9,22 @@
 //! ```
 //!
 //! The first error ends the validation, whereas warnings collect in [`Settings`].
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use consensus::{ContainerCleanup, ElectionTimeouts, FeatureLevelConfig, LogRetention};
+use consensus::{ContainerCleanup, ElectionTimeouts, FeatureLevelConfig, LogRetention, ServerList};
 use machine::EntryFlags;
 use proto::Code;
+use proto::limits;
 use proto::server_line::{ServerLine, with_brackets};
-use proto::{MemberId, limits};
 
+use super::drift::shared_keys;
 use super::error::ConfigError;
 use super::host::HostEnvironment;
 use super::java_flags::JavaFlags;
 use super::listen_address::listen_address;
 use super::members::{check_peer_type, member, servers};
+use super::published::lines_to_publish;
 use super::settings::Settings;
 use super::throttle::throttle;
 use super::{
@@ -73,19 +74,6 @@ pub(super) fn validate(
         check_peer_type(settings, own_line)?;
     }
 
-    // The peer address of each member. A standalone server is its only voter, and needs no address.
-    let voters: BTreeMap<MemberId, String> = if standalone {
-        BTreeMap::from([(member, String::new())])
-    } else {
-        servers
-            .iter()
-            .filter(|(_, line)| !line.observer)
-            .map(|(id, line)| (*id, line.address().host_and_port()))
-            .collect()
-    };
-    let observers = servers.iter().filter(|(_, line)| line.observer && !standalone);
-    let observers = observers.map(|(id, line)| (*id, line.address().host_and_port())).collect();
-
     let secure_line = own_line.and_then(|line| line.secure.clone());
     let tls = security::clients::validate(settings, host, secure_line.as_ref())?;
     let has_secure_port = tls.as_ref().is_some_and(|tls| tls.listen.is_some());
@@ -123,7 +111,12 @@ pub(super) fn validate(
     }
 
     // `globalOutstandingLimit` is shared among the voters, but an observer gets all of it.
-    let sharing_members = if own_line.is_some_and(|line| line.observer) { 1 } else { voters.len() };
+    let voters = servers.values().filter(|line| !line.observer).count();
+    let sharing_members = if standalone || own_line.is_some_and(|line| line.observer) { 1 } else { voters };
+    let lines = match own_line.filter(|_| !standalone) {
+        Some(own_line) => lines_to_publish(&servers, own_line, client_listen.as_ref(), tls.as_ref(), host),
+        None => ServerList::default(),
+    };
 
     // The caller fills in `text`, `file` and `lenient`.
     Ok(Config {
@@ -148,6 +141,7 @@ pub(super) fn validate(
         pid_file: flags.variable("ZOOPIDFILE", settings).map(Into::into),
         session,
         lenient: Vec::new(),
+        shared_keys: shared_keys(settings),
         migrate_from: settings.text("corral.migrateFrom").map(Into::into),
         zookeeper_passwords: zookeeper_passwords(settings)?,
         clients: clients(settings)?,
@@ -169,9 +163,7 @@ pub(super) fn validate(
         consensus: consensus::Config {
             member,
             boot: rand::random(),
-            members: voters,
-            observers,
-            published_members: (!standalone).then(|| published_members(&servers)),
+            servers: lines,
             listen: if standalone { None } else { peer_address(settings, own_line, host)? },
             data_dir,
             log_dir,
@@ -222,12 +214,6 @@ fn entry_flags(settings: &Settings) -> Result<EntryFlags, ConfigError> {
         | EntryFlags::STANDALONE_DISABLED.when(!standalone)
         | EntryFlags::QUOTA_ENFORCED.when(quota_enforced)
         | EntryFlags::EXTENDED_TYPES_DISABLED.when(!has_extended_types))
-}
-
-/// The member list for clients.
-fn published_members(servers: &BTreeMap<MemberId, ServerLine>) -> consensus::PublishedMembers {
-    let lines = servers.iter().map(|(id, line)| format!("server.{id}={line}")).collect();
-    consensus::PublishedMembers { lines }
 }
 
 /// Reads `dataDir` or `dataLogDir`.

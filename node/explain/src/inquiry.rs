@@ -108,11 +108,11 @@ impl<'a> Inquiry<'a> {
         let config = &self.context.config.consensus;
         let mut members = self.context.consensus.status().borrow().members.clone();
         if members.is_empty() {
-            members.extend(config.members.iter().map(|(id, address)| (*id, (address.clone(), true))));
-            members.extend(config.observers.iter().map(|(id, address)| (*id, (address.clone(), false))));
+            let lines = self.context.consensus.lines().0.into_iter();
+            members.extend(lines.map(|(id, line)| (id, (line.address().host_and_port(), !line.observer))));
         }
 
-        members.entry(config.member).or_default();
+        members.entry(config.member).or_insert((String::new(), config.servers.0.is_empty()));
         members
     }
 

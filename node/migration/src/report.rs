@@ -140,7 +140,7 @@ impl Report {
     pub(super) fn new(config: &Config, phase: Phase) -> Self {
         Self {
             member: config.member,
-            voters: config.consensus.members.keys().copied().collect(),
+            voters: config.consensus.voters().into_iter().collect(),
             build: format!("Corral {}, feature level {}", version::corral(), feature_level(config).number()),
             phase,
             ..Self::default()

@@ -10,6 +10,7 @@ use consensus::NotReadyReason;
 use node_config::{EnsembleConfig, ServerLine, rewrite};
 use node_server::server::Server;
 use proto::MemberId;
+use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 
 /// How often to check the membership for changes.
@@ -18,8 +19,14 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 type Lines = BTreeMap<MemberId, ServerLine>;
 
 /// Keeps the file up to date, and never returns. The file is written only when the membership
-/// changes, so an operator's edit for the next start usually survives.
-pub(super) async fn follow(server: &Server, own: MemberId, ensemble: Option<EnsembleConfig>) {
+/// changes, so an operator's edit for the next start usually survives. A `reload` follows each
+/// write.
+pub(super) async fn follow(
+    server: &Server,
+    own: MemberId,
+    ensemble: Option<EnsembleConfig>,
+    reload: &Notify,
+) {
     let Some(EnsembleConfig { servers: mut written, dynamic_file: Some(file), .. }) = ensemble else {
         return std::future::pending().await;
     };
@@ -37,6 +44,7 @@ pub(super) async fn follow(server: &Server, own: MemberId, ensemble: Option<Ense
             Ok(()) => {
                 tracing::info!(file = %file.display(), "the members were written to the dynamic file");
                 written = wanted;
+                reload.notify_one();
                 last_error = None;
             }
             Err(error) => {
@@ -57,7 +65,7 @@ fn known_members(server: &Server, own: MemberId, file: &Lines) -> Option<Lines> 
     // A member that was down when it was removed never receives the new list.
     let is_removed = server.status().borrow().not_ready_reason == Some(NotReadyReason::Removed);
     if !is_removed {
-        return server.server_lines();
+        return server.consensus().server_lines();
     }
 
     let mut others = file.clone();

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::four_letter::WordPort;
 use super::output::{print, print_error};
-use super::own_address::OwnAddress;
+use super::own_address::{OwnAddress, own_config_error};
 use super::servers::{ConnectString, is_tls_default, one_member};
 use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
@@ -100,6 +100,15 @@ pub(super) fn run(servers: Option<&str>, in_sync: Option<Members>, uses_tls: boo
                 code = ExitCode::from(EXIT_FAILURE);
             }
         }
+    }
+
+    if code != ExitCode::SUCCESS
+        && servers.is_none()
+        && let Some(error) = own_config_error()
+    {
+        print_error(format_args!(
+            "that is the default address, because the configuration is unusable: {error}"
+        ));
     }
     code
 }

@@ -32,7 +32,7 @@ impl LastDataDir {
         let Ok(text) = fs::read_to_string(&self.0) else { return Ok(()) };
         let last = Path::new(text.trim_end_matches('\n'));
 
-        let is_alone = config.consensus.members.len() + config.consensus.observers.len() == 1;
+        let is_alone = config.consensus.servers.0.len() <= 1;
         let has_data = DataDirs::of(&config.consensus).exist();
         let can_start_empty = !is_alone && !last.join("state").exists();
         if has_data || can_start_empty {

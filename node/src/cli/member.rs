@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use clap::{Args, Subcommand};
+use consensus::ServerList;
 use node_remote::explain_error;
 use proto::jute::reply;
 use proto::server_line::ServerLine;
@@ -22,14 +23,11 @@ use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 /// How long to wait for an answer. A reconfiguration waits until new members are in sync.
 const ANSWER_WAIT: Duration = Duration::from_secs(60);
 
-/// The version that matches every member list.
-const ANY_VERSION: i64 = -1;
-
 /// Options of `corral member`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 A server line has the form that it has in zoo.cfg:
-  server.N=HOST:PEER_PORT:ELECTION_PORT[:observer];CLIENT_PORT
+  server.N=HOST:PEER_PORT:ELECTION_PORT[:observer][;CLIENT_PORT]
 
 Examples:
   corral member list --server zoo1:2181
@@ -95,19 +93,11 @@ enum MemberCommand {
     },
 }
 
-/// A reconfiguration: server lines of joining members and ids of leaving ones, each separated by
-/// commas.
-#[derive(Debug, PartialEq, Eq)]
-struct ReconfigRequest {
-    joining: String,
-    leaving: String,
-}
-
 /// Runs the command and prints the resulting member list.
 pub(super) fn run(options: &MemberOptions) -> ExitCode {
     let version = match options.version.as_deref().map(|version| i64::from_str_radix(version, 16)) {
-        None => ANY_VERSION,
-        Some(Ok(version)) => version,
+        None => None,
+        Some(Ok(version)) => Some(version),
         Some(Err(_)) => {
             print_error_of(
                 Reason::Usage,
@@ -148,20 +138,17 @@ pub(super) fn run(options: &MemberOptions) -> ExitCode {
 }
 
 /// Returns the member list after the command.
-async fn perform(command: &MemberCommand, version: i64, session: &mut Session) -> Result<String> {
+async fn perform(command: &MemberCommand, version: Option<i64>, session: &mut Session) -> Result<String> {
     session.connection.set_reply_timeout(ANSWER_WAIT);
     let members = request_member_list(session, &Op::get_data("/zookeeper/config", false)).await?;
     ensure!(!members.is_empty(), "the server is standalone and has no member list");
 
-    let Some(ReconfigRequest { joining, leaving }) = reconfig_request(command, &members)? else {
-        return Ok(members);
-    };
+    let Some(wanted) = wanted_members(command, &members)? else { return Ok(members) };
 
-    // A role change edits a line of the list that was just read. The version check keeps it from
-    // undoing a concurrent change.
-    let needs_version = version == ANY_VERSION && changes_role(command);
-    let version = if needs_version { list_version(&members)? } else { version };
-    request_member_list(session, &Op::reconfig(&joining, &leaving, version)).await
+    // The request has the whole list, because a joining line would need a client address. The
+    // version keeps it from undoing a concurrent change.
+    let version = version.map_or_else(|| list_version(&members), Ok)?;
+    request_member_list(session, &Op::reconfig(&wanted.lines().join(","), version)).await
 }
 
 async fn request_member_list(session: &mut Session, request: &Op) -> Result<String> {
@@ -188,8 +175,7 @@ fn explain_reconfig_error(error: i32) -> String {
         (Code::BadVersion, "the member list has changed since this version"),
         (
             Code::BadArguments,
-            "invalid member list: too few voters would remain, two members have the same address, or a \
-             server line has no client address",
+            "invalid member list: too few voters would remain, or two members have the same address",
         ),
         (Code::Unimplemented, "the server is standalone and has no member list"),
     ];
@@ -208,37 +194,36 @@ fn members_json(text: &str) -> Value {
     json!({"members": Vec::from_iter(members), "version": version})
 }
 
-/// The reconfiguration request for a command; `None` for `list`. `members_text` is the current
-/// member list.
-fn reconfig_request(command: &MemberCommand, members_text: &str) -> Result<Option<ReconfigRequest>> {
-    let ids = |ids: &[MemberId]| ids.iter().map(MemberId::to_string).collect::<Vec<_>>().join(",");
-    Ok(Some(match command {
+/// The members after a command; `None` for `list`. `current` is the text of the member list.
+fn wanted_members(command: &MemberCommand, current: &str) -> Result<Option<ServerList>> {
+    let ServerList(mut members) = ServerList::parse(&Vec::from_iter(current.lines()));
+    let had_client_addresses = members.values().any(|line| line.client.is_some());
+    let unknown = |id: &MemberId| anyhow!("there is no member {id}");
+
+    match command {
         MemberCommand::List => return Ok(None),
         MemberCommand::Add { lines } => {
-            let lines: Vec<String> =
-                lines.iter().map(|line| parse_line(line).map(format_line)).collect::<Result<_>>()?;
-            ReconfigRequest { joining: lines.join(","), leaving: String::new() }
+            members.extend(lines.iter().map(|line| parse_line(line)).collect::<Result<Vec<_>>>()?);
         }
-        MemberCommand::Remove { ids: leaving_ids } => {
-            leaving_ids.iter().try_for_each(|id| server_line(members_text, *id).map(drop))?;
-            ReconfigRequest { joining: String::new(), leaving: ids(leaving_ids) }
+        MemberCommand::Remove { ids } => {
+            ids.iter().try_for_each(|id| members.get(id).map(drop).ok_or_else(|| unknown(id)))?;
+            members.retain(|id, _| !ids.contains(id));
         }
         MemberCommand::Replace { id, line } => {
-            server_line(members_text, *id)?;
-            ReconfigRequest { joining: format_line(parse_line(line)?), leaving: ids(&[*id]) }
+            members.remove(id).ok_or_else(|| unknown(id))?;
+            members.extend([parse_line(line)?]);
         }
-        MemberCommand::Promote { id } => {
-            ReconfigRequest { joining: with_role(members_text, *id, false)?, leaving: String::new() }
+        MemberCommand::Promote { id } | MemberCommand::Demote { id } => {
+            let is_demoted = matches!(command, MemberCommand::Demote { .. });
+            members.get_mut(id).ok_or_else(|| unknown(id))?.observer = is_demoted;
         }
-        MemberCommand::Demote { id } => {
-            ReconfigRequest { joining: with_role(members_text, *id, true)?, leaving: String::new() }
-        }
-    }))
-}
+    }
 
-/// Whether the request contains a modified line of the current member list.
-const fn changes_role(command: &MemberCommand) -> bool {
-    matches!(command, MemberCommand::Promote { .. } | MemberCommand::Demote { .. })
+    // Curator would replace its connect string with the first client address that is published.
+    if !had_client_addresses && members.values().any(|line| line.client.is_none()) {
+        members.values_mut().for_each(|line| line.client = None);
+    }
+    Ok(Some(ServerList(members)))
 }
 
 /// The version in a member list.
@@ -246,27 +231,6 @@ fn list_version(text: &str) -> Result<i64> {
     let version = text.lines().find_map(|line| line.strip_prefix("version="));
     let version = version.ok_or_else(|| anyhow!("the member list has no version yet"))?;
     Ok(i64::from_str_radix(version, 16)?)
-}
-
-/// The server line of a current member.
-fn server_line(text: &str, id: MemberId) -> Result<ServerLine> {
-    let lines = text.lines().filter(|line| !line.starts_with("version="));
-    let found = lines.filter_map(|line| parse_line(line).ok()).find(|(other, _)| *other == id);
-    found.map(|(_, line)| line).ok_or_else(|| anyhow!("there is no member {id}"))
-}
-
-/// The server line of a current member as an observer if `observer` is set, and otherwise as a
-/// voter.
-fn with_role(text: &str, id: MemberId, observer: bool) -> Result<String> {
-    let mut line = server_line(text, id)?;
-    ensure!(
-        line.client.is_some() || line.secure.is_some(),
-        "the server line of member {id} has no client address: use `add` with a line that ends in \
-         `;host:port`"
-    );
-
-    line.observer = observer;
-    Ok(format_line((id, line)))
 }
 
 fn parse_line(line: &str) -> Result<(MemberId, ServerLine)> {
@@ -288,42 +252,49 @@ mod tests {
 
     const MEMBERS: &str = "server.1=a:1:2:participant;0.0.0.0:3\nserver.2=b:1:2:observer\nversion=1f";
 
-    #[track_caller]
-    fn check(command: &MemberCommand, expected: &str) {
-        let found = match reconfig_request(command, MEMBERS) {
-            Ok(Some(ReconfigRequest { joining, leaving })) => format!("+{joining} -{leaving}"),
+    /// The lines after a command, without their common parts.
+    fn after(command: &MemberCommand, members: &str) -> String {
+        match wanted_members(command, members) {
+            Ok(Some(list)) => {
+                list.lines().join(" ").replace("server.", "").replace(":1:2", "").replace(":participant", "")
+            }
             Ok(None) => "nothing".to_owned(),
             Err(error) => error.to_string(),
-        };
-        assert_eq!(found, expected);
+        }
+    }
+
+    fn add(lines: &[&str]) -> MemberCommand {
+        MemberCommand::Add { lines: lines.iter().map(|line| (*line).to_owned()).collect() }
     }
 
     #[test]
-    fn commands_become_reconfig_requests() {
-        let four = "server.4=d:1:2;3".to_owned();
-        check(&MemberCommand::List, "nothing");
-        check(&MemberCommand::Add { lines: vec![four.clone()] }, "+server.4=d:1:2:participant;0.0.0.0:3 -");
-        check(&MemberCommand::Remove { ids: vec![MemberId::new(1), MemberId::new(2)] }, "+ -1,2");
-        check(
-            &MemberCommand::Replace { id: MemberId::new(1), line: four },
-            "+server.4=d:1:2:participant;0.0.0.0:3 -1",
+    fn commands_become_member_lists() {
+        let [one, two, three] = [1, 2, 3].map(MemberId::new);
+        let line = || "server.4=d:1:2;3".to_owned();
+        for (command, expected) in [
+            (MemberCommand::List, "nothing"),
+            (add(&["server.4=d:1:2"]), "1=a;0.0.0.0:3 2=b:observer 4=d"),
+            (MemberCommand::Remove { ids: vec![two] }, "1=a;0.0.0.0:3"),
+            (MemberCommand::Replace { id: one, line: line() }, "2=b:observer 4=d;0.0.0.0:3"),
+            (MemberCommand::Demote { id: one }, "1=a:observer;0.0.0.0:3 2=b:observer"),
+            (MemberCommand::Promote { id: two }, "1=a;0.0.0.0:3 2=b"),
+            (MemberCommand::Promote { id: three }, "there is no member 3"),
+            (MemberCommand::Remove { ids: vec![two, three] }, "there is no member 3"),
+            (MemberCommand::Replace { id: three, line: line() }, "there is no member 3"),
+            (add(&["zoo4"]), "`zoo4` is not of the form server.N=…"),
+            (add(&["server.4=d"]), "server.4: `d` has no port"),
+        ] {
+            assert_eq!(after(&command, MEMBERS), expected);
+        }
+    }
+
+    #[test]
+    fn list_without_client_addresses_gets_them_for_all_members_or_none() {
+        let members = "server.1=a:1:2\nversion=0";
+        assert_eq!(after(&add(&["server.2=b:1:2;3"]), members), "1=a 2=b");
+        assert_eq!(
+            after(&add(&["server.1=a:1:2;3", "server.2=b:1:2;3"]), members),
+            "1=a;0.0.0.0:3 2=b;0.0.0.0:3"
         );
-        check(&MemberCommand::Demote { id: MemberId::new(1) }, "+server.1=a:1:2:observer;0.0.0.0:3 -");
-        check(&MemberCommand::Promote { id: MemberId::new(3) }, "there is no member 3");
-        check(
-            &MemberCommand::Remove { ids: vec![MemberId::new(2), MemberId::new(3)] },
-            "there is no member 3",
-        );
-        check(
-            &MemberCommand::Replace { id: MemberId::new(3), line: "server.4=d:1:2;3".to_owned() },
-            "there is no member 3",
-        );
-        check(
-            &MemberCommand::Promote { id: MemberId::new(2) },
-            "the server line of member 2 has no client address: use `add` with a line that ends in \
-             `;host:port`",
-        );
-        check(&MemberCommand::Add { lines: vec!["zoo4".to_owned()] }, "`zoo4` is not of the form server.N=…");
-        check(&MemberCommand::Add { lines: vec!["server.4=d".to_owned()] }, "server.4: `d` has no port");
     }
 }

@@ -233,6 +233,7 @@ async fn serve(
     let pid_files = PidFile::create_all(&consensus.data_dir, pid_file);
     last_data_dir(zoo_cfg).inspect(|last| last.record(&consensus.data_dir));
 
+    let reload = tokio::sync::Notify::new();
     let cause = tokio::select! {
         () = wait_for_signal(&mut terminate, &mut interrupt, until_stdin_ends) => ShutdownCause::Signal,
         () = server.wait_for_fault() => ShutdownCause::Fault,
@@ -240,8 +241,8 @@ async fn serve(
             ShutdownCause::Migration
         }
         // These two never return.
-        () = reloader.run(&server, hangup) => ShutdownCause::Fault,
-        () = dynamic_file::follow(&server, member, ensemble) => ShutdownCause::Fault,
+        () = reloader.run(server.consensus(), hangup, &reload) => ShutdownCause::Fault,
+        () = dynamic_file::follow(&server, member, ensemble, &reload) => ShutdownCause::Fault,
     };
 
     let restart_cause = if cause == ShutdownCause::Fault { server.status().borrow().restart } else { None };

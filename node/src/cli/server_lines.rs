@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use consensus::PublishedMembers;
+use consensus::{Consensus, ServerList};
 use node_config::{Config, Note, NoteKind};
-use node_server::server::Server;
 use tokio::signal::unix::Signal;
+use tokio::sync::Notify;
 use tracing::{info, warn};
 
 use super::load_config::read_config;
@@ -18,77 +18,56 @@ use super::load_config::read_config;
 /// How often to poll the configuration.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-const INVALID: &str = "the edited configuration is invalid; the server lines stay as they were";
-
-/// The server lines of a member's configuration. A standalone server has none.
-type Lines = Option<PublishedMembers>;
-
 /// Rereads the configuration and applies its server lines, ignoring all other keys.
 pub(super) struct Reloader {
     zoo_cfg: Option<PathBuf>,
     polls: bool,
-    applied: Lines,
     /// The unknown keys that were already present when the member started.
     tolerated_keys: BTreeSet<String>,
-    /// The result of the previous poll.
-    polled: Option<Result<Lines, String>>,
 }
 
 impl Reloader {
-    /// Begins with the lines in `config`, which was read from `zoo_cfg`.
+    /// Creates the reloader of a member whose `config` was read from `zoo_cfg`.
     pub(super) fn new(config: &Config, zoo_cfg: Option<&Path>) -> Self {
-        let applied = config.consensus.published_members.clone();
-        let polls = config.reloads_server_lines && applied.is_some();
-
+        let polls = config.reloads_server_lines && !config.standalone;
         let notes = read_config(zoo_cfg).map(|loaded| loaded.notes).unwrap_or_default();
         let tolerated_keys = unknown_keys(&notes).map(|note| note.key.clone()).collect();
-        Self { zoo_cfg: zoo_cfg.map(PathBuf::from), polls, applied, tolerated_keys, polled: None }
+        Self { zoo_cfg: zoo_cfg.map(PathBuf::from), polls, tolerated_keys }
     }
 
-    /// Reloads on SIGHUP, and polls if that is enabled. Never returns.
-    pub(super) async fn run(mut self, server: &Server, mut hangup: Signal) {
+    /// Reloads on SIGHUP or on `request`, and polls if that is enabled. Never returns.
+    pub(super) async fn run(self, consensus: &Consensus, mut hangup: Signal, request: &Notify) {
+        let mut previous = None;
         loop {
-            tokio::select! {
-                _ = hangup.recv() => self.reload(server).await,
-                () = tokio::time::sleep(POLL_INTERVAL), if self.polls => self.poll(server).await,
+            let is_requested = tokio::select! {
+                _ = hangup.recv() => true,
+                () = request.notified() => true,
+                () = tokio::time::sleep(POLL_INTERVAL), if self.polls => false,
+            };
+
+            let running = consensus.lines();
+            let read = self.read(&running).await;
+            let is_repeated = previous.replace(read.clone()).as_ref() == Some(&read);
+            match read {
+                Ok(lines) if lines == running && is_requested => {
+                    info!(
+                        "reload requested, but the server lines have not changed; other keys need a restart"
+                    );
+                }
+                // An editor may have written only half of the file, so two polls must agree.
+                Ok(lines) if lines != running && (is_requested || is_repeated) => {
+                    info!(lines = lines.lines().join(" "), "the server lines have changed");
+                    consensus.reload(lines);
+                }
+                Err(error) if is_requested || !is_repeated => {
+                    warn!(error, "the edited configuration is invalid; the server lines stay as they were");
+                }
+                _ => {}
             }
         }
     }
 
-    async fn reload(&mut self, server: &Server) {
-        match self.read().await {
-            Ok(lines) if lines == self.applied => {
-                info!("reload requested, but the server lines have not changed; other keys need a restart");
-            }
-            Ok(lines) => self.apply(server, lines),
-            Err(error) => warn!(error, "{INVALID}"),
-        }
-    }
-
-    async fn poll(&mut self, server: &Server) {
-        let read = self.read().await;
-        let is_repeated = self.polled.as_ref() == Some(&read);
-        self.polled = Some(read.clone());
-
-        match read {
-            // An editor may have written only half of the file, so wait until two polls agree.
-            Ok(lines @ Some(_)) if is_repeated && lines != self.applied => self.apply(server, lines),
-            Err(error) if !is_repeated => warn!(error, "{INVALID}"),
-            _ => {}
-        }
-    }
-
-    fn apply(&mut self, server: &Server, lines: Lines) {
-        let (Some(members), Some(_)) = (lines, &self.applied) else {
-            return warn!("reload refused: a change from or to a standalone server needs a restart");
-        };
-
-        info!(lines = members.lines.join(" "), "the server lines have changed");
-        server.request_members(&members);
-        self.applied = Some(members);
-    }
-
-    async fn read(&self) -> Result<Lines, String> {
+    async fn read(&self, running: &ServerList) -> Result<ServerList, String> {
         let zoo_cfg = self.zoo_cfg.clone();
         let loaded = tokio::task::spawn_blocking(move || read_config(zoo_cfg.as_deref())).await;
         let loaded = loaded.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
@@ -96,12 +75,12 @@ impl Reloader {
         // A misspelled `server.N` would remove that member.
         if let Some(note) = unknown_keys(&loaded.notes).find(|note| !self.tolerated_keys.contains(&note.key))
         {
-            return Err(format!(
-                "unknown key `{}`: correct it, or restart the member to accept it",
-                note.key
-            ));
+            return Err(format!("unknown key `{}`: correct it, and reload again", note.key));
         }
-        Ok(loaded.config.consensus.published_members)
+        if loaded.config.standalone != running.0.is_empty() {
+            return Err("a change from or to a standalone server needs a restart".to_owned());
+        }
+        Ok(loaded.config.consensus.servers)
     }
 }
 

@@ -96,6 +96,11 @@ pub const FULL_DISK_BACKLOG_BYTES_MAX: usize = 64 << 20;
 /// Interval at which the free space is measured, and judged by the leader.
 pub const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Bytes of log that may be kept for returning members, however small the state is. Beside a larger
+/// state, the limit is an eighth of its estimated memory.
+/// Beyond it: the older half is purged, and a member that needs it receives a snapshot.
+pub const REPLAY_BYTES_MIN: u64 = 16 << 20;
+
 /// Time for which a leader's disk may be low, unless half of its reserve is used up.
 /// On timeout: it transfers its leadership to a voter that has space.
 pub const LOW_DISK_LEADER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -407,10 +407,6 @@ pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// rejected otherwise.
 pub const RECONFIG_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time that an observer may be silent if only its own configuration file names it.
-/// On timeout: the leader removes it. It is added again when it asks.
-pub const UNLISTED_OBSERVER_TIMEOUT: Duration = Duration::from_secs(60 * 60);
-
 /// Time that a leader waits until removed members have received the log up to their removal.
 /// On timeout: their clients are disconnected without the last replies and events.
 pub const MEMBER_REMOVAL_TIMEOUT: Duration = Duration::from_secs(1);

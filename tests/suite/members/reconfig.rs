@@ -389,7 +389,9 @@ fn observer_is_added_and_promoted_and_two_other_members_are_removed() {
     ensemble.start_member(4);
     let observer_line = ensemble.server_line(4, "observer");
     let text = run_member_command(&ensemble, 2, &["add", &observer_line]);
-    assert!(text.contains(&observer_line), "{text}");
+    // The others have no client address, so Curator would use only this one.
+    let (without_client_address, _) = observer_line.split_once(';').unwrap();
+    assert!(text.lines().any(|line| line == without_client_address), "{text}");
     ensemble.wait_until_serving();
     harness::wait::until("the added member was an observer", || {
         ensemble.four_letter(4, "srvr").ok().filter(|answer| answer.contains("Mode: observer")).map(drop)

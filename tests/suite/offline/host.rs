@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::BufMut;
 use consensus::{
     ApplyListener, Config, Consensus, ContainerCleanup, ElectionTimeouts, Fault, FeatureLevelConfig,
-    LogRetention, Measurement, Proposal,
+    LogRetention, Measurement, Proposal, ServerList,
 };
 use machine::{Applied, Command, ConnectionId, EntryFlags, FeatureLevel, Machine, Outcome};
 use proto::jute::write::Writer;
@@ -44,9 +44,7 @@ impl Host {
         let config = Config {
             member,
             boot: 1,
-            members: [(member, String::new())].into(),
-            observers: [].into(),
-            published_members: None,
+            servers: ServerList::default(),
             listen: None,
             data_dir: dir.path().to_owned(),
             log_dir: dir.path().to_owned(),
@@ -78,7 +76,9 @@ impl Host {
     /// Configures a second voter, which never answers. Returns its port.
     pub(crate) fn add_silent_voter(&mut self) -> TcpListener {
         let port = TcpListener::bind("127.0.0.1:0").unwrap();
-        self.config.members.insert(MemberId::new(2), port.local_addr().unwrap().to_string());
+        let other = format!("server.2={}:1", port.local_addr().unwrap());
+        self.config.servers =
+            ServerList::parse(&[format!("server.{}=0.0.0.0:1:2", self.config.member), other]);
         port
     }
 

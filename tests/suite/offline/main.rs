@@ -183,7 +183,7 @@ async fn member_recovered_from_a_lost_disk_does_not_form_a_new_ensemble() {
     offline::recover(&host.config, false).unwrap();
 
     // As the only voter, a member that has never had data would lead at once.
-    host.config.members.pop_last();
+    host.config.servers.0.pop_last();
     let member = host.start().await.unwrap();
     let mut status = member.consensus.status();
 

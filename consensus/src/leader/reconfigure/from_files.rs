@@ -5,35 +5,29 @@
 //! plans again. For example, when a majority has added a fourth voter to its files, the steps are:
 //! add it as a *learner* (a member without a vote), make it a voter once it is in sync, and
 //! *publish* the new list in `/zookeeper/config`.
-//!
-//! After the first `reconfig` request, the log overrules the files. They can then only change
-//! addresses, and add observers that are not published.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use machine::Machine;
 use openraft::{BasicNode, ChangeMembers};
-use proto::limits::UNLISTED_OBSERVER_TIMEOUT;
+use proto::peer::Announcement;
 use proto::{MemberId, Text};
-use tokio::time::{Instant, timeout};
-use tracing::{info, warn};
+use tokio::time::Instant;
+use tracing::{error, info};
 
-use super::plan::{MemberView, Obstacle, Step};
+use super::plan::{MemberView, Step};
 use super::{ReconfigError, Reconfigurer};
 use crate::entry;
-use crate::membership::announcements::AnnouncedFile;
-use crate::membership::logged_nodes::nodes_of;
-use crate::membership::server_list::ServerList;
+use crate::membership::logged_nodes::{has_server_lines, nodes_of};
+use crate::node::RaftNode;
+use crate::raft::convert;
 use crate::raft::progress::is_responding;
-use crate::runtime::log_limiter::LogLimiter;
+use crate::raft::types::StoredMembership;
+use crate::server_list::ServerList;
 
-/// How often the leader plans again while new voters catch up.
-const CATCH_UP_INTERVAL: Duration = Duration::from_millis(50);
-
-/// How long a change must have been pending before the reason is logged. The leader also plans
-/// again after this time.
-const REPORT_AFTER: Duration = Duration::from_secs(5);
+/// How often the leader plans again without an announcement, because members catch up or vanish.
+const PLAN_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Reconfigurer {
     /// Publishes the first member list, from this member's own file.
@@ -42,7 +36,7 @@ impl Reconfigurer {
             return Ok(());
         }
 
-        let mut own = self.node.announcements.own();
+        let mut own = self.node.addresses.lines();
         let membership = self.membership();
         let is_new = |id: &MemberId| own.is_observer(*id) && membership.get_node(id).is_none();
         let observers = own.0.keys().copied().filter(is_new);
@@ -55,55 +49,48 @@ impl Reconfigurer {
 
     /// Waits until the files request a step that can be taken.
     pub(super) async fn wait_for_step(&self, term: u64, leads_since: Instant) -> Step {
-        if self.node.announcements.own().0.is_empty() {
+        let RaftNode { id, addresses, announcements, election, .. } = &*self.node;
+        if addresses.lines().0.is_empty() {
             return std::future::pending().await;
         }
-        if self.log_has_server_lines() {
-            return self.wait_for_step_after_reconfig(term, leads_since).await;
-        }
 
-        let membership = self.membership();
+        let stored = self.metrics().membership_config;
         // An earlier leader failed halfway, or this one is no longer a voter but still leads.
-        if let [earlier @ .., voters] = membership.get_joint_config().as_slice()
-            && (!earlier.is_empty() || !voters.contains(&self.node.id))
+        if let [earlier @ .., voters] = stored.membership().get_joint_config().as_slice()
+            && (!earlier.is_empty() || !voters.contains(id))
+            && !self.log_has_server_lines()
         {
             return Step::ReplaceVoters(voters.clone());
         }
 
-        let started_at = Instant::now();
-        let log_limiter = LogLimiter::default();
         loop {
-            let view = self.view(term, leads_since);
-            let step = match view.next_address_step() {
-                Some(step) => Ok(Some(step)),
-                None => view.next_step(),
-            };
-            let obstacle = match step {
+            let announced = announcements.of_term(term);
+            if let Some((member, voters)) = other_voters(&announced, &stored) {
+                error!(
+                    %member, ?voters,
+                    "a member has other voters in the same log entry, so a partition may have had a leader on each \
+                     side; writing this leader's voters to the log, which repairs that"
+                );
+                return Step::ReplaceVoters(stored.voter_ids().collect());
+            }
+
+            let obstacle = match self.view(&announced, leads_since).next_step() {
                 // At feature level 0, the published list is read without member 0.
                 Ok(Some(Step::Publish(list))) if self.is_published(&list) => None,
                 Ok(Some(step)) => return step,
                 Ok(None) => None,
                 Err(obstacle) => Some(obstacle),
             };
-
-            if started_at.elapsed() >= REPORT_AFTER {
-                self.report(&view, obstacle.as_ref(), &log_limiter);
+            let previous = std::mem::replace(&mut *announcements.obstacle.lock(), obstacle.clone());
+            if let Some(reason) = obstacle.filter(|new| Some(new) != previous.as_ref()) {
+                info!(%reason, "a change of the members is pending");
             }
-            let pause = if obstacle.is_some() { CATCH_UP_INTERVAL } else { REPORT_AFTER };
-            let _ = timeout(pause, self.node.announcements.wait()).await;
-        }
-    }
 
-    /// Waits until the files request another observer or a new address, which is all that they can.
-    async fn wait_for_step_after_reconfig(&self, term: u64, leads_since: Instant) -> Step {
-        loop {
-            let view = self.view(term, leads_since);
-            match view.next_observer_step().or_else(|| view.next_address_step()) {
-                Some(Step::Publish(list)) if self.is_published(&list) => {}
-                Some(step) => return step,
-                None => {}
+            tokio::select! {
+                biased;
+                () = announcements.received.notified() => {}
+                () = election.metronome.next_beat(PLAN_INTERVAL) => {}
             }
-            let _ = timeout(REPORT_AFTER, self.node.announcements.wait()).await;
         }
     }
 
@@ -162,62 +149,41 @@ impl Reconfigurer {
     }
 
     /// Collects the facts from which the next step is planned.
-    fn view(&self, term: u64, leads_since: Instant) -> MemberView {
+    fn view(&self, announced: &BTreeMap<MemberId, Announcement>, leads_since: Instant) -> MemberView {
         let metrics = self.metrics();
         let membership = metrics.membership_config.membership();
         let members = || membership.nodes().map(|(id, _)| *id);
-        let is_gone = |id: &MemberId| {
-            leads_since.elapsed() > UNLISTED_OBSERVER_TIMEOUT
-                && !is_responding(&metrics, *id, UNLISTED_OBSERVER_TIMEOUT)
-        };
-
-        let mut files = self.node.announcements.of_followers(term);
-        let own =
-            AnnouncedFile { lines: self.node.announcements.own(), edited: self.node.addresses.edited() };
-        files.insert(self.node.id, own);
+        let sync_limit = self.node.election.timeouts.sync_limit();
+        let is_gone =
+            |id: &MemberId| leads_since.elapsed() > sync_limit && !is_responding(&metrics, *id, sync_limit);
+        let edited = |file: &Announcement| file.edited.iter().copied().map(MemberId::new).collect();
 
         MemberView {
             voters: membership.voter_ids().collect(),
             learners: membership.non_write_voter_ids().collect(),
-            in_sync: members().filter(|id| self.is_in_sync(&metrics, *id)).collect(),
+            in_sync: members().filter(|id| self.node.election.is_in_sync(&metrics, *id)).collect(),
+            is_reconfigured: has_server_lines(membership),
             gone: members().filter(is_gone).collect(),
             logged: nodes_of(&metrics.membership_config),
-            edited: files.iter().map(|(id, file)| (*id, file.edited.clone())).collect(),
-            files: files.into_iter().map(|(id, file)| (id, file.lines)).collect(),
-            requests: self.node.announcements.observer_requests(),
+            edited: announced.iter().map(|(id, file)| (*id, edited(file))).collect(),
+            files: announced.iter().map(|(id, file)| (*id, ServerList::parse(&file.lines))).collect(),
+            requests: self.node.announcements.observer_requests(sync_limit),
             published: self.published(),
         }
     }
+}
 
-    /// Logs each reason why a file has no effect, once a minute.
-    fn report(&self, view: &MemberView, obstacle: Option<&Obstacle>, log_limiter: &LogLimiter<&str>) {
-        if let Some(reason) = obstacle
-            && log_limiter.allows(&"obstacle")
-        {
-            warn!(%reason, "the server lines request a change of the voters, which is still pending");
-        }
-
-        let files = || view.files.iter().filter(|(id, _)| view.voters.contains(id));
-        if files().any(|(_, file)| !file.has_same_members(&self.node.announcements.own()))
-            && log_limiter.allows(&"files")
-        {
-            let files: Vec<String> = files().map(|(id, file)| format!("{id} has {file}")).collect();
-            warn!(
-                files = files.join("; "),
-                "the members' server lines differ; they take effect when a majority agrees"
-            );
-        }
-
-        for (observer, address) in &view.requests {
-            let owner = self.node.addresses.address(*observer);
-            if owner.as_ref() != Some(address) && log_limiter.allows(&"observer") {
-                warn!(
-                    observer = observer.get(),
-                    address, owner, "observer not added: its id belongs to another address"
-                );
-            }
-        }
-    }
+/// A member whose copy of the leader's membership entry has other voters. Raft never compares
+/// entries with the same id, and each member writes the first one itself, from its own file.
+fn other_voters(
+    announced: &BTreeMap<MemberId, Announcement>,
+    own: &StoredMembership,
+) -> Option<(MemberId, Vec<MemberId>)> {
+    announced.iter().find_map(|(member, announcement)| {
+        let other = convert::decode_stored_membership(announcement.membership.clone()?).ok()?;
+        let differs = other.log_id() == own.log_id() && !other.voter_ids().eq(own.voter_ids());
+        differs.then(|| (*member, other.voter_ids().collect()))
+    })
 }
 
 fn text_lines(list: &ServerList) -> Vec<Text> {

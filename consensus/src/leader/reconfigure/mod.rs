@@ -43,12 +43,11 @@ use crate::leader::reconfig_requested::ReconfigRequested;
 use crate::leader::{FeatureLevelRaise, Sequencer, transfer};
 use crate::membership::logged_nodes;
 use crate::membership::logged_nodes::has_server_lines;
-use crate::membership::server_list::ServerList;
 use crate::node::RaftNode;
-use crate::raft::progress::is_in_sync;
 use crate::raft::types::{LogId, Membership, TypeConfig};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
+use crate::server_list::ServerList;
 
 /// How often the leader checks whether members are in sync, or an earlier membership change is
 /// complete.
@@ -308,12 +307,6 @@ impl Reconfigurer {
         self.change_membership(term, &ChangeMembers::ReplaceAllVoters(voters)).await
     }
 
-    /// Whether a quorum can rely on this member.
-    fn is_in_sync(&self, metrics: &RaftMetrics<TypeConfig>, member: MemberId) -> bool {
-        is_in_sync(metrics, member, self.silence_max(member))
-            && !self.node.election.heartbeat_acks.abstains(member)
-    }
-
     fn silence_max(&self, member: MemberId) -> Duration {
         self.node.election.timeouts.silence_max(member)
     }
@@ -329,7 +322,7 @@ impl Reconfigurer {
             .nodes()
             .filter(|(_, node)| !is_plain(node))
             .map(|(id, _)| *id)
-            .filter(|id| !wanted.contains_key(id) && is_in_sync(&metrics, *id, self.silence_max(*id)))
+            .filter(|id| !wanted.contains_key(id) && self.node.election.is_in_sync(&metrics, *id))
             .collect();
 
         let deadline = Instant::now() + MEMBER_REMOVAL_TIMEOUT;

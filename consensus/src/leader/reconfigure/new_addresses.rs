@@ -15,7 +15,7 @@ use proto::server_line::ServerLine;
 use super::plan::{MemberView, Step};
 use crate::membership::file_edits::has_same_addresses;
 use crate::membership::logged_nodes::{LoggedNodes, logged_address, parse_node};
-use crate::membership::server_list::ServerList;
+use crate::server_list::ServerList;
 
 /// What an edited file says about one member.
 #[derive(Clone, Copy)]

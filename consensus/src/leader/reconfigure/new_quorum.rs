@@ -77,7 +77,7 @@ impl Reconfigurer {
         let deadline = Instant::now() + RECONFIG_SYNC_TIMEOUT;
         loop {
             let metrics = self.metrics();
-            let in_sync = |id: &&MemberId| self.is_in_sync(&metrics, **id);
+            let in_sync = |id: &&MemberId| self.node.election.is_in_sync(&metrics, **id);
             let has_majority = 2 * voters.iter().filter(in_sync).count() > voters.len();
             let has_all_new_voters = voters.iter().all(|id| is_voter(*id) || in_sync(&id));
             let is_overdue = Instant::now() >= deadline;

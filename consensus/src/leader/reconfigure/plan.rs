@@ -7,17 +7,21 @@
 //! The steps come in this order, and each is committed before the next one is planned:
 //!
 //! 1. Add new members as *learners*, which receive the log but do not vote.
-//! 2. Replace the voters, once the new ones are in sync.
-//! 3. Remove the learners that the files do not list.
+//! 2. Remove the learners that the files do not list, unless they ask to be observers.
+//! 3. Replace the voters, once the new ones are in sync. The former voters become learners.
 //! 4. *Publish* the new list in `/zookeeper/config`, where clients read it.
+//!
+//! After the first `reconfig` request, the log overrules the files. They can then only change
+//! addresses, and add observers that are not published.
 
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::server_line::ServerLine;
 
+use crate::membership::change_obstacle::ChangeObstacle;
 use crate::membership::logged_nodes::LoggedNodes;
-use crate::membership::server_list::ServerList;
+use crate::server_list::ServerList;
 
 /// The leader's view of the members.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +30,9 @@ pub(super) struct MemberView {
     /// The members without a vote: observers, and future or former voters.
     pub(super) learners: BTreeSet<MemberId>,
     pub(super) in_sync: BTreeSet<MemberId>,
-    /// Learners that have not answered for so long that they are presumed gone.
+    /// Whether a `reconfig` has written server lines to the log.
+    pub(super) is_reconfigured: bool,
+    /// The members that have been silent for longer than `syncLimit`.
     pub(super) gone: BTreeSet<MemberId>,
     /// The server lines of each member that has announced them, and those of the leader.
     pub(super) files: BTreeMap<MemberId, ServerList>,
@@ -55,22 +61,16 @@ pub(super) enum Step {
     Publish(ServerList),
 }
 
-/// Why the voters are not replaced, although a majority of them has other server lines.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Obstacle {
-    #[error("an ensemble keeps at least two voters")]
-    TooFewVoters,
-    #[error("the new voters {0:?} are not in sync")]
-    NotInSync(Vec<MemberId>),
-    #[error("a majority of the new voters does not have the same server lines yet")]
-    NewVotersDisagree,
-}
-
 impl MemberView {
     /// The next step; `None` if nothing is requested.
-    pub(super) fn next_step(&self) -> Result<Option<Step>, Obstacle> {
+    pub(super) fn next_step(&self) -> Result<Option<Step>, ChangeObstacle> {
+        if let Some(step) = self.next_address_step() {
+            return Ok(Some(step));
+        }
+
         // The list of members on which a majority of the current voters agrees.
-        let wanted = self.files.values().find(|list| self.has_majority(&self.voters, list));
+        let agreed = self.files.values().find(|list| self.has_majority(&self.voters, list));
+        let wanted = agreed.filter(|_| !self.is_reconfigured);
 
         // New members join as learners, so that they catch up before a quorum depends on them.
         let listed = wanted.iter().flat_map(|list| list.0.keys());
@@ -81,50 +81,67 @@ impl MemberView {
             return Ok(Some(Step::AddLearners(added)));
         }
 
-        let Some(wanted) = wanted else { return Ok(None) };
-        if wanted.voters() != self.voters {
-            self.check_new_voters(wanted)?;
-            return Ok(Some(Step::ReplaceVoters(wanted.voters())));
-        }
-
-        let unlisted = self.learners.iter().copied().filter(|id| !wanted.contains(*id));
-        let removed: BTreeSet<MemberId> = unlisted.filter(|id| !self.may_be_observer(*id)).collect();
+        let members = if self.is_reconfigured { Some(&self.published) } else { wanted };
+        let is_unlisted = |id: &MemberId| members.is_some_and(|members| !members.contains(*id));
+        let mut removed = self.learners.clone();
+        removed.retain(|id| is_unlisted(id) && !self.may_be_observer(*id));
         if !removed.is_empty() {
             return Ok(Some(Step::RemoveLearners(removed)));
         }
 
-        let list = ServerList(wanted.0.keys().map(|id| (*id, self.line_to_publish(*id, wanted))).collect());
-        Ok((list != self.published).then_some(Step::Publish(list)))
-    }
-
-    /// The next step after the first `reconfig`, when only unpublished observers are added or
-    /// removed.
-    pub(super) fn next_observer_step(&self) -> Option<Step> {
-        let mut added = self.requests.clone();
-        added.retain(|id, _| !self.voters.contains(id) && !self.learners.contains(id));
-        if !added.is_empty() {
-            return Some(Step::AddLearners(added));
+        if let Some(wanted) = wanted {
+            if wanted.voters() != self.voters {
+                self.check_new_voters(wanted)?;
+                return Ok(Some(Step::ReplaceVoters(wanted.voters())));
+            }
+            let list =
+                ServerList(wanted.0.keys().map(|id| (*id, self.line_to_publish(*id, wanted))).collect());
+            if list != self.published {
+                return Ok(Some(Step::Publish(list)));
+            }
         }
-
-        let unlisted = self.learners.iter().copied().filter(|id| !self.published.contains(*id));
-        let removed: BTreeSet<MemberId> = unlisted.filter(|id| !self.may_be_observer(*id)).collect();
-        (!removed.is_empty()).then_some(Step::RemoveLearners(removed))
+        self.ignored_request().map_or(Ok(None), Err)
     }
 
-    fn check_new_voters(&self, wanted: &ServerList) -> Result<(), Obstacle> {
+    fn check_new_voters(&self, wanted: &ServerList) -> Result<(), ChangeObstacle> {
         let voters = wanted.voters();
+        let (old, new): (Vec<_>, Vec<_>) =
+            voters.difference(&self.in_sync).partition(|id| self.voters.contains(id));
+
         if voters.len() < 2 {
-            return Err(Obstacle::TooFewVoters);
+            Err(ChangeObstacle::TooFewVoters)
+        } else if !new.is_empty() {
+            Err(ChangeObstacle::NewVotersNotInSync(new))
+        } else if 2 * old.len() >= voters.len() {
+            Err(ChangeObstacle::VotersNotInSync(old))
+        } else if !self.has_majority(&voters, wanted) {
+            Err(self.files_differ(&(&voters | &self.voters)))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// What some file requests in vain, if no step is due.
+    fn ignored_request(&self) -> Option<ChangeObstacle> {
+        // A request from an observer that was just added is still on record.
+        if let Some((id, address)) = self.requests.iter().find(|(id, address)| {
+            self.in_sync.contains(id)
+                && self.files.get(id).is_some_and(|own| own.address(**id).as_ref() != Some(address))
+        }) {
+            return Some(ChangeObstacle::IdTaken(*id, address.clone()));
         }
 
-        let lagging: Vec<MemberId> = voters.difference(&self.in_sync).copied().collect();
-        let lacks_majority = 2 * lagging.len() >= voters.len();
-        let is_new_voter_lagging = lagging.iter().any(|id| !self.voters.contains(id));
-        if lacks_majority || is_new_voter_lagging {
-            return Err(Obstacle::NotInSync(lagging));
-        }
+        let mut files = self.voters.iter().filter_map(|id| self.files.get(id));
+        let differing = files.find(|file| !file.has_same_members(&self.published))?;
+        Some(match self.is_reconfigured {
+            true => ChangeObstacle::Reconfigured(differing.to_string()),
+            false => self.files_differ(&self.voters),
+        })
+    }
 
-        if self.has_majority(&voters, wanted) { Ok(()) } else { Err(Obstacle::NewVotersDisagree) }
+    fn files_differ(&self, members: &BTreeSet<MemberId>) -> ChangeObstacle {
+        let files = members.iter().filter_map(|id| Some(format!("member {id} has {}", self.files.get(id)?)));
+        ChangeObstacle::FilesDiffer(Vec::from_iter(files).join("; "))
     }
 
     /// Whether a majority of these voters has files with the same members as `list`.
@@ -136,17 +153,11 @@ impl MemberView {
     /// Whether a learner stays as an observer that is listed only in its own file. Such an observer
     /// is not published, and may not have reached a new leader yet.
     fn may_be_observer(&self, id: MemberId) -> bool {
-        if self.requests.contains_key(&id) {
-            return true;
-        }
-        if self.gone.contains(&id) {
-            return false;
-        }
-
-        match self.files.get(&id) {
+        let follows_as_observer = match self.files.get(&id) {
             Some(own_file) => own_file.is_observer(id),
             None => !self.published.contains(id),
-        }
+        };
+        self.requests.contains_key(&id) || (follows_as_observer && !self.gone.contains(&id))
     }
 
     /// The files that have the wanted members.
@@ -204,11 +215,28 @@ mod tests {
         }
     }
 
+    fn files_differ(files: &str) -> Result<Option<Step>, ChangeObstacle> {
+        Err(ChangeObstacle::FilesDiffer(files.to_owned()))
+    }
+
     #[test]
-    fn minority_of_files_changes_nothing() {
-        assert_eq!(view("1 2 3", &["1 2 3 4 5", "1 2 3", "1 2 3"]).next_step(), Ok(None));
-        assert_eq!(view("1 2 3", &["1 2", "1 2 4", "1 2 3"]).next_step(), Ok(None));
-        assert_eq!(view("1 2 3 4 5", &["1 2", "1 2"]).next_step(), Ok(None));
+    fn minority_of_files_changes_nothing_and_is_reported() {
+        assert_eq!(view("1 2 3", &["1 2 3", "1 2 3"]).next_step(), Ok(None));
+        let differing = files_differ("member 1 has 1,2,4; member 2 has 1,2,3");
+        assert_eq!(view("1 2 3", &["1 2 4", "1 2 3"]).next_step(), differing);
+        assert_eq!(
+            view("1 2 3 4 5", &["1 2", "1 2"]).next_step(),
+            files_differ("member 1 has 1,2; member 2 has 1,2")
+        );
+    }
+
+    #[test]
+    fn mistyped_member_is_forgotten_while_the_right_one_catches_up() {
+        let mut view = view("1 2 3 4o 9o", &["1 2 3 4"; 3]);
+        view.published = list("1 2 3");
+        view.in_sync = member_ids(1..=3);
+        view.gone = member_ids([4, 9]);
+        assert_eq!(view.next_step(), Ok(Some(Step::RemoveLearners(member_ids([9])))));
     }
 
     #[test]
@@ -220,18 +248,19 @@ mod tests {
         ]);
 
         assert_eq!(view("1 2 3", &[five, five]).next_step(), Ok(Some(Step::AddLearners(added))));
-        assert_eq!(view("1 2 3 4o 5o", &[five, five]).next_step(), Err(Obstacle::NewVotersDisagree));
+        let differing = files_differ("member 1 has 1,2,3,4,5; member 2 has 1,2,3,4,5");
+        assert_eq!(view("1 2 3 4o 5o", &[five, five]).next_step(), differing);
 
         let mut ready = view("1 2 3 4o 5o", &[five, five, "1 2 3", five]);
         assert_eq!(ready.next_step(), Ok(Some(Step::ReplaceVoters(member_ids(1..=5)))));
 
         ready.in_sync.remove(&MemberId::new(5));
-        assert_eq!(ready.next_step(), Err(Obstacle::NotInSync(vec![MemberId::new(5)])));
+        assert_eq!(ready.next_step(), Err(ChangeObstacle::NewVotersNotInSync(vec![MemberId::new(5)])));
     }
 
     #[test]
     fn ensemble_does_not_shrink_to_one_voter() {
-        assert_eq!(view("1 2", &["1 2o", "1 2o"]).next_step(), Err(Obstacle::TooFewVoters));
+        assert_eq!(view("1 2", &["1 2o", "1 2o"]).next_step(), Err(ChangeObstacle::TooFewVoters));
     }
 
     #[test]
@@ -247,11 +276,12 @@ mod tests {
         assert_eq!(view.next_step(), removed, "it is a former voter");
 
         view.files.insert(MemberId::new(3), list("1 2 3o"));
-        assert_eq!((view.next_step(), view.next_observer_step()), (Ok(None), None));
-
-        view.gone.insert(MemberId::new(3));
-        assert_eq!(Ok(view.next_observer_step()), removed);
-        assert_eq!(view.next_step(), removed);
+        for is_reconfigured in [false, true] {
+            let mut view = MemberView { is_reconfigured, ..view.clone() };
+            assert_eq!(view.next_step(), Ok(None));
+            view.gone.insert(MemberId::new(3));
+            assert_eq!(view.next_step(), removed);
+        }
     }
 
     #[test]

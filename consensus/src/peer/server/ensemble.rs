@@ -97,7 +97,7 @@ impl Ensemble for PeerService {
         };
         let mut voters: Vec<MemberId> = latest.voter_ids().collect();
         if voters.is_empty() {
-            voters.extend(self.parts.node.announcements.own().voters());
+            voters.extend(self.parts.node.addresses.lines().voters());
         }
 
         let status = self.parts.node.status.borrow();

@@ -11,9 +11,7 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 
 use super::{PeerService, PeerServiceParts, raft_stopped};
-use crate::membership::announcements::AnnouncedFile;
 use crate::membership::incarnations::Incarnation;
-use crate::membership::server_list::ServerList;
 use crate::node::RaftNode;
 use crate::peer::identity::{caller_id, cluster_id_of};
 use crate::peer::log_state_reply;
@@ -25,7 +23,7 @@ impl Recollection for PeerService {
         request: Request<peer::RecallRequest>,
     ) -> Result<Response<peer::RecallReply>, Status> {
         let PeerServiceParts { node, log, peers, .. } = &*self.parts;
-        let RaftNode { raft, announcements, .. } = &**node;
+        let RaftNode { raft, addresses, .. } = &**node;
         let from = caller_id(&request)?;
         let admitted = self.identity_check.admit_ensemble(&request);
         let claim = request.into_inner();
@@ -33,7 +31,7 @@ impl Recollection for PeerService {
             self.record_claim(from, &claim);
         }
 
-        let reply = log_state_reply::describe(raft, log, peers, &announcements.own().voters()).await;
+        let reply = log_state_reply::describe(raft, log, peers, &addresses.lines().voters()).await;
         let reply = reply.ok_or_else(|| raft_stopped("Raft has stopped"))?;
         let Err(rejection) = admitted else { return Ok(Response::new(reply)) };
 
@@ -60,13 +58,7 @@ impl Recollection for PeerService {
     ) -> Result<Response<peer::AnnouncementNoted>, Status> {
         self.identity_check.admit_ensemble(&request)?;
         let from = caller_id(&request)?;
-        let peer::Announcement { lines, term, edited } = request.into_inner();
-
-        let file = AnnouncedFile {
-            lines: ServerList::parse(&lines),
-            edited: edited.into_iter().map(MemberId::new).collect(),
-        };
-        self.parts.node.announcements.record(from, term, file);
+        self.parts.node.announcements.record(from, request.into_inner());
         Ok(Response::new(peer::AnnouncementNoted {}))
     }
 }

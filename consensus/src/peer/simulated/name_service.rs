@@ -45,6 +45,11 @@ impl NameService {
         self.0.lock().machines.insert((caller, member), machine);
     }
 
+    /// The machine that the first machine finds under the name of `member`.
+    pub(crate) fn leads_to(&self, member: u64) -> u64 {
+        self.0.lock().machines.get(&(1, member)).copied().unwrap_or(member)
+    }
+
     /// Points each name back to the machine with the member's number.
     pub(crate) fn reset_records(&self) {
         self.0.lock().machines.clear();

@@ -2,9 +2,9 @@
 //!
 //! `decide` tells a starting member whether to bootstrap an ensemble, join one, wait or refuse.
 //! Each test gives the members some *volumes* (disks: empty, current, outdated, foreign and so on),
-//! and visits every state that starts, stops and further replaced disks can lead to. In each state,
-//! no data may be dropped, and at most one znode *tree* may be served. In the end the ensemble must
-//! serve, or name a command with which the operator can repair it.
+//! and visits every state that starts, stops, reloads and further replaced disks can lead to. In
+//! each state, no data may be dropped, and at most one znode *tree* may be served. In the end the
+//! ensemble must serve, or name a command with which the operator can repair it.
 //!
 //! `state` models the members, `steps` what they do by themselves, and `search` visits the states.
 //! `paths` draws scenarios for a replay on real members. `make check-starts` runs the large

@@ -1,8 +1,8 @@
 //! Draws paths through the model, with all their possible outcomes, for a replay on real members.
 //!
 //! A *path* is a random scenario for three members: their initial disks, and a series of starts,
-//! stops and lost disks. The members run concurrently with these events, so a path can have several
-//! outcomes. The paths are stored in `tests/suite/members/starts/paths.txt`.
+//! reloads, stops and lost disks. The members run concurrently with these events, so a path can
+//! have several outcomes. The paths are stored in `tests/suite/members/starts/paths.txt`.
 
 use std::collections::BTreeSet;
 
@@ -19,22 +19,32 @@ pub(super) fn draw(seed: u64) -> String {
     let mut states = BTreeSet::from([ModelState::new(&volumes)]);
 
     let mut events = Vec::new();
-    let mut running = [false; 3];
+    let mut files = [None; 3];
     let length = rng.choose(&[3, 5, 7]);
 
-    // After `length` events, only start the members that are still stopped.
-    while events.len() < length || running.contains(&false) {
+    // After `length` events, only start and reload until all members run with all lines.
+    while events.len() < length || files != [Some(File::AllLines); 3] {
         let id = rng.choose(&[0, 1, 2]);
-        if running[id] && events.len() >= length {
-            continue;
-        }
+        let choices: &[&str] = match (files[id], events.len() < length) {
+            (None, true) => &["start", "start", "start", "alone"],
+            (None, false) => &["start"],
+            (Some(File::OwnLine), _) => &["reload"],
+            (Some(File::AllLines), true) => &["stop", "stop", "lose"],
+            (Some(File::AllLines), false) => continue,
+        };
 
-        let event = if running[id] { rng.choose(&["stop", "stop", "lose"]) } else { "start" };
-        running[id] = !running[id];
+        let event = rng.choose(choices);
+        files[id] = match event {
+            "start" | "reload" => Some(File::AllLines),
+            "alone" => Some(File::OwnLine),
+            _ => None,
+        };
         events.push(format!("{event}-{}", id + 1));
 
         states = reachable(states.iter().map(|state| {
-            let member = state.members[id].with(running[id].then_some(File::AllLines));
+            let member = state.members[id];
+            let member =
+                if event == "reload" { member.reloaded(File::AllLines) } else { member.with(files[id]) };
             state.set(id, if event == "lose" { member.emptied() } else { member })
         }));
     }

@@ -77,12 +77,16 @@ fn discover(
     }
 }
 
-/// The states after a stopped member has started, or after a member has taken a step as the leader.
+/// The states after a stopped member has started, after a wrong file has been corrected and
+/// reloaded, or after a member has taken a step as the leader.
 fn starts_and_leader_steps(state: ModelState) -> Vec<ModelState> {
     let mut successors = Vec::new();
     for (id, member) in state.ids().zip(state.members) {
         if member.file.is_none() {
             successors.push(state.set(id, member.with(Some(File::AllLines))));
+        }
+        if member.file == Some(File::OwnLine) {
+            successors.push(state.set(id, member.reloaded(File::AllLines)));
         }
         successors.extend(state.lead(id));
     }
@@ -90,7 +94,7 @@ fn starts_and_leader_steps(state: ModelState) -> Vec<ModelState> {
 }
 
 /// The states after each possible fault. A member stops, and may also get another disk, or restart
-/// with a file that does not list the others.
+/// with a file that does not list the others. A running member may also reload such a file.
 fn inject_faults(state: ModelState) -> Vec<ModelState> {
     let mut successors = Vec::new();
     for (id, stopped) in state.ids().zip(state.members.map(|member| member.with(None))) {
@@ -100,6 +104,7 @@ fn inject_faults(state: ModelState) -> Vec<ModelState> {
         successors.extend(volumes.map(|volume| state.set(id, state.mount(id, volume, state.new_cluster()))));
 
         successors.push(state.set(id, stopped.with(Some(File::OwnLine))));
+        successors.push(state.set(id, state.members[id].reloaded(File::OwnLine)));
 
         // The member returns with a log of an earlier incarnation. Such a log cannot have the only
         // copy of the newest writes.

@@ -3,7 +3,7 @@
 //! This is the state of the model checker for `recovery::decision`. It keeps only what the decision
 //! can see. A member's id is its index, its whole log is one of a few stages ([`Log`]), and its
 //! *file* (`zoo.cfg`) lists either itself or all members. An operator stops a member, gives it a
-//! disk ([`Volume`]), and starts it again.
+//! disk ([`Volume`]), and starts it again, or reloads its file.
 
 use std::collections::BTreeSet;
 
@@ -138,6 +138,11 @@ impl Member {
     pub(super) fn with(self, file: Option<File>) -> Self {
         let refuses = file == Some(File::AllLines) && self.only_voter.is_some();
         Self { file, refuses, learns: false, votes_for: None, ..self }
+    }
+
+    /// The member after a reload of this file. Its process remembers everything.
+    pub(super) fn reloaded(self, file: File) -> Self {
+        Self { file: self.file.and(Some(file)), ..self }
     }
 
     /// The member after `corral recover` and a restart.

@@ -37,6 +37,7 @@ mod membership;
 mod moves;
 mod names;
 mod newest_data;
+mod operator;
 mod outages;
 mod overrides;
 mod power_loss;
@@ -83,6 +84,7 @@ impl Scenario {
             moves::SCENARIOS,
             names::SCENARIOS,
             newest_data::SCENARIOS,
+            operator::SCENARIOS,
             outages::SCENARIOS,
             overrides::SCENARIOS,
             power_loss::SCENARIOS,

@@ -17,6 +17,7 @@ use super::steps::{
 };
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
+use crate::simulation::operator::files::SimLine;
 use crate::simulation::requests::server_line_at;
 use crate::simulation::run::runtime;
 
@@ -39,10 +40,8 @@ async fn copy_ensemble(bug: Option<Bug>, has_reconfig: bool, copied: &[u64]) -> 
     (1..=3).for_each(|member| cluster.crash(member));
     for member in copied {
         cluster.restore_disks(member + OFFSET, &cluster.copy_disks(*member));
-        let mut machines = cluster.sim_members.lock();
-        let copy = machines.get_mut(&(member + OFFSET)).unwrap();
-        copy.host_offset = OFFSET;
-        copy.edited_file = Some(copied.iter().map(|id| (*id, true)).collect());
+        let line = |id: &u64| (*id, SimLine { host: id + OFFSET, votes: true });
+        cluster.edit_file(member + OFFSET, copied.iter().map(line).collect());
     }
     cluster
 }

@@ -11,7 +11,7 @@ use super::steps::{
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::RunningMember;
-use crate::simulation::membership_changes::reconfigure;
+use crate::simulation::operator::membership_changes::reconfigure;
 use crate::simulation::run::runtime;
 
 scenarios![

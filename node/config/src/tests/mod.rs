@@ -67,6 +67,7 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
         file: _,
         migrate_from: _,
         lenient: _,
+        shared_keys: _,
         zookeeper_passwords: _,
         metrics_total_suffix,
         recorder_bytes: _,
@@ -136,13 +137,12 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
     }
 
     fact("auth", &describe_auth(&auth));
-    fact(
-        "voters",
-        &consensus.members.iter().map(|(id, address)| format!("{id}={address}")).collect::<Vec<_>>(),
-    );
-    if !consensus.observers.is_empty() {
-        let observers = consensus.observers.iter().map(|(id, address)| format!("{id}={address}"));
-        fact("observers", &observers.collect::<Vec<_>>());
+    let address = |id| format!("{id}={}", consensus.servers.listed_address(id).unwrap_or_default());
+    fact("voters", &Vec::from_iter(consensus.voters().into_iter().map(address)));
+    let observers = consensus.servers.0.keys().copied().filter(|id| consensus.servers.is_observer(*id));
+    let observers = Vec::from_iter(observers.map(address));
+    if !observers.is_empty() {
+        fact("observers", &observers);
     }
 
     fact("peer address", &consensus.listen);
@@ -677,6 +677,7 @@ fn file_takes_precedence_over_java_flags() {
 
 mod auth;
 mod existing_files;
+mod members;
 mod security;
 
 #[test]

@@ -40,7 +40,9 @@ pub(super) enum ConnectError {
     #[error("client has seen zxid {0}, which this ensemble never had: its session counts as expired")]
     ForeignZxid(Zxid),
     /// Such a client asks for a new session, and has kept its zxid. ClickHouse does so forever.
-    #[error("client has seen zxid {0}, which this ensemble never had, and keeps it: restart that client")]
+    #[error(
+        "client has seen zxid {0}, which this ensemble never had, and keeps it: if this is its ensemble, restart that client"
+    )]
     ForeignZxidWithoutSession(Zxid),
     /// No leader answered.
     #[error(transparent)]

@@ -3,7 +3,7 @@
 //! Each problem is a [`Finding`]. The findings of a member come from the state that it reports or,
 //! if it does not answer, from the error of the request. The [`Roster`] has both. Work is *overdue*
 //! if it has been blocked for too long, such as an fsync that does not return.
-use consensus::{ConnectionFailure, InspectError};
+use consensus::{ChangeObstacle, ConnectionFailure, InspectError};
 use node_core::stuck_work::WorkKind;
 use node_telemetry::recorder::series::WriteStage;
 use proto::MemberId;
@@ -30,7 +30,8 @@ const EXCLUDED: &str = "excluded";
 const NO_LEADER: &str = "no leader";
 
 /// The remedy for a disk that is full or nearly full.
-const FREE_SPACE: &str = "Delete znodes or other files, or enlarge the disk. No restart is needed.";
+const FREE_SPACE: &str = "Enlarge the disk, or delete files of other programs, but nothing in `log` or `state`. Deleting \
+     unused znodes helps only while writes still succeed. No restart is needed.";
 
 /// The remedy for a member that is slow or behind.
 const CHECK_LOG_DISK: &str = "Check the disk of `dataLogDir`, and what else writes to it.";
@@ -113,6 +114,12 @@ fn unresponsive_member(roster: &Roster, id: MemberId, error: &InspectError) -> F
         return unreachable(failure);
     }
 
+    // After a forced new ensemble, the lost members are in this state, with their old data.
+    if roster.states.values().any(|state| state.joining.contains(&id)) {
+        let text = format!("has not joined yet, and is not responding: {error}");
+        return Finding::bad("no answer", &text, ChangeObstacle::START_NEW_MEMBER);
+    }
+
     let overdue = roster.states.values().flat_map(|state| &state.overdue);
     let link = WorkKind::OneWayLink(id);
     if let Some(millis) = overdue.filter(|(kind, _)| *kind == link).map(|(_, millis)| *millis).max() {
@@ -125,8 +132,8 @@ fn unresponsive_member(roster: &Roster, id: MemberId, error: &InspectError) -> F
         return unreachable(failure);
     }
 
-    let remedy =
-        "Start the members that are down. If they are running, read their logs and check their peer ports.";
+    let remedy = "Start the members that are down. If they are running, read their logs and check their peer \
+         ports. Start no member with data from before a forced new ensemble or a restore.";
     Finding::bad("no answer", &format!("is not responding: {error}"), remedy)
 }
 
@@ -171,8 +178,9 @@ fn check_data(state: &MemberState, found: &mut Vec<Finding>) {
         found.push(Finding::bad("other history", &text, remedy));
     }
 
-    let remedy =
-        "Run `corral digest`. Stop a member that differs, run `corral recover --even-if-well`, and start it.";
+    let remedy = "Start all voters, and run `corral digest`. If a majority is identical, stop one member that \
+         differs, run `corral recover --even-if-well` there, and start it. Otherwise see \
+         docs/repair/disaster-recovery.md.";
     if state.other_data.contains(&state.id) {
         found.push(Finding::bad("data differs", "has data that differs from the majority's", remedy));
     }
@@ -237,7 +245,7 @@ fn check_membership(state: &MemberState, found: &mut Vec<Finding>) {
     }
 
     if state.is_excluded && !state.receives_snapshot {
-        let remedy = "Add it with `corral member add LINE`, or stop it.";
+        let remedy = "Add it as docs/operate/members.md describes, or stop it.";
         found.push(Finding::bad(EXCLUDED, "is unknown to the other members", remedy));
     }
 
@@ -302,7 +310,8 @@ fn check_readiness(state: &MemberState, found: &mut Vec<Finding>) {
 
     if state.is_draining {
         let text = "is draining: its clients are moving to the other members";
-        let remedy = "After the maintenance, restart the member or run `corral drain --undo MEMBER`.";
+        let remedy =
+            "After the maintenance, run `corral drain --undo MEMBER`, unless the member has restarted.";
         found.push(Finding::warning("draining", text, remedy));
     }
 }
@@ -317,7 +326,9 @@ fn check_resources(state: &MemberState, found: &mut Vec<Finding>) {
     if state.lacks_memory() {
         let memory_share = state.memory_max.map_or(0, |max| state.memory * 100 / max.max(1));
         let text = format!("uses {memory_share} % of its memory limit");
-        found.push(Finding::warning("memory", &text, "Delete znodes, or raise `corral.memoryMaxMiB`."));
+        let remedy = "Delete unused znodes, or give all members more memory and raise `corral.memoryMaxMiB` in a \
+             rolling restart.";
+        found.push(Finding::warning("memory", &text, remedy));
     }
 
     if state.rejects_watches {
@@ -362,8 +373,8 @@ fn describe_overdue(kind: WorkKind) -> (&'static str, &'static str, Tone, &'stat
     match kind {
         WorkKind::LogSync | WorkKind::StateWrite => ("disk hangs", "has a stalled disk", Tone::Bad, disk),
         WorkKind::RaftThread => {
-            let remedy = "Check the member's CPU limit, and whether its host is swapping. \
-                          If the problem persists, restart the member.";
+            let remedy = "Check the member's CPU limit, and whether its host is swapping. If the problem persists, \
+                 and the other voters are healthy, restart the member.";
             ("blocked", "has a blocked thread", Tone::Bad, remedy)
         }
         WorkKind::OneWayLink(_) => {

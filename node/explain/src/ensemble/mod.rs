@@ -2,11 +2,13 @@
 //!
 //! Each member reports its own [`MemberState`], and a [`Roster`] collects these reports.
 //! [`findings`] diagnoses each member, [`verdict`] judges the ensemble as a whole, and [`writes`]
-//! analyzes write latency. [`mod@elections`] lists the leader changes of the last week.
+//! analyzes write latency. [`drift`] compares the configurations, and [`mod@elections`] lists the
+//! leader changes of the last week.
 //!
 //! The *queried member* is the one that the operator has asked. It collects the reports, so a
 //! member counts as missing if the queried member cannot reach it.
 
+mod drift;
 mod elections;
 mod findings;
 mod plots;
@@ -134,16 +136,16 @@ pub(super) fn status(inquiry: &mut Inquiry<'_>) -> Answer {
     answer
 }
 
-/// Finds the problems that affect clients, such as slow writes and stuck locks.
+/// Finds the problems that leave the members healthy, such as slow writes and stuck locks.
 fn find_troubles(inquiry: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
     let mut troubles = Troubles::default();
-    let mut add = |clause, evidence: Vec<Evidence>, advice| {
+    let mut add = |clause, evidence: Vec<Evidence>, advice: &str| {
         if !evidence.is_empty() {
             troubles.clauses.push(clause);
             let more = (evidence.len() > TROUBLES_SHOWN)
                 .then(|| Evidence::inferred(None, "Further problems of this kind are not listed."));
             troubles.evidence.extend(evidence.into_iter().take(TROUBLES_SHOWN).chain(more));
-            troubles.advice.push(advice);
+            troubles.advice.push(advice.to_owned());
         }
     };
 
@@ -159,6 +161,10 @@ fn find_troubles(inquiry: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
             add("writes are slow", sentence, "`corral explain writes` shows the stages of a write.");
         }
         _ => {}
+    }
+
+    for drift::Drift { clause, facts, advice } in drift::find(roster, inquiry.viewer.is_operator) {
+        add(clause, facts.into_iter().map(|fact| Evidence::recorded(None, fact)).collect(), advice);
     }
 
     if inquiry.viewer.is_operator && inquiry.is_current {

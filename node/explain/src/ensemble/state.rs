@@ -3,9 +3,11 @@
 //! The queried member requests a [`MemberState`] from every member as JSON. A field that an older
 //! build does not send takes its default. The field names are part of that format, so some keep an
 //! older word.
+use std::collections::BTreeMap;
+
 use consensus::Role;
 use machine::Millis;
-use node_config::version;
+use node_config::{LocalHost, unapplied_edits, version};
 use node_core::context::ServerContext;
 use node_core::serving::Serving;
 use node_core::stuck_work::{self, WorkKind};
@@ -59,6 +61,20 @@ pub(crate) struct MemberState {
     pub(super) foreign_caller: Option<MemberId>,
     pub(super) receives_snapshot: bool,
     pub(super) is_draining: bool,
+
+    // The configuration.
+    /// The keys that should be equal on all members. Older builds do not report them.
+    pub(super) shared_keys: Option<BTreeMap<String, String>>,
+    /// The keys that were edited in `zoo.cfg` since the start.
+    pub(super) edited_keys: Vec<String>,
+    /// Whether the server lines were edited, but not reloaded.
+    pub(super) needs_reload: bool,
+    /// The peers that do not answer at their new addresses, with the addresses that stay in use.
+    pub(super) kept_addresses: Vec<(MemberId, String)>,
+    /// The members that its server lines list as voters, but that have no vote in its log.
+    pub(super) joining: Vec<MemberId>,
+    /// On the leader: why the server lines have no effect, and the remedy.
+    pub(super) change_obstacle: Option<(String, String)>,
 
     // The state and its resources.
     pub(super) zxid: Zxid,
@@ -135,6 +151,12 @@ impl MemberState {
         let events = events.take(MEMBER_EVENTS_SHOWN).copied().collect();
         drop(series);
 
+        let lines = consensus.lines();
+        let (edited_keys, needs_reload) = unapplied_edits(config, &lines, &LocalHost);
+        let is_joining =
+            |id: &MemberId| lines.0.get(id).is_some_and(|line| !line.observer) && !status.is_voter(*id);
+        let joining = status.members.keys().copied().filter(is_joining).collect();
+
         let (earlier, recent) = seconds.split_at(seconds.len().saturating_sub(RECENT_SECONDS));
         let role = match status.role {
             _ if config.standalone => "standalone",
@@ -173,6 +195,14 @@ impl MemberState {
             foreign_caller: consensus.foreign_caller().filter(|id| !status.members.contains_key(id)),
             receives_snapshot: consensus.receives_snapshot(),
             is_draining: context.drain.is_on(),
+            shared_keys: Some(config.shared_keys.clone()),
+            edited_keys,
+            needs_reload,
+            kept_addresses: consensus.kept_addresses().into_iter().collect(),
+            joining,
+            change_obstacle: consensus
+                .change_obstacle()
+                .map(|obstacle| (obstacle.to_string(), obstacle.remedy().to_owned())),
             zxid,
             version: version::corral().to_owned(),
             feature_level: level.number(),

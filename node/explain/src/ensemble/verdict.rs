@@ -23,13 +23,13 @@ pub(super) enum EnsembleVerdict {
     CutOff,
 }
 
-/// Problems that affect clients, even if every member is healthy.
+/// Problems of the clients or the configuration, even if every member is healthy.
 #[derive(Debug, Default)]
 pub(super) struct Troubles {
     /// One clause for each problem, such as "writes are slow".
     pub(super) clauses: Vec<&'static str>,
     pub(super) evidence: Vec<Evidence>,
-    pub(super) advice: Vec<&'static str>,
+    pub(super) advice: Vec<String>,
 }
 
 impl EnsembleVerdict {
@@ -70,7 +70,11 @@ pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Trou
         }
     }
     conclusion.evidence.extend(troubles.evidence);
-    conclusion.advice.extend(troubles.advice.into_iter().map(str::to_owned));
+    for advice in troubles.advice {
+        if !conclusion.advice.contains(&advice) {
+            conclusion.advice.push(advice);
+        }
+    }
 
     // These directories are harmless, but take up space until the operator deletes them.
     for (id, state) in roster.states.iter().filter(|(_, state)| !state.directories_aside.is_empty()) {

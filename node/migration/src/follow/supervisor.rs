@@ -295,7 +295,7 @@ impl Supervisor<'_> {
         if self.old.is_none() {
             record.give_consent();
         }
-        let cluster = record.ensemble_to_join(others, config.consensus.members.len())?;
+        let cluster = record.ensemble_to_join(others, config.consensus.voters().len())?;
 
         // A member with the same state needs no snapshot, and can vote at once. It has never been
         // part of that ensemble, because its mirror is older.

@@ -179,7 +179,7 @@ impl Comparison {
             last_zxid: data.mirror.last_zxid().get(),
             accepted_epoch: data.accepted_epoch,
         };
-        Self { own, voters: config.consensus.members.keys().copied().collect(), accepts_data_loss }
+        Self { own, voters: config.consensus.voters().into_iter().collect(), accepts_data_loss }
     }
 
     async fn wait_for_role(&self, probe: &ClusterProbe) -> Result<Role> {

@@ -238,7 +238,7 @@ fn note_differences(old: &Settings, new: &Config) -> Vec<Finding> {
             "`snapshot.trust.empty` is ignored: a missing snapshot is an error",
         ),
         (
-            !new.consensus.observers.is_empty(),
+            new.consensus.servers.0.values().any(|line| line.observer),
             "unlike in ZooKeeper, the leader connects to each observer: let the voters reach its peer port",
         ),
         (
@@ -268,8 +268,8 @@ pub(super) fn review_files(old: &ZooKeeperConfig, new: &Config) -> Vec<Finding> 
     });
 
     let own = &new.consensus;
-    let address = own.members.get(&own.member).or(own.observers.get(&own.member));
-    let host = address.and_then(|address| address.rsplit_once(':')).map_or("", |(host, _)| host);
+    let address = own.servers.listed_address(own.member);
+    let host = address.as_ref().and_then(|address| address.rsplit_once(':')).map_or("", |(host, _)| host);
     let passwords = new.auth.sasl.as_ref().filter(|sasl| !sasl.users.is_empty()).map(|_| {
         FindingKind::Note.with(
             "ZooKeeper uses the passwords that its JAAS file had at its start: a later edit takes effect \

@@ -4,6 +4,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use node_core::serving::Serving;
+
 use super::report::{Latency, Report, last_min_max};
 
 /// A named value.
@@ -185,6 +187,11 @@ pub(super) fn prometheus_gauges(report: &Report<'_>) -> Vec<Gauge> {
             "Znode changes in the history for returning clients",
         ),
         gauge("corral_history_bytes", integer(state.history_bytes), "Estimated memory of this history"),
+        gauge(
+            "corral_serving",
+            integer(u64::from(report.serving == Serving::ReadWrite)),
+            "1 while this member accepts sessions and writes",
+        ),
         gauge("corral_term", integer(report.status.term), "Raft term"),
     ]
 }

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use consensus::{DiskStatus, Role, Status};
+use consensus::{DiskStatus, Role, ServerList, Status};
 use machine::StateStats;
 use node_config::Config;
 use node_core::context::ServerContext;
@@ -29,6 +29,8 @@ pub(crate) struct Report<'a> {
     pub(crate) serving: Serving,
     /// State of this member in the ensemble.
     pub(crate) status: Status,
+    /// The server lines of this member, as of its last reload.
+    pub(crate) lines: ServerList,
     /// Version of the member list.
     pub(crate) members_version: i64,
     /// The last applied zxid.
@@ -107,6 +109,7 @@ impl<'a> Report<'a> {
             config,
             serving: *context.serving.borrow(),
             status,
+            lines: context.consensus.lines(),
             members_version,
             zxid,
             state_stats,
@@ -177,12 +180,7 @@ impl<'a> Report<'a> {
     /// The server lines of the members, from the log if it contains them, otherwise from the
     /// configuration.
     pub(super) fn servers(&self) -> &BTreeMap<MemberId, ServerLine> {
-        const NO_SERVERS: &BTreeMap<MemberId, ServerLine> = &BTreeMap::new();
-        match &self.config.ensemble {
-            None => NO_SERVERS,
-            Some(_) if !self.status.server_lines.is_empty() => &self.status.server_lines,
-            Some(ensemble) => &ensemble.servers,
-        }
+        if self.status.server_lines.is_empty() { &self.lines.0 } else { &self.status.server_lines }
     }
 
     /// Whether this member is the leader of an ensemble.

@@ -92,6 +92,7 @@ pub(super) fn report(config: &Config, role: Role) -> Report<'_> {
             stopped: false,
             ..Status::default()
         },
+        lines: config.consensus.servers.clone(),
         members_version: 0,
         zxid: Zxid::new(0x2a),
         state_stats: StateStats {

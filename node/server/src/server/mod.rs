@@ -20,7 +20,6 @@
 mod differences;
 mod peer_handshake;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -28,7 +27,7 @@ use axum::Router;
 use consensus::{ClusterProbe, Consensus, watch_channel};
 use futures_util::future::OptionFuture;
 use machine::Machine;
-use node_config::{Config, ListenAddress, ServerLine, TlsConfig, version, with_brackets};
+use node_config::{Config, ListenAddress, TlsConfig, version, with_brackets};
 use node_core::builder::ServerBuilder;
 use node_core::client::ClientListener;
 use node_core::context::ServerContext;
@@ -40,7 +39,6 @@ use node_security::audit::AuditLog;
 use node_security::auth::TicketChecker;
 use node_security::tls::{Audience, ClientTls, ReloadingTls};
 use node_telemetry::recorder::series::{HandOver, MemberEventKind};
-use proto::MemberId;
 use proto::limits::{CLOSE_TIMEOUT, SHUTDOWN_TIMEOUT};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -151,15 +149,9 @@ impl Server {
         *self.context.serving.borrow() == Serving::ReadWrite
     }
 
-    /// Requests a membership change to these server lines, as a restart with them would.
-    pub fn request_members(&self, members: &consensus::PublishedMembers) {
-        self.context.consensus.request_members(members);
-    }
-
-    /// The server lines that this member's configuration should contain, or `None` if the
-    /// configuration is authoritative.
-    pub fn server_lines(&self) -> Option<BTreeMap<MemberId, ServerLine>> {
-        self.context.consensus.server_lines()
+    /// This member's part in the ensemble.
+    pub fn consensus(&self) -> &Consensus {
+        &self.context.consensus
     }
 
     /// Checks the files that a start would need, and starts nothing.
@@ -224,17 +216,19 @@ impl Server {
 
 /// Logs who this member is, and which members its configuration names.
 fn log_start(config: &Config) {
-    let list = |members: &BTreeMap<MemberId, String>| {
-        let members: Vec<String> = members.iter().map(|(id, address)| format!("{id}={address}")).collect();
-        (config.ensemble.is_some() && !members.is_empty()).then(|| members.join(","))
+    let list = |observer: bool| {
+        let lines = config.consensus.servers.0.iter().filter(|(_, line)| line.observer == observer);
+        let members =
+            Vec::from_iter(lines.map(|(id, line)| format!("{id}={}", line.address().host_and_port())));
+        (!members.is_empty()).then(|| members.join(","))
     };
     tracing::info!(
         member = %config.member,
         version = version::corral(),
         data_dir = %config.consensus.data_dir.display(),
         data_log_dir = %config.consensus.log_dir.display(),
-        voters = list(&config.consensus.members),
-        observers = list(&config.consensus.observers),
+        voters = list(false),
+        observers = list(true),
         "Corral starts"
     );
 }

@@ -35,10 +35,7 @@ pub(super) fn configure(config: &Config, tls: Option<Arc<ReloadingTls>>) -> Opti
 
 /// How the other members verify this member's certificate.
 pub(super) fn audience(config: &Config) -> Audience {
-    // The host in this member's own server line.
-    let own = [&config.consensus.members, &config.consensus.observers].map(|all| all.get(&config.member));
-    let host = own.into_iter().flatten().find_map(|address| address.rsplit_once(':'));
-    let host = host.map(|(host, _port)| host.trim_matches(['[', ']']));
+    let host = config.consensus.servers.0.get(&config.member).map(|line| line.address().host.as_str());
 
     // A member that lists itself as `0.0.0.0` has a different name in the others' configurations.
     let is_known = |host: &&str| !host.parse().is_ok_and(|address: IpAddr| address.is_unspecified());

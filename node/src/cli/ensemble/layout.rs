@@ -233,7 +233,7 @@ mod tests {
         assert_eq!(config.member.get(), 3);
         assert_eq!(config.client_listen.unwrap().port, 2183);
         assert_eq!(config.admin.map(|admin| admin.listen.port), Some(8082));
-        assert_eq!(config.consensus.members.len(), 3);
+        assert_eq!(config.consensus.voters().len(), 3);
         assert!(config.consensus.data_dir.ends_with("größe \\ 1/3/data"), "{:?}", config.consensus.data_dir);
     }
 

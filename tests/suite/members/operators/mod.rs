@@ -2,18 +2,21 @@
 
 mod data_directories;
 mod defaults;
+mod drift;
+mod in_sync;
 mod local_ensemble;
 mod maintenance;
 mod mapped_ports;
 mod other_users;
 mod probes;
+mod reloads;
 mod runbooks;
 mod server_lines;
 mod slips;
 
 use harness::containers::run_successfully;
 use harness::op::flags::PERSISTENT;
-use harness::{Ensemble, Op, corral_command};
+use harness::{Ensemble, Op, corral_command, output_text, run_corral, wait};
 
 const TIMEOUT_MS: i32 = 60_000;
 
@@ -40,4 +43,22 @@ fn assert_refuses(ensemble: &mut Ensemble, id: usize, text: &str) {
 fn force_new_ensemble(ensemble: &Ensemble, id: usize) {
     let mut command = corral_command(&["recover", "--force-new-ensemble", "--accept-data-loss"]);
     run_successfully(command.arg(ensemble.directory(id).join("zoo.cfg")));
+}
+
+/// Waits until `corral status` at this member prints all these parts, and returns its text.
+#[track_caller]
+fn wait_for_status(ensemble: &Ensemble, id: usize, parts: &[&str]) -> String {
+    let mut text = String::new();
+    let found = wait::within(wait::TIMEOUT, || {
+        let output = run_corral(&["status", "--server", &ensemble.address(id).to_string()]);
+        text = Vec::from_iter(output_text(&output).split_whitespace()).join(" ");
+        parts.iter().all(|part| text.contains(part)).then_some(())
+    });
+    assert!(found.is_some(), "{parts:?} are not in\n{text}");
+    text
+}
+
+/// The exit status of `corral health` with this option.
+fn is_healthy(ensemble: &Ensemble, id: usize, option: &str) -> bool {
+    run_corral(&["health", option, &ensemble.address(id).to_string()]).status.success()
 }

@@ -21,8 +21,8 @@ use crate::starts::{set_members, start_with};
 const WRITES_PER_PHASE: u64 = 5;
 
 /// Prepares `all` members, starts those in `members`, and waits until they may vote.
-fn start_some(all: usize, members: &[usize]) -> Ensemble {
-    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(all));
+pub(super) fn start_some(all: usize, members: &[usize]) -> Ensemble {
+    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(all).with_admin());
     members.iter().for_each(|id| start_with(&mut ensemble, *id, members));
     wait_for_members(&mut ensemble, members);
     ensemble
@@ -36,7 +36,7 @@ fn restart_with(ensemble: &mut Ensemble, id: usize, members: &[usize]) {
 }
 
 /// Reads `/zookeeper/config`. Returns `None` if the member does not serve, as during an election.
-fn read_config(ensemble: &Ensemble, id: usize) -> Option<String> {
+pub(super) fn read_config(ensemble: &Ensemble, id: usize) -> Option<String> {
     let request = ConnectRequest::new(5_000);
     let (mut client, _) = Connection::try_connect(ensemble.address(id), &request, wait::TIMEOUT).ok()?;
     client.send(&Op::get_data("/zookeeper/config", false)).ok()?;
@@ -56,7 +56,7 @@ fn published(ensemble: &Ensemble, id: usize) -> Option<Vec<usize>> {
 
 /// Waits until each of these members may vote and publishes exactly this membership.
 #[track_caller]
-fn wait_for_members(ensemble: &mut Ensemble, members: &[usize]) {
+pub(super) fn wait_for_members(ensemble: &mut Ensemble, members: &[usize]) {
     for id in members {
         assert!(ensemble.wait_until_serving_or_exited(*id), "{}", ensemble.log(*id));
         wait::until(&format!("member {id} published {members:?}"), || {
@@ -356,6 +356,13 @@ fn observer_needs_a_line_in_its_own_file_only() {
     ensemble.kill(ensemble.wait_for_leader());
     ensemble.wait_until_serving();
     assert_eq!(ensemble.open(4).call(&Op::delete("/old")).err, 0);
+
+    // The leader forgets it while it is down, and adds it again when it returns.
+    ensemble.kill(4);
+    ensemble.wait_for_line(ensemble.wait_for_leader(), &["removing members"]);
+    ensemble.start_member(4);
+    ensemble.wait_until_serving();
+    create(&ensemble, 4, "/new");
 }
 
 #[test]

@@ -8,9 +8,10 @@
 //! ```
 //!
 //! The first part names the initial disk, or *volume*, of each member. The second has the actions:
-//! a member starts, is killed (`stop`), or is killed and loses its disk (`lose`). The third has the
-//! outcomes that the model allows: the znode that all members serve, such as `/main`, or a *cause*
-//! for which they wait for an operator. The test then follows their advice until all of them serve.
+//! a member starts, starts with only its own server line (`alone`), gets all lines by a `reload`,
+//! is killed (`stop`), or is killed and loses its disk (`lose`). The third has the outcomes that
+//! the model allows: the znode that all members serve, such as `/main`, or a *cause* for which they
+//! wait for an operator. The test then follows their advice until all of them serve.
 
 use std::path::PathBuf;
 use std::thread::sleep;
@@ -18,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use harness::{Ensemble, EnsembleOptions, wait};
 
-use super::{ALL, run_alone};
+use super::{ALL, run_alone, set_members, start_with};
 use crate::copies::{copy, create, data_dir, force_new_ensemble, run_on, tree};
 
 /// The name of each cause in `paths.txt`, and a part of the text with which a member reports it.
@@ -81,6 +82,9 @@ fn prepare_volumes() -> Ensemble {
         ensemble.stop_all();
     }
     save_volumes(&ensemble, "current");
+
+    // A member with only its own line is then an ensemble of one, which a reload can grow.
+    ALL.into_iter().for_each(|id| ensemble.append_config_line(id, "standaloneEnabled=false"));
     ensemble
 }
 
@@ -172,10 +176,16 @@ fn replay(ensemble: &mut Ensemble, number: usize, path: &str) {
 
     for (event, id) in events.split(' ').filter_map(|event| event.split_once('-')) {
         let id = id.parse().unwrap();
-        if event == "start" {
-            ensemble.start_member(id);
-        } else {
-            ensemble.kill(id);
+        match event {
+            "start" => start_with(ensemble, id, &ALL),
+            "alone" => start_with(ensemble, id, &[id]),
+            "reload" => {
+                // Until a member has started, SIGHUP would end it.
+                wait::until("the member answered", || ensemble.four_letter(id, "ruok").ok());
+                set_members(ensemble, id, &ALL);
+                ensemble.reload(id);
+            }
+            _ => ensemble.kill(id),
         }
         if event == "lose" {
             ensemble.clear_data(id);

@@ -137,7 +137,8 @@ pub(super) const STORAGE: Topic = Topic {
         row(
             &["corral.logKeep"],
             "100000",
-            "log entries kept after a compaction, for members that were down for a short time",
+            "most log entries kept after a compaction, for members that were down for a short time. Fewer \
+             are kept if a snapshot is quicker than their replay",
         ),
         row(
             &["corral.logMaxMiB"],

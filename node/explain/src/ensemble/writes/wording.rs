@@ -177,12 +177,13 @@ fn describe_rejection(roster: &Roster, leader: &MemberState) -> (String, Vec<Evi
             let [used, max] = [leader.memory, max].map(Cell::Bytes);
             (
                 format!("the state has {used}, and the memory limit is {max}"),
-                "Delete znodes, or raise `corral.memoryMaxMiB`.",
+                "Delete unused znodes, or give all members more memory and raise `corral.memoryMaxMiB` in \
+                 a rolling restart.",
             )
         }
         _ => (
             "too few voters have disk space".to_owned(),
-            "Delete znodes or other files, or enlarge the disks.",
+            "Delete unused znodes or files of other programs, or enlarge the disks.",
         ),
     };
     (format!("Writes that add data were rejected: {cause}."), low, advice)

@@ -31,12 +31,11 @@ pub(super) fn names_this_member(headers: &HeaderMap, config: &Config) -> bool {
     let host = without_port(authority.to_str().unwrap_or_default()).trim_end_matches('.');
 
     let system = rustix::system::uname();
-    let members = config.consensus.members.get(&config.member);
-    let server_line = members.or(config.consensus.observers.get(&config.member));
+    let server_line = config.consensus.servers.listed_address(config.member);
     let configured = config.admin.iter().flat_map(|admin| admin.hosts.iter().chain([&admin.listen.host]));
     let mut names = ["localhost", system.nodename().to_str().unwrap_or("localhost")]
         .into_iter()
-        .chain(server_line.map(|address| without_port(address)))
+        .chain(server_line.as_deref().map(without_port))
         .chain(configured.map(String::as_str));
 
     host.parse::<IpAddr>().is_ok() || names.any(|name| name.trim_end_matches('.').eq_ignore_ascii_case(host))

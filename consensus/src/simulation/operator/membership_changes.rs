@@ -8,9 +8,9 @@ use machine::Outcome;
 use proto::{Id, OpCode};
 use tokio::time::{sleep, timeout};
 
-use super::client_connection::{ClientConnection, SessionClient};
-use super::cluster::{RunningMember, SimCluster};
-use super::requests::{reconfig, server_line};
+use crate::simulation::client_connection::{ClientConnection, SessionClient};
+use crate::simulation::cluster::{RunningMember, SimCluster};
+use crate::simulation::requests::{reconfig, server_line};
 
 /// How long to wait for an answer. The connection may have broken while the change continues.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
@@ -40,7 +40,7 @@ pub(crate) async fn run(cluster: Arc<SimCluster>) {
 
 /// Sends a `reconfig` and waits for the reply. `wanted` maps each member to whether it votes. An
 /// error is a violated guarantee.
-pub(super) async fn reconfigure(
+pub(in crate::simulation) async fn reconfigure(
     cluster: &SimCluster,
     client: &mut SessionClient,
     mut connection: ClientConnection,
@@ -70,7 +70,7 @@ pub(super) async fn reconfigure(
 }
 
 /// Draws one or two changes to the current members. At least two voters remain.
-pub(super) fn draw_members(cluster: &SimCluster) -> BTreeMap<u64, bool> {
+pub(in crate::simulation) fn draw_members(cluster: &SimCluster) -> BTreeMap<u64, bool> {
     let mut members = cluster.members();
     for _ in 0..cluster.rng.in_range(1..3) {
         let member = cluster.rng.in_range(1..cluster.size + 1);

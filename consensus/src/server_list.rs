@@ -8,16 +8,16 @@ use proto::server_line::ServerLine;
 
 /// Server lines by member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ServerList(pub(crate) BTreeMap<MemberId, ServerLine>);
+pub struct ServerList(pub BTreeMap<MemberId, ServerLine>);
 
 impl ServerList {
     /// Parses lines of the form `server.1=…`, and skips all others.
-    pub(crate) fn parse(lines: &[impl AsRef<str>]) -> Self {
+    pub fn parse(lines: &[impl AsRef<str>]) -> Self {
         Self(lines.iter().filter_map(|line| parse_member_line(line.as_ref())).collect())
     }
 
     /// The lines, ordered by member id.
-    pub(crate) fn lines(&self) -> Vec<String> {
+    pub fn lines(&self) -> Vec<String> {
         self.0.iter().map(|(id, line)| format!("server.{id}={line}")).collect()
     }
 
@@ -31,15 +31,24 @@ impl ServerList {
         self.0.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect()
     }
 
+    /// Like [`Self::voters`], but a standalone server has no lines, and is its `own` only voter.
+    pub(crate) fn voters_or(&self, own: MemberId) -> BTreeSet<MemberId> {
+        if self.0.is_empty() { [own].into() } else { self.voters() }
+    }
+
     /// Whether a member is listed without a vote.
-    pub(crate) fn is_observer(&self, id: MemberId) -> bool {
+    pub fn is_observer(&self, id: MemberId) -> bool {
         self.0.get(&id).is_some_and(|line| line.observer)
+    }
+
+    /// The `host:port` in a member's line, even if it is a wildcard.
+    pub fn listed_address(&self, id: MemberId) -> Option<String> {
+        Some(self.0.get(&id)?.address().host_and_port())
     }
 
     /// The `host:port` at which others reach a member. `None` for a wildcard.
     pub(crate) fn address(&self, id: MemberId) -> Option<String> {
-        let address = self.0.get(&id)?.address();
-        (!address.is_wildcard()).then(|| address.host_and_port())
+        self.listed_address(id).filter(|_| !self.0[&id].address().is_wildcard())
     }
 
     /// This list with the addresses of `file` for the `edited` members. The roles stay.

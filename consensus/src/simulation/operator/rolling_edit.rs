@@ -9,14 +9,15 @@ use machine::Machine;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::sleep;
 
-use super::cluster::{RunningMember, SimCluster};
+use super::files::file_of;
 use super::membership_changes::draw_members;
+use crate::simulation::cluster::{RunningMember, SimCluster};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Draws a new membership, and restarts its members in random order with the new server lines.
 /// Departing members keep their old configuration. Returns when the change is complete.
-pub(super) async fn run(cluster: Arc<SimCluster>) {
+pub(in crate::simulation) async fn run(cluster: Arc<SimCluster>) {
     let is_bootstrapped = |member: &RunningMember| !member.consensus.read(Machine::member_list).is_empty();
     while !cluster.all_running().values().any(is_bootstrapped) {
         sleep(CHECK_INTERVAL).await;
@@ -33,9 +34,7 @@ pub(super) async fn run(cluster: Arc<SimCluster>) {
     let mut order: Vec<u64> = wanted.keys().copied().collect();
     order.sort_by_cached_key(|_| cluster.rng.next_u64());
     for member in order {
-        cluster.checker.record_fault("files edited", &[member]);
-        cluster.sim_members.lock().get_mut(&member).expect("the member exists").edited_file =
-            Some(wanted.clone());
+        cluster.edit_file(member, file_of(&wanted));
         if cluster.rng.chance(500) {
             cluster.shut_down(member).await;
         }
