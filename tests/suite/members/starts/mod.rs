@@ -79,7 +79,7 @@ fn single_servers_with_writes_wait_until_the_operator_chooses() {
     run_alone(&mut ensemble, 2, Some("/two"));
 
     ensemble.start_member(1);
-    wait_for_cause(&ensemble, 1, &["server.2 and server.3 have not responded", "Start the new voters"]);
+    wait_for_cause(&ensemble, 1, &["server.2 and server.3 have not responded", "growing into an ensemble"]);
     ensemble.start_member(2);
     wait_for_cause(&ensemble, 1, &["server.2 has the data of another ensemble", "choose the data to keep"]);
     ensemble.start_member(3);
