@@ -41,7 +41,7 @@ impl FollowerProgress {
             Health::InSync => info!(follower, "follower is in sync again"),
             Health::Silent => warn!(follower, "follower is not responding; it is no longer in sync"),
             Health::Lagging => {
-                warn!(follower, "follower has lagged for longer than syncLimit; it is no longer in sync")
+                warn!(follower, "follower has lagged for longer than syncLimit; it is no longer in sync");
             }
         }
     }

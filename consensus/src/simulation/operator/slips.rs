@@ -160,7 +160,7 @@ impl Operator {
             let is_running = self.cluster.running(machine).is_some();
             match mistyped {
                 Some(id) if id != machine && is_running => {
-                    drop(file.entry(id).and_modify(|line| line.host = MISTYPED))
+                    file.entry(id).and_modify(|line| line.host = MISTYPED);
                 }
                 None if machine == careless && is_running => file = self.with_slip(machine, &file),
                 _ if rng.chance(200) => continue,
