@@ -7,6 +7,7 @@
 //! | subject | modules |
 //! |---|---|
 //! | the path of a write | [`forward`], [`leader`], [`entry`], [`apply`], [`replica`] |
+//! | fresh reads | [`unapplied`]; the read index is in [`forward`] and [`election`] |
 //! | who leads and serves | [`election`], [`timeouts`], [`status`] |
 //! | disks | [`log`], [`state`], [`snapshot`], [`compaction`], [`disk_space`] |
 //! | other members | [`peer`], [`membership`], [`server_list`], [`lineage`] |
@@ -44,6 +45,7 @@ mod snapshot;
 mod state;
 mod status;
 mod timeouts;
+mod unapplied;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,6 +57,7 @@ use lifecycle::Member;
 use machine::{ConnectionId, Machine};
 use operator::sync_check::Fitness;
 use proto::peer::FeatureLevelsReply;
+use proto::request::Read;
 use proto::server_line::ServerLine;
 use proto::{Attachment, MemberId, SessionId};
 use tokio::time::Instant;
@@ -82,6 +85,7 @@ pub use runtime::clock::wall;
 pub use runtime::durable;
 pub use runtime::log_limiter::LogLimiter;
 pub use runtime::random;
+pub use runtime::read_barrier::ReadBarrier;
 pub use runtime::socket::{ListeningSockets, listen};
 pub use runtime::watch_channel;
 pub use runtime::work_clock::{RunningWork, WorkClock};
@@ -195,6 +199,19 @@ impl Consensus {
     /// [`Unavailable`] if no leader answers in time.
     pub async fn wait_for_read_index(&self) -> Result<(), Unavailable> {
         self.member.read_index.wait().await
+    }
+
+    /// Like [`Self::wait_for_read_index`], but the barrier waits through any number of elections.
+    pub fn read_index_barrier(&self) -> ReadBarrier {
+        self.member.read_index.barrier()
+    }
+
+    /// The barrier for a read that has just arrived, if it would miss a write that another member
+    /// may have answered already. It opens within an election timeout. Needs no leader.
+    pub fn barrier_for(&self, read: &Read, session: SessionId) -> Option<ReadBarrier> {
+        let owns_znodes =
+            |owner| self.try_read(|machine| machine.ephemerals_of(owner).next().is_some()).unwrap_or(true);
+        self.member.node.election.unapplied.barrier_for(read, session, owns_znodes)
     }
 
     /// Checks that the members of this scope are in sync.

@@ -53,6 +53,10 @@ pub struct AppendRequest {
     /// what it has made durable too. Set only after a reply in the same stream with `commits_early`.
     #[prost(message, optional, tag = "12")]
     pub durable: ::core::option::Option<super::state::Position>,
+    /// What the leader has sent to another follower as `durable`. The receiver must not commit it, but
+    /// its reads wait for it.
+    #[prost(message, optional, tag = "13")]
+    pub hint: ::core::option::Option<super::state::Position>,
 }
 /// A log entry, with evidence of the history to which it belongs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -360,11 +364,22 @@ pub struct TouchesNoted {
     pub renewals: ::prost::alloc::vec::Vec<Renewal>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReadIndexRequest {}
+pub struct ReadIndexRequest {
+    /// The number of the query, which the caller's process uses only once. Never 0.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// The term in which the caller follows the callee, if it counts for a quorum there and has voted
+    /// in no later term.
+    #[prost(uint64, optional, tag = "2")]
+    pub term: ::core::option::Option<u64>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexReply {
     #[prost(uint64, tag = "1")]
     pub index: u64,
+    /// The number of the query that this reply answers. Older builds do not set it.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StandingRequest {}
@@ -1590,6 +1605,32 @@ pub mod ensemble_client {
                 .insert(GrpcMethod::new("corral.peer.Ensemble", "ReadIndex"));
             self.inner.unary(req, path, codec).await
         }
+        /// Many such queries in one call, for a leader that has repeated a `number`. The replies can have
+        /// any order.
+        pub async fn read_indexes(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ReadIndexRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ReadIndexReply>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/corral.peer.Ensemble/ReadIndexes",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("corral.peer.Ensemble", "ReadIndexes"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// Asks whether the ensemble still contains the caller. A member without a leader may have been
         /// removed.
         pub async fn standing(
@@ -1763,6 +1804,21 @@ pub mod ensemble_server {
             &self,
             request: tonic::Request<super::ReadIndexRequest>,
         ) -> std::result::Result<tonic::Response<super::ReadIndexReply>, tonic::Status>;
+        /// Server streaming response type for the ReadIndexes method.
+        type ReadIndexesStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ReadIndexReply, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Many such queries in one call, for a leader that has repeated a `number`. The replies can have
+        /// any order.
+        async fn read_indexes(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ReadIndexRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::ReadIndexesStream>,
+            tonic::Status,
+        >;
         /// Asks whether the ensemble still contains the caller. A member without a leader may have been
         /// removed.
         async fn standing(
@@ -2004,6 +2060,54 @@ pub mod ensemble_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/corral.peer.Ensemble/ReadIndexes" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadIndexesSvc<T: Ensemble>(pub Arc<T>);
+                    impl<
+                        T: Ensemble,
+                    > tonic::server::StreamingService<super::ReadIndexRequest>
+                    for ReadIndexesSvc<T> {
+                        type Response = super::ReadIndexReply;
+                        type ResponseStream = T::ReadIndexesStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ReadIndexRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ensemble>::read_indexes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadIndexesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use checkers::history_checker::round::{self, RoundResult, RoundSettings};
 use checkers::history_checker::violations::OperationCounts;
 use checkers::history_checker::{check, history_file};
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use fastrand::Rng;
 use harness::faults::{FaultKind, InjectedFault, RECONFIG_CONFIG_LINES, inject_faults};
 use harness::{Ensemble, EnsembleOptions};
@@ -45,6 +45,9 @@ struct Arguments {
     /// Round trip between the members in milliseconds. Ensembles that are reconfigured have none.
     #[arg(long, default_value_t = 0)]
     round_trip: u64,
+    /// What the members and the checker assume of reads without `sync`.
+    #[arg(long, value_enum, default_value_t = Reads::Plain)]
+    reads: Reads,
     /// Number of clients.
     #[arg(long, default_value_t = 16)]
     clients: usize,
@@ -67,6 +70,17 @@ struct Arguments {
     /// Only check a saved history.
     #[arg(long)]
     check_history: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Reads {
+    /// They may be stale.
+    Plain,
+    /// The members have `corral.linearizableReads`, and no read may be stale.
+    Linearizable,
+    /// No read may be stale, but the members lack that key. This tests the checker, which must
+    /// fail.
+    KeyOmitted,
 }
 
 #[derive(Default)]
@@ -106,7 +120,9 @@ fn main() -> ExitCode {
     while is_clean && started.elapsed() < time {
         let members = arguments.members.unwrap_or(if ensemble_number % 2 == 0 { 3 } else { 5 });
         let kinds = kinds_for_ensemble(&kinds, ensemble_number);
-        let mut ensemble = Ensemble::start(&ensemble_options(members, &kinds, ensemble_number));
+        let key = format!("corral.linearizableReads={}", arguments.reads == Reads::Linearizable);
+        let mut ensemble =
+            Ensemble::start(&ensemble_options(members, &kinds, ensemble_number).with_config_line(&key));
         set_distance(&ensemble, Duration::from_millis(arguments.round_trip));
 
         for number in 0..arguments.rounds {
@@ -212,8 +228,12 @@ fn run_round(
     ensemble: &mut Ensemble,
     summary: &mut Summary,
 ) -> (bool, bool) {
-    let settings =
-        RoundSettings { seed, clients: arguments.clients, pause: Duration::from_millis(arguments.rest) };
+    let settings = RoundSettings {
+        seed,
+        clients: arguments.clients,
+        pause: Duration::from_millis(arguments.rest),
+        has_linearizable_reads: arguments.reads != Reads::Plain,
+    };
     let mut rng = Rng::with_seed(seed);
     let time = Duration::from_secs(arguments.round);
     let mut faults: Vec<InjectedFault> = Vec::new();
@@ -282,9 +302,11 @@ fn repeat_command(arguments: &Arguments, seed: u64, ensemble_number: u64) -> Str
     let kinds: Vec<String> = arguments.kinds.iter().map(ToString::to_string).collect();
     let kinds = if kinds.is_empty() { String::new() } else { format!(" --kinds {}", kinds.join(",")) };
     let members = arguments.members.map_or_else(String::new, |members| format!(" --members {members}"));
+    let reads = arguments.reads.to_possible_value().expect("each variant has a name");
+    let reads = reads.get_name();
     format!(
         "make faults ARGS=\"--seed {seed} --first-ensemble {ensemble_number} --minutes {minutes} \
          --workloads 0 --clients {clients} --rest {rest} --round {round} --rounds {rounds} \
-         --round-trip {round_trip}{kinds}{members} --tell\""
+         --round-trip {round_trip} --reads {reads}{kinds}{members} --tell\""
     )
 }

@@ -96,6 +96,7 @@ pub use quota::{QUOTAS, QuotaLimit, QuotaLimits};
 pub use records::{GlobalsRecord, Record, RecordKey, RestoreError, ZnodeRecord};
 pub use session::Session;
 pub use stats::StateStats;
+pub use tree::CONFIG;
 pub use tree::extents::{Extent, NearLimit};
 pub use tree::memory_size::{INDEXED_BYTES, PARENT_BYTES, ZNODE_BYTES};
 pub use watch::{ArmedWatch, FiredEvent, UpdateId, WatchLimits, WatchRecord, WatchTombstone};

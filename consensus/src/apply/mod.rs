@@ -63,6 +63,8 @@ pub(crate) struct Applier {
     lineage: Lineage,
     /// Told which members had a different digest at the last comparison.
     differences: Differences,
+    /// Receives the last entry that the replica shows.
+    on_applied: Box<dyn Fn(Option<LogId>) + Send + Sync>,
     /// Off only for openraft's test suite, which applies entries with gaps.
     checks_order: bool,
 }
@@ -98,6 +100,7 @@ impl Applier {
             store_waits: WorkClock::default(),
             lineage: Lineage::default(),
             differences: Differences::default(),
+            on_applied: Box::new(|_| {}),
             checks_order: true,
         }
     }
@@ -107,6 +110,12 @@ impl Applier {
         lineage.set_applied(self.progress.applied, &self.progress.lineage);
         differences.set_digests(&self.progress.differing);
         Self { lineage, differences, ..self }
+    }
+
+    /// Tells `on_applied` the last entry that the replica shows, now and after each change.
+    pub(crate) fn notifying(self, on_applied: impl Fn(Option<LogId>) + Send + Sync + 'static) -> Self {
+        on_applied(self.progress.applied);
+        Self { on_applied: Box::new(on_applied), ..self }
     }
 
     /// Moves the applied position to `progress`, and publishes it.
@@ -212,6 +221,7 @@ impl Applier {
         })
         .await?;
 
+        (self.on_applied)(self.progress.applied);
         self.replica.measured(Measurement::SnapshotInstalled(started.elapsed()));
         Ok(())
     }
@@ -234,6 +244,7 @@ impl Applier {
             self.replica.measured(Measurement::Propagated(Duration::from_millis(delay)));
         }
 
+        (self.on_applied)(progress.applied);
         self.advance(progress);
         for responder in responders {
             responder.send(());

@@ -6,7 +6,8 @@
 //! proof.
 //!
 //! The leader's commit index can then be behind a write that a client has seen. Whatever must cover
-//! all answered writes takes a read index, which includes [`EarlyCommit::announced`].
+//! all answered writes takes a read index, which includes the announced entries. Plain reads wait
+//! for [those that concern them](crate::unapplied).
 
 use proto::MemberId;
 use std::collections::BTreeSet;
@@ -14,7 +15,6 @@ use std::fmt::{self, Debug, Formatter};
 use std::sync::{Arc, OnceLock};
 
 use openraft::RaftMetrics;
-use parking_lot::Mutex;
 
 use crate::apply::Raft;
 use crate::log::LogView;
@@ -31,12 +31,12 @@ pub(crate) struct EarlyCommit {
     /// Empty until Raft has started.
     metrics: Arc<OnceLock<watch_channel::Receiver<RaftMetrics<TypeConfig>>>>,
     /// The last entry that this member, as the leader, has announced to any follower.
-    announced: Arc<Mutex<Option<LogId>>>,
+    announced: watch_channel::Sender<Option<LogId>>,
 }
 
 impl EarlyCommit {
     pub(super) fn new(own: MemberId, log: LogView) -> Self {
-        Self { own, log, metrics: Arc::default(), announced: Arc::default() }
+        Self { own, log, metrics: Arc::default(), announced: watch_channel::Sender::new(None) }
     }
 
     pub(super) fn start(&self, raft: &Raft) {
@@ -57,7 +57,7 @@ impl EarlyCommit {
     }
 
     /// The entry that the leader of `term` may announce to `follower`, which was sent the log up to
-    /// `sent`. From now on, each read index includes that entry.
+    /// `sent`.
     pub(crate) fn announce(&self, term: u64, follower: MemberId, sent: Option<LogId>) -> Option<LogId> {
         let durable = self.log.durable();
         #[cfg(any(test, feature = "simulation"))]
@@ -65,18 +65,17 @@ impl EarlyCommit {
 
         // The membership is checked after the log was read, so it governs all of these entries.
         let upto = common_prefix(term, durable, sent).filter(|_| self.has_majority_with(follower, term))?;
-        let mut announced = self.announced.lock();
-        *announced = announced.max(Some(upto));
+        self.announced.send_if_modified(|announced| {
+            let is_news = *announced < Some(upto);
+            *announced = (*announced).max(Some(upto));
+            is_news
+        });
         Some(upto)
     }
 
-    /// The last entry that a follower may have committed without this leader's knowledge.
-    pub(super) fn announced(&self) -> Option<LogId> {
-        #[cfg(any(test, feature = "simulation"))]
-        if is_injected(Bug::ReadIndexIgnoresAnnouncement) {
-            return None;
-        }
-        *self.announced.lock()
+    /// Watches the last entry that this member has announced to any follower.
+    pub(crate) fn watch_announced(&self) -> watch_channel::Receiver<Option<LogId>> {
+        self.announced.subscribe()
     }
 
     /// The entry up to which this follower may commit, if the leader of `term` has `announced` one.

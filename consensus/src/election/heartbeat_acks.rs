@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::election::quorum_view::{Answer, MemberHealth};
@@ -45,11 +46,17 @@ impl Ack {
 pub(crate) struct HeartbeatAcks {
     last_sent: Arc<AtomicU64>,
     acks: watch_channel::Sender<BTreeMap<MemberId, Ack>>,
+    /// Notified when a read index needs new heartbeats.
+    requested: Arc<Notify>,
 }
 
 impl Default for HeartbeatAcks {
     fn default() -> Self {
-        Self { last_sent: Arc::default(), acks: watch_channel::Sender::new(BTreeMap::new()) }
+        Self {
+            last_sent: Arc::default(),
+            acks: watch_channel::Sender::new(BTreeMap::new()),
+            requested: Arc::default(),
+        }
     }
 }
 
@@ -59,9 +66,17 @@ impl HeartbeatAcks {
         SentHeartbeat { number: self.last_sent.fetch_add(1, Ordering::SeqCst) + 1, at: Instant::now() }
     }
 
-    /// Each heartbeat with a higher number than this is sent after the call.
-    pub(super) fn last_sent(&self) -> u64 {
-        self.last_sent.load(Ordering::SeqCst)
+    /// Asks for a heartbeat to each voter. Each heartbeat with a higher number than the result is
+    /// sent after the call.
+    pub(super) fn request_heartbeats(&self) -> u64 {
+        let last_sent = self.last_sent.load(Ordering::SeqCst);
+        self.requested.notify_one();
+        last_sent
+    }
+
+    /// Waits for [`Self::request_heartbeats`]. Only one task may wait.
+    pub(crate) async fn wait_for_request(&self) {
+        self.requested.notified().await;
     }
 
     /// Records that `member` had not voted in a later term than `term` when it received this
@@ -139,7 +154,7 @@ mod tests {
     fn is_confirmed(voter_sets: &[&[u64]], answers: &[(u64, u64, bool)]) -> bool {
         let acks = HeartbeatAcks::default();
         let old = acks.next_heartbeat();
-        let question = acks.last_sent();
+        let question = acks.request_heartbeats();
         let new = acks.next_heartbeat();
         for (member, term, is_new) in answers {
             acks.record(

@@ -51,7 +51,7 @@ impl LeaderLease {
     /// quorum. Its result shows only that the quorum is likely there;
     /// [`Election::confirm_leadership`](super::Election::confirm_leadership) proves it.
     pub(crate) fn read_index_options(&self) -> LinearizerOption {
-        // During a pause, reads by a follower's clients must not send it heartbeats that retain it.
+        // During a pause, no heartbeat may keep a follower from electing another leader.
         let sends_heartbeat = !self.heartbeats_paused.load(Ordering::Relaxed);
         LinearizerOption::new(Some(Duration::ZERO), sends_heartbeat)
             .with_wait_timeout(self.timeouts.quorum_lease())

@@ -37,9 +37,9 @@
 //!
 //! * Its *lease* ([`leader_lease`]) and the contact with its quorum ([`quorum_view`]) rest on time.
 //!   They decide whether to support a candidate, and whether to keep clients.
-//! * A *read index* ([`Election::confirm_leadership`]) rests on no clock. A quorum must answer
-//!   heartbeats that were sent after the question. The index also covers what a follower may have
-//!   committed before the leader ([`early_commit`]).
+//! * A [`read_index`] rests on no clock. A quorum must show that it was still in the leader's term
+//!   after the read had arrived. The index also covers what a follower may have committed before
+//!   the leader ([`early_commit`]).
 //!
 //! The lease only prevents needless elections, so a follower may end it at any time. No guarantee
 //! adds its length to anything: even sessions count from the moment at which a heartbeat was sent
@@ -57,6 +57,7 @@ pub(crate) mod leadership;
 pub(crate) mod openraft_overrides;
 pub(crate) mod pre_vote_tiebreak;
 pub(crate) mod quorum_view;
+mod read_index;
 pub(crate) mod stall;
 mod timer;
 pub(crate) mod vote_rules;
@@ -69,9 +70,9 @@ use openraft::errors::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
 use parking_lot::Mutex;
 use proto::MemberId;
-use proto::limits::{LEADERSHIP_PROOF_TIMEOUT, STALL_TIMEOUT};
+use proto::limits::STALL_TIMEOUT;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use self::ballot::Ballot;
 use self::early_commit::EarlyCommit;
@@ -89,7 +90,7 @@ use crate::apply::Raft;
 use crate::log::{LogStore, LogView};
 use crate::raft::progress::{Pace, is_responding, pace_of_log};
 use crate::raft::quorum::VoterSets;
-use crate::raft::types::{LogId, TypeConfig, Vote, term_of};
+use crate::raft::types::{LogId, TypeConfig, Vote};
 use crate::recovery::commit_probe::CommitProbe;
 use crate::recovery::recovering_peers::RecoveringPeers;
 use crate::recovery::voter_recovery::VoterRecovery;
@@ -100,6 +101,7 @@ use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 use crate::runtime::work_clock::WorkClock;
 use crate::timeouts::AdaptiveTimeouts;
+use crate::unapplied::UnappliedEntries;
 
 /// Everything that this member knows and decides about elections. Clones share it.
 #[derive(Clone, Debug)]
@@ -109,6 +111,7 @@ pub(crate) struct Election {
     pub(crate) voter_recovery: VoterRecovery,
     pub(crate) commit_probe: CommitProbe,
     pub(crate) early_commit: EarlyCommit,
+    pub(crate) unapplied: UnappliedEntries,
     pub(crate) recovering_peers: RecoveringPeers,
     pub(crate) tiebreak: PreVoteTiebreak,
     pub(crate) leader_lease: LeaderLease,
@@ -137,11 +140,6 @@ pub(crate) enum NoVote {
     RaftStopped(#[from] RaftError<TypeConfig>),
 }
 
-/// This member could not prove that it leads.
-#[derive(Debug, thiserror::Error)]
-#[error("leadership not confirmed: {0}")]
-pub(crate) struct Unconfirmed(String);
-
 impl Election {
     /// Creates the state of a member that starts with this log.
     pub(crate) fn new(own: MemberId, timeouts: AdaptiveTimeouts, log: &LogStore) -> Self {
@@ -151,6 +149,7 @@ impl Election {
             voter_recovery,
             commit_probe: CommitProbe::new(own, timeouts.clone()),
             early_commit: EarlyCommit::new(own, log.view()),
+            unapplied: UnappliedEntries::new(log.view(), timeouts.clone()),
             leader_lease: LeaderLease::new(timeouts.clone()),
             stall_detector: StallDetector::new(log.view(), timeouts.sync_limit()),
             timeouts,
@@ -423,42 +422,4 @@ impl Election {
             last.stream_broke_at.is_some_and(|at| at.elapsed() >= self.timeouts.reconnect(last.leader));
         (!is_silent && !is_gone).then_some(last)
     }
-
-    /// Proves that no other leader had been elected at the time of the call. Returns the read
-    /// index: a log index at or after every entry that was committed by then.
-    pub(crate) async fn confirm_leadership(&self, raft: &Raft) -> Result<u64, Unconfirmed> {
-        #[cfg(any(test, feature = "simulation"))]
-        if is_injected(Bug::AcknowledgementsMisdated) {
-            return read_index_after_any_reply(raft).await.ok_or(Unconfirmed("no reply".to_owned()));
-        }
-
-        let announced = self.early_commit.announced();
-        let asked_after = self.heartbeat_acks.last_sent();
-        // This sends the heartbeats. openraft dates their replies by a clock, so the real proof is
-        // below.
-        let linearizer = raft.get_read_linearizer(self.leader_lease.read_index_options()).await;
-        let read_log_id = *linearizer.map_err(|error| Unconfirmed(error.to_string()))?.read_log_id().log_id();
-
-        // The read index is never before the leader's blank entry, so its term is the leader's.
-        let term = term_of(Some(read_log_id));
-        let members = raft.metrics().borrow_watched().membership_config.clone();
-
-        let voters = VoterSets::of(members.membership());
-        let proof = self.heartbeat_acks.wait_for_quorum(self.own, &voters, term, asked_after);
-        match timeout(LEADERSHIP_PROOF_TIMEOUT, proof).await {
-            Ok(()) => Ok(announced.map_or(read_log_id, |announced| announced.max(read_log_id)).index()),
-            Err(_) => Err(Unconfirmed("no quorum has answered a new heartbeat".to_owned())),
-        }
-    }
-}
-
-/// Implements [`Bug::AcknowledgementsMisdated`].
-#[cfg(any(test, feature = "simulation"))]
-async fn read_index_after_any_reply(raft: &Raft) -> Option<u64> {
-    let linearizer = raft.get_read_linearizer(openraft::LinearizerOption::new(None, false)).await.ok()?;
-    let mut metrics = raft.metrics();
-    let before = metrics.borrow_watched().last_quorum_acked;
-    let reply = metrics.wait_for(|now| now.last_quorum_acked > before);
-    drop(timeout(LEADERSHIP_PROOF_TIMEOUT, reply).await.ok()?.ok()?);
-    Some(linearizer.read_log_id().log_id().index())
 }

@@ -61,6 +61,7 @@ impl StartedRaft {
 
         let replica = Arc::new(Replica::new(machine, hooks, listener));
         let digests = MarkerDigests::new(log.last().map_or(0, |last| last.index()));
+        let unapplied = election.unapplied.clone();
         let applier = Applier::new(
             log.clone(),
             replica.clone(),
@@ -70,6 +71,7 @@ impl StartedRaft {
             config.feature_levels.newest,
         )
         .with_store_waits(election.stall_detector.store_waits.clone())
+        .notifying(move |applied| unapplied.applied(applied))
         .reporting_to(log.lineage().clone(), peers.divergence_check().differences.clone());
         let durable = applier.durable().clone();
         let apply_failure = applier.failure();

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -14,7 +15,7 @@ use proto::limits::{PEER_MESSAGE_BYTES_MAX, PEER_REPLY_TIMEOUT};
 use proto::peer::ensemble_client::EnsembleClient;
 use proto::peer::raft_client::RaftClient;
 use proto::peer::recollection_client::RecollectionClient;
-use proto::peer::{RecallReply, RecallRequest};
+use proto::peer::{AppendRequest, ReadIndexRequest, RecallReply, RecallRequest};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -28,10 +29,10 @@ use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::FeatureLevels;
 use crate::membership::incarnations::Incarnation;
 use crate::membership::processes::Processes;
+use crate::peer::call_stream::CallStream;
 use crate::peer::divergence_check::DivergenceCheck;
 use crate::peer::failed_calls::FailedCalls;
 use crate::peer::fence::IncarnationFence;
-use crate::peer::heartbeat_stream::HeartbeatStream;
 use crate::peer::heartbeat_times::HeartbeatTimes;
 use crate::peer::identity::{CallIdentity, IdentifiedChannel, MemberIdentity};
 use crate::peer::keep_alive::StreamKeepAlive;
@@ -68,6 +69,8 @@ struct PeersInner {
     failed_calls: FailedCalls,
     heartbeat_times: HeartbeatTimes,
     heartbeat_stream_broke: Arc<Notify>,
+    /// The number of the last query for a read index.
+    read_index_queries: AtomicU64,
     /// Entries before this index are about to be purged; 0 if none are.
     replication_floor: watch_channel::Sender<u64>,
     holds: LogHolds,
@@ -89,8 +92,9 @@ struct Destination {
 struct MemberConnections {
     /// Heartbeats, votes and queries: short and urgent.
     urgent: ReopeningConnection,
-    /// A streaming call on the urgent connection.
-    heartbeats: HeartbeatStream,
+    /// Two streaming calls on the urgent connection.
+    heartbeats: CallStream<AppendRequest>,
+    read_indexes: CallStream<ReadIndexRequest>,
     /// Log entries from the leader to a follower.
     log: ReopeningConnection,
     /// Snapshots: large and not urgent.
@@ -132,6 +136,7 @@ impl Peers {
             failed_calls: FailedCalls::default(),
             heartbeat_times: HeartbeatTimes::default(),
             heartbeat_stream_broke: Arc::default(),
+            read_index_queries: AtomicU64::default(),
             replication_floor: watch_channel::Sender::new(0),
             holds: LogHolds::default(),
             snapshot_slot: SnapshotSlot::new(),
@@ -170,8 +175,15 @@ impl Peers {
     }
 
     /// The stream of heartbeats to a member. `None` if its address is unknown.
-    pub(super) fn heartbeat_stream(&self, peer: MemberId) -> Option<HeartbeatStream> {
+    pub(super) fn heartbeat_stream(&self, peer: MemberId) -> Option<CallStream<AppendRequest>> {
         self.connections(peer).map(|connections| connections.heartbeats)
+    }
+
+    /// The stream of read index queries to a member, and a new number for a query. `None` if its
+    /// address is unknown.
+    pub(super) fn read_index_stream(&self, peer: MemberId) -> Option<(CallStream<ReadIndexRequest>, u64)> {
+        let number = self.shared.read_index_queries.fetch_add(1, Ordering::Relaxed) + 1;
+        self.connections(peer).map(|connections| (connections.read_indexes, number))
     }
 
     /// Notified when any heartbeat stream ends.
@@ -339,7 +351,8 @@ impl Peers {
             let _guard = self.shared.runtime.enter();
             Some(MemberConnections {
                 urgent: self.open(peer, address)?,
-                heartbeats: HeartbeatStream::default(),
+                heartbeats: CallStream::default(),
+                read_indexes: CallStream::default(),
                 log: self.open(peer, address)?,
                 snapshot: self.open(peer, address)?,
             })

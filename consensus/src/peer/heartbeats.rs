@@ -5,7 +5,8 @@
 //! late. Then this task sends *bare* heartbeats, which carry nothing but the term.
 //!
 //! It also sends them as soon as a stream of heartbeats breaks, because the follower then presumes
-//! this member dead unless it hears otherwise.
+//! this member dead unless it hears otherwise. And it sends them for each read index, which would
+//! otherwise wait for the reply to the heartbeat before.
 
 use std::collections::BTreeMap;
 
@@ -43,6 +44,23 @@ pub(crate) async fn send(raft: Raft, peers: Peers, mut leadership: watch_channel
     }
 }
 
+/// Why a round of heartbeats is sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Round {
+    Regular,
+    /// A stream of heartbeats has just broken.
+    Urgent,
+    /// A read index waits for the answers of the voters.
+    ReadIndex,
+}
+
+/// The bare heartbeats to one member.
+#[derive(Default)]
+struct Calls {
+    in_flight: usize,
+    failed_at: Option<Instant>,
+}
+
 /// Runs until it is dropped.
 async fn send_in_term(raft: &Raft, peers: &Peers, term: u64) {
     let election = peers.election();
@@ -53,29 +71,31 @@ async fn send_in_term(raft: &Raft, peers: &Peers, term: u64) {
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut urgent_rounds = 0;
-    let mut calls = FuturesUnordered::new();
-    let mut in_flight: BTreeMap<MemberId, usize> = BTreeMap::new();
+    let mut replies = FuturesUnordered::new();
+    let mut calls: BTreeMap<MemberId, Calls> = BTreeMap::new();
 
     loop {
-        tokio::select! {
+        let round = tokio::select! {
             biased;
-            Some(member) = calls.next() => {
-                in_flight.entry(member).and_modify(|count| *count -= 1);
+            Some((member, has_failed)) = replies.next() => {
+                let calls = calls.entry(member).or_default();
+                calls.in_flight -= 1;
+                calls.failed_at = bool::then(has_failed, Instant::now);
                 continue;
             }
             () = peers.heartbeat_stream_broke().notified(), if urgent_rounds == 0 => {
-                urgent_rounds = URGENT_ROUNDS;
                 #[cfg(any(test, feature = "simulation"))]
                 if is_injected(Bug::BrokenStreamUnanswered) {
-                    urgent_rounds = 0;
                     continue;
                 }
+                urgent_rounds = URGENT_ROUNDS;
+                Round::Urgent
             }
-            _ = ticks.tick() => {}
-        }
+            _ = ticks.tick() => if urgent_rounds > 0 { Round::Urgent } else { Round::Regular },
+            () = election.heartbeat_acks.wait_for_request() => Round::ReadIndex,
+        };
 
-        let is_urgent = urgent_rounds > 0;
-        if is_urgent {
+        if round == Round::Urgent {
             urgent_rounds -= 1;
             ticks.reset_after(period.min(election.timeouts.near().reconnect() / URGENT_ROUNDS));
         }
@@ -86,26 +106,42 @@ async fn send_in_term(raft: &Raft, peers: &Peers, term: u64) {
             continue;
         }
 
-        // The call only queues a command. If the queue is full, bare heartbeats follow.
-        let _ = unconstrained(raft.trigger().heartbeat()).now_or_never();
+        if round != Round::ReadIndex {
+            // The call only queues a command. If the queue is full, bare heartbeats follow.
+            let _ = unconstrained(raft.trigger().heartbeat()).now_or_never();
+        }
 
-        // A member gets a bare heartbeat if openraft's is half a period late, or a stream broke.
         let members = raft.metrics().borrow_watched().membership_config.clone();
         let others = members.membership().nodes().map(|(id, _)| *id).filter(|id| id != raft.node_id());
         for member in others {
-            let last = peers.heartbeat_times().last(member).unwrap_or(leads_since).max(leads_since);
-            let is_due = is_urgent || last.elapsed() > period * 3 / 2;
-            let count = in_flight.entry(member).or_default();
-            if is_due && *count < HEARTBEATS_IN_FLIGHT_MAX {
-                *count += 1;
-                calls.push(send_bare(peers, member, vote).map(move |()| member));
+            let calls = calls.entry(member).or_default();
+            let is_due = match round {
+                // openraft's own heartbeat is half a period late.
+                Round::Regular => {
+                    let last = peers.heartbeat_times().last(member).unwrap_or(leads_since).max(leads_since);
+                    last.elapsed() > period * 3 / 2
+                }
+                Round::Urgent => true,
+                // Thousands of these rounds a second must neither flood a member that is down with
+                // connections, nor leave no room for the other rounds.
+                Round::ReadIndex => {
+                    members.voter_ids().any(|voter| voter == member)
+                        && calls.failed_at.is_none_or(|at| at.elapsed() > period)
+                        && calls.in_flight < HEARTBEATS_IN_FLIGHT_MAX / 2
+                }
+            };
+
+            if is_due && calls.in_flight < HEARTBEATS_IN_FLIGHT_MAX {
+                calls.in_flight += 1;
+                replies.push(send_bare(peers, member, vote));
             }
         }
     }
 }
 
-async fn send_bare(peers: &Peers, member: MemberId, vote: Vote) {
+/// Returns the member, and whether the call has failed.
+async fn send_bare(peers: &Peers, member: MemberId, vote: Vote) -> (MemberId, bool) {
     let bare = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
     // The client records the answer. openraft learns of a later term by itself.
-    let _ = PeerClient::for_heartbeats(peers, member).heartbeat(bare).await;
+    (member, PeerClient::for_heartbeats(peers, member).heartbeat(bare).await.is_err())
 }

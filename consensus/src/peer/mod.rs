@@ -43,12 +43,13 @@
 //!
 //! # Signs of life
 //!
-//! [`heartbeats`] wait for no disk on either side. Most of them travel in a [`heartbeat_stream`],
+//! [`heartbeats`] wait for no disk on either side. Most of them travel in a [`call_stream`],
 //! whose end tells a follower that the leader may have died. [`round_trip`] measures the distance
 //! to each peer, from which the election timeouts are derived, and [`failed_calls`] finds one-way
 //! links.
 
 mod append_pipeline;
+mod call_stream;
 mod client;
 mod coalesce;
 pub(crate) mod connection_failure;
@@ -57,7 +58,6 @@ mod divergence_check;
 mod failed_calls;
 mod fence;
 mod handshake;
-mod heartbeat_stream;
 mod heartbeat_times;
 mod heartbeats;
 pub(crate) mod identity;

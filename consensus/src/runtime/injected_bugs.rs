@@ -113,6 +113,8 @@ pub enum Bug {
     ReadIndexWithoutQuorum,
     /// A read index is returned before it is applied.
     ReadIndexNotAwaited,
+    /// A read joins a read index that was requested before the read arrived.
+    ReadJoinsEarlierIndex,
     /// A read index lacks the entries that a follower may have committed before its leader (early
     /// commit).
     ReadIndexIgnoresAnnouncement,

@@ -27,6 +27,7 @@ pub(crate) mod low_priority;
 pub(crate) mod metronome;
 mod private_dir;
 pub mod random;
+pub(crate) mod read_barrier;
 pub(crate) mod read_gate;
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) mod rng;

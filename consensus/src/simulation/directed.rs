@@ -22,6 +22,9 @@ pub const SESSION_CLOCK_BUGS: [Bug; 2] = [Bug::SessionsAgeInOutage, Bug::Electio
 /// Bugs that `make simulate-sessions SIMULATION=session_lease` finds.
 pub const LEASE_BUGS: [Bug; 1] = [Bug::LeaseTooLong];
 
+/// Bugs that `make simulate-sessions SIMULATION=linearizable` finds.
+pub const LINEARIZABILITY_BUGS: [Bug; 1] = [Bug::ReadJoinsEarlierIndex];
+
 /// The `tickTime`, the `syncLimit` and the network round trips of an ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Configuration {
@@ -114,6 +117,14 @@ impl Controls {
         self.0
             .network
             .partition(self.0.links().filter(|(from, to)| members.contains(from) || members.contains(to)));
+    }
+
+    /// Cuts this group off from the other members, and restores the other links.
+    pub fn separate(&self, group: &[u64]) {
+        self.0.checker.record_fault("partitions", group);
+        self.0
+            .network
+            .partition(self.0.links().filter(|(from, to)| group.contains(from) != group.contains(to)));
     }
 
     /// Closes all connections between this member and the others.

@@ -49,7 +49,9 @@ mod workload;
 
 pub use crate::runtime::tiny_stores::has_tiny_stores;
 pub use configuration::draw_session_timeout;
-pub use directed::{Configuration, Controls, LEASE_BUGS, SESSION_CLOCK_BUGS, run_directed};
+pub use directed::{
+    Configuration, Controls, LEASE_BUGS, LINEARIZABILITY_BUGS, SESSION_CLOCK_BUGS, run_directed,
+};
 pub use run::{CACHE_BUGS, SESSION_BUGS, SimResult, run_with_workload};
 pub use scenarios::Scenario;
 pub use seed_runner::{run_seed, run_seeds, selected_bug};

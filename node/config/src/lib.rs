@@ -161,6 +161,8 @@ pub struct Config {
     pub slow_sync_threshold: Duration,
     /// Whether a member without a leader serves reads to clients that set `readOnly`.
     pub read_only_mode: bool,
+    /// Whether each read waits for a read index, as if its client had called `sync` first.
+    pub linearizable_reads: bool,
     /// The four-letter words that are answered.
     pub four_letter_words: Whitelist,
     /// The AdminServer; `None` if it is disabled.

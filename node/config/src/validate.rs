@@ -148,6 +148,7 @@ pub(super) fn validate(
         throttle: throttle(settings, sharing_members)?,
         slow_sync_threshold: Duration::from_millis(slow_sync_ms.unwrap_or(1_000)),
         read_only_mode,
+        linearizable_reads: settings.flag("corral.linearizableReads")?.unwrap_or(false),
         // Read-only clients use this word to find a member that also accepts writes.
         four_letter_words: if read_only_mode { whitelist.with("isro") } else { whitelist },
         admin,

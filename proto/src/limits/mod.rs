@@ -315,16 +315,16 @@ pub const ENDING_ITEMS_MAX: usize = 16_384;
 /// At the limit: the rest takes the lock again.
 pub const REAPER_ZNODES_PER_LOCK_MAX: usize = 1_024;
 
-/// Requests for the leader's read index (`sync`) that wait for the next round trip.
-/// At the limit: further ones wait until there is space in the queue.
-pub const READ_INDEX_QUEUE_MAX: usize = 16_384;
+/// Queries of one member for a read index that are not answered and applied yet.
+/// At the limit: further reads share the next query, which waits for the end of an earlier one.
+pub const READ_INDEXES_IN_FLIGHT_MAX: usize = 16;
 
-/// Time for one such request, until the member has applied the log up to the read index.
-/// On timeout: the caller learns that no leader is reachable.
+/// Time for a read index, until the member has applied the log up to it.
+/// On timeout: the caller learns that no leader is reachable. A client's request keeps waiting.
 pub const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time for a quorum to answer the heartbeats that confirm a read index. An earlier heartbeat may
-/// be in flight first. On timeout: the member asks for a read index again.
+/// Time for a quorum to answer the heartbeats that confirm a read index, and for a new leader to
+/// commit its first entry. On timeout: the member asks for a read index again.
 pub const LEADERSHIP_PROOF_TIMEOUT: Duration = PEER_REPLY_TIMEOUT.saturating_mul(2);
 
 /// Time by which the replicated clock may be ahead of the leader's clock, and so stand still.

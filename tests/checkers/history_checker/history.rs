@@ -231,6 +231,9 @@ pub struct History {
     /// All transactions in order, from the log of a member that kept it from the beginning.
     /// `None` if there is no such log.
     pub log: Option<Vec<Transaction>>,
+    /// Whether each read must be as fresh as one after a sync.
+    #[serde(default)]
+    pub has_linearizable_reads: bool,
 }
 
 /// Position of an operation in the history.

@@ -6,6 +6,8 @@
 //!
 //! A *call* is a request with the interval in which it can have taken effect. ZooKeeper's reads may
 //! be stale, so a read counts only if a sync precedes it, and its interval begins with that sync.
+//! In a history with linearizable reads, each read counts from when it was sent.
+//!
 //! The search is depth-first, and has three results: an order exists, none does, or it is undecided
 //! because it reached one of its limits.
 
@@ -76,7 +78,7 @@ fn calls_by_path(history: &History) -> BTreeMap<String, Vec<Call>> {
     for session in &history.sessions {
         for (position, op) in session.ops.iter().enumerate() {
             record_names(op, &mut created, &mut excluded);
-            let Some(invoked) = earliest_effect(session, position) else { continue };
+            let Some(invoked) = earliest_effect(history, session, position) else { continue };
 
             let mut effects: BTreeMap<&str, Vec<Effect>> = BTreeMap::new();
             let result = op.reply.as_ref().map(|reply| &reply.result);
@@ -127,20 +129,24 @@ fn record_names(op: &Operation, created: &mut HashSet<String>, excluded: &mut Ha
 
 /// Earliest time at which an operation took effect. `None` for a read without a preceding sync,
 /// which may be stale.
-fn earliest_effect(session: &Session, position: usize) -> Option<Micros> {
+fn earliest_effect(history: &History, session: &Session, position: usize) -> Option<Micros> {
     let op = &session.ops[position];
     if op.request.is_write() {
         return Some(op.invoked);
     }
 
+    op.reply.as_ref().filter(|_| !matches!(op.request, Request::Sync(_)))?;
+    if history.has_linearizable_reads {
+        return Some(op.invoked);
+    }
+
     // A read counts from the earliest answered sync among the four requests before it.
-    op.reply.as_ref()?;
     let before = session.ops[..position].iter().rev().take(4);
     let syncs = before.take_while(|earlier| earlier.connection == op.connection);
     let sync = syncs
         .filter(|earlier| matches!(earlier.request, Request::Sync(_)) && earlier.reply.is_some())
         .last()?;
-    (!matches!(op.request, Request::Sync(_))).then_some(sync.invoked)
+    Some(sync.invoked)
 }
 
 /// Latest time at which an unanswered write can take effect: when its session connected again or

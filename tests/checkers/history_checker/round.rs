@@ -51,6 +51,8 @@ pub struct RoundSettings {
     pub clients: usize,
     /// Average pause of a client between two bursts of requests.
     pub pause: Duration,
+    /// Whether each read must be as fresh as one after a sync.
+    pub has_linearizable_reads: bool,
 }
 
 /// Result of a round.
@@ -109,7 +111,7 @@ pub fn run(
             std::thread::spawn(move || task.run(&shared))
         })
         .collect();
-    for reader in SyncReader::for_all_members(&context, &root, &mut rng) {
+    for reader in SyncReader::for_all_members(&context, &root, !settings.has_linearizable_reads, &mut rng) {
         let shared = Arc::clone(&shared);
         threads.push(std::thread::spawn(move || reader.run(&shared.last_write, &shared.stop)));
     }
@@ -134,7 +136,9 @@ pub fn run(
         sessions.push(read_tree(&context, &root, rng.fork()));
     }
 
-    let mut history = History { sessions, abandoned_expired_by: expired_by, log: None };
+    let has_linearizable_reads = settings.has_linearizable_reads;
+    let mut history =
+        History { sessions, abandoned_expired_by: expired_by, log: None, has_linearizable_reads };
     let mut missing_log_reason = None;
     let last_zxid = history.ops().filter_map(|(_, op)| op.zxid()).max().unwrap_or_default();
     match reference_log::transactions(ensemble, observer, last_zxid) {

@@ -114,16 +114,16 @@ fn real_time(history: &History, bounds: &ZxidBounds, verdict: &mut Verdict) {
 /// checks that the reply is the state at its zxid, so comparing zxids is enough here.
 fn synced_reads(history: &History, bounds: &ZxidBounds, verdict: &mut Verdict) {
     for (id, read) in history.ops() {
-        let Some(sync) = id.op.checked_sub(1).map(|op| history.op(OperationId { op, ..id })) else {
-            continue;
-        };
-
         let is_read = matches!(read.request, Request::GetData(_) | Request::Exists(_) | Request::Children(_));
-        let has_synced = matches!(sync.request, Request::Sync(_))
-            && sync.reply.as_ref().is_some_and(|reply| reply.result.is_ok());
-        if !is_read || !has_synced {
-            continue;
-        }
+        let previous = id.op.checked_sub(1).map(|op| history.op(OperationId { op, ..id }));
+        let sync = previous.filter(|sync| {
+            matches!(sync.request, Request::Sync(_))
+                && sync.reply.as_ref().is_some_and(|reply| reply.result.is_ok())
+        });
+
+        // A linearizable read is its own sync.
+        let sync = if history.has_linearizable_reads { Some(read) } else { sync };
+        let Some(sync) = sync.filter(|_| is_read) else { continue };
         let Some(zxid) = read.zxid() else { continue };
 
         verdict.counts.synced_reads += 1;

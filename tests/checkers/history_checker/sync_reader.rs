@@ -83,11 +83,18 @@ pub(super) struct SyncReader {
     /// Index of its member. A reader without one moves after each read, so that it arrives with a
     /// zxid that a deposed leader has never seen.
     pinned_member: Option<usize>,
+    /// False if the members must do without it.
+    sends_sync: bool,
 }
 
 impl SyncReader {
     /// For each member, its pinned readers and one reader that moves.
-    pub(super) fn for_all_members(context: &RoundContext, root: &str, rng: &mut Rng) -> Vec<Self> {
+    pub(super) fn for_all_members(
+        context: &RoundContext,
+        root: &str,
+        sends_sync: bool,
+        rng: &mut Rng,
+    ) -> Vec<Self> {
         (0..context.members.len())
             .flat_map(|member| [Some(member); PINNED_READERS].into_iter().chain([None]))
             .map(|pinned_member| Self {
@@ -95,6 +102,7 @@ impl SyncReader {
                 root: root.to_owned(),
                 rng: rng.fork(),
                 pinned_member,
+                sends_sync,
             })
             .collect()
     }
@@ -132,7 +140,8 @@ impl SyncReader {
             }
 
             let path = last_write.next_elsewhere(client.member_id()).unwrap_or_else(|| self.root.clone());
-            let requests = vec![Request::Sync(path.clone()), Request::GetData(path)];
+            let sync = self.sends_sync.then(|| Request::Sync(path.clone()));
+            let requests = Vec::from_iter(sync.into_iter().chain([Request::GetData(path)]));
             client.send_all(requests.clone())?;
             if moves {
                 client.disconnect();

@@ -15,7 +15,8 @@ use harness::{Ensemble, EnsembleOptions, ServerKind, test_seed};
 
 /// Runs clients while each member is killed once, and asserts that the replies are consistent.
 fn consistent_history(seed: u64) -> History {
-    let settings = RoundSettings { seed, clients: 12, pause: Duration::from_millis(5) };
+    let settings =
+        RoundSettings { seed, clients: 12, pause: Duration::from_millis(5), has_linearizable_reads: false };
     let options = EnsembleOptions::members(3)
         .with_reference_observer()
         .with_config_line("znode.container.checkIntervalMs=700");

@@ -11,17 +11,25 @@ use fastrand::Rng;
 use harness::faults::{FaultKind, inject_faults};
 use harness::{Ensemble, EnsembleOptions, ServerKind, test_seed};
 
+const LINEARIZABLE_READS: &str = "corral.linearizableReads=true";
+
 /// Runs clients for `seconds` under faults of these kinds, and checks their history. `test` is the
 /// caller's name, for the command that repeats a failure.
 #[track_caller]
 fn check(test: &str, members: usize, kinds: &[FaultKind], seconds: u64) {
+    check_with(test, EnsembleOptions::members(members), kinds, seconds);
+}
+
+#[track_caller]
+fn check_with(test: &str, options: EnsembleOptions, kinds: &[FaultKind], seconds: u64) {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper's zxids follow other rules, and its members cannot be partitioned here.
     }
 
     let seed = test_seed();
     let command = format!("CORRAL_SEED={seed} cargo test --test checkers faults::{test}");
-    let options = EnsembleOptions::members(members)
+    let has_linearizable_reads = options.config_lines.iter().any(|line| line == LINEARIZABLE_READS);
+    let options = options
         .with_relays()
         .with_reference_observer()
         .with_admin()
@@ -34,7 +42,8 @@ fn check(test: &str, members: usize, kinds: &[FaultKind], seconds: u64) {
     let options = if kinds.contains(&FaultKind::ClockShift) { options.with_clock_shifts() } else { options };
     let mut ensemble = Ensemble::start(&options);
 
-    let settings = RoundSettings { seed, clients: 12, pause: Duration::from_millis(10) };
+    let settings =
+        RoundSettings { seed, clients: 12, pause: Duration::from_millis(10), has_linearizable_reads };
     let mut rng = Rng::with_seed(seed);
     let mut faults = Vec::new();
     let outcome = run(&mut ensemble, &settings, |ensemble| {
@@ -82,6 +91,13 @@ fn consistent_under_freezes_and_partitions() {
 #[test]
 fn consistent_under_late_replies() {
     check("consistent_under_late_replies", 3, &[FaultKind::LateReplies], 10);
+}
+
+#[test]
+fn plain_reads_are_linearizable_under_faults_with_the_key() {
+    let options = EnsembleOptions::members(3).with_config_line(LINEARIZABLE_READS);
+    let kinds = [FaultKind::Freeze, FaultKind::Isolate, FaultKind::LateReplies, FaultKind::Kill];
+    check_with("plain_reads_are_linearizable_under_faults_with_the_key", options, &kinds, 12);
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod distance;
 mod exactly_once;
 mod explain;
 mod failover;
+mod fresh_reads;
 mod graceful_shutdown;
 mod gray_failures;
 mod hostile;

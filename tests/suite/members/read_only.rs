@@ -60,6 +60,17 @@ fn check_disconnected(ensemble: &Ensemble, id: usize, request: &ConnectRequest) 
 }
 
 #[test]
+fn linearizable_reads_do_not_hold_a_read_only_client_back() {
+    let mut ensemble = start_ensemble();
+    ensemble.restart_with(1, "corral.linearizableReads=true");
+    ensemble.wait_until_serving();
+    isolate(&mut ensemble, 1);
+
+    let (mut client, _) = Connection::connect(ensemble.address(1), &read_only_request());
+    assert_eq!(client.call(&Op::exists("/", false)).err, 0);
+}
+
+#[test]
 fn member_without_quorum_serves_reads_until_there_is_a_leader() {
     let mut ensemble = start_ensemble();
     let is_apache = ServerKind::under_test().is_apache();

@@ -15,6 +15,7 @@ mod connection;
 mod cpu;
 mod invented;
 mod lease;
+mod linearizable_reads;
 mod members;
 mod overload;
 mod session_bounds;

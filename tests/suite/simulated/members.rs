@@ -40,6 +40,7 @@ pub(crate) enum Stores {
 pub(crate) struct Members {
     stores: Stores,
     costs: CpuCosts,
+    has_linearizable_reads: bool,
     members: Mutex<BTreeMap<u64, Member>>,
     snapshot_closes: Arc<AtomicUsize>,
 }
@@ -54,7 +55,18 @@ enum Member {
 
 impl Members {
     pub(crate) fn new(stores: Stores, costs: CpuCosts) -> Self {
-        Self { stores, costs, members: Mutex::default(), snapshot_closes: Arc::default() }
+        Self {
+            stores,
+            costs,
+            has_linearizable_reads: false,
+            members: Mutex::default(),
+            snapshot_closes: Arc::default(),
+        }
+    }
+
+    /// Sets `corral.linearizableReads`.
+    pub(crate) fn with_linearizable_reads(self, has_linearizable_reads: bool) -> Self {
+        Self { has_linearizable_reads, ..self }
     }
 
     /// How many connections were closed because a snapshot hid the outcome of a write.
@@ -66,6 +78,7 @@ impl Members {
     pub(crate) fn prepare(&self, member: MemberId, boot: u64) -> Arc<dyn ApplyListener> {
         let mut loaded = node_config::load(Path::new("zoo.cfg"), &SimulatedHost(member)).unwrap();
         loaded.config.consensus.boot = boot;
+        loaded.config.linearizable_reads = self.has_linearizable_reads;
         let builder = match self.stores {
             Stores::Usual => SimulatedServerBuilder::new(loaded.config),
             Stores::Tiny => SimulatedServerBuilder::with_tiny_stores(loaded.config),

@@ -48,7 +48,7 @@ pub(crate) use rollback::{SavedAcl, SavedData, SavedParent};
 pub(crate) const RESERVED: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", CONFIG];
 
 /// The path at which clients read the member list.
-pub(crate) const CONFIG: &str = "/zookeeper/config";
+pub const CONFIG: &str = "/zookeeper/config";
 
 /// All znodes.
 ///

@@ -2,13 +2,14 @@
 
 use proto::MemberId;
 use std::fmt::{self, Debug, Formatter};
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{LogMetadata, SharedEntryCache};
-use crate::raft::types::{LogId, Vote};
+use crate::raft::types::{Entry, LogId, Vote};
 use crate::runtime::watch_channel;
 use crate::runtime::work_clock::WorkClock;
 
@@ -61,6 +62,17 @@ impl LogView {
         let committed = self.metadata.lock().committed;
         let last = self.last();
         (committed.filter(|_| committed <= last), committed >= last)
+    }
+
+    /// The last known commit index.
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        self.metadata.lock().committed
+    }
+
+    /// The entries that the log has in this range. `None` if some of them are only on disk.
+    pub(crate) fn cached(&self, range: Range<u64>) -> Option<Vec<Entry>> {
+        let (on_disk, entries) = self.cache.entries.lock().read(range, usize::MAX);
+        on_disk.is_empty().then_some(entries)
     }
 
     /// The writes of the log, each with its fsync.

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use super::{PeerClient, RpcError, with_deadline};
-use crate::peer::heartbeat_stream::HeartbeatStream;
+use crate::peer::call_stream::CallStream;
 use crate::peer::message;
 use crate::raft::types::TypeConfig;
 
@@ -24,6 +24,9 @@ impl PeerClient {
         let divergence_check = self.peers.divergence_check();
         let fence = self.peers.fence(self.target);
         let stream = self.peers.heartbeat_stream(self.target).ok_or_else(|| self.no_address())?;
+
+        // Read indexes must include each commit index that has left this member.
+        election.unapplied.announce(rpc.leader_commit);
 
         let term = rpc.vote.leader_id.term;
         let sent = election.heartbeat_acks.next_heartbeat();
@@ -57,7 +60,7 @@ impl PeerClient {
     /// Uses the stream, or else a unary call. A successful call opens the stream for the next one.
     async fn exchange_heartbeat(
         &self,
-        stream: &HeartbeatStream,
+        stream: &CallStream<AppendRequest>,
         request: AppendRequest,
     ) -> Result<AppendReply, Status> {
         let sent_at = Instant::now();
@@ -71,7 +74,11 @@ impl PeerClient {
         let reply = client.heartbeat(request).await?.into_inner();
 
         if reply.accepts_stream {
-            stream.open(client, self.peers.heartbeat_stream_broke().clone());
+            let broke = self.peers.heartbeat_stream_broke().clone();
+            stream.open(
+                |requests| async move { client.heartbeats(requests).await },
+                move || broke.notify_one(),
+            );
         }
         Ok(reply)
     }

@@ -14,20 +14,23 @@ use std::pin::Pin;
 use futures_util::stream::{self, Stream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
 
+use crate::election::Election;
 use crate::election::early_commit::EarlyCommit;
 use crate::peer::fence::IncarnationFence;
-use crate::peer::message;
+use crate::peer::message::{self, AnnouncedEntries};
 use crate::raft::types::{LogId, TypeConfig, Vote};
 use crate::runtime::watch_channel;
+use crate::unapplied::UnappliedEntries;
 
 type Append = AppendEntriesRequest<TypeConfig>;
 
-/// A request of the leader, and the last entry that it has announced as durable.
-type Announcing = (Append, Option<LogId>);
+/// A request of the leader, and its last announcement.
+type Announcing = (Append, AnnouncedEntries);
 
 /// The follower's side of one stream of entries.
 pub(super) struct EarlyCommitter {
     early_commit: EarlyCommit,
+    unapplied: UnappliedEntries,
     /// Fails once another machine has taken over the leader's id.
     fence: IncarnationFence,
     /// The last entry on this member's disk.
@@ -43,12 +46,17 @@ pub(super) struct EarlyCommitter {
 }
 
 impl EarlyCommitter {
-    pub(super) fn new(
-        early_commit: EarlyCommit,
-        fence: IncarnationFence,
-        durable: watch_channel::Receiver<Option<LogId>>,
-    ) -> Self {
-        Self { early_commit, fence, durable, vote: None, received: None, announced: None, committed: None }
+    pub(super) fn new(election: &Election, fence: IncarnationFence) -> Self {
+        Self {
+            early_commit: election.early_commit.clone(),
+            unapplied: election.unapplied.clone(),
+            fence,
+            durable: election.log.watch_durable(),
+            vote: None,
+            received: None,
+            announced: None,
+            committed: None,
+        }
     }
 
     /// Returns the requests for Raft.
@@ -78,17 +86,20 @@ impl EarlyCommitter {
         }
     }
 
-    /// Returns the leader's request, unless it carries nothing but an announcement.
+    /// Returns the leader's request, unless it tells Raft nothing new.
     fn filter(&mut self, (request, announced): Announcing) -> Option<Append> {
-        let only_announces = announced > self.announced
-            && request.entries.is_empty()
-            && request.leader_commit <= self.committed;
+        let last = message::last_log_id(&request);
+        let is_news = self.vote != Some(request.vote)
+            || !request.entries.is_empty()
+            || last != self.received
+            || request.leader_commit > self.committed;
 
         self.vote = Some(request.vote);
-        self.received = message::last_log_id(&request);
-        self.announced = self.announced.max(announced);
+        self.received = last;
+        self.announced = self.announced.max(announced.durable);
         self.committed = self.committed.max(request.leader_commit);
-        (!only_announces).then_some(request)
+        self.unapplied.announce(announced.last().max(request.leader_commit).min(last));
+        is_news.then_some(request)
     }
 
     /// Advances `committed` as far as possible. Returns whether it has changed.

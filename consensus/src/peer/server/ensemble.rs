@@ -3,6 +3,7 @@
 use proto::MemberId;
 use std::num::NonZeroU64;
 
+use futures_util::stream::BoxStream;
 use openraft::async_runtime::WatchReceiver;
 use proto::peer;
 use proto::peer::ensemble_server::Ensemble;
@@ -20,6 +21,8 @@ use crate::state::digest::Marker;
 
 #[tonic::async_trait]
 impl Ensemble for PeerService {
+    type ReadIndexesStream = BoxStream<'static, Result<peer::ReadIndexReply, Status>>;
+
     async fn forward(
         &self,
         request: Request<Streaming<peer::Proposals>>,
@@ -65,12 +68,17 @@ impl Ensemble for PeerService {
 
     async fn read_index(
         &self,
-        _request: Request<peer::ReadIndexRequest>,
+        request: Request<peer::ReadIndexRequest>,
     ) -> Result<Response<peer::ReadIndexReply>, Status> {
-        match self.parts.node.election.confirm_leadership(&self.parts.node.raft).await {
-            Ok(index) => Ok(Response::new(peer::ReadIndexReply { index })),
-            Err(unconfirmed) => Err(Status::failed_precondition(unconfirmed.to_string())),
-        }
+        let fence = self.identity_check.fence(&request)?;
+        self.answer_read_index(&fence, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn read_indexes(
+        &self,
+        request: Request<Streaming<peer::ReadIndexRequest>>,
+    ) -> Result<Response<Self::ReadIndexesStream>, Status> {
+        self.answer_read_indexes(request).map(Response::new)
     }
 
     /// Reports this member's readiness. Peers also use this call as a ping.

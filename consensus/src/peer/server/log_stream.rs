@@ -28,9 +28,9 @@ use crate::peer::append_pipeline::append_all;
 use crate::peer::coalesce::{coalesce, skip_repeated};
 use crate::peer::divergence_check::DivergenceCheck;
 use crate::peer::identity::caller_id;
-use crate::peer::message;
+use crate::peer::message::{self, AnnouncedEntries};
 use crate::raft::convert;
-use crate::raft::types::{LogId, TypeConfig};
+use crate::raft::types::TypeConfig;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
@@ -64,8 +64,7 @@ impl PeerService {
         let requests = self.clone().admit_until_error(call.clone(), request.into_inner());
         let requests = requests.take_until(self.stopping.clone().cancelled_owned());
 
-        let Election { early_commit, log, .. } = &self.parts.node.election;
-        let committer = EarlyCommitter::new(early_commit.clone(), fence.clone(), log.watch_durable());
+        let committer = EarlyCommitter::new(&self.parts.node.election, fence.clone());
         let results = append_all(self.parts.node.raft.clone(), coalesce(committer.commit_in(requests)));
 
         let service = self.clone();
@@ -103,7 +102,7 @@ impl PeerService {
         self,
         call: Arc<AppendCall>,
         requests: Streaming<AppendRequest>,
-    ) -> impl Stream<Item = (AppendEntriesRequest<TypeConfig>, Option<LogId>)> + Send {
+    ) -> impl Stream<Item = (AppendEntriesRequest<TypeConfig>, AnnouncedEntries)> + Send {
         requests.scan((), move |(), request| {
             match request.and_then(|request| self.admit_streamed(&call, request)) {
                 Ok(request) => ready(Some(request)),
@@ -119,7 +118,7 @@ impl PeerService {
         &self,
         call: &AppendCall,
         request: AppendRequest,
-    ) -> Result<(AppendEntriesRequest<TypeConfig>, Option<LogId>), Status> {
+    ) -> Result<(AppendEntriesRequest<TypeConfig>, AnnouncedEntries), Status> {
         if call.abstains {
             self.check_may_follow(request.knows_abstention)?;
             call.term.get_or_init(|| request.vote.map_or(0, |vote| vote.term));
@@ -128,7 +127,10 @@ impl PeerService {
         // This is checked for each request, because the call may have begun before either side knew
         // its cluster id.
         self.identity_check.check_cluster_id(call.leader, ClusterId::new(request.cluster))?;
-        let announced = request.durable.map(convert::decode_log_id);
+        let announced = AnnouncedEntries {
+            durable: request.durable.map(convert::decode_log_id),
+            hint: request.hint.map(convert::decode_log_id),
+        };
         Ok((self.admit_append(request)?, announced))
     }
 

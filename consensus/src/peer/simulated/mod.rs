@@ -265,7 +265,7 @@ enum StreamKind {
     /// One after the other, and their size counts.
     Bulk,
     /// Many at a time, and so small that they pass every link, like single calls.
-    Heartbeats,
+    Urgent,
 }
 
 /// The connection was closed.

@@ -121,7 +121,7 @@ impl PeerConnection for SimConnection {
 fn stream_kind(call: &http::Uri) -> Option<StreamKind> {
     match call.path().rsplit('/').next()? {
         "Append" | "Forward" | "InstallSnapshot" => Some(StreamKind::Bulk),
-        "Heartbeats" => Some(StreamKind::Heartbeats),
+        "Heartbeats" | "ReadIndexes" => Some(StreamKind::Urgent),
         _ => None,
     }
 }

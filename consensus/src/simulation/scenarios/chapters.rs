@@ -5,7 +5,7 @@
 
 use super::{copies, newest_data, seeds};
 use crate::runtime::injected_bugs::Bug;
-use crate::simulation::{CACHE_BUGS, LEASE_BUGS, SESSION_BUGS, SESSION_CLOCK_BUGS};
+use crate::simulation::{CACHE_BUGS, LEASE_BUGS, LINEARIZABILITY_BUGS, SESSION_BUGS, SESSION_CLOCK_BUGS};
 
 scenarios![each_chapter_names_bugs_that_its_simulation_finds];
 
@@ -18,6 +18,8 @@ fn accepted_bugs(line: &str) -> Vec<Bug> {
         SESSION_CLOCK_BUGS.to_vec()
     } else if line.contains("SIMULATION=session_lease") {
         LEASE_BUGS.to_vec()
+    } else if line.contains("SIMULATION=linearizable") {
+        LINEARIZABILITY_BUGS.to_vec()
     } else if line.contains("SIMULATION=every_cache") {
         CACHE_BUGS.to_vec()
     } else if line.contains("make simulate-sessions") {

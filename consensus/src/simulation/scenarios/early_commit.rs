@@ -4,16 +4,12 @@
 //! its own fsync of an entry, and a follower that has also stored the entry commits it without
 //! waiting for the leader's commit notice.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::steps::{
-    all_votes_recovered, answer, connect, create, leader, others, propose_create, start_at_newest_level,
-    start_voters, with_defaults,
-};
-use crate::peer::simulated::NetworkFaults;
+use super::distant_members::{ROUND_TRIP, distant_voters, start};
+use super::steps::{answer, connect, create, others, propose_create, start_voters};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
@@ -21,32 +17,10 @@ use crate::simulation::run::runtime;
 scenarios![
     write_takes_one_round_trip_at_each_of_three_voters,
     write_takes_two_round_trips_at_a_follower_of_five_voters,
-    announcements_add_no_messages,
+    announcements_add_at_most_one_message,
     follower_waits_for_the_fsync_of_a_second_member,
     follower_with_a_hung_disk_hears_of_the_commit_at_once
 ];
-
-const ROUND_TRIP: Duration = Duration::from_millis(40);
-
-/// The time that an fsync takes.
-const FSYNC_MILLIS: u64 = 2;
-
-/// Creates voters with equal distances and disks.
-fn distant_voters(bug: Option<Bug>, voters: u64) -> Arc<SimCluster> {
-    let cluster = with_defaults(bug, voters);
-    cluster.network.set_faults(NetworkFaults { delay: 0..1, late: 0, lost: 0, duplicated: 0 });
-    cluster.network.pipeline_streams();
-    cluster.links().for_each(|(one, other)| cluster.network.set_round_trip(one, other, ROUND_TRIP));
-    (1..=voters).for_each(|member| cluster.log(member).set_write_millis(FSYNC_MILLIS..FSYNC_MILLIS + 1));
-    cluster
-}
-
-/// Starts the voters at the newest feature level. Returns the leader.
-async fn start(cluster: &Arc<SimCluster>) -> u64 {
-    let members = start_at_newest_level(cluster).await;
-    all_votes_recovered(cluster).await;
-    leader(cluster, &members).await
-}
 
 /// How many round trips the slowest of ten writes takes at this member.
 async fn round_trips_of_a_write(cluster: &SimCluster, member: u64) -> f64 {
@@ -106,9 +80,9 @@ async fn messages_for_a_write(cluster: &SimCluster, leader: u64) -> u64 {
     (after_writes - at_start - while_idle + WRITES / 2) / WRITES
 }
 
-/// Announcements replace commit notices, so a write must need no more messages with early commit
-/// than without it.
-fn announcements_add_no_messages() {
+/// Announcements replace commit notices. Only the follower whose acknowledgement comes second may
+/// receive both, because its disk could be slow.
+fn announcements_add_at_most_one_message() {
     // At the first feature level, no follower commits early.
     let with_notices = runtime().block_on(async {
         let cluster = distant_voters(None, 3);
@@ -121,7 +95,7 @@ fn announcements_add_no_messages() {
     });
 
     // For each follower there is an entry, an acknowledgement, and a notice or an announcement.
-    assert_eq!(with_announcements, 6);
+    assert!((6..=7).contains(&with_announcements), "{with_announcements}");
     assert!(with_notices >= 6, "{with_notices}");
 }
 

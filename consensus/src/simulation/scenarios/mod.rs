@@ -25,10 +25,12 @@ mod cluster_id;
 mod copies;
 mod disk_loss;
 mod distance;
+mod distant_members;
 mod early_commit;
 mod election;
 mod failed_disk;
 mod feature_level;
+mod fresh_reads;
 mod half_broken;
 mod idle;
 mod log_stream;
@@ -76,6 +78,7 @@ impl Scenario {
             election::SCENARIOS,
             failed_disk::SCENARIOS,
             feature_level::SCENARIOS,
+            fresh_reads::SCENARIOS,
             half_broken::SCENARIOS,
             idle::SCENARIOS,
             log_stream::SCENARIOS,

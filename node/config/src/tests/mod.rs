@@ -57,6 +57,7 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
         throttle,
         slow_sync_threshold,
         read_only_mode,
+        linearizable_reads,
         four_letter_words,
         admin,
         metrics,
@@ -113,6 +114,9 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
     }
     if read_only_mode {
         fact("read-only mode", &true);
+    }
+    if linearizable_reads {
+        fact("linearizable reads", &true);
     }
 
     fact("four-letter words", &four_letter_words);
@@ -364,6 +368,7 @@ fn reads_admin_server_and_metrics_addresses() {
     );
 
     check("corral.overlapSyncs=true", "overlaps syncs: true");
+    check("corral.linearizableReads=true", "linearizable reads: true");
     check("corral.inferDelivery=false", "infers delivery: false");
     check("corral.limitError=ThrottledOp", "limit error: ThrottledOp");
     check("corral.limitError=-7", "limit error: OperationTimeout");

@@ -72,7 +72,6 @@ mod listener;
 mod own_requests;
 mod pipeline;
 mod read;
-mod read_index;
 mod refusal_log;
 mod request_permits;
 mod revalidation;

@@ -2,8 +2,8 @@
 //!
 //! The operator may set two of ZooKeeper's limits, which [`RequestThrottle`] counts for the member:
 //!
-//! * **Requests in flight.** Each write, `sync` or removal of watches takes a permit. At the limit
-//!   the connection is *stalled*: it starts nothing, and asks again after a fixed time.
+//! * **Requests in flight.** Each write or removal of watches takes a permit. At the limit the
+//!   connection is *stalled*: it starts nothing, and asks again after a fixed time.
 //! * **Bytes of large requests.** They count from when the length of a frame arrives. A connection
 //!   that exceeds the limit is closed.
 
@@ -151,7 +151,7 @@ impl RequestPermits {
         self.retry_at = None;
     }
 
-    /// Acquires a permit for a write or a sync.
+    /// Acquires a permit for a write or a removal of watches.
     pub(super) fn acquire(&mut self) {
         if self.throttle.limits.requests.is_some() {
             self.throttle.in_flight.fetch_add(1, Relaxed);

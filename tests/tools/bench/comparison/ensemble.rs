@@ -40,6 +40,16 @@ pub(crate) fn options_for_clients(side: Side) -> EnsembleOptions {
     if server.is_apache() { options.with_jvm_flag("-XX:-UseDynamicNumberOfCompilerThreads") } else { options }
 }
 
+/// Sets the round trip between all members, if they are connected through relays.
+pub(crate) fn set_distance(ensemble: &Ensemble, round_trip: Duration) {
+    for from in ensemble.ids() {
+        ensemble
+            .ids()
+            .filter_map(|to| ensemble.relay(from, to))
+            .for_each(|relay| relay.set_round_trip(round_trip));
+    }
+}
+
 /// Waits until each of these members has applied all acknowledged writes.
 pub(crate) fn sync_members(servers: &[SocketAddr]) -> Result<()> {
     let mut group = ClientGroup::open(servers, servers.len())?;

@@ -4,8 +4,9 @@ use crate::scenarios::Figure;
 use crate::summary::Spread;
 
 /// Returns the name of a figure.
-pub(crate) fn figure_name(figure: Figure) -> &'static str {
-    match figure {
+pub(crate) fn figure_name(figure: Figure) -> String {
+    let name = match figure {
+        Figure::Stale(pair) => return pair.to_string(),
         Figure::Rate => "per second",
         Figure::P50Us => "p50",
         Figure::P99Us => "p99",
@@ -21,13 +22,14 @@ pub(crate) fn figure_name(figure: Figure) -> &'static str {
         Figure::P99Times => "p99, as a multiple of the undisturbed one",
         Figure::FollowerWriteUs => "write at a follower",
         Figure::LeaderWriteUs => "write at the leader",
-        Figure::StaleAtFollower => "stale reads at a follower",
-        Figure::StaleAtLeader => "stale reads at the leader",
+        Figure::FollowerSyncUs => "`sync` at a follower",
+        Figure::LeaderSyncUs => "`sync` at the leader",
         Figure::PauseMs => "median pause at the other members",
         Figure::LongestPauseMs => "longest pause at the other members",
         Figure::LeaderClientPauseMs => "median pause of the leader's client",
         Figure::Disconnects => "disconnects at the other members",
-    }
+    };
+    name.to_owned()
 }
 
 /// Formats a value with its unit.
@@ -41,13 +43,15 @@ pub(crate) fn format_value(figure: Figure, value: f64) -> String {
         Figure::LoadCpus => format!("{value:.2}"),
         Figure::Resident => mebibytes(value),
         Figure::ResidentPerZnode => format!("{value:.0} bytes"),
-        Figure::FollowerWriteUs | Figure::LeaderWriteUs => format_seconds(value / 1e6),
+        Figure::FollowerWriteUs | Figure::LeaderWriteUs | Figure::FollowerSyncUs | Figure::LeaderSyncUs => {
+            format_seconds(value / 1e6)
+        }
         Figure::RestartMs
         | Figure::ReconnectMs
         | Figure::PauseMs
         | Figure::LongestPauseMs
         | Figure::LeaderClientPauseMs => format_seconds(value / 1e3),
-        Figure::StaleAtFollower | Figure::StaleAtLeader => format!("{:.1} %", value * 100.0),
+        Figure::Stale(_) => format!("{:.1} %", value * 100.0),
         Figure::RateKept => format!("{:.0} %", value * 100.0),
         Figure::P99Times => format!("{value:.2}"),
     }

@@ -19,7 +19,8 @@ use crate::resource_usage::{largest_memory, total_cpu_s};
 use crate::results::{Measured, Side};
 use crate::scenarios::{Figure, Scenario, Workload};
 use crate::workloads::{
-    large_tree, leader_kills, many_sessions, many_watches, member_join, single_writes, slow_disk, tls,
+    large_tree, leader_kills, many_sessions, many_watches, member_join, single_writes, slow_disk,
+    stale_reads, tls,
 };
 use crate::{conntrack, ensemble, etcd, floor};
 
@@ -82,6 +83,7 @@ struct Layout {
     observers: usize,
     has_secure_port: bool,
     uses_relays: bool,
+    has_disk_faults: bool,
     /// Additional time of each fsync.
     delay: Duration,
 }
@@ -164,13 +166,22 @@ impl<'a> Series<'a> {
     }
 
     fn layout(&self) -> Layout {
-        let plain =
-            Layout { voters: 3, observers: 0, has_secure_port: false, uses_relays: false, delay: self.delay };
+        let plain = Layout {
+            voters: 3,
+            observers: 0,
+            has_secure_port: false,
+            uses_relays: false,
+            has_disk_faults: false,
+            delay: self.delay,
+        };
         match self.workload() {
             Workload::ManySessions { .. } => Layout { voters: many_sessions::MEMBERS, ..plain },
             Workload::FanoutWithObservers { observers, .. } => Layout { observers, ..plain },
             Workload::Tls(_) => Layout { has_secure_port: true, ..plain },
             Workload::SingleWrites { round_trip_ms: 1.. } => Layout { uses_relays: true, ..plain },
+            Workload::StaleReads { round_trip_ms } => {
+                Layout { observers: 1, uses_relays: round_trip_ms > 0, has_disk_faults: true, ..plain }
+            }
             _ => plain,
         }
     }
@@ -200,12 +211,17 @@ impl<'a> Series<'a> {
 
     fn start(&self, side: Side, environment: &mut Environment) -> Result<Ensemble> {
         let server = if side == Side::ZooKeeper { ServerKind::Apache39 } else { ServerKind::Corral };
-        let Layout { voters, observers, has_secure_port, uses_relays, delay } = self.layout();
+        let Layout { voters, observers, has_secure_port, uses_relays, has_disk_faults, delay } =
+            self.layout();
         let certificates = &self.shared.certificates;
 
         let mut options = ensemble::ensemble_options(server, voters + observers, delay);
         options.observers = observers;
         options.uses_relays = uses_relays;
+        options.has_disk_faults |= has_disk_faults;
+        if side != Side::ZooKeeper && matches!(self.workload(), Workload::LinearizableReads { .. }) {
+            options = options.with_config_line("corral.linearizableReads=true");
+        }
         if has_secure_port {
             options = tls::with_secure_port(options, certificates);
         }
@@ -238,6 +254,12 @@ impl<'a> Series<'a> {
             Workload::Tls(load) => tls::measure(ensemble, &self.shared.certificates, load, scale),
             Workload::SingleWrites { round_trip_ms } => {
                 single_writes::measure(ensemble, Duration::from_millis(round_trip_ms), scale)
+            }
+            Workload::StaleReads { round_trip_ms } => {
+                stale_reads::measure(ensemble, Duration::from_millis(round_trip_ms), scale)
+            }
+            Workload::LinearizableReads { connections, depth } => {
+                measure_workload(ensemble, scale.load("read", connections, depth), "get", "get")
             }
             Workload::LeaderKills { kills } => leader_kills::measure(ensemble, kills, scale),
             Workload::LargeTree { znodes } => large_tree::measure(ensemble, znodes, scale),

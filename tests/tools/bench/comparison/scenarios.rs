@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::workloads::stale_reads::Pair;
 use crate::workloads::tls::TlsLoad;
 
 /// A scenario. The command line and the results call it a row.
@@ -38,8 +39,12 @@ pub(crate) enum Workload {
     FanoutWithObservers { connections: u32, observers: usize },
     /// Clients that use TLS.
     Tls(TlsLoad),
-    /// One write at a time, with this round-trip time between the members.
+    /// One write or `sync` at a time, with this round-trip time between the members.
     SingleWrites { round_trip_ms: u64 },
+    /// Reads right after a write at another member, with this round-trip time between them.
+    StaleReads { round_trip_ms: u64 },
+    /// The workload `read`. Corral has `corral.linearizableReads`, and ZooKeeper may be stale.
+    LinearizableReads { connections: u32, depth: u32 },
     /// Pauses of writers when the leader is killed.
     LeaderKills { kills: usize },
     /// Memory of many znodes, and restart time of a member with them.
@@ -87,15 +92,18 @@ pub(crate) enum Figure {
     /// Mean time of a single write, in microseconds.
     FollowerWriteUs,
     LeaderWriteUs,
-    /// Fraction of the reads that miss the write which another member has just answered.
-    StaleAtFollower,
-    StaleAtLeader,
+    /// Mean time of a single `sync`, in microseconds.
+    FollowerSyncUs,
+    LeaderSyncUs,
     /// Times without an acknowledged write after a kill of the leader, in milliseconds.
     PauseMs,
     LongestPauseMs,
     LeaderClientPauseMs,
     /// Number of connections to the other members that broke.
     Disconnects,
+    /// Fraction of the reads that miss the write which another member has just answered.
+    #[serde(untagged)]
+    Stale(Pair),
 }
 
 /// Number of znodes in the scenarios with a large tree.
@@ -103,7 +111,7 @@ const TREE_ZNODES: u32 = 1_460_000;
 
 const SPEED: &[Figure] = &[Figure::Rate, Figure::P50Us, Figure::P99Us];
 const SINGLE_WRITES: &[Figure] =
-    &[Figure::FollowerWriteUs, Figure::LeaderWriteUs, Figure::StaleAtFollower, Figure::StaleAtLeader];
+    &[Figure::FollowerWriteUs, Figure::LeaderWriteUs, Figure::FollowerSyncUs, Figure::LeaderSyncUs];
 const FAILOVER: &[Figure] = &[Figure::Expired, Figure::ReconnectMs, Figure::Resident];
 
 /// A workload of `corral bench` whose CPU time is divided by the reported operation.
@@ -129,7 +137,7 @@ const fn fanout_workload(connections: u32) -> Workload {
 }
 
 /// All scenarios, in the order of the tables.
-pub(crate) const SCENARIOS: [Scenario; 26] = [
+pub(crate) const SCENARIOS: [Scenario; 31] = [
     Scenario {
         id: "set-1",
         description: "set, 1 client, one at a time",
@@ -249,6 +257,46 @@ pub(crate) const SCENARIOS: [Scenario; 26] = [
         figures: SINGLE_WRITES,
     },
     Scenario {
+        id: "stale-0",
+        description: "stale reads, members on loopback",
+        workload: Workload::StaleReads { round_trip_ms: 0 },
+        cpu_unit: "requests",
+        waits_for_syncs: true,
+        figures: &Pair::FIGURES,
+    },
+    Scenario {
+        id: "stale-2",
+        description: "stale reads, 2 ms between members",
+        workload: Workload::StaleReads { round_trip_ms: 2 },
+        cpu_unit: "requests",
+        waits_for_syncs: true,
+        figures: &Pair::FIGURES,
+    },
+    Scenario {
+        id: "stale-40",
+        description: "stale reads, 40 ms between members",
+        workload: Workload::StaleReads { round_trip_ms: 40 },
+        cpu_unit: "requests",
+        waits_for_syncs: true,
+        figures: &Pair::FIGURES,
+    },
+    Scenario {
+        id: "linearizable-32",
+        description: "get, 32 connections, one at a time, linearizable with Corral",
+        workload: Workload::LinearizableReads { connections: 32, depth: 1 },
+        cpu_unit: "requests",
+        waits_for_syncs: false,
+        figures: SPEED,
+    },
+    Scenario {
+        id: "linearizable-32x16",
+        description: "get, 32 connections, 16 in flight, linearizable with Corral",
+        workload: Workload::LinearizableReads { connections: 32, depth: 16 },
+        cpu_unit: "requests",
+        waits_for_syncs: false,
+        figures: SPEED,
+    },
+    Scenario {
         id: "tls-set-1",
         description: "TLS, set, 1 client, one at a time",
         workload: Workload::Tls(TlsLoad { is_write: true, connections: 1, depth: 1 }),
@@ -356,7 +404,11 @@ impl Scenario {
     pub(crate) fn measures_speed(&self) -> bool {
         match self.workload {
             Workload::Bench { workload, .. } => workload != "idle",
-            Workload::FanoutWithObservers { .. } | Workload::Tls(_) | Workload::SingleWrites { .. } => true,
+            Workload::FanoutWithObservers { .. }
+            | Workload::Tls(_)
+            | Workload::SingleWrites { .. }
+            | Workload::StaleReads { .. }
+            | Workload::LinearizableReads { .. } => true,
             _ => false,
         }
     }
@@ -377,7 +429,11 @@ impl Workload {
                 Self::MemberJoin { connections, depth, znodes: 20_000 }
             }
             Self::LeaderKills { .. } => Self::LeaderKills { kills: 1 },
-            Self::Tls(_) | Self::SingleWrites { .. } | Self::SlowDisk { .. } => self,
+            Self::Tls(_)
+            | Self::SingleWrites { .. }
+            | Self::StaleReads { .. }
+            | Self::LinearizableReads { .. }
+            | Self::SlowDisk { .. } => self,
         }
     }
 }

@@ -40,6 +40,12 @@ pub(super) const CONNECTIONS: Topic = Topic {
              mode](compatibility.md#read-only-mode)",
         ),
         row(
+            &["corral.linearizableReads"],
+            "`false`",
+            "whether each read at this member behaves as if its client had called `sync` first, and so \
+             is [never stale](../develop/guarantees.md#fresh-reads)",
+        ),
+        row(
             &["corral.inferDelivery"],
             "`true`",
             "whether a reconnected client is spared events that have evidently arrived. Set `false` \

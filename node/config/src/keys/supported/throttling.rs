@@ -23,7 +23,7 @@ pub(super) const REQUESTS: Topic = Topic {
         row(
             &["request_throttle_max_requests", "requestThrottleLimit"],
             "0",
-            "most writes and syncs in flight on the member; further requests wait. 0 for no limit, and \
+            "most writes in flight on the member; further requests wait. 0 for no limit, and \
              the keys below then have no effect",
         ),
         row(

@@ -1,6 +1,6 @@
-//! Tracks the asynchronous work of a connection's requests: read indexes and SASL token checks.
+//! Tracks the asynchronous work of a connection's requests: barriers and SASL token checks.
 //!
-//! A `sync` waits for a read index, and a login for the check of its token. The connection itself
+//! A read may wait at a barrier, and a login for the check of its token. The connection itself
 //! never waits, so it keeps these futures here, and polls them in each *pass* of its loop.
 
 use std::task::{Context, Poll};
@@ -9,15 +9,14 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::Connection;
+use super::barriers::Barriers;
 use crate::client::authenticate::{SaslOutcome, check_sasl_token};
-use crate::client::read_index::read_index;
 use node_security::auth::SaslExchange;
 
 /// The unfinished calls of one connection. Writes are not among them, because apply answers those.
 #[derive(Default)]
 pub(super) struct Calls<'a> {
-    /// Completes when this member has applied everything that was committed at the call.
-    read_index: Option<BoxFuture<'a, ()>>,
+    pub(super) barriers: Barriers,
     /// The check of a SASL token. It holds the client's exchange meanwhile.
     token_check: Option<BoxFuture<'a, (SaslExchange, SaslOutcome)>>,
     /// The number of passes spent so far on preparing a long list of children for the next read.
@@ -25,11 +24,6 @@ pub(super) struct Calls<'a> {
 }
 
 impl Connection<'_> {
-    /// Requests a read index.
-    pub(super) fn request_read_index(&mut self) {
-        self.calls.read_index = Some(Box::pin(read_index(&self.context.consensus)));
-    }
-
     /// Begins the check of a SASL token.
     pub(super) fn check_token(&mut self, token: Bytes) {
         let peer = self.client.address.clone();
@@ -40,8 +34,8 @@ impl Connection<'_> {
     /// Hands the results of finished calls to the pipeline. Returns whether there were any.
     pub(super) fn poll_calls(&mut self, cx: &mut Context<'_>) -> bool {
         let mut has_result = false;
-        if take_result(&mut self.calls.read_index, cx).is_some() {
-            self.pipeline.read_index_confirmed();
+        if let Some(barrier) = self.calls.barriers.poll(cx) {
+            self.pipeline.release_up_to(barrier);
             has_result = true;
         }
         if let Some((exchange, outcome)) = take_result(&mut self.calls.token_check, cx) {

@@ -94,7 +94,9 @@ impl Connection<'_> {
             (Deadline::MemoryWait, _) => self.liveness.memory_wait_ends_at(),
             (Deadline::Touch, _) => self.liveness.touch_at(),
             (Deadline::SlowWrite, _)
-                if self.pipeline.in_flight_count() == 0 && !self.awaits_added_watch() =>
+                if self.pipeline.in_flight_count() == 0
+                    && self.calls.barriers.is_empty()
+                    && !self.awaits_added_watch() =>
             {
                 None
             }

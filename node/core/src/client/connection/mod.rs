@@ -17,7 +17,7 @@
 //! * [`deadlines`] has all timeouts and timers.
 //! * [`inbox`] buffers the received bytes, and admits them to the pools for requests and uploads.
 //! * [`requests`] decodes and starts requests. [`admission`] first admits each write to the log
-//!   pool, and each read to the reply pool.
+//!   pool, and each read to the reply pool. [`barriers`] holds back the reads that would be stale.
 //! * [`deliveries`] encodes the mailbox, and [`replay`] the missed events in it. [`live_events`]
 //!   merges the events of persistent watches into that order.
 //! * [`tls_records`] gives each packet of the outbox its own records, if the client uses TLS.
@@ -30,6 +30,7 @@
 //! apply has ended, and a ping does not need the replica.
 
 mod admission;
+mod barriers;
 mod calls;
 mod deadlines;
 mod deliveries;

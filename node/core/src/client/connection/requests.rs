@@ -77,6 +77,8 @@ impl Connection<'_> {
             Dialect::Keeper { request_bytes_max, .. } => request_bytes_max,
         };
 
+        // All frames have arrived by now, so they can share one read index.
+        let mut read_index = None;
         while self.pipeline.has_capacity() {
             if let Some(bytes) = frame::next_length(&self.inbox.buffer) {
                 self.permits.acquire_large(bytes, &self.context.metrics)?;
@@ -99,7 +101,15 @@ impl Connection<'_> {
                 Ok(Request::SetWatches(_)) => {}
                 _ => self.awaited_replies += 1,
             }
+
+            // A client in read-only mode has asked for answers without a quorum.
+            let barrier = request.as_ref().ok().filter(|_| !self.session.read_only).and_then(|request| {
+                self.calls.barriers.add_for(self.context, self.client.session, request, &mut read_index)
+            });
             self.pipeline.push(xid, request, bytes, stats::RequestInfo { arrived: now.into_std(), op });
+            if let Some(barrier) = barrier {
+                self.pipeline.hold_last(barrier);
+            }
 
             // Only the port for ClickHouse Keeper's protocol accepts a frame of this size.
             if bytes > bytes_max && op != OpCode::MultiRead.to_wire() {
@@ -162,10 +172,6 @@ impl Connection<'_> {
                         self.context.recorder.stages.add(WriteStage::Connection, waited);
                     }
                     self.propose(seq, op, body);
-                }
-                Some(Step::ReadIndex) => {
-                    self.permits.acquire();
-                    self.request_read_index();
                 }
                 Some(Step::ReplicateRemovals(removals)) => {
                     self.permits.acquire();

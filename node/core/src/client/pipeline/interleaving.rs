@@ -13,7 +13,7 @@ use proto::Seq;
 use proto::limits::{INTERLEAVED_READS_MAX, INTERLEAVED_REPLY_BYTES_MAX};
 use proto::request::Read;
 
-use super::{LocalRequest, Pipeline, Progress, QueuedRequest, RequestInfo, RequestKind};
+use super::{LocalRequest, Pipeline, QueuedRequest, RequestInfo, RequestKind};
 
 /// A read that apply answers.
 #[derive(Debug)]
@@ -48,10 +48,7 @@ impl<N: Copy> Pipeline<N> {
 
         let room = INTERLEAVED_READS_MAX - self.interleaved.len();
         let count = self.queued.iter().take(room).take_while(|queued| queued.kind.may_be_passed()).count();
-        let is_next_waiting = matches!(
-            self.queued.get(count)?.kind,
-            RequestKind::Write(..) | RequestKind::Sync(_, Progress::Needed)
-        );
+        let is_next_waiting = matches!(self.queued.get(count)?.kind, RequestKind::Write(..));
         (count > 0 && is_next_waiting).then_some(count)
     }
 

@@ -13,7 +13,7 @@ pub(crate) enum LocalRequest {
     Read(Read),
     /// A read of a fact about this server, with its answer.
     Fact(Bytes),
-    /// A sync whose read index is confirmed. Carries its path.
+    /// A sync, which is answered once its read index is applied. Carries its path.
     Synced(Option<Text>),
     /// A ping.
     Ping,

@@ -4,6 +4,7 @@
 //! * A write may be proposed while earlier writes are in flight, because the log keeps their order.
 //! * Every other request reads this member's state. It waits until all requests before it are
 //!   answered, and later writes wait for it.
+//! * A read or a `sync` may also be *held* at a barrier, until the replica is fresh enough for it.
 //! * Writes need not wait for most of them, because apply can answer them: see [`interleaving`].
 //! * Requests after a `reconfig` wait for its reply, which comes later than its log entry.
 //! * Requests after a write to quotas or a recursive removal wait for its reply too. Such a write
@@ -44,8 +45,6 @@ pub(crate) enum Step {
         /// The encoded request, as the client sent it.
         body: Bytes,
     },
-    /// Request a read index, and call [`Pipeline::read_index_confirmed`] when it is confirmed.
-    ReadIndex,
     /// Replicate the removal of these watches, and call [`Pipeline::removals_applied`] when it is
     /// applied.
     ReplicateRemovals(Vec<(Text, WatcherType)>),
@@ -95,8 +94,6 @@ pub(crate) struct Pipeline<N> {
     large_threshold: usize,
     /// The sequence number of the next write.
     next_seq: Seq,
-    /// Whether a `sync` is waiting for its read index.
-    read_index_in_flight: bool,
     /// A write in flight that blocks all later requests: a `reconfig`, whose reply would come after
     /// those of later writes, or a write that may walk a subtree.
     blocking_write: Option<Seq>,
@@ -122,7 +119,6 @@ impl<N: Copy> Pipeline<N> {
             large_bytes: 0,
             large_threshold,
             next_seq: Seq::new(1),
-            read_index_in_flight: false,
             blocking_write: None,
             reconfig_started: false,
             removals_in_flight: false,
@@ -146,9 +142,9 @@ impl<N: Copy> Pipeline<N> {
         self.in_flight.len() + self.interleaved.len() + self.queued.len()
     }
 
-    /// Returns the number of writes, syncs and watch removals in flight.
+    /// Returns the number of writes and watch removals in flight.
     pub(crate) fn in_flight_count(&self) -> usize {
-        self.in_flight.len() + usize::from(self.read_index_in_flight) + usize::from(self.removals_in_flight)
+        self.in_flight.len() + usize::from(self.removals_in_flight)
     }
 
     /// Returns the number of writes in flight.
@@ -248,7 +244,8 @@ impl<N: Copy> Pipeline<N> {
                 self.closing = op == OpCode::CloseSession;
                 RequestKind::Write(op, body)
             }
-            Ok(Request::Sync(path)) => RequestKind::Sync(path, Progress::Needed),
+            // It stays held until the caller names its barrier.
+            Ok(Request::Sync(path)) => RequestKind::Held(LocalRequest::Synced(path), u64::MAX),
             Ok(Request::Read(read)) => RequestKind::Local(LocalRequest::Read(read)),
             Ok(Request::Fact(data)) => RequestKind::Local(LocalRequest::Fact(data)),
             Ok(Request::Ping) => RequestKind::Local(LocalRequest::Ping),
@@ -282,16 +279,6 @@ impl<N: Copy> Pipeline<N> {
             RequestKind::Write(..) if self.blocking_write.is_some() => None,
             RequestKind::Write(..) => self.start_write(),
             RequestKind::Token(token) => token.take().map(Step::CheckToken),
-            RequestKind::Sync(_, Progress::Needed) if !self.read_index_in_flight => {
-                // One read index serves all syncs that are queued when it starts.
-                for queued in &mut self.queued {
-                    if let RequestKind::Sync(_, progress) = &mut queued.kind {
-                        *progress = Progress::InFlight;
-                    }
-                }
-                self.read_index_in_flight = true;
-                Some(Step::ReadIndex)
-            }
             RequestKind::Removal(_, _, Progress::Needed) => {
                 // An interleaved read may still set the watch. Before a write, apply removes it.
                 let must_wait = self.blocking_write.is_some()
@@ -299,11 +286,10 @@ impl<N: Copy> Pipeline<N> {
                     || self.reads_before_write().is_some();
                 if must_wait { None } else { Some(self.start_removals()) }
             }
-            RequestKind::Sync(_, Progress::Needed | Progress::InFlight)
-            | RequestKind::Removal(_, _, Progress::InFlight) => None,
-            RequestKind::Sync(_, Progress::Done)
-            | RequestKind::Removal(_, _, Progress::Done)
-            | RequestKind::Local(_) => is_idle.then_some(Step::AnswerLocal),
+            RequestKind::Held(..) | RequestKind::Removal(_, _, Progress::InFlight) => None,
+            RequestKind::Removal(_, _, Progress::Done) | RequestKind::Local(_) => {
+                is_idle.then_some(Step::AnswerLocal)
+            }
         }
     }
 
@@ -342,11 +328,9 @@ impl<N: Copy> Pipeline<N> {
     /// Takes the next local request, if it can be answered now. It counts as answered afterwards.
     pub(crate) fn take_local_request(&mut self) -> Option<(RequestInfo<N>, LocalRequest)> {
         let is_answerable = match &self.queued.front()?.kind {
-            RequestKind::Local(_)
-            | RequestKind::Sync(_, Progress::Done)
-            | RequestKind::Removal(_, _, Progress::Done) => self.is_idle(),
+            RequestKind::Local(_) | RequestKind::Removal(_, _, Progress::Done) => self.is_idle(),
             RequestKind::Write(..)
-            | RequestKind::Sync(..)
+            | RequestKind::Held(..)
             | RequestKind::Removal(..)
             | RequestKind::Token(_) => false,
         };
@@ -387,12 +371,23 @@ impl<N: Copy> Pipeline<N> {
         self.in_flight.front().map(|write| write.seq)
     }
 
-    /// Records that the read index is confirmed.
-    pub(crate) fn read_index_confirmed(&mut self) {
-        self.read_index_in_flight = false;
+    /// Holds the read or `sync` that was just queued, until the barrier with this number opens.
+    pub(crate) fn hold_last(&mut self, barrier: u64) {
+        if let Some(last) = self.queued.back_mut()
+            && let RequestKind::Local(request @ LocalRequest::Read(_)) | RequestKind::Held(request, _) =
+                &mut last.kind
+        {
+            last.kind = RequestKind::Held(std::mem::replace(request, LocalRequest::Ping), barrier);
+        }
+    }
+
+    /// Records that the barriers up to this number have opened.
+    pub(crate) fn release_up_to(&mut self, opened: u64) {
         for queued in &mut self.queued {
-            if let RequestKind::Sync(_, progress @ Progress::InFlight) = &mut queued.kind {
-                *progress = Progress::Done;
+            if let RequestKind::Held(request, barrier) = &mut queued.kind
+                && *barrier <= opened
+            {
+                queued.kind = RequestKind::Local(std::mem::replace(request, LocalRequest::Ping));
             }
         }
     }

@@ -25,8 +25,8 @@ impl<N> QueuedRequest<N> {
 pub(super) enum RequestKind {
     /// A write with its unparsed body. It needs the log.
     Write(OpCode, Bytes),
-    /// A `sync` with its path. It needs a read index.
-    Sync(Option<Text>, Progress),
+    /// A read or a `sync` that waits at the barrier with this number.
+    Held(LocalRequest, u64),
     /// Removes a watch. The client relies on the removal on every member, so it is replicated
     /// before the reply.
     Removal(Text, WatcherType, Progress),
@@ -45,7 +45,7 @@ impl RequestKind {
             Self::Local(request) => {
                 !matches!(request, Auth(_) | Sasl(_) | SetWatches(_) | Close | Forbidden(_))
             }
-            Self::Sync(_, Progress::Done) | Self::Removal(_, _, Progress::Needed) => true,
+            Self::Removal(_, _, Progress::Needed) => true,
             _ => false,
         }
     }
@@ -54,9 +54,8 @@ impl RequestKind {
     pub(super) fn into_local(self) -> Option<LocalRequest> {
         match self {
             Self::Local(request) => Some(request),
-            Self::Sync(path, _) => Some(LocalRequest::Synced(path)),
             Self::Removal(path, kind, _) => Some(LocalRequest::FindWatches { path, kind, remove: true }),
-            Self::Write(..) | Self::Token(_) => None,
+            Self::Write(..) | Self::Token(_) | Self::Held(..) => None,
         }
     }
 
@@ -65,12 +64,12 @@ impl RequestKind {
     }
 }
 
-/// The progress of the replicated step that precedes a reply.
+/// The progress of the replicated removal of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     /// It has not started.
     Needed,
-    /// The read index is requested, or the removal is proposed.
+    /// It is proposed.
     InFlight,
     /// Only the reply is left.
     Done,

@@ -9,11 +9,12 @@ use super::*;
 /// * `w` a write, `q` a write to quotas, `m` a `reconfig`, `x` a `closeSession`;
 /// * `R` a read that apply can answer, with a reply of a third of the limit for such reads;
 /// * `r` a larger read, `s` a sync, `p` a ping, `a` credentials, `u` the removal of a watch;
+/// * `H` like `R`, but held at a barrier of its own, as each sync is;
 /// * `?` an unsupported operation, `!` a body that does not parse, `i` an operation reserved for
 ///   servers.
 ///
-/// These words are completions: `+N` of write N, `.` of an interleaved read, `|` of the read index,
-/// `:` of the replicated removals, `~` of the checks of the `reconfig`.
+/// These words are completions: `+N` of write N, `.` of an interleaved read, `|` of the next
+/// barrier, `:` of the replicated removals, `~` of the checks of the `reconfig`.
 ///
 /// The result has one line for each word, with the steps that it allowed. `answer N` and
 /// `answered N` name a request, and `propose N` a write, each by its own count. `2 after 1` hands
@@ -25,6 +26,8 @@ fn run(script: &str) -> String {
 
 fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
     let mut xid = 0;
+    let mut barriers = 0;
+    let mut opened = 0;
     let mut lines = Vec::new();
     for word in script.split_whitespace() {
         let request = match word {
@@ -35,7 +38,7 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
             }
             "x" => Some(Ok(Request::Write(OpCode::CloseSession, Bytes::new()))),
             "r" => Some(Ok(Request::Read(Read::GetAcl { path: "/".into() }))),
-            "R" => Some(Ok(Request::Read(Read::GetData { path: "/".into(), watch: true }))),
+            "R" | "H" => Some(Ok(Request::Read(Read::GetData { path: "/".into(), watch: true }))),
             "s" => Some(Ok(Request::Sync(Some("/".into())))),
             "p" => Some(Ok(Request::Ping)),
             "a" => Some(Ok(Request::Auth(Auth { scheme: "ip".into(), credentials: Bytes::new() }))),
@@ -55,13 +58,20 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
             (Some(request), _) => {
                 xid += 1;
                 pipeline.push(Xid::new(xid), request, 1, ());
+                if matches!(word, "s" | "H") {
+                    barriers += 1;
+                    pipeline.hold_last(barriers);
+                }
             }
             (None, Some(seq)) => match pipeline.complete_write(Seq::new(seq.parse().unwrap())) {
                 Some(info) => steps.push(format!("answered {}", info.xid)),
                 None => steps.push("out of order".to_owned()),
             },
             (None, None) => match word {
-                "|" => pipeline.read_index_confirmed(),
+                "|" => {
+                    opened += 1;
+                    pipeline.release_up_to(opened);
+                }
                 "." => steps.push(format!("answered {}", pipeline.complete_read().unwrap().0.xid)),
                 "~" => pipeline.reconfig_started(),
                 _ => {
@@ -78,7 +88,6 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
             match step {
                 Step::CheckToken(_) => pipeline.token_checked(None),
                 Step::Propose { seq, op, .. } => steps.push(format!("propose {seq} {op:?}")),
-                Step::ReadIndex => steps.push("read index".to_owned()),
                 Step::ReplicateRemovals(removals) => steps.push(format!("removals {}", removals.len())),
                 Step::AnswerLocal => {
                     let (info, request) = pipeline.take_local_request().expect("a request can be answered");
@@ -163,14 +172,14 @@ fn writes_pass_reads_that_apply_answers() {
 
 #[test]
 fn writes_pass_pings_removals_rejections_and_confirmed_syncs() {
-    for script in ["w p w", "w ! w", "w R u w", "w s w |", "w R s w |"] {
+    for script in ["w p w", "w ! w", "w R u w", "w s w |", "w R s w |", "w H w |"] {
         assert!(run(script).contains("propose 2"), "{script}");
     }
 }
 
 #[test]
 fn writes_pass_no_other_request() {
-    for barrier in ["r", "a", "s", "R a", "R R R R"] {
+    for barrier in ["r", "a", "s", "H", "R a", "R R R R"] {
         assert!(!run(&format!("w {barrier} w")).contains("propose 2"), "{barrier}");
     }
     for blocking in ["q", "m"] {
@@ -284,7 +293,7 @@ fn writes_wait_for_earlier_reads() {
 fn later_requests_wait_for_the_read_index_of_a_sync() {
     check(
         "s r w | +1",
-        "s: read index
+        "s:
          r:
          w:
          |: synced 1, answer 2, propose 1 SetData
@@ -293,28 +302,26 @@ fn later_requests_wait_for_the_read_index_of_a_sync() {
 }
 
 #[test]
-fn sync_requests_its_read_index_while_writes_are_in_flight() {
+fn sync_waits_for_its_barrier_and_for_the_writes_before_it() {
     check(
         "w s | +1",
         "w: propose 1 SetData
-         s: read index
+         s:
          |:
          +1: answered 1, synced 2",
     );
 }
 
 #[test]
-fn queued_syncs_share_a_read_index() {
+fn barrier_releases_no_later_read() {
     check(
-        "w r s s +1 s | |",
-        "w: propose 1 SetData
-         r:
-         s:
-         s:
-         +1: answered 1, answer 2, read index
-         s:
-         |: synced 3, synced 4, read index
-         |: synced 5",
+        "r H p H | |",
+        "r: answer 1
+         H:
+         p:
+         H:
+         |: answer 2, answer 3
+         |: answer 4",
     );
 }
 
@@ -356,7 +363,7 @@ fn removal_and_sync_wait_independently() {
         "u: removals 1
          s:
          |:
-         :: removed 1, read index",
+         :: removed 1, synced 2",
     );
 }
 

@@ -7,4 +7,5 @@ pub(crate) mod many_watches;
 pub(crate) mod member_join;
 pub(crate) mod single_writes;
 pub(crate) mod slow_disk;
+pub(crate) mod stale_reads;
 pub(crate) mod tls;

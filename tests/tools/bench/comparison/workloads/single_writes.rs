@@ -1,7 +1,4 @@
-//! Measures a client that writes one value at a time, with near and distant members.
-//!
-//! It also counts *stale reads*: reads without `sync` that miss the write which another member has
-//! answered just before.
+//! Measures a client that sends one write or `sync` at a time, with near and distant members.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -24,24 +21,22 @@ pub(crate) fn measure(ensemble: &Ensemble, round_trip: Duration, scale: Scale) -
     let mut follower = ensemble.open(ensemble.follower());
 
     // Distant members would make too few writes to warm a JVM up.
-    repeat(scale.warmup, || is_stale(&mut leader, &mut follower) | is_stale(&mut follower, &mut leader));
+    let requests = [Op::set_data("/", &VALUE, -1), Op::sync("/")];
+    for op in &requests {
+        mean_time_us(&mut leader, op, scale.warmup / 4);
+        mean_time_us(&mut follower, op, scale.warmup / 4);
+    }
 
-    let set_round_trips = |time| {
-        if !round_trip.is_zero() {
-            for (one, other) in [(1, 2), (1, 3), (2, 3)] {
-                ensemble.set_round_trip(one, other, time);
-            }
-        }
-    };
+    let [write, sync] = &requests;
     let time = scale.seconds / 4;
-    set_round_trips(round_trip);
+    ensemble::set_distance(ensemble, round_trip);
     let figures = BTreeMap::from([
-        (Figure::FollowerWriteUs, write_time_us(&mut follower, time)),
-        (Figure::LeaderWriteUs, write_time_us(&mut leader, time)),
-        (Figure::StaleAtFollower, stale_share(&mut leader, &mut follower, time)),
-        (Figure::StaleAtLeader, stale_share(&mut follower, &mut leader, time)),
+        (Figure::FollowerWriteUs, mean_time_us(&mut follower, write, time)),
+        (Figure::LeaderWriteUs, mean_time_us(&mut leader, write, time)),
+        (Figure::FollowerSyncUs, mean_time_us(&mut follower, sync, time)),
+        (Figure::LeaderSyncUs, mean_time_us(&mut leader, sync, time)),
     ]);
-    set_round_trips(Duration::ZERO);
+    ensemble::set_distance(ensemble, Duration::ZERO);
 
     for mut client in [leader, follower] {
         client.call(&Op::close_session());
@@ -49,37 +44,13 @@ pub(crate) fn measure(ensemble: &Ensemble, round_trip: Duration, scale: Scale) -
     Ok(Measured::of(figures, ensemble::log_syncs(ensemble)?.since(before)))
 }
 
-/// Returns the mean time of a write, in microseconds.
-fn write_time_us(client: &mut Connection, time: Duration) -> f64 {
+/// Repeats a request for this time, at least once. Returns its mean time in microseconds.
+fn mean_time_us(client: &mut Connection, op: &Op, time: Duration) -> f64 {
     let started_at = Instant::now();
-    let writes = repeat(time, || write(client)).len();
-    started_at.elapsed().as_secs_f64() * 1e6 / writes as f64
-}
-
-/// Returns the fraction of the reads that are stale.
-fn stale_share(writer: &mut Connection, reader: &mut Connection, time: Duration) -> f64 {
-    let reads = repeat(time, || is_stale(writer, reader));
-    reads.iter().filter(|is_stale| **is_stale).count() as f64 / reads.len() as f64
-}
-
-/// Writes, and returns whether the next read has a lower zxid than that write.
-fn is_stale(writer: &mut Connection, reader: &mut Connection) -> bool {
-    write(writer) > reader.call(&Op::exists("/", false)).zxid
-}
-
-/// Returns the zxid of the write.
-fn write(client: &mut Connection) -> i64 {
-    let reply = client.call(&Op::set_data("/", &VALUE, -1));
-    assert_eq!(reply.err, 0, "a write has failed");
-    reply.zxid
-}
-
-/// Repeats a step for this time, at least once, and returns its results.
-fn repeat<T>(time: Duration, mut step: impl FnMut() -> T) -> Vec<T> {
-    let started_at = Instant::now();
-    let mut results = vec![step()];
-    while started_at.elapsed() < time {
-        results.push(step());
+    let mut count = 0_u32;
+    while count == 0 || started_at.elapsed() < time {
+        assert_eq!(client.call(op).err, 0, "a request has failed");
+        count += 1;
     }
-    results
+    started_at.elapsed().as_secs_f64() * 1e6 / f64::from(count)
 }
