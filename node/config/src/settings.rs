@@ -34,6 +34,8 @@ pub enum NoteKind {
     Ignored,
     /// The key is set more than once.
     Repeated,
+    /// Two different server lines have the same id, as after a copy that was only half edited.
+    RepeatedId,
     /// The key is unknown, and so possibly misspelled.
     Unknown,
     /// The effect may not be the one that the operator expects.
@@ -45,6 +47,15 @@ impl Note {
     pub(super) fn new(kind: NoteKind, key: &str, text: impl Into<String>) -> Self {
         Self { key: key.to_owned(), text: text.into(), kind }
     }
+}
+
+fn repeated_key(key: &str, earlier: &Property, later: &Property) -> Note {
+    if key.starts_with("server.") && earlier.value != later.value {
+        let text =
+            format!("`{}` and `{}` have this id, and only the last applies", earlier.value, later.value);
+        return Note::new(NoteKind::RepeatedId, &later.key, text);
+    }
+    Note::new(NoteKind::Repeated, &later.key, "set more than once; the last value applies")
 }
 
 /// The supported keys that are set, without the prefix `zookeeper.`.
@@ -98,9 +109,8 @@ impl Settings {
                 }
                 Some(KeySupport::Ignored(reason)) => settings.add_hint(&property.key, reason),
                 Some(KeySupport::Supported | KeySupport::Converted(_)) => {
-                    if settings.values.contains_key(&key) {
-                        let text = "set more than once; the last value applies";
-                        settings.add_note(Note::new(NoteKind::Repeated, &property.key, text));
+                    if let Some(earlier) = settings.values.get(&key) {
+                        settings.add_note(repeated_key(&key, earlier, &property));
                     }
                     settings.values.insert(key, property);
                 }

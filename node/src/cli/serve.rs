@@ -45,10 +45,14 @@ pub(super) fn run_migration(zoo_cfg: Option<&Path>, from: &Path, ignores_digest:
     run_member(zoo_cfg, Some(Source { zoo_cfg: from, ignores_digest }), false)
 }
 
-/// Runs the checks of a start, without opening data or ports. An unknown key is an error too.
+/// Runs the checks of a start, without opening data or ports. An unknown key is an error too, and
+/// so are two server lines with one id.
 pub(super) fn check(zoo_cfg: Option<&Path>) -> ExitCode {
     let checked = start_and_load(zoo_cfg).and_then(|LoadedConfig { config, notes }| {
-        match notes.iter().find(|note| note.kind == NoteKind::Unknown) {
+        match notes.iter().find(|note| matches!(note.kind, NoteKind::Unknown | NoteKind::RepeatedId)) {
+            Some(Note { key, text, kind: NoteKind::RepeatedId }) => {
+                Err(format!("`{key}` is set twice: {text}"))
+            }
             Some(Note { key, text, .. }) => Err(format!("`{key}` would be ignored: {text}")),
             None => Server::check(&config).map_err(|error| format!("{error:#}")),
         }
@@ -73,7 +77,9 @@ fn start_and_load(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, String> {
             NoteKind::Ignored => tracing::info!(key, reason, "configuration key has no effect"),
             NoteKind::Repeated => tracing::info!(key, "configuration key is {reason}"),
             NoteKind::Unknown => tracing::warn!(key, reason, "unknown configuration key ignored"),
-            NoteKind::Warning => tracing::warn!(key, reason, "check the configuration"),
+            NoteKind::Warning | NoteKind::RepeatedId => {
+                tracing::warn!(key, reason, "check the configuration");
+            }
         }
     }
     Ok(loaded)

@@ -60,7 +60,10 @@ impl Reloader {
                     consensus.reload(lines);
                 }
                 Err(error) if is_requested || !is_repeated => {
-                    warn!(error, "the edited configuration is invalid; the server lines stay as they were");
+                    warn!(
+                        error,
+                        "the edited configuration cannot be reloaded; the server lines stay as they were"
+                    );
                 }
                 _ => {}
             }
@@ -76,6 +79,13 @@ impl Reloader {
         if let Some(note) = unknown_keys(&loaded.notes).find(|note| !self.tolerated_keys.contains(&note.key))
         {
             return Err(format!("unknown key `{}`: correct it, and reload again", note.key));
+        }
+        if let Some(Note { key, text, .. }) =
+            loaded.notes.iter().find(|note| note.kind == NoteKind::RepeatedId)
+        {
+            return Err(format!(
+                "`{key}` is set twice: {text}. Give each member its own id, and reload again"
+            ));
         }
         if loaded.config.standalone != running.0.is_empty() {
             return Err("a change from or to a standalone server needs a restart".to_owned());

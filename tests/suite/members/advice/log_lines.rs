@@ -9,6 +9,30 @@ use crate::copies::{create, tree};
 use crate::starts::start_with;
 
 #[test]
+fn reload_takes_effect_once_a_copied_server_line_has_its_own_id() {
+    let mut ensemble = Ensemble::prepare(&options(3));
+    [1, 2].into_iter().for_each(|id| start_with(&mut ensemble, id, &[1, 2]));
+    create(&ensemble, 1, "/kept");
+    ensemble.start_member(3);
+    for id in [1, 2] {
+        edit(&ensemble, id, "#server.3=", "server.2= ");
+        let zoo_cfg = ensemble.directory(id).join("zoo.cfg");
+        let checked = run_corral(&["serve", "--check", zoo_cfg.to_str().unwrap()]);
+        assert!(!checked.status.success(), "{}", harness::output_text(&checked));
+
+        ensemble.reload(id);
+        ensemble.wait_for_line(id, &["`server.2` is set twice", "its own id"]);
+    }
+
+    for id in [1, 2] {
+        edit(&ensemble, id, "server.2= ", "server.3=");
+        ensemble.reload(id);
+    }
+
+    assert_repaired(&ensemble, &[3, 1, 2], &["kept"]);
+}
+
+#[test]
 fn reload_takes_effect_once_a_misspelled_key_is_corrected() {
     let mut ensemble = Ensemble::prepare(&options(3));
     [1, 2].into_iter().for_each(|id| start_with(&mut ensemble, id, &[1, 2]));
