@@ -466,6 +466,9 @@ pub struct RecallRequest {
     /// Whether the caller has its vote. Older builds call only while they recover it.
     #[prost(bool, tag = "3")]
     pub is_intact: bool,
+    /// Whether the caller only tries an address, and may go on using another one for the callee.
+    #[prost(bool, tag = "4")]
+    pub is_probe: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecallReply {

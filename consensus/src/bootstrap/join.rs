@@ -195,6 +195,7 @@ impl JoinTask {
             incarnation: own.disk.incarnation(own.id).0,
             cluster: calling.map_or(0, |cluster| cluster.get()),
             is_intact: own.disk.log.new_log.is_none(),
+            is_probe: false,
         };
 
         let must_ask_first = own.must_ask_first() && !own.has_leader;
@@ -312,8 +313,8 @@ pub(crate) fn report(not_ready_reason: &NotReadyReason, log_limiter: &LogLimiter
 
     match not_ready_reason {
         NotReadyReason::MajorityLost | NotReadyReason::OtherEnsemble(_) => {
-            error!("{not_ready_reason}. {}", not_ready_reason.remedy());
+            error!("this member is not ready: {not_ready_reason}. {}", not_ready_reason.remedy());
         }
-        _ => warn!("{not_ready_reason}. {}", not_ready_reason.remedy()),
+        _ => warn!("this member is not ready: {not_ready_reason}. {}", not_ready_reason.remedy()),
     }
 }

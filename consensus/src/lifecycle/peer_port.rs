@@ -82,7 +82,7 @@ impl MovingPort {
             let Some(address) = untried() else { continue };
 
             match network.listen(&tasks, &address, routes.clone()).await {
-                Ok(()) => info!(address, "listening for peers at the address that a reconfig has set"),
+                Ok(()) => info!(address, "listening for peers at the new address in its server line"),
                 Err(fault) => warn!(%fault, "a reconfig has given this member an address that it cannot use"),
             }
             tried.insert(address);

@@ -18,7 +18,9 @@ pub enum ChangeObstacle {
     #[error("the voters {0:?} are not in sync, and would be needed for the quorum")]
     VotersNotInSync(Vec<MemberId>),
     /// A voter's file lists these members, but the log overrules the files.
-    #[error("the server lines of a voter list {0}, but after a reconfig they no longer change the members")]
+    #[error(
+        "one voter's file has the members {0}, but after a reconfig the files no longer change the members"
+    )]
     Reconfigured(String),
     /// An observer at this address asks to be added with the id of another machine.
     #[error("the observer at {1} has the id {0}, which belongs to another address")]
@@ -28,12 +30,16 @@ pub enum ChangeObstacle {
 impl ChangeObstacle {
     /// What to do with a member that the ensemble waits for, but has never given a vote.
     pub const START_NEW_MEMBER: &str = "Start each new member with empty directories, or remove its server line and reload. Never start it \
-         with old data from before a forced new ensemble, because the old ensemble would take over.";
+         with old data from before a forced new ensemble, because the old ensemble would take over. If it is \
+         running, check the address in its server line.";
 
     /// What the operator can do, in complete sentences.
     pub const fn remedy(&self) -> &'static str {
         match self {
-            Self::FilesDiffer(_) => "Give all members the same server lines, and reload them.",
+            Self::FilesDiffer(_) => {
+                "Give all members that stay the same server lines, and reload them. They must be a majority of \
+                 the current voters, so start those that are down, and remove many voters in several steps."
+            }
             Self::TooFewVoters => "Put the server line of a second voter back, and reload.",
             Self::NewVotersNotInSync(_) => Self::START_NEW_MEMBER,
             Self::VotersNotInSync(_) => "Keep the other voters running, and start these with their own data.",

@@ -278,7 +278,8 @@ impl Peers {
     pub(crate) async fn log_state_at(&self, peer: MemberId, address: &str) -> Option<RecallReply> {
         let mut client =
             RecollectionClient::new(self.identify(peer, self.shared.network.connect(peer, address)?));
-        let call = client.recall(RecallRequest { is_intact: true, ..RecallRequest::default() });
+        let call =
+            client.recall(RecallRequest { is_intact: true, is_probe: true, ..RecallRequest::default() });
         Some(timeout(PEER_REPLY_TIMEOUT, call).await.ok()?.ok()?.into_inner())
     }
 

@@ -52,7 +52,7 @@ pub enum NotReadyReason {
     #[error("server.{0} has committed writes that it lacks, so it is waiting for a leader that has them")]
     NewerData(MemberId),
     /// The ensemble no longer lists it.
-    #[error("this member was removed from the ensemble")]
+    #[error("it was removed from the ensemble")]
     Removed,
     /// The ensemble does not list it yet.
     #[error("it has not been added to the ensemble yet")]
@@ -85,8 +85,9 @@ impl NotReadyReason {
                 "Check the addresses in the server lines, and that each member has its own volume: a start \
                  without it, or without server lines, creates a separate ensemble. If both are right, \
                  choose the data to keep: `corral inspect state DATA_DIR` shows that of a stopped member. \
-                 Stop each member with other data, move its directories `log` and `state` away, and start \
-                 it. If it stays down, restart the others."
+                 After a forced new ensemble, keep the data of the forced member. Stop each member whose \
+                 data you give up, move its directories `log` and `state` away, and start it. If it stays \
+                 down, restart the others."
             }
             Self::MajorityLost => {
                 "Stop all members. Then put the logs back and delete each `state/LOG_ID`, or run `corral \
@@ -112,7 +113,8 @@ impl NotReadyReason {
             Self::NotCalled => {
                 "Check its `myid`, and its address in `corral member list` and in the other files. Unlike in \
                  ZooKeeper, the leader must reach the peer port of an observer too. If it runs on a copy of a disk, \
-                 stop it."
+                 stop it. If it is the new host of a member that still runs, stop the old host once all other \
+                 voters are in sync."
             }
             Self::NoVote(_) => {
                 "Start all voters. If there is a leader, you can remove those that will not return; \

@@ -48,6 +48,8 @@ pub enum Bug {
     FileEditsIgnored,
     /// A member takes part in elections without comparing its first entry with those of the others.
     FirstEntryNotCompared,
+    /// An empty machine claims its id as soon as a peer has tried its address.
+    ProbeCountsAsCall,
     /// A process counts as a member, although that member's address leads to another one.
     CloneAdmitted,
     /// A follower that lacks the entry before an append request acknowledges it, also for requests

@@ -129,7 +129,7 @@ impl Status {
     /// The not-ready reason and its effect, phrased to follow "this member". `None` without effect.
     pub fn not_ready(&self) -> Option<(&'static str, &NotReadyReason)> {
         let effect = match self {
-            Self { excluded: true, .. } => "cannot join the ensemble",
+            Self { excluded: true, .. } => "cannot take part",
             Self { leader: None, .. } => "has no leader",
             Self { vote_recovered: false, .. } => "is recovering its vote",
             _ => return None,

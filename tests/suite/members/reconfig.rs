@@ -416,7 +416,7 @@ fn observer_is_added_and_promoted_and_two_other_members_are_removed() {
         run_member_command(&ensemble, through, &["remove", &removed.to_string()]);
         harness::wait::until("the removed member stopped serving", || {
             let answer = ensemble.four_letter(removed, "srvr").ok()?;
-            let has_logged = ensemble.log(removed).contains("this member was removed from the ensemble");
+            let has_logged = ensemble.log(removed).contains("it was removed from the ensemble");
             (has_logged && answer.contains("not currently serving")).then_some(())
         });
         ensemble.stop(removed);
@@ -447,6 +447,6 @@ fn each_new_observer_serves_before_its_reconfig_and_a_removed_one_stays_out() {
     }
 
     run_member_command(&ensemble, 1, &["remove", "4"]);
-    ensemble.wait_for_line(4, &["this member was removed from the ensemble"]);
+    ensemble.wait_for_line(4, &["it was removed from the ensemble"]);
     assert!(!harness::accepts_sessions(ensemble.address(4)));
 }

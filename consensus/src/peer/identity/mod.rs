@@ -179,12 +179,7 @@ impl IdentityCheck {
     /// Unlike [`Self::admit`], it accepts callers that know no cluster id, or have claimed no
     /// incarnation yet.
     pub(super) fn admit_ensemble<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        let from = caller_id(request)?;
-        let cluster = cluster_id_of(request.metadata())?;
-        if cluster.is_some() {
-            self.check_cluster_id(from, cluster)?;
-        }
-
+        let (from, cluster) = self.check_ensemble(request)?;
         self.own.processes.record_caller(from, cluster);
         self.check_feature_levels(from, request.metadata())?;
         self.own.processes.set_reachable();
@@ -194,6 +189,19 @@ impl IdentityCheck {
             self.own.processes.admits(from, process);
         }
         Ok(())
+    }
+
+    /// Rejects a caller that names another ensemble. Returns its id and its cluster id.
+    pub(super) fn check_ensemble<T>(
+        &self,
+        request: &Request<T>,
+    ) -> Result<(MemberId, Option<ClusterId>), Status> {
+        let from = caller_id(request)?;
+        let cluster = cluster_id_of(request.metadata())?;
+        if cluster.is_some() {
+            self.check_cluster_id(from, cluster)?;
+        }
+        Ok((from, cluster))
     }
 
     /// Checks protocol version and member ids. Returns the caller's id and cluster id.
@@ -219,7 +227,7 @@ impl IdentityCheck {
         // has just started or stopped leading, and counts the leader as reachable.
         if to != member {
             return Err(Status::not_found(format!(
-                "this is member {member}, not member {to}: check the `myid` of that host, and the peer \
+                "the host at that address is member {member}, not member {to}: check its `myid`, and the peer \
                  addresses"
             )));
         }

@@ -15,6 +15,8 @@ use crate::membership::incarnations::Incarnation;
 use crate::node::RaftNode;
 use crate::peer::identity::{caller_id, cluster_id_of};
 use crate::peer::log_state_reply;
+#[cfg(any(test, feature = "simulation"))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
 
 #[tonic::async_trait]
 impl Recollection for PeerService {
@@ -25,11 +27,18 @@ impl Recollection for PeerService {
         let PeerServiceParts { node, log, peers, .. } = &*self.parts;
         let RaftNode { raft, addresses, .. } = &**node;
         let from = caller_id(&request)?;
-        let admitted = self.identity_check.admit_ensemble(&request);
-        let claim = request.into_inner();
-        if admitted.is_ok() {
-            self.record_claim(from, &claim);
-        }
+        let claim = *request.get_ref();
+        let is_probe = claim.is_probe;
+        #[cfg(any(test, feature = "simulation"))]
+        let is_probe = is_probe && !is_injected(Bug::ProbeCountsAsCall);
+
+        // A call shows that this member's address leads here, and lets an empty machine claim the
+        // id. After a mere probe, that would lock out the machine that the peers still use.
+        let admitted = if is_probe {
+            self.identity_check.check_ensemble(&request).map(drop)
+        } else {
+            self.identity_check.admit_ensemble(&request).map(|()| self.record_claim(from, &claim))
+        };
 
         let reply = log_state_reply::describe(raft, log, peers, &addresses.lines().voters()).await;
         let reply = reply.ok_or_else(|| raft_stopped("Raft has stopped"))?;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machine::Machine;
+use proto::MemberId;
 use tokio::time::sleep;
 
 use super::steps::{
@@ -28,6 +29,7 @@ scenarios![
     replaced_machine_forms_no_quorum_when_it_returns,
     replaced_machine_commits_nothing_through_an_open_stream,
     machine_that_no_member_calls_replaces_none,
+    member_moves_to_an_empty_host_only_when_it_has_stopped,
     two_machines_with_one_id_lose_no_acknowledged_write
 ];
 
@@ -52,6 +54,39 @@ fn start_spare_as(cluster: &Arc<SimCluster>, id: u64) {
 
 fn serves(cluster: &SimCluster, machine: u64) -> bool {
     cluster.running(machine).is_some_and(|running| running.serves())
+}
+
+/// Gives the leader an empty new host in the files of the others, while it still runs. Returns
+/// whether it has kept serving with the same log. If so, the move is completed.
+async fn moving_member_is_left_alone(bug: Option<Bug>) -> bool {
+    let cluster = start_three(bug).await;
+    let moved = leader(&cluster, &[1, 2, 3]).await;
+    let (one, other) = others(moved);
+    let incarnation = || {
+        let peers = &cluster.running(one).unwrap().consensus.member.peers;
+        peers.identity().incarnations.of(MemberId::new(moved))
+    };
+    let before = incarnation();
+
+    let mut file = cluster.file(one);
+    file.get_mut(&moved).unwrap().host = SPARE;
+    [one, other, SPARE].into_iter().for_each(|machine| cluster.edit_file(machine, file.clone()));
+    start_spare_as(&cluster, moved);
+    cluster.reload(one).await;
+    cluster.reload(other).await;
+
+    sleep(OBSERVATION_TIME).await;
+    if incarnation() != before || !serves(&cluster, moved) {
+        return false;
+    }
+    cluster.crash(moved);
+    all_serve(&cluster, &[one, other, SPARE]).await;
+    true
+}
+
+fn member_moves_to_an_empty_host_only_when_it_has_stopped() {
+    assert!(runtime().block_on(moving_member_is_left_alone(None)));
+    assert!(!runtime().block_on(moving_member_is_left_alone(Some(Bug::ProbeCountsAsCall))));
 }
 
 /// Whether the old machine and a voter that still has its address form a second quorum.

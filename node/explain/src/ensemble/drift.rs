@@ -43,7 +43,8 @@ pub(super) fn find(roster: &Roster, shows_values: bool) -> [Drift<'_>; 5] {
             facts: unloaded
                 .map(|(id, _)| format!("Member {id} has not reloaded its server lines."))
                 .collect(),
-            advice: "Reload these members with SIGHUP. If one rejects its file, its log says why.",
+            advice: "Reload these members with SIGHUP. If one rejects its file, its log says why. A member that \
+                     you remove keeps its old file.",
         },
         Drift {
             clause: "edited keys wait for a restart",

@@ -166,6 +166,7 @@ fn margin(roster: &Roster) -> String {
     }
 
     match voters.iter().filter(is_up).count().saturating_sub(majority) {
+        0 if voters.iter().all(|id| is_up(&id)) => " If a voter fails, writes stop.".to_owned(),
         0 => " If one more voter fails, writes stop.".to_owned(),
         spare => format!(" {} can fail.", format::counted(spare, "voter")),
     }

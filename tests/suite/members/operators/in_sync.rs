@@ -52,6 +52,8 @@ fn returning_follower_is_counted_only_once_it_has_applied_the_log() {
     let leader = ensemble.wait_for_leader();
     let behind = ensemble.others(leader)[1];
     create(&ensemble, leader, "/busy");
+    // Otherwise the 1 below could be the stopped member, whose silence is not noticed yet.
+    ensemble.wait_for_metric(leader, "synced_followers", 2);
     ensemble.stop(behind);
     ensemble.wait_for_metric(leader, "synced_followers", 1);
     churn(ensemble.address(leader), 300);

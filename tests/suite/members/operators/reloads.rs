@@ -150,7 +150,7 @@ fn line_that_a_reconfig_has_made_ineffective_is_reported_and_added_by_command() 
     let all = [1, 2, 3, 4];
     start_with(&mut ensemble, 4, &all);
     THREE.into_iter().for_each(|id| reload_with(&mut ensemble, id, &all));
-    wait_for_status(&ensemble, 1, &["list 1,2,3,4, but after a reconfig", "corral member add LINE"]);
+    wait_for_status(&ensemble, 1, &["members 1,2,3,4, but after a reconfig", "corral member add LINE"]);
     add(&ensemble, 4);
     wait_for_members(&mut ensemble, &all);
 }

@@ -189,7 +189,7 @@ fn dead_host_is_replaced_by_a_reload_without_a_disconnect() {
 
     // The old host returns, and knows only the old voters.
     ensemble.start_member(3);
-    ensemble.wait_for_line(3, &["this member was removed"]);
+    ensemble.wait_for_line(3, &["it was removed"]);
     let status = ensemble.ask(3, &["status"]).to_string();
     assert!(!status.contains("writes stop"), "{status}");
 }

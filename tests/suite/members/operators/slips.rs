@@ -108,7 +108,7 @@ fn swapped_server_numbers_are_named() {
     }
 
     ensemble.ids().for_each(|id| ensemble.start_member(id));
-    wait_for_cause(&ensemble, 1, "this is member 3, not member 2");
+    wait_for_cause(&ensemble, 1, "is member 3, not member 2");
 }
 
 #[test]

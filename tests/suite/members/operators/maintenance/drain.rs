@@ -202,7 +202,7 @@ fn drain_relies_on_no_voter_that_is_drained_or_has_a_hung_disk() {
     ensemble.set_disk_fault(first, Some((DiskFault::Hang, "/data/log/")));
     create(&ensemble, leader, "/unsynced");
     wait::until("the status counted no spare voter", || {
-        ensemble.ask(leader, &["status"]).to_string().contains("If one more voter fails").then_some(())
+        ensemble.ask(leader, &["status"]).to_string().contains("voter fails, writes stop").then_some(())
     });
     assert!(!health(&ensemble, leader, Some("--in-sync=all")).0);
     expect(&ensemble, leader, &format!("drain {second}"), 3, "do not stop it");
