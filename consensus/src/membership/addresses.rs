@@ -58,6 +58,8 @@ struct KnownAddresses {
     edits: FileEdits,
     /// The old address of each peer that has not answered at its new one.
     kept: BTreeMap<MemberId, String>,
+    /// The lines that those peers have had before, with their client addresses.
+    kept_lines: ServerList,
 }
 
 impl KnownAddresses {
@@ -91,6 +93,9 @@ impl KnownAddresses {
         for &peer in self.logged.keys().filter(|id| **id != self.member) {
             if let Some(address) = self.new_address(peer) {
                 self.kept.entry(peer).or_insert(address);
+            }
+            if let Some(line) = self.edits.lines.0.get(&peer) {
+                self.kept_lines.0.entry(peer).or_insert_with(|| line.clone());
             }
         }
     }
@@ -199,6 +204,7 @@ impl PeerAddresses {
             }
             known.logged.contains_key(id) && known.new_address(*id).as_ref() != Some(old)
         });
+        known.kept_lines.0.retain(|id, _| kept.contains_key(id));
         known.kept = kept;
 
         let has_changed = (&known.logged, &known.edits, &known.kept) != (&before.0, &before.1, &before.2);
@@ -237,6 +243,10 @@ impl PeerAddresses {
             let Some(old) = known.kept.get(id) else { continue };
             let text = line.to_string().replacen(&line.address().host_and_port(), old, 1);
             *line = parse_node(&text).unwrap_or_else(|| line.clone());
+            if let Some(earlier) = known.kept_lines.0.get(id) {
+                line.client.clone_from(&earlier.client);
+                line.secure.clone_from(&earlier.secure);
+            }
         }
         edits.encode()
     }
@@ -381,6 +391,20 @@ mod tests {
         assert_eq!(addresses.address(OTHER).as_deref(), Some("b:1"));
         addresses.confirm(OTHER, "new:1");
         assert_eq!(addresses.address(OTHER).as_deref(), Some("new:1"));
+    }
+
+    #[test]
+    fn client_address_is_announced_only_with_the_peer_address_of_its_line() {
+        let lines = |host| ServerList::parse(&[format!("server.2={host}:1:99;{host}:2181")]);
+        let addresses = PeerAddresses::new(MemberId::new(1), lines("old"));
+        adopt_log(&addresses, &[(1, "a:1"), (2, "old:1")]);
+
+        for host in ["typo", "new"] {
+            addresses.reload(lines(host));
+            assert_eq!(addresses.edits_record().lines, lines("old").lines());
+        }
+        addresses.confirm(OTHER, "new:1");
+        assert_eq!(addresses.edits_record().lines, lines("new").lines());
     }
 
     #[test]
