@@ -218,6 +218,9 @@ impl<'a> Search<'a> {
                 }
             }
 
+            if let Some(read) = self.matching_read(current, &next) {
+                next = vec![read];
+            }
             for offset in next.into_iter().rev() {
                 let call = &self.calls[current.base + offset];
                 if call.invoked <= first_return
@@ -233,6 +236,24 @@ impl<'a> Search<'a> {
         }
 
         if exceeded_window { None } else { Some(false) }
+    }
+
+    /// One of the `pending` calls that changes nothing, and can be next. Executing it first loses
+    /// no order, and spares the search all orders of concurrent reads.
+    fn matching_read(&mut self, current: SearchState, pending: &[usize]) -> Option<usize> {
+        let calls = &self.calls[current.base..];
+        // Unanswered writes count too, because one that had to come first would be skipped.
+        let first_return = pending.iter().map(|offset| calls[*offset].returned).min()?;
+
+        pending.iter().copied().find(|offset| {
+            let call = &calls[*offset];
+            call.invoked <= first_return
+                && call
+                    .effects
+                    .iter()
+                    .all(|effect| matches!(effect.request, Request::GetData(_) | Request::Exists(_)))
+                && self.state_after(current.state, &call.effects).is_some()
+        })
     }
 
     /// Moves `base` past the calls that are executed, or that are optional and too old to execute.
