@@ -305,7 +305,7 @@ fn parse_millis(millis: &str) -> Option<u64> {
 }
 
 fn unknown_key(key: &str) -> Note {
-    let text = match keys::nearest(keys::unprefixed(key)) {
+    let text = match keys::nearest(keys::unprefixed(key)).or_else(|| keys::with_own_prefix(key)) {
         Some(nearest) => format!("did you mean `{nearest}`?"),
         None => "no known key has a similar name".to_owned(),
     };

@@ -68,7 +68,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
                 error.context("the server needs a client certificate that it trusts: set CORRAL_KEY_STORE")
             }
             // ZooKeeper's TLS port closes the connection without an alert.
-            false => error.context("no session: does the server have a leader, or need --tls?"),
+            false => error.context("no session, so the server has no leader or needs --tls"),
         })?;
 
         let Some(timeout_ms) = connect::read_connect_response(response.clone())? else { return Ok(None) };

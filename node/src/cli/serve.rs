@@ -136,6 +136,9 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
     if config.auth.skip_acl {
         tracing::warn!("skipACL=yes: access control is off, every client has all permissions");
     }
+    if config.linearizable_reads {
+        tracing::info!("reads at this member are linearizable");
+    }
     raise_file_limit();
     runtime.block_on(serve(config, zoo_cfg, supervision, in_memory, terminate, hangup, until_stdin_ends))
 }

@@ -142,6 +142,11 @@ pub(super) fn nearest(key: &str) -> Option<&'static str> {
         .map(|(_, name)| name)
 }
 
+/// The key of Corral that this one is, if `corral.` was left out.
+pub(super) fn with_own_prefix(key: &str) -> Option<&'static str> {
+    all().map(|(name, _)| name).find(|name| name.strip_prefix("corral.") == Some(key))
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

@@ -467,6 +467,10 @@ fn sync_delay_may_have_decimals() {
 fn unknown_keys_are_reported_and_unsupported_ones_rejected() {
     check("tickTmie=2000", "note on tickTmie: \"did you mean `tickTime`?\"");
     check("zookeeper.tickTmie=2", "note on zookeeper.tickTmie: \"did you mean `tickTime`?\"");
+    check(
+        "linearizableReads=true",
+        "note on linearizableReads: \"did you mean `corral.linearizableReads`?\"",
+    );
     check("foo=bar", "note on foo: \"no known key has a similar name\"");
     check("foo=bar\ntickTmie=2000", "tick: 3s");
     check(
