@@ -63,6 +63,7 @@ impl AppliedChanges {
         // The zxid of the last reply, and whether events have followed it.
         let mut seen = None;
         let mut has_later_events = false;
+        let mut has_connected = false;
 
         for observation in observations {
             match *observation {
@@ -74,6 +75,9 @@ impl AppliedChanges {
                     has_later_events = false;
                 }
                 Observation::EventReceived { .. } => has_later_events = true,
+                // Even the first request may have set a watch, and have had no reply.
+                Observation::Connected { last_zxid, .. } if has_connected => seen = seen.or(Some(last_zxid)),
+                Observation::Connected { .. } => has_connected = true,
                 _ => {}
             }
         }
