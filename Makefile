@@ -140,7 +140,7 @@ apache: server clients ## record the expected output of clients from ZooKeeper i
 		clients::zkcli the_c_client kazoos_own output_forms kinds_of_certificates
 
 test-packages: clients ## install everything that test-all needs
-	@$(NEED) image members proxies monitoring browser strace nextest
+	@$(NEED) image members proxies monitoring browser strace qemu nextest
 
 ##@ Long checks
 

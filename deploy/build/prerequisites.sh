@@ -112,6 +112,9 @@ for purpose in "$@"; do
         monitoring)
             need prometheus command -v promtool
             ;;
+        qemu)
+            need qemu-user command -v qemu-x86_64
+            ;;
         strace)
             need strace command -v strace
             ;;

@@ -20,7 +20,8 @@ RUN deploy/docker/context.sh
 FROM scratch AS drop-in
 COPY --from=build /corral/deploy/docker/context/files/ /
 # Where manifests for this and other images mount volumes. A new volume takes the directory's owner.
-COPY --from=build --chown=1000:1000 /corral/deploy/docker/context/volumes/ /
+# OpenShift runs a container as an arbitrary user of the group 0.
+COPY --from=build --chown=1000:0 /corral/deploy/docker/context/volumes/ /
 # Each `corral` that root starts continues as this user.
 ENV CORRAL_RUN_AS=1000
 VOLUME ["/data", "/datalog"]

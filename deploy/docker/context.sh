@@ -82,6 +82,7 @@ printf '%s\n' "root:x:0:" "corral:x:$user:" > "$files/etc/group"
 
 # The image's user must be able to read the files, whatever the umask on this host.
 chmod -R a+rX "$context"
+chmod -R g+w "$context/volumes"
 
 # Keep the Dockerfile's later stages, and let them copy from the context instead of the build stage.
 sed -e '/^FROM scratch/,$!d' -e 's|--from=build ||; s|/corral/deploy/docker/context/||' \

@@ -168,13 +168,11 @@ fn compiler() -> cc::Build {
     build.flags(["-w", "-fno-rtti", "-fvisibility=hidden", "-include", "cstdint"]);
     build.includes(["rocksdb", "rocksdb/include"]);
 
-    // Checksums are several times slower without the processor's CRC instructions. On Arm, RocksDB
-    // uses them only if it finds them at run time.
-    match env::var("CARGO_CFG_TARGET_ARCH").as_deref() {
-        Ok("x86_64") => build.flag("-march=x86-64-v2"),
-        Ok("aarch64") => build.flag("-march=armv8-a+crc+crypto"),
-        _ => &mut build,
-    };
+    // On Arm, RocksDB uses the processor's CRC instructions only if it finds them at run time. On
+    // x86-64 it would need them always, and the default CPU of QEMU lacks them.
+    if env::var("CARGO_CFG_TARGET_ARCH").is_ok_and(|architecture| architecture == "aarch64") {
+        build.flag("-march=armv8-a+crc+crypto");
+    }
 
     for name in MACROS {
         build.define(name, None);
