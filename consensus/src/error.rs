@@ -5,13 +5,14 @@ use std::fmt::Display;
 use std::io;
 
 use proto::MemberId;
+use rustix::io::Errno;
 
 /// A local failure that stops this member. Invalid requests are not faults.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
     /// A disk operation failed. It is retried only if the disk was full. After other errors the
     /// data on disk is undefined.
-    #[error("{doing}: {cause}")]
+    #[error("{doing}: {cause}{}", file_system_advice(&**cause))]
     Disk {
         /// The operation that failed.
         doing: String,
@@ -48,6 +49,18 @@ impl Fault {
     /// wrote it, so it is not damaged, and `corral recover` leaves it alone.
     pub(crate) fn newer_build(finding: impl Display) -> Self {
         Self::Other(format!("{finding}: written by a newer build. Start that build"))
+    }
+}
+
+/// Explains the errors with which a file system says that it lacks an operation.
+fn file_system_advice(cause: &(dyn Error + Send + Sync + 'static)) -> &'static str {
+    let errno = cause.downcast_ref::<io::Error>().and_then(Errno::from_io_error);
+    match errno {
+        Some(Errno::INVAL | Errno::NOLCK | Errno::OPNOTSUPP | Errno::NOSYS) => {
+            ". This file system does not support the operation. Corral needs file locks and the fsync of \
+             directories, which shared folders and NFS may lack: put `dataDir` and `dataLogDir` on a local disk"
+        }
+        _ => "",
     }
 }
 
@@ -100,4 +113,17 @@ pub enum LeaderRequestError {
     /// This member was the leader, and Raft rejected its entry for this reason.
     #[error("{0}")]
     NotAppended(String),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_operation_is_blamed_on_the_file_system() {
+        for (errno, is_blamed) in [(Errno::INVAL, true), (Errno::NOLCK, true), (Errno::IO, false)] {
+            let text = Fault::disk("fsync the directory /data", io::Error::from(errno)).to_string();
+            assert_eq!(text.contains("on a local disk"), is_blamed, "{text}");
+        }
+    }
 }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use machine::{Applied, Command, Machine, Record, RecordKey};
+use machine::{Applied, Command, Machine, Record, RecordKey, without_walks};
 use parking_lot::{RwLock, RwLockWriteGuard};
 use proto::Zxid;
 use proto::limits::{APPLY_LOCK_HOLD_MAX, APPLY_LOCK_WAIT, CLIENT_LOCK_WAIT};
@@ -124,13 +124,18 @@ impl Replica {
         self.listener.reserve_for_snapshot()
     }
 
-    /// Reads the state for a task of Raft's runtime. It blocks the writer, so `read` must be short.
-    /// While it waits for a long apply, the runtime's other tasks keep running.
+    /// Reads the state for a task of Raft's runtime. It blocks the writer, so `read` must be short,
+    /// and must not [walk](Self::walk) the state. While it waits for a long apply, the runtime's
+    /// other tasks keep running.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
-        match self.machine.try_read() {
-            Some(machine) => read(&machine),
-            None => beside_other_tasks(|| read(&self.machine.read())),
-        }
+        let machine = self.machine.try_read().unwrap_or_else(|| beside_other_tasks(|| self.machine.read()));
+        without_walks(|| read(&machine))
+    }
+
+    /// Like [`Self::read`], for an iteration over all znodes, sessions or watches, or over a part
+    /// of them. Another thread runs Raft's tasks meanwhile.
+    pub(crate) fn walk<T>(&self, walk: impl FnOnce(&Machine) -> T) -> T {
+        beside_other_tasks(|| walk(&self.machine.read()))
     }
 
     /// Reads the state for a client. During a short apply it blocks the thread, which is cheaper
@@ -173,7 +178,7 @@ impl Replica {
         // The usual case: the lock is free and the commands touch few znodes and watches. The other
         // tasks of this thread can wait that long.
         if let Some(machine) = locked.take_if(|machine| !machine.is_bulk(commands)) {
-            rest = self.apply_locked(machine, rest, changes);
+            rest = without_walks(|| self.apply_locked(machine, rest, changes));
         }
 
         // The remaining commands are applied in steps, with the lock released in between.
@@ -306,6 +311,15 @@ mod tests {
         fn measured(&self, _measurement: Measurement) {
             *self.holds.lock() += 1;
         }
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "grows with the state")]
+    fn task_of_raft_cannot_walk_the_tree_in_a_read() {
+        let replica = Replica::new(Machine::new(), Vec::new(), Arc::new(SlowApply::default()));
+        assert_eq!(replica.walk(|machine| machine.expirable_znodes(None).count()), 0);
+        replica.read(|machine| machine.expirable_znodes(None).count());
     }
 
     #[test]

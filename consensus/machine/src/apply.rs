@@ -69,6 +69,7 @@ impl Machine {
     pub fn apply(&mut self, command: &Command) -> Applied {
         // Time comes from the log, because each member's own clock would give a different `mtime`.
         self.globals.now = advance_clock(self.globals.now, command.time);
+        self.take_epoch_from_clock(command.time);
 
         let (outcome, effects) = match &command.action {
             Action::Open { connection, password, timeout_ms, address } => {

@@ -41,12 +41,13 @@ impl Machine {
                 changes.len() + self.watches.fired_count_of(*session)
             }
             Action::ConfirmEvents { received, .. } => received.len(),
+            // A new level may go through all sessions and their watches.
+            Action::RaiseFeatureLevel { .. } => BULK,
             Action::Open { .. }
             | Action::Attach { .. }
             | Action::FinishReconfig { .. }
             | Action::SetMemberList { .. }
-            | Action::SetClusterId { .. }
-            | Action::RaiseFeatureLevel { .. } => 0,
+            | Action::SetClusterId { .. } => 0,
         }
     }
 

@@ -99,6 +99,10 @@ pub(crate) struct Features {
     pub(crate) readers_may_ensure_znodes: bool,
     /// Whether administrators can raise the versions and the sequence counter of a znode.
     pub(crate) raises_counters: bool,
+    /// Whether the zxids of a restored or forced ensemble begin at the time of its first command.
+    pub(crate) takes_epoch_from_clock: bool,
+    /// Whether a write of quota limits that cannot be read is refused.
+    pub(crate) checks_quota_limits: bool,
 }
 
 /// What becomes of a deletion that leaves the history.
@@ -121,6 +125,8 @@ const LEVEL_0: Features = Features {
     replicates_all_persistent_watches: false,
     readers_may_ensure_znodes: false,
     raises_counters: false,
+    takes_epoch_from_clock: false,
+    checks_quota_limits: false,
 };
 const LEVEL_1: Features = Features { member_id_min: 0, ..LEVEL_0 };
 const LEVEL_2: Features = Features { has_keeper_writes: true, ..LEVEL_1 };
@@ -132,8 +138,13 @@ const LEVEL_3: Features = Features {
     raises_counters: true,
     ..LEVEL_2
 };
-const LEVEL_4: Features =
-    Features { old_deletions: OldDeletions::Logged, replicates_all_persistent_watches: true, ..LEVEL_3 };
+const LEVEL_4: Features = Features {
+    old_deletions: OldDeletions::Logged,
+    replicates_all_persistent_watches: true,
+    takes_epoch_from_clock: true,
+    checks_quota_limits: true,
+    ..LEVEL_3
+};
 
 static LEVELS: [Features; 5] = [LEVEL_0, LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_4];
 
@@ -154,6 +165,8 @@ mod tests {
             replicates_all_persistent_watches: false,
             readers_may_ensure_znodes: false,
             raises_counters: false,
+            takes_epoch_from_clock: false,
+            checks_quota_limits: false,
         };
         assert_eq!(LEVELS[0], first);
         assert_eq!(LEVELS[1], Features { member_id_min: 0, ..first });
@@ -167,6 +180,8 @@ mod tests {
             replicates_all_persistent_watches: false,
             readers_may_ensure_znodes: true,
             raises_counters: true,
+            takes_epoch_from_clock: false,
+            checks_quota_limits: false,
         };
         assert_eq!(LEVELS[3], third);
     }

@@ -52,6 +52,7 @@ mod incremental_table;
 mod inspect;
 mod largest_first;
 mod level;
+mod new_cluster;
 mod old_deletions;
 mod one_shot;
 pub mod outcome;
@@ -65,11 +66,12 @@ mod session;
 mod stats;
 mod tree;
 mod txn;
+mod walks;
 mod watch;
 mod znode;
 
 use proto::request::Read;
-use proto::{Attachment, ClusterId, Code, Permissions, Reply, SessionId, Text, ZnodePath, Zxid};
+use proto::{ClusterId, Code, Permissions, Reply, SessionId, Text, ZnodePath, Zxid};
 
 pub use acl::{ANY_SASL_USER, AclCheckCache, is_readable, memory_bytes as acl_bytes, permits};
 pub use apply::Machine;
@@ -99,6 +101,7 @@ pub use stats::StateStats;
 pub use tree::CONFIG;
 pub use tree::extents::{Extent, NearLimit};
 pub use tree::memory_size::{INDEXED_BYTES, PARENT_BYTES, ZNODE_BYTES};
+pub use walks::without_walks;
 pub use watch::{ArmedWatch, FiredEvent, UpdateId, WatchLimits, WatchRecord, WatchTombstone};
 pub use znode::ZnodeKind;
 
@@ -174,6 +177,7 @@ impl Machine {
 
     /// The watches and watch tombstones of all sessions, in no particular order.
     pub fn watches(&self) -> impl Iterator<Item = WatchRecord> {
+        walks::begin();
         self.watches.records()
     }
 
@@ -208,6 +212,7 @@ impl Machine {
 
     /// All live sessions, in no particular order.
     pub fn sessions(&self) -> impl Iterator<Item = &Session> {
+        walks::begin();
         self.sessions.iter()
     }
 
@@ -264,44 +269,6 @@ impl Machine {
     /// Reads everything.
     pub fn digest(&self) -> u64 {
         digest::of(self.records())
-    }
-}
-
-/// Turns the state of one ensemble into the first state of another.
-impl Machine {
-    /// Sets a new cluster id and starts a new epoch of zxids, so that no zxid of the old ensemble
-    /// is used again. Ends every session, with its ephemeral znodes and watches: a client may have
-    /// seen transactions that this state lacks, so it must open a new session. Clears the member
-    /// list and any pending reconfiguration.
-    ///
-    /// `seen` is a zxid that clients may have seen although this state does not contain it. The new
-    /// epoch starts after it.
-    ///
-    /// Only for the tools that work on a stopped member: a running member never does this.
-    pub fn start_new_cluster(&mut self, cluster: ClusterId, seen: Zxid) {
-        let epoch_start = self.next_epoch(seen);
-        let mut sessions: Vec<(SessionId, Attachment)> =
-            self.sessions().map(|session| (session.id, session.attachment)).collect();
-        sessions.sort_unstable();
-
-        for (session, attachment) in sessions {
-            let action = Action::ExpireSession { session, attachment };
-            self.apply(&Command { time: self.globals.now, flags: EntryFlags::default(), action });
-        }
-
-        // A pending reconfiguration was requested by a session of the old ensemble.
-        self.pending_reconfig = config_znode::PendingReconfig::default();
-        // The first leader publishes the new list. Clients connect to the addresses that they read
-        // here.
-        self.tree.set_config([].into(), Zxid::ZERO, 0);
-
-        self.globals.cluster = Some(cluster);
-        self.globals.last_zxid = epoch_start;
-    }
-
-    /// The zxid at which the next epoch starts, after `seen` and after all zxids of this state.
-    pub fn next_epoch(&self, seen: Zxid) -> Zxid {
-        Zxid::new((self.globals.last_zxid.max(seen).epoch() + 1) << 32)
     }
 }
 

@@ -14,6 +14,9 @@ pub const QUOTAS: &str = "/zookeeper/quota";
 const LIMITS: &str = "/zookeeper_limits";
 const STATS: &str = "/zookeeper_stats";
 
+const COUNT_HARD_LIMIT: &str = "countHardLimit";
+const BYTE_HARD_LIMIT: &str = "byteHardLimit";
+
 /// The path whose limits the znode at `path` contains, if any. The root cannot have a quota:
 /// ZooKeeper claims to ignore one, but its servers crash on it. Reserved znodes cannot have one
 /// either, because updating the usage would change it again.
@@ -39,6 +42,18 @@ pub(crate) fn stats_path(quota_path: &str) -> String {
 /// Whether a path is never counted for a quota.
 pub(crate) fn is_uncounted(path: &str) -> bool {
     path.strip_prefix("/zookeeper").is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Whether this data, written to `path`, would look like a quota and limit less than it says.
+pub(crate) fn is_mistyped(path: &str, data: Option<&[u8]>) -> bool {
+    let Some(rest) = path.strip_prefix(QUOTAS).filter(|rest| rest.starts_with('/')) else { return false };
+    if !rest.ends_with(LIMITS) {
+        return rest == STATS;
+    }
+
+    let is_known = |(name, _): &(String, i64)| [COUNT_HARD_LIMIT, BYTE_HARD_LIMIT].contains(&name.as_str());
+    let is_readable = StatsTrack::parse(data).is_some_and(|track| track.others.iter().all(is_known));
+    !is_readable || limits_subject(path).is_none()
 }
 
 fn subject<'a>(path: &'a str, name: &str) -> Option<&'a str> {
@@ -147,7 +162,7 @@ impl QuotaLimits {
             let hard = track.other(hard).filter(|max| *max > -1).map(|max| QuotaLimit { max, hard: true });
             hard.or_else(|| (soft > -1).then_some(QuotaLimit { max: soft, hard: false }))
         };
-        Self { count: limit("countHardLimit", track.count), bytes: limit("byteHardLimit", track.bytes) }
+        Self { count: limit(COUNT_HARD_LIMIT, track.count), bytes: limit(BYTE_HARD_LIMIT, track.bytes) }
     }
 }
 

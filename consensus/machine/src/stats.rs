@@ -36,8 +36,9 @@ impl Machine {
             machine.stat_at(path).map(|stat| (stat.mzxid, stat.pzxid, stat.aversion))
         };
         let new = Self::new();
-        self.tree.len() == new.tree.len()
-            && new.tree.iter().all(|(path, _)| versions(self, path) == versions(&new, path))
+        let initial = ["/", "/zookeeper", crate::QUOTAS, crate::tree::CONFIG];
+        self.tree.len() == initial.len()
+            && initial.iter().all(|path| versions(self, path) == versions(&new, path))
     }
 
     /// Statistics for operators.

@@ -17,8 +17,8 @@ use crate::election::leadership::while_leading;
 use crate::entry;
 use crate::leader::Sequencer;
 use crate::node::RaftNode;
-use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
+use crate::runtime::{blocking, clock};
 
 /// The largest delay that the reaper makes up for by skipping pauses between deletions.
 const LATENESS_MADE_UP: Duration = Duration::from_millis(5);
@@ -64,8 +64,11 @@ impl Reaper {
         loop {
             let now = clock::wall();
             let never_used_ms = self.config.never_used_ms;
-            let (expired, last) =
-                self.node.replica.read(|machine| next_expired(machine, after.as_ref(), now, never_used_ms));
+            let replica = self.node.replica.clone();
+            // A million znodes take half a second, even if none has expired.
+            let search =
+                move || Ok(replica.walk(|machine| next_expired(machine, after.as_ref(), now, never_used_ms)));
+            let Ok((expired, last)) = blocking(search).await else { return proposed };
 
             for path in expired {
                 // A deletion that is not proposed now is found again at the next check.

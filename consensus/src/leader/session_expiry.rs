@@ -48,7 +48,7 @@ impl SessionExpiry {
     /// Runs until Raft has stopped.
     pub(crate) async fn run(self, leadership: watch_channel::Receiver<Leadership>) {
         while_leading(leadership, async move |term| {
-            self.node.replica.read(|machine| self.tracker.start_term(term.number, machine));
+            self.node.replica.walk(|machine| self.tracker.start_term(term.number, machine));
             term.run(self.expire_sessions(term.number)).await;
             *self.tracker.clocks.lock() = None;
         })

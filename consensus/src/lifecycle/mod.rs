@@ -41,7 +41,7 @@ mod follower_duties;
 mod leader_duties;
 mod missing_leader;
 mod peer_port;
-mod reconcile;
+pub(crate) mod reconcile;
 pub(crate) mod resources;
 mod shutdown;
 mod start_raft;

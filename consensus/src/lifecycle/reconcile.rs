@@ -7,11 +7,12 @@
 //!
 //! * The log agrees with the state's last entry, or ends before that entry.
 //! * The term of the vote is at least that of the last entry and that of the state.
+//!
+//! A log that [is known to be old](is_log_old) does not get here: it is replaced by an empty one.
 
 use std::io;
 
 use openraft::storage::RaftLogStorage;
-use tracing::warn;
 
 use crate::Fault;
 use crate::lineage::Lineage;
@@ -36,6 +37,22 @@ pub(super) async fn reconcile(log: &LogStore, position: &AppliedPosition) -> Res
         log.restart_after_state(applied).await.map_err(failed)?;
     }
     log.find_cluster_id(position.applied).await.map_err(failed)
+}
+
+/// Whether the log is an old copy, which lacks votes and entries that this member has acknowledged.
+///
+/// A member stores a term before it applies an entry of that term, so no crash leaves the state in
+/// a later term than the log. A log that is old within one term looks like the result of a crash.
+pub(crate) fn is_log_old(log: &LogStore, position: &AppliedPosition) -> bool {
+    #[cfg(any(test, feature = "simulation"))]
+    if is_injected(Bug::OldLogTrusted) {
+        return false;
+    }
+
+    let log_term = lowest_term(Some(log.view().vote()), log.last());
+    let is_behind = lowest_term(None, position.applied) > log_term;
+    // The operator must choose between a log and a state that have diverged.
+    is_behind && !log.is_recovering() && check_not_diverged(log, position).is_ok()
 }
 
 /// Refuses a log that contradicts the state. Its entries would be applied to the wrong tree.
@@ -66,15 +83,6 @@ async fn raise_term(log: &LogStore, applied: Option<LogId>) -> io::Result<()> {
     let term = lowest_term(Some(vote), log.last().max(applied));
     if term == vote.leader_id.term {
         return Ok(());
-    }
-
-    if !log.is_recovering() {
-        warn!(
-            log_term = vote.leader_id.term,
-            state_term = term,
-            "the log is older than the state, as after a restore of `dataLogDir`; continuing with the state. If \
-             this has happened to a majority after a crash, their last writes may be lost"
-        );
     }
 
     // This member has forgotten whom it voted for in that term.

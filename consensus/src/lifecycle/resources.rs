@@ -16,12 +16,13 @@ use machine::Machine;
 use tracing::warn;
 
 use crate::disk_space::{DiskSpace, StateSize};
+use crate::lifecycle::reconcile::is_log_old;
 use crate::log::{Log, LogStore};
 use crate::membership::cluster_id::check_same_cluster;
 use crate::offline::{DataDirs, log_link};
 use crate::peer::{TcpTransport, Transport};
 use crate::state::{self, AppliedPosition, StateStore};
-use crate::{Config, Fault, runtime};
+use crate::{Config, Fault, durable, runtime};
 
 /// The opened resources of a member.
 pub(crate) struct Resources {
@@ -47,8 +48,10 @@ pub(crate) fn close_future(work: impl Future<Output = ()> + Send + 'static) -> C
 /// Creates a private directory. It is durable on return.
 fn create_dir(path: &Path) -> Result<(), Fault> {
     let parent = path.parent().unwrap_or(path);
-    let created = runtime::create_private_dir(path).and_then(|()| fs::File::open(parent)?.sync_all());
-    created.map_err(|error| Fault::disk(format!("create the directory {}", path.display()), error))
+    runtime::create_private_dir(path)
+        .map_err(|error| Fault::disk(format!("create the directory {}", path.display()), error))?;
+    durable::fsync(parent)
+        .map_err(|error| Fault::disk(format!("fsync the directory {}", parent.display()), error))
 }
 
 /// Refuses to start with an empty tree where ZooKeeper has left data. Applications would conclude
@@ -131,6 +134,23 @@ pub(crate) fn open(
         (log, _) => log,
     };
 
+    // Check that both belong to one ensemble and to each other, and replace an old copy of the log.
+    let log = match (log, &state) {
+        (Ok(log), Ok((_, machine, position))) => {
+            let agreed = check_same_cluster(log.store().known_cluster_id(), machine);
+            let is_old = agreed
+                .and_then(|()| log_link::check_link(&dirs))
+                .map(|()| is_log_old(&log.store(), position));
+            if matches!(is_old, Ok(false)) {
+                Ok(log)
+            } else {
+                log.close();
+                is_old.and_then(|_| log_link::handle_old_log(config, &dirs)).and_then(|()| open_log())
+            }
+        }
+        (log, _) => log,
+    };
+
     // If only one of them has opened, it must be closed again.
     let (log, (store, machine, progress)) = match (log, state) {
         (Ok(log), Ok(state)) => (log, state),
@@ -146,8 +166,7 @@ pub(crate) fn open(
         }
     };
 
-    // Check that both belong to one ensemble and to each other. The first result has a `let` of its
-    // own, because the log would still be borrowed inside the `if let`.
+    // A log that has just been created takes the cluster id from the state here.
     let agreed = check_same_cluster(log.store().known_cluster_id(), &machine);
     if let Err(fault) = agreed.and_then(|()| disk_space.state.retry(|| log_link::link(&dirs, config.boot))) {
         store.close();

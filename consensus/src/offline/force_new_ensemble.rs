@@ -52,8 +52,6 @@ pub struct NewEnsemble {
     pub survivor: Survivor,
     /// The new cluster id.
     pub cluster: ClusterId,
-    /// The first zxid.
-    pub zxid: Zxid,
     /// The new paths of the old directories.
     pub old_dirs: Vec<PathBuf>,
 }
@@ -91,28 +89,20 @@ pub fn last_state(config: &Config) -> Result<(Machine, LogPosition), Fault> {
 
 /// Creates an ensemble of this member alone, with the id `cluster`. It keeps all entries of the
 /// log, committed or not, and ends all sessions. The old directories are renamed, not deleted.
-/// New zxids are above those of the member, and above `zxids_above`.
 ///
 /// # Errors
 /// The same as those of [`inspect_survivor`].
-pub fn force_new_ensemble(
-    config: &Config,
-    cluster: ClusterId,
-    zxids_above: Zxid,
-) -> Result<NewEnsemble, Fault> {
-    check_room_above(zxids_above)?;
-
+pub fn force_new_ensemble(config: &Config, cluster: ClusterId) -> Result<NewEnsemble, Fault> {
     let dirs = DataDirs::of(config);
     let _locks = dirs.lock()?;
     let LoadedSurvivor { survivor, mut machine, last, term } = load(&dirs)?;
 
-    machine.start_new_cluster(cluster, zxids_above);
-    let zxid = machine.last_zxid();
+    machine.start_new_cluster(cluster);
 
     let membership = single_member(config)?;
     let staging_lock = dirs.begin_replacement()?;
     let old_dirs = replace_data(&dirs, staging_lock, membership, &machine, (last, term), cluster)?;
-    Ok(NewEnsemble { survivor, cluster, zxid, old_dirs })
+    Ok(NewEnsemble { survivor, cluster, old_dirs })
 }
 
 /// A membership with this member only.
@@ -232,17 +222,4 @@ fn apply_log(
     }
 
     Ok(summary)
-}
-
-/// The last epoch, which is the upper half of a zxid. Clients read a zxid as a signed number.
-const EPOCH_MAX: u64 = 0x7fff_ffff;
-
-/// Checks that there is room for another epoch above this zxid.
-pub(super) fn check_room_above(zxid: Zxid) -> Result<(), Fault> {
-    if zxid.epoch() >= EPOCH_MAX {
-        return Err(Fault::Other(format!(
-            "no zxids are left above {zxid}, because clients read zxids as signed numbers"
-        )));
-    }
-    Ok(())
 }

@@ -78,6 +78,27 @@ pub(crate) fn handle_damaged_log(
     handle_missing_log(config, dirs)
 }
 
+/// Makes a closed log that is older than the state count as missing.
+///
+/// # Errors
+/// A [`Fault`] if acknowledged writes may be missing, and no other member can have them.
+pub(crate) fn handle_old_log(config: &Config, dirs: &DataDirs) -> Result<(), Fault> {
+    if !is_state_complete(dirs) && !has_other_members(config) {
+        return Err(Fault::Other(format!(
+            "the log in {0} is older than the state, which alone may lack acknowledged writes. Put the \
+             newest log back. If it is lost, move {0} away, and run `corral recover --force-new-ensemble`",
+            dirs.log.display()
+        )));
+    }
+
+    let moved_to = DataDirs::move_aside(&dirs.log)?.unwrap_or_default();
+    warn!(
+        moved_to = %moved_to.display(),
+        "the log is older than the state, as after a restore of `dataLogDir`; the log is moved aside"
+    );
+    handle_missing_log(config, dirs)
+}
+
 fn is_state_complete(dirs: &DataDirs) -> bool {
     dirs.state.join(COMPLETE_FILE).exists()
 }
@@ -86,12 +107,11 @@ fn has_other_members(config: &Config) -> bool {
     config.servers.0.len() > 1
 }
 
-/// Records that the open log and state belong together. A log without an id gets `random` as its
-/// id. The link is durable on return.
+/// Checks that the state was last used with this log.
 ///
 /// # Errors
-/// A [`Fault`] if the state was last used with another log.
-pub(crate) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
+/// A [`Fault`] if it was used with another.
+pub(crate) fn check_link(dirs: &DataDirs) -> Result<(), Fault> {
     let found_id = read(&dirs.log, ID_FILE)?;
     let old_link = read(&dirs.state, LINK_FILE)?;
     let expected = old_link.as_deref().and_then(|link| link.lines().next());
@@ -104,7 +124,14 @@ pub(crate) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
             previous_path(dirs)?
         )));
     }
+    Ok(())
+}
 
+/// Records that the open log and state belong together. A log without an id gets `random` as its
+/// id. The link is durable on return.
+pub(crate) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
+    let found_id = read(&dirs.log, ID_FILE)?;
+    let old_link = read(&dirs.state, LINK_FILE)?;
     let id = found_id.clone().unwrap_or_else(|| format!("{random:016x}"));
     let link = format!("{id}\n{}\n", dirs.log.display());
     // The state first: after a crash in between, a log without a number is accepted.

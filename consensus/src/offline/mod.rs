@@ -48,6 +48,4 @@ pub use recover::{Recovered, recover, set_aside};
 pub use relocate::relocate;
 pub(crate) use renumber::UnnumberedServer;
 pub use replay::{purged_position, read_commands, replay_log};
-pub use restore::{
-    BackupDescription, RestoreOptions, Restored, check_backup, ensemble_of_backup, read_backup, restore,
-};
+pub use restore::{BackupDescription, Restored, check_backup, ensemble_of_backup, read_backup, restore};

@@ -6,8 +6,7 @@
 //! ensemble.
 //!
 //! A backup file consists of a head, the records of the state in *pieces*, and a tail with the
-//! checksums (`snapshot/backup.rs`). The new ensemble begins in a new *epoch*, the upper 32 bits of
-//! a zxid, so that its zxids are above all that the backup has.
+//! checksums (`snapshot/backup.rs`).
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -24,13 +23,12 @@ use proto::state::{BackupHead, BackupPart};
 use proto::{ClusterId, MemberId, Zxid};
 
 use super::data_dirs::DataDirs;
-use super::force_new_ensemble::{check_room_above, load, replace_data};
+use super::force_new_ensemble::replace_data;
 use super::inspect::LogPosition;
-use crate::log::Log;
 use crate::raft::types::{LogId, Membership};
 use crate::snapshot::Checksum;
 use crate::snapshot::backup::{FORMATS, MAGIC, records_of};
-use crate::{Config, Fault, state};
+use crate::{Config, Fault};
 
 /// The verified contents of a backup.
 #[derive(Clone, Debug)]
@@ -58,10 +56,8 @@ pub struct BackupDescription {
 pub struct Restored {
     /// The backup.
     pub backup: BackupDescription,
-    /// The new cluster id, equal on all members that were restored with the same options.
+    /// The new cluster id, equal on all members that were restored from this backup.
     pub cluster: ClusterId,
-    /// The first zxid of the new ensemble.
-    pub zxid: Zxid,
     /// The digest of the new state, read back from disk.
     pub digest: u64,
     /// Number of znodes.
@@ -70,18 +66,6 @@ pub struct Restored {
     pub sessions: usize,
     /// The new paths of the old directories.
     pub old_dirs: Vec<PathBuf>,
-    /// Whether the old data was damaged or incomplete, so that it may have had higher zxids.
-    pub is_old_zxid_unknown: bool,
-}
-
-/// Options of a restore. They must be equal on all members.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct RestoreOptions {
-    /// Rename existing data instead of refusing.
-    pub replace: bool,
-    /// A zxid that clients may have seen although it is not in the backup. The new ensemble starts
-    /// above it.
-    pub zxids_above: Zxid,
 }
 
 /// Reads a whole backup and verifies it.
@@ -102,17 +86,16 @@ pub fn ensemble_of_backup(path: &Path) -> Result<Option<ClusterId>, Fault> {
 
 /// Creates the data of this member in a new ensemble with the configured members. The state is that
 /// of the backup, without its sessions. Changes nothing before the backup is verified.
+/// With `replaces`, existing data is moved aside.
 ///
 /// # Errors
-/// A [`Fault`] if the backup is damaged, the member is running, it has data that may not be
-/// replaced, or the new zxids would be lower than those that clients have seen.
-pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<Restored, Fault> {
-    check_room_above(options.zxids_above)?;
-
+/// A [`Fault`] if the backup is damaged, the member is running, or it has data that may not be
+/// replaced.
+pub fn restore(path: &Path, config: &Config, replaces: bool) -> Result<Restored, Fault> {
     let dirs = DataDirs::of(config);
     let _locks = dirs.lock()?;
     let has_data = dirs.log.exists() || dirs.state.exists();
-    if has_data && !options.replace {
+    if has_data && !replaces {
         return Err(Fault::Other(format!(
             "member {} has data in {}: to move it aside and continue, add --replace",
             dirs.member,
@@ -125,17 +108,11 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
     let mut machine = Machine::restore(records).map_err(|error| invalid_state(path, &error))?;
     let sessions = machine.stats().sessions;
 
-    let epoch_start = machine.next_epoch(options.zxids_above);
-    // All members that restore the same backup with the same options get the same cluster id. So
-    // they reject a member that was restored from another backup.
-    let id = backup.digest.wrapping_add(epoch_start.get()).max(1);
+    // All members that restore the same backup to the same level get the same cluster id. So they
+    // reject a member that was restored from another backup, or by another release.
+    let id = backup.digest.wrapping_add(FeatureLevel::NEWEST.number().into()).max(1);
     let cluster = ClusterId::new(id).ok_or_else(|| Fault::Other("invalid cluster id".to_owned()))?;
-    machine.start_new_cluster(cluster, options.zxids_above);
-
-    let (old, is_old_zxid_unknown) = if has_data { replaced_state(&dirs) } else { (None, false) };
-    if let Some(old) = old {
-        check_zxids_increase(dirs.member, &old, epoch_start, &machine)?;
-    }
+    machine.start_new_cluster(cluster);
 
     let membership = membership(config)?;
     let last = LogId::new_term_index(1, backup.position.index);
@@ -152,44 +129,11 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
     Ok(Restored {
         backup,
         cluster,
-        zxid: machine.last_zxid(),
         digest: machine.digest(),
         znodes: machine.stats().znodes,
         sessions,
         old_dirs,
-        is_old_zxid_unknown,
     })
-}
-
-/// Returns the old state if it can be read, and whether its last writes may be missing. Damaged
-/// data may be replaced: it can be the reason for the restore.
-fn replaced_state(dirs: &DataDirs) -> (Option<Machine>, bool) {
-    // After a crash, only the log has the last writes. An unfinished restore leaves a foreign log.
-    match load(dirs).ok().filter(|loaded| loaded.survivor.cluster == loaded.machine.cluster()) {
-        Some(loaded) => (Some(loaded.machine), !Log::exists_in(&dirs.log)),
-        None => (state::read(&dirs.state).ok().flatten().map(|(machine, _)| machine), true),
-    }
-}
-
-/// Checks that the new ensemble begins in a later epoch than the old data, or that the old data is
-/// the result of an unfinished restore of the same backup.
-fn check_zxids_increase(
-    member: MemberId,
-    old: &Machine,
-    epoch_start: Zxid,
-    new: &Machine,
-) -> Result<(), Fault> {
-    let is_same_restore = old.cluster() == new.cluster() && old.last_zxid() == new.last_zxid();
-    let old = old.last_zxid();
-    if is_same_restore || old.epoch() < epoch_start.epoch() {
-        return Ok(());
-    }
-
-    Err(Fault::Other(format!(
-        "the data of member {member} stands at zxid {old}, and the new ensemble would begin at \
-         {epoch_start}: clients that know the old one would be rejected. On all members add \
-         --zxids-above {old}"
-    )))
 }
 
 /// Every member writes the same membership. The addresses may differ, because each member uses its

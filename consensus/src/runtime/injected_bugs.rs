@@ -132,8 +132,10 @@ pub enum Bug {
     WrongPartyKept,
     /// A connection whose calls stay unanswered is kept for as long as it is open.
     SilentConnectionKept,
-    /// A member keeps the vote of an old log together with a newer state.
+    /// A member keeps the vote of an empty log together with a newer state.
     VoteBehindState,
+    /// A member votes with a log that it knows to be an old copy.
+    OldLogTrusted,
     /// Each new connection depends on a successful name lookup.
     LastAddressForgotten,
     /// A leader stays in its term after its leadership transfer has failed.

@@ -34,6 +34,11 @@ impl ListeningSockets {
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0[0].local_addr()
     }
+
+    /// All bound addresses.
+    pub fn local_addrs(&self) -> Vec<SocketAddr> {
+        self.0.iter().filter_map(|socket| socket.local_addr().ok()).collect()
+    }
 }
 
 /// Listens on the first IPv4 address and the first IPv6 address of `name` that belong to this host,

@@ -134,7 +134,7 @@ pub(crate) fn state_check(
         // Computing a digest is expensive.
         let is_due = is_in_memory && applied.index().is_multiple_of(DIGEST_INTERVAL);
         if is_due && let Some(running) = own.get().and_then(Weak::upgrade) {
-            checker.check_digest(member, applied.index(), running.node.replica.read(Machine::digest));
+            checker.check_digest(member, applied.index(), running.node.replica.walk(Machine::digest));
         }
     })
 }

@@ -26,8 +26,10 @@ use super::member::SimMember;
 use super::operator::files::server_list;
 use super::workload::{MemberHandle, Workload};
 use crate::lifecycle::Member;
+use crate::lifecycle::reconcile::is_log_old;
 use crate::lifecycle::resources;
 use crate::lifecycle::resources::Resources;
+use crate::membership::cluster_id::check_same_cluster;
 use crate::peer::simulated::{NetworkFaults, SimNetwork};
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::invariant_checker::InvariantChecker;
@@ -161,7 +163,7 @@ impl SimCluster {
     /// Starts a member unless it is already running. Returns when it has joined the ensemble.
     pub(crate) async fn start(self: Arc<Self>, member: u64) {
         let boot = self.rng.next_u64();
-        let (process, log, state) = {
+        let (process, log, state, has_unrelated_volumes) = {
             let mut sim_members = self.sim_members.lock();
             let sim_member = sim_members.get_mut(&member).expect("the member exists");
             if sim_member.process.is_some() {
@@ -177,7 +179,7 @@ impl SimCluster {
             sim_member.process = Some(process.clone());
             sim_member.build = self.builds.next_build(&self, member, sim_member.build);
             sim_member.repair_disks();
-            (process, sim_member.log.clone(), sim_member.state.clone())
+            (process, sim_member.log.clone(), sim_member.state.clone(), sim_member.has_unrelated_volumes)
         };
 
         self.checker.record("starts", &[member]);
@@ -195,16 +197,41 @@ impl SimCluster {
                 // The member does not exist yet when its state is opened, so the check gets it
                 // later.
                 let own = Arc::new(OnceLock::new());
-                let checksum_listener = state_check(member, own.clone(), checker);
-                let (log, close_log) = log.open(&process, config.overlaps_syncs)?;
+                let checksum_listener = state_check(member, own.clone(), checker.clone());
+                let log_disk = log;
+                let (mut log, mut close_log) = log_disk.open(&process, config.overlaps_syncs)?;
                 let (store, machine, progress) = state.open(&process, checksum_listener)?;
-                crate::membership::cluster_id::check_same_cluster(log.known_cluster_id(), &machine)?;
+                check_same_cluster(log.known_cluster_id(), &machine)?;
+
+                // As `resources::open` does.
+                let was_complete = state.mark_complete(false);
+                if is_log_old(&log, &progress) {
+                    checker.record("old logs moved aside", &[member]);
+                    if !has_unrelated_volumes && process.bug.is_none() {
+                        checker
+                            .report_violation(&format!("member {member} takes its own log for an old one"));
+                    }
+
+                    drop(log);
+                    close_log.await;
+                    if was_complete {
+                        log_disk.replace()
+                    } else {
+                        log_disk.recover()
+                    }
+                    (log, close_log) = log_disk.open(&process, config.overlaps_syncs)?;
+                    check_same_cluster(log.known_cluster_id(), &machine)?;
+                }
 
                 let store_to_close = store.clone();
+                let (closing_log, last_at_open) = (log.clone(), log.last());
                 let disk_space = Arc::default();
                 let close = resources::close_future(async move {
+                    let lacks_entries = closing_log.may_have_lost_votes();
+                    drop(closing_log);
                     close_log.await;
-                    store_to_close.close();
+                    let durable = store_to_close.close();
+                    state.mark_complete(durable.is_some() && durable >= last_at_open && !lacks_entries);
                 });
                 let resources = Resources { log, store, machine, progress, network, disk_space, close };
                 let started = Arc::new(Member::start_with(resources, config, recorder).await?);

@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use super::cluster::{RunningMember, SimCluster};
 use crate::Restart;
 use crate::log::simulated::SimLogDisk;
+use crate::raft::invariants::lowest_term;
 use crate::state::simulated::SimStateDisk;
 
 /// The interval at which the logs of serving members are compared.
@@ -64,6 +65,22 @@ impl SimCluster {
         self.log(machine).crash(&self.rng);
         self.state(machine).copy_from(&state.state);
         self.state(machine).crash(&self.rng, None);
+    }
+
+    /// Gives a stopped machine the log of a copy, if its state shows that this log is old. The
+    /// member can then protect the ensemble, so Raft's invariants stay in force.
+    pub(super) fn restore_log_of_earlier_term(&self, machine: u64, copy: &DiskCopy) {
+        copy.log.crash(&self.rng);
+        let state_term = lowest_term(None, self.state(machine).applied());
+        if state_term <= lowest_term(None, copy.log.last_durable()).max(copy.log.term()) {
+            return;
+        }
+
+        self.checker.record_fault("old logs restored", &[machine]);
+        self.crash(machine);
+        self.sim_members.lock().get_mut(&machine).expect("the member exists").has_unrelated_volumes = true;
+        self.log(machine).copy_from(&copy.log);
+        self.log(machine).crash(&self.rng);
     }
 
     /// Does what `corral recover --even-if-well` and a restart do.

@@ -124,6 +124,7 @@ impl Tree {
 
     /// All znodes, in no particular order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&ZnodePath, &Znode)> {
+        crate::walks::begin();
         self.znodes.iter().map(|znode| (&znode.path, &**znode))
     }
 
@@ -159,12 +160,14 @@ impl Tree {
 
     /// The sessions that own ephemeral znodes.
     pub(crate) fn ephemeral_owners(&self) -> impl Iterator<Item = SessionId> {
+        crate::walks::begin();
         self.indexes.ephemeral_owners()
     }
 
     /// The container and TTL znodes that follow the path `after`, or from the first one on, ordered
     /// by path.
     pub(crate) fn expirable_znodes(&self, after: Option<&ZnodePath>) -> impl Iterator<Item = &ZnodePath> {
+        crate::walks::begin();
         self.indexes.expirable_znodes(after)
     }
 
@@ -175,6 +178,7 @@ impl Tree {
 
     /// The paths that have a quota, in no particular order.
     pub(crate) fn quota_paths(&self) -> impl Iterator<Item = &str> {
+        crate::walks::begin();
         self.indexes.quota_paths()
     }
 

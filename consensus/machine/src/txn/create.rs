@@ -39,6 +39,7 @@ pub(super) fn create(txn: &mut Txn<'_>, request: &Create) -> Result<Reply, Code>
     if parent.kind().owner().is_some() {
         return Err(Code::NoChildrenForEphemerals);
     }
+    enforce_quota::check_syntax(txn, &path, request.data.as_deref())?;
     let usage = UsageDelta::of(request.data.as_deref());
     enforce_quota::check_limits(txn, &path, usage)?;
 

@@ -14,6 +14,12 @@ use super::undo::Undo;
 use crate::outcome::OverQuota;
 use crate::quota::{self, QuotaLimit, QuotaLimits, StatsTrack};
 
+/// Refuses data for a quota znode that would silently limit nothing.
+pub(super) fn check_syntax(txn: &Txn<'_>, path: &str, data: Option<&[u8]>) -> Result<(), Code> {
+    let is_refused = txn.features.checks_quota_limits && quota::is_mistyped(path, data);
+    if is_refused { Err(Code::BadArguments) } else { Ok(()) }
+}
+
 /// A change of usage.
 #[derive(Clone, Copy)]
 pub(super) struct UsageDelta {

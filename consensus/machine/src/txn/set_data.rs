@@ -28,6 +28,7 @@ pub(super) fn set_data(
         return Err(Code::BadArguments);
     }
 
+    enforce_quota::check_syntax(txn, path, new_data)?;
     let usage = UsageDelta::between(old_data, new_data);
     let path = path.clone();
     let acl = znode.acl.clone();

@@ -106,6 +106,12 @@ impl SimLogDisk {
         })))
     }
 
+    /// The term of the durable vote.
+    pub(crate) fn term(&self) -> u64 {
+        let vote = recovery::load(&self.0.lock().durable, MEMORY).ok().and_then(|contents| contents.vote);
+        vote.map_or(0, |vote| vote.leader_id.term)
+    }
+
     /// Makes the next write fail, unless one has failed already.
     pub(crate) fn fail_next_write(&self) {
         let mut disk = self.0.lock();

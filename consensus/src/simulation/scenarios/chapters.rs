@@ -26,6 +26,8 @@ fn accepted_bugs(line: &str) -> Vec<Bug> {
         SESSION_BUGS.to_vec()
     } else if line.contains("SIMULATION=old_copies") {
         copies::BUGS.to_vec()
+    } else if line.contains("SIMULATION=one_old_log") {
+        super::old_logs::BUGS.to_vec()
     } else if line.contains("SIMULATION=no_restore") {
         newest_data::BUGS.to_vec()
     } else {

@@ -258,7 +258,7 @@ fn clone_that_no_member_calls_wins_no_election() {
 }
 
 /// Keeps writing by opening sessions on random members that serve.
-async fn keep_writing(cluster: Arc<SimCluster>) {
+pub(super) async fn keep_writing(cluster: Arc<SimCluster>) {
     for number in 1_000_000.. {
         sleep(cluster.rng.millis(1..150)).await;
         if cluster.is_over() {

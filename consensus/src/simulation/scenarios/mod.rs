@@ -39,6 +39,7 @@ mod membership;
 mod moves;
 mod names;
 mod newest_data;
+mod old_logs;
 mod operator;
 mod outages;
 mod overrides;
@@ -87,6 +88,7 @@ impl Scenario {
             moves::SCENARIOS,
             names::SCENARIOS,
             newest_data::SCENARIOS,
+            old_logs::SCENARIOS,
             operator::SCENARIOS,
             outages::SCENARIOS,
             overrides::SCENARIOS,

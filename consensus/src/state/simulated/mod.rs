@@ -40,6 +40,8 @@ struct StateDiskContent {
     durable: StateImage,
     /// Later writes. A crash keeps any number of them, in order.
     written: Vec<Changes>,
+    /// Whether the member has stopped cleanly, so that the state needs nothing from the log.
+    is_complete: bool,
 }
 
 /// Whether the disk works.
@@ -65,6 +67,7 @@ impl SimStateDisk {
             health: StateDiskHealth::Healthy,
             durable: StateImage::initial(),
             written: Vec::new(),
+            is_complete: false,
         })))
     }
 
@@ -126,6 +129,7 @@ impl SimStateDisk {
         let mut disk = self.0.lock();
         disk.written.clear();
         disk.durable = StateImage::initial();
+        disk.is_complete = false;
     }
 
     /// Takes the content of another disk, including what is not flushed.
@@ -134,6 +138,17 @@ impl SimStateDisk {
         let other = other.0.lock();
         disk.durable.clone_from(&other.durable);
         disk.written.clone_from(&other.written);
+        disk.is_complete = other.is_complete;
+    }
+
+    /// Sets the marker of a clean stop, and returns its previous value.
+    pub(crate) fn mark_complete(&self, is_complete: bool) -> bool {
+        std::mem::replace(&mut self.0.lock().is_complete, is_complete)
+    }
+
+    /// The last entry in the state.
+    pub(crate) fn applied(&self) -> Option<LogId> {
+        self.current().load().ok()?.1.applied
     }
 
     /// Opens the state for one run of its member.

@@ -214,7 +214,7 @@ impl StateBackend for SimStateStore {
 
     fn close(&self) -> Option<LogId> {
         // The next start recovers the rest from the log.
-        self.disk.flush().ok();
-        None
+        self.disk.flush().ok()?;
+        self.disk.applied()
     }
 }
