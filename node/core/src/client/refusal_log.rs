@@ -1,7 +1,7 @@
 //! Logs why connections end.
 //!
 //! Refusals use ZooKeeper's wording, because existing alerts search for it.
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use consensus::LogLimiter;
 use tracing::{debug, error, warn};
@@ -10,14 +10,15 @@ use super::close::ConnectionEnd;
 use super::handshake::ConnectError;
 use crate::session::mailbox::CloseReason;
 
-/// Warns about each kind of refusal once a minute. Clones share the limit.
+/// Warns about each kind of refusal once a minute for each address, so that one noisy client hides
+/// no other. Clones share the limit.
 #[derive(Clone, Debug, Default)]
-pub(super) struct RefusalLog(LogLimiter<&'static str>);
+pub(super) struct RefusalLog(LogLimiter<(&'static str, IpAddr)>);
 
 impl RefusalLog {
     /// Logs a connection above the limit with this key and value.
     pub(super) fn too_many_connections(&self, peer: SocketAddr, (key, max): (&'static str, usize)) {
-        if self.0.allows(&key) {
+        if self.0.allows(&(key, peer.ip())) {
             warn!(key, "Too many connections from /{} - max is {max}", peer.ip());
         }
     }
@@ -45,9 +46,9 @@ impl RefusalLog {
             _ if end.is_slow_client() => Some("Closing a slow client, which keeps its session"),
             _ => None,
         };
-        match refusal.filter(|refusal| self.0.allows(refusal)) {
+        match refusal.filter(|refusal| self.0.allows(&(*refusal, peer.ip()))) {
             Some(refusal) => {
-                warn!(%peer, reason = %end, "{refusal}; further failures are not logged for a minute");
+                warn!(%peer, reason = %end, "{refusal}; further failures from this address are not logged for a minute");
             }
             None => debug!(%peer, reason = %end, "connection ended"),
         }

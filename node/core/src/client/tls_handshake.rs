@@ -11,9 +11,10 @@ use super::close::ConnectionEnd;
 use crate::context::ServerContext;
 use node_security::tls::{Acceptor, ClientTls};
 
-/// Corral's own commands first send these four-letter words in plain text, and learn from the TLS
-/// alert that the port needs TLS. That does not count as a failed handshake.
-const DISCOVERY_WORDS: [&[u8; 4]; 2] = [b"admn", b"adid"];
+/// Corral sends these four-letter words in plain text to ports that it does not know: a command
+/// looks for the AdminServer, and a member looks for ZooKeeper after a migration. That does not
+/// count as a failed handshake.
+const DISCOVERY_WORDS: [&[u8; 4]; 3] = [b"admn", b"adid", b"srvr"];
 
 /// Waits for a handshake permit, and performs the handshake. The client's first message must arrive
 /// by `deadline`. Returns the stream, and the deadline for the connect request.

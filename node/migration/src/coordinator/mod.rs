@@ -262,7 +262,8 @@ impl Coordinator {
             };
 
             let current: Vec<Phase> = answers.overview.reports.values().map(|report| report.phase).collect();
-            if current != phases {
+            // An export takes as long as the tree is large.
+            if current != phases || current.contains(&Phase::Exporting) {
                 phases = current;
                 changed_at = Instant::now();
             }

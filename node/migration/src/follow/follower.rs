@@ -14,6 +14,7 @@
 use proto::MemberId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -64,6 +65,8 @@ pub(super) struct Progress {
     pub(super) sighting: Option<Sighting>,
     /// Whether the member has its data, so that the follower must end.
     pub(super) has_ended: bool,
+    /// Whether the leader's last commit has arrived. The connection reads it without the lock.
+    pub(super) is_drained: Arc<AtomicBool>,
 }
 
 impl Progress {
@@ -194,8 +197,10 @@ impl Follower {
     fn follow(&self, leader: MemberId, voter: &ServerLine, needs_snapshot: bool) -> Result<()> {
         let opened_at = Instant::now();
         let Some(stream) = self.runtime.block_on(self.old.connect(voter))? else { return Ok(()) };
-        let (link, sender) =
-            self.runtime.block_on(async { LeaderLink::start(stream, self.old.config.silence_max()) });
+        let is_drained = self.progress.lock().is_drained.clone();
+        let (link, sender) = self
+            .runtime
+            .block_on(async { LeaderLink::start(stream, self.old.config.silence_max(), is_drained) });
 
         // The leader answers zxid 0 with a snapshot.
         let mirror_zxid = self.progress.lock().mirror.as_ref().map_or(Zxid::ZERO, Mirror::last_zxid);

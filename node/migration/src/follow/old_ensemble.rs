@@ -124,6 +124,7 @@ impl OldEnsemble {
             return Ok(None);
         };
         stream.set_nodelay(true)?;
+        super::leader_link::detect_outages(&stream)?;
 
         if timeout(ELECTION_WAIT, self.is_established(voter)).await != Ok(true) {
             return Ok(None);

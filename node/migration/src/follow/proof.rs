@@ -7,11 +7,15 @@
 //!
 //! 1. Enough followers have exited that the leader has no majority, and they stay down.
 //! 2. The leader has answered a later barrier, so all its commits are here.
-//! 3. The leader has closed the connection, and answered barriers until shortly before that.
+//! 3. The leader has closed the connection, which has worked until then.
 //! 4. The leader's process has exited. Until then, one restarted follower would restore its
 //!    majority.
 //!
-//! Silence proves nothing, because it may be a partition.
+//! The leader may be silent for any time between parts 2 and 3. Linux frees the memory of a process
+//! before it closes its sockets, which takes seconds with a large heap. That silence hides no
+//! commit. A new one would need a follower, and the probes of part 1 go on without a gap. One that
+//! was only waiting for the leader's disk would still arrive, because the leader's host keeps
+//! acknowledging our packets: otherwise the [connection](super::leader_link) fails.
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -20,9 +24,8 @@ use std::time::{Duration, Instant};
 /// arrives, unless the connection ends while the commit waits in the leader's queue.
 pub(crate) const SETTLE_TIME: Duration = Duration::from_millis(20);
 
-/// The longest tolerated gap in the observations: in the leader's answers before it closes the
-/// connection, or between two probes of a follower. In a longer gap, commits could pile up, or a
-/// server could restart and exit again unnoticed.
+/// The longest tolerated gap between two probes of a follower. In a longer gap, it could restart
+/// and exit again unnoticed.
 pub(crate) const BLIND_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// How long after the leader's end the exit of a follower may still be noticed.
@@ -183,9 +186,6 @@ impl Proof {
         if !is_drained {
             return Decision::Refuse(Refusal::NotDrained);
         }
-        if closed_at > self.complete_until + BLIND_TIME_MAX {
-            return Decision::Refuse(Refusal::Stalled);
-        }
 
         // Part 4: the followers are still down after the leader's process has exited.
         let Some(ended_at) = self.leader_ended_at else { return Decision::Drained };
@@ -248,7 +248,10 @@ mod tests {
             ("commit@55 close@60 down3@60 down1@70 down2@70", Refuse(Refusal::NotDrained)),
             ("fail@60 down3@60 down1@70 down2@70", Refuse(Refusal::LinkFailed)),
             ("close@60 down3@1500 down1@1500 down2@1500", Refuse(Refusal::Stalled)),
-            ("down1@900 down2@900 close@1100 down3@1100 down1@1100 down2@1100", Refuse(Refusal::Stalled)),
+            // The leader is silent while it exits.
+            ("down1@900 down2@900 close@1800 down3@1800 down1@1800 down2@1800", TakeOver),
+            ("down1@900 back2@900 close@1800 down3@1800", Refuse(Refusal::ServerReturned(MemberId::new(2)))),
+            ("down1@900 close@1800 down3@1800 down1@1800 down2@1800", Refuse(Refusal::Stalled)),
         ] {
             assert_eq!(decision(&format!("down1@0 down2@0 barrier@50 {events}")), expected, "{events}");
         }

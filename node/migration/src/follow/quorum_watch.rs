@@ -8,9 +8,13 @@
 //! |---|---|
 //! | the connection is closed, and no new one can be opened | `ServerDown`, after each probe |
 //! | the connection is closed, and a new one stays open | `ServerReturned` |
-//! | the connection stays open, but no new one can be opened | `ServerSilent` |
+//! | the connection stays open, but new ones are refused | `ServerSilent` |
+//!
+//! A process with a large heap takes seconds to exit. Meanwhile its clients fill its listen queue,
+//! so new connections time out. That alone is no event.
 use proto::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
 
@@ -32,8 +36,8 @@ const CONNECT_WAIT: Duration = Duration::from_millis(400);
 /// ZooKeeper closes a connection without a session after ten seconds, so it is renewed earlier.
 const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The age at which a connection that could not be renewed is given up. If ZooKeeper closed it
-/// after ten seconds, that would look like the exit of the server.
+/// The age from which the end of a connection that could not be renewed proves nothing, because
+/// ZooKeeper may have closed it as idle.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(6);
 
 /// Pause between two attempts to connect to a server that is down.
@@ -131,10 +135,8 @@ impl ServerWatch {
     async fn run(self, mut stream: TcpStream) {
         let id = self.id;
         let last = loop {
-            if !self.wait_for_close(stream).await {
-                break Event::ServerSilent { id };
-            }
-            let (was_down, next) = self.wait_for_return().await;
+            let Some(age) = self.wait_for_close(stream).await else { break Event::ServerSilent { id } };
+            let (was_down, next) = self.wait_for_return(age >= CONNECTION_AGE_MAX).await;
             // A leader that steps down closes its connections, but keeps running.
             if was_down || !self.is_leader {
                 break Event::ServerReturned { id };
@@ -144,34 +146,49 @@ impl ServerWatch {
         let _ = self.events.send(last);
     }
 
-    /// Waits until the server closes the connection. Returns `false` if it goes silent instead.
-    async fn wait_for_close(&self, mut stream: TcpStream) -> bool {
+    /// Waits until the server closes the connection, and returns its age. Returns `None` if the
+    /// server refuses new connections instead.
+    async fn wait_for_close(&self, mut stream: TcpStream) -> Option<Duration> {
         let mut opened_at = Instant::now();
         while timeout(RENEW_INTERVAL, stream.read_u8()).await.is_err() {
-            if let Some(next) = connect(&self.address).await {
-                opened_at = Instant::now();
-                // After a four-letter word, ZooKeeper logs no warning about the closed connection.
-                let _ = std::mem::replace(&mut stream, next).write_all(b"ruok").await;
-            } else if opened_at.elapsed() >= CONNECTION_AGE_MAX {
-                return false;
+            match connect(&self.address).await {
+                Ok(next) => {
+                    opened_at = Instant::now();
+                    // After a four-letter word, ZooKeeper logs no warning about the closed
+                    // connection.
+                    let _ = std::mem::replace(&mut stream, next).write_all(b"ruok").await;
+                }
+                Err(error)
+                    if error.kind() != ErrorKind::TimedOut && opened_at.elapsed() >= CONNECTION_AGE_MAX =>
+                {
+                    return None;
+                }
+                Err(_) => {}
             }
         }
-        true
+        Some(opened_at.elapsed())
     }
 
     /// Reports the server as down until a connection stays open. Returns whether it was down at
-    /// all, and that connection.
-    async fn wait_for_return(&self) -> (bool, TcpStream) {
-        let since = Instant::now();
+    /// all, and that connection. With `needs_refusal`, timeouts count only after a refused
+    /// connection.
+    async fn wait_for_return(&self, needs_refusal: bool) -> (bool, TcpStream) {
+        let mut since = Instant::now();
         let mut was_down = false;
         loop {
-            if let Some(mut stream) = connect(&self.address).await {
-                if timeout(RUNNING_AFTER, stream.read_u8()).await.is_err() {
-                    return (was_down, stream);
+            match connect(&self.address).await {
+                Ok(mut stream) => {
+                    if timeout(RUNNING_AFTER, stream.read_u8()).await.is_err() {
+                        return (was_down, stream);
+                    }
                 }
-            } else {
-                was_down = true;
-                let _ = self.events.send(Event::ServerDown { id: self.id, since, at: Instant::now() });
+                Err(error) if error.kind() == ErrorKind::TimedOut && needs_refusal && !was_down => {
+                    since = Instant::now();
+                }
+                Err(_) => {
+                    was_down = true;
+                    let _ = self.events.send(Event::ServerDown { id: self.id, since, at: Instant::now() });
+                }
             }
             sleep(PROBE_INTERVAL).await;
         }
@@ -181,15 +198,15 @@ impl ServerWatch {
 /// Connects to the first open address, and then queries the server's state.
 async fn connect_and_ask(addresses: &[String]) -> Option<(String, TcpStream, ServerState)> {
     for address in addresses {
-        if let Some(stream) = connect(address).await {
+        if let Ok(stream) = connect(address).await {
             return Some((address.clone(), stream, ServerState::at(address).await));
         }
     }
     None
 }
 
-async fn connect(address: &str) -> Option<TcpStream> {
-    timeout(CONNECT_WAIT, TcpStream::connect(address)).await.ok()?.ok()
+async fn connect(address: &str) -> io::Result<TcpStream> {
+    timeout(CONNECT_WAIT, TcpStream::connect(address)).await?
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -174,6 +175,7 @@ impl Supervisor<'_> {
         if let Some(request) = &request {
             self.handle(request, progress, is_copying, member)?;
         }
+        progress.is_drained.store(decision == Some(Decision::Drained), Ordering::Relaxed);
         if let Some(connection) = &mut progress.connection {
             connection.send_barrier(if self.attempt.is_some() { STEP } else { STATUS_INTERVAL });
         }
