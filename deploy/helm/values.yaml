@@ -78,4 +78,3 @@ backup:
 restore:
   file: ""
   claim: ""
-  zxidsAbove: ""

@@ -95,10 +95,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The znode {{ $labels.key }} has reached {{ $value }} % of a limit"
+          summary: "A znode in {{ $labels.key }} has reached {{ $value }} % of a limit"
           action: >-
-            `corral status` says whether it is its value, its list of children or its sequence
-            counter. See "Shared ensembles" in docs/reference/sizing.md.
+            Run `corral status` as an administrator. It names the znode, and says whether it is its
+            value, its list of children or its sequence counter. See "Shared ensembles" in docs/reference/sizing.md.
 
       - alert: CorralWritesRejected
         expr: max by (job) (increase(corral_writes_refused_full_total[5m])) > 0

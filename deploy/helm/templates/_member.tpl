@@ -29,6 +29,9 @@ metricsProvider.className=PrometheusMetricsProvider
 {{- if .Values.backup.enabled }}
 admin.serverAddress=0.0.0.0
 {{- end }}
+{{- if include "corral.hasBackupLogin" . }}
+corral.adminUser.chartBackup={{ include "corral.backupUser" . }}
+{{- end }}
 {{- if or .Values.auth.jaasSecret (include "corral.keytabSecret" .) }}
 java.security.auth.login.config={{ empty .Values.auth.jaasSecret | ternary "/conf" "/auth" }}/jaas.conf
 authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider

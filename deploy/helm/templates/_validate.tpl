@@ -42,8 +42,10 @@
 {{- fail "a principal for each member needs Kubernetes 1.28: set a shared `kerberos.principal`" -}}
 {{- else if and (not .Values.storage.persistent) (or .Values.restore.file (lt (int (include "corral.voters" .)) 3)) -}}
 {{- fail "without `storage.persistent`, a restore or a rollout of fewer than three voters loses all data" -}}
-{{- else if and (not .Values.restore.file) (or .Values.restore.claim .Values.restore.zxidsAbove) -}}
-{{- fail "`restore.claim` and `restore.zxidsAbove` need `restore.file`. To end a restore, use --set restore.file=,restore.claim=,restore.zxidsAbove=" -}}
+{{- else if and (not .Values.restore.file) .Values.restore.claim -}}
+{{- fail "`restore.claim` needs `restore.file`. To end a restore, use --set restore.file=,restore.claim=" -}}
+{{- else if and (include "corral.hasBackupLogin" .) (regexMatch "(?mi)^[ \\t]*(zookeeper\\.)?DigestAuthenticationProvider\\.(digestAlg[ \\t=:]+SHA(3|-[2-5])|enabled[ \\t=:]+false)" .Values.config) -}}
+{{- fail "the generated login for backups needs the scheme `digest` with SHA1: name an administrator in `config`, and set `backup.authSecret`" -}}
 {{- end -}}
 {{- range .Values.env -}}
 {{- if and (or $keytab $.Values.auth.superDigestSecret) (eq .name "JAVA_TOOL_OPTIONS") -}}

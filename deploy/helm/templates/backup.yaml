@@ -34,6 +34,17 @@ spec:
         - name: backups
           persistentVolumeClaim: { claimName: {{ include "corral.name" . }}-backup }
 {{- end }}
+{{- $generated := print (include "corral.name" .) "-backup-login" }}
+{{- if include "corral.hasBackupLogin" . }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $generated }}
+  labels: {{- include "corral.labels" . | nindent 4 }}
+data:
+  auth: {{ include "corral.backupLogin" . | b64enc }}
+{{- end }}
 {{- /* The job asks one member after the other, because any of them may be restarting. */}}
 {{- $servers := list }}
 {{- range until (int .Values.replicas) }}
@@ -71,12 +82,10 @@ spec:
                 - --keep-daily={{ int . }}
                 {{- end }}
                 - /data
-              {{- with .Values.backup.authSecret }}
               env:
                 - name: CORRAL_AUTH
                   valueFrom:
-                    secretKeyRef: { name: {{ quote . }}, key: auth }
-              {{- end }}
+                    secretKeyRef: { name: {{ .Values.backup.authSecret | default $generated | quote }}, key: auth }
               volumeMounts:
                 - { name: backups, mountPath: /data }
           volumes:

@@ -1,13 +1,13 @@
 {{- with .Values.restore.file }}
-{{- $env := dict "FILE" (print "/backups/" .) "ABOVE" $.Values.restore.zxidsAbove }}
+{{- $env := dict "FILE" (print "/backups/" .) }}
 {{- $job := dict "root" $ "component" "restore" "env" $env }}
 {{- /* The members stop only when the backup is verified. */}}
 {{- $verify := `corral restore --check "$FILE" || { echo "the volume has:"; ls /backups; exit 1; }` }}
 {{ include "corral.job" (merge (dict "name" "verify" "component" "verify" "hook" "pre-upgrade" "weight" 2 "ordinal" 0 "script" $verify "onBackups" true) $job) }}
 {{- /* A member has its pid file until it has stopped, or was killed after the grace period. */}}
 {{- $restore := `while [ -e /data/zookeeper_server.pid ] && [ $SECONDS -lt 60 ]; do sleep 1; done
-corral restore --replace ${ABOVE:+--zxids-above "$ABOVE"} "$FILE" && exit
-echo "The members stay stopped. Repeat the upgrade with restore.file; --zxids-above is restore.zxidsAbove."
+corral restore --replace "$FILE" && exit
+echo "The members stay stopped. Repeat the upgrade with restore.file."
 exit 1` }}
 {{- range until (int $.Values.replicas) }}
 ---

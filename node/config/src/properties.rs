@@ -128,8 +128,13 @@ pub(super) fn redact_passwords(text: &str) -> String {
                 content.trim_start().split(|c: char| c.is_whitespace() || matches!(c, '=' | ':')).next();
             let key = key.unwrap_or_default();
             let whole_line = content.to_lowercase();
-            is_secret = ["password", "superdigest"].iter().any(|name| {
-                if is_comment { whole_line.contains(name) } else { key.to_lowercase().ends_with(name) }
+            let searched = if is_comment { whole_line } else { key.to_lowercase() };
+            is_secret = ["password", "superdigest", "adminuser."].iter().any(|name| {
+                if is_comment || name.ends_with('.') {
+                    searched.contains(name)
+                } else {
+                    searched.ends_with(name)
+                }
             });
             if is_secret {
                 redacted += &if is_comment { "#***\n".to_owned() } else { format!("{key}=***\n") };

@@ -64,10 +64,38 @@ pub use answer::format;
 pub use inquiry::{Inquiry, Viewer};
 pub use parameters::{Parameters, Rejection, session_id};
 
-/// Whether a route is an overview, which shows paths, sessions and client addresses only to
-/// operators.
+/// The routes that show paths, sessions and client addresses only to administrators.
+const OVERVIEWS: [&str; 4] = ["ensemble", "series", "explain/writes", "explain/elections"];
+
+/// All other routes. `ID` stands for a session id.
+const DETAILS: [&str; 17] = [
+    "changes",
+    "children",
+    "explain/event",
+    "explain/lock",
+    "explain/session/ID",
+    "explain/znode",
+    "locks",
+    "preview/deletion",
+    "preview/end",
+    "search",
+    "sessions",
+    "sessions/ID",
+    "top",
+    "tree",
+    "usage",
+    "watchers",
+    "znode",
+];
+
+/// All routes. One that is not listed is not answered.
+pub fn routes() -> impl Iterator<Item = &'static str> {
+    OVERVIEWS.into_iter().chain(DETAILS)
+}
+
+/// Whether a route may be answered for callers who are not administrators.
 pub fn is_overview(route: &str) -> bool {
-    matches!(route, "ensemble" | "series" | "explain/writes" | "explain/elections")
+    OVERVIEWS.contains(&route)
 }
 
 /// Answers the question at a route. It blocks.
@@ -88,7 +116,7 @@ pub fn answer(mut inquiry: Inquiry<'_>, route: &str, parameters: &Parameters) ->
 
 fn route_to(inquiry: &mut Inquiry<'_>, route: &str, parameters: &Parameters) -> Result<Answer, Rejection> {
     let session_route = route.strip_prefix("sessions/").or(route.strip_prefix("explain/session/"));
-    Ok(match route {
+    Ok(match routes().find(|known| *known == route).unwrap_or_default() {
         "ensemble" => ensemble::status(inquiry),
         "series" => ensemble::plots(inquiry, parameters)?,
         "explain/writes" => ensemble::writes(inquiry),

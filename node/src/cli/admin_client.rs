@@ -1,4 +1,7 @@
 //! Implements the HTTP client with which commands talk to an AdminServer.
+use std::ffi::OsStr;
+use std::net::SocketAddr;
+use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -6,10 +9,11 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
 use hyper::http::request::Builder;
-use hyper::{Request, Response, header};
+use hyper::{HeaderMap, Request, Response, header};
 use hyper_util::rt::TokioIo;
 use node_config::{Config, KeyStoreConfig, Secret, TlsConfig};
 use node_security::tls::Connector;
+use node_server::admin::AdminToken;
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -19,6 +23,7 @@ use tokio_util::either::Either;
 use super::defaults;
 use super::own_address::own_config;
 use super::reason::Reason;
+use super::servers::addresses_of;
 
 /// The prefix of an address that needs TLS.
 pub(super) const HTTPS: &str = "https://";
@@ -83,14 +88,13 @@ pub(super) async fn read_json(response: Response<Incoming>) -> anyhow::Result<Va
 pub(super) const LOGIN_ADVICE: &str = "Use --auth or CORRAL_AUTH: `digest:USER:PASSWORD`, or `x509` for a \
     certificate. The AdminServer has no SASL";
 
-/// The `Authorization` header for credentials such as `digest:super:password`, which default to
-/// those in `$CORRAL_AUTH`. Without either, the server checks the permissions of the caller's IP
-/// address.
+/// The `Authorization` header for the values of `--auth` and `--server`. Without credentials, it
+/// names only the caller's address.
 ///
 /// # Errors
 /// Credentials without a scheme.
-pub(super) fn authorization(credentials: Option<&str>) -> anyhow::Result<String> {
-    let credentials = super::session::credentials(credentials);
+pub(super) fn authorization(credentials: Option<&str>, servers: Option<&str>) -> anyhow::Result<String> {
+    let credentials = super::login::credentials(credentials, &addresses_of(servers));
     match credentials.split_once(':') {
         // The AdminServer has no SASL, and must not receive such a password.
         Some(("sasl" | "kerberos", _)) => Ok("ip".to_owned()),
@@ -101,27 +105,74 @@ pub(super) fn authorization(credentials: Option<&str>) -> anyhow::Result<String>
     }
 }
 
+/// Sends a request without any credentials, and returns the headers of the response.
+///
+/// # Errors
+/// Connection and HTTP errors.
+pub(super) async fn probe(address: &str) -> anyhow::Result<HeaderMap> {
+    let response = Connection::open(address).await?.send(Request::get("/")).await?;
+    Ok(response.into_parts().0.headers)
+}
+
+/// Sends a request, with the member's token if this user can read it.
 async fn send(request: Builder, address: &str, authorization: &str) -> anyhow::Result<Response<Incoming>> {
-    let (uses_tls, address) = address.strip_prefix(HTTPS).map_or((false, address), |rest| (true, rest));
-    let connect = async {
-        let stream = TcpStream::connect(address).await.context(
-            "cannot connect; check that the member is running, and that its AdminServer is enabled",
-        )?;
-        anyhow::Ok(if uses_tls {
-            Either::Right(start_tls(stream, address, |own| own.admin_security.tls).await?)
-        } else {
-            Either::Left(stream)
-        })
-    };
-    let stream = timeout(CONNECT_WAIT, connect).await.context("connection timed out")??;
+    let mut request = request.header(header::AUTHORIZATION, authorization);
+    let mut connection = Connection::open(address).await?;
 
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // The task ends with the connection, which ends after the response.
-    tokio::spawn(connection);
+    // A connection carries one request, and the first must find out where the token is.
+    if connection.local_server.is_some() {
+        let response = connection.send(Request::get("/")).await?;
+        connection = Connection::open(address).await?;
 
-    let request = request.header(header::HOST, address).header(header::AUTHORIZATION, authorization);
-    let response = sender.send_request(request.body(Empty::<Bytes>::new())?).await;
-    response.context("no HTTP response: this may be ZooKeeper, an older Corral, or a port with TLS")
+        if let Some(file) = response.headers().get(AdminToken::FILE_HEADER)
+            && let Some(server) = connection.local_server
+            && let Some(token) = AdminToken::read(OsStr::from_bytes(file.as_bytes()).as_ref(), server)
+        {
+            request = request.header(AdminToken::HEADER, token.text());
+        }
+    }
+    connection.send(request).await
+}
+
+/// A connection to an AdminServer.
+struct Connection<'a> {
+    /// The server's host and port, as the user has named them.
+    authority: &'a str,
+    /// The server's address, if it belongs to this host.
+    local_server: Option<SocketAddr>,
+    stream: Either<TcpStream, TlsStream<TcpStream>>,
+}
+
+impl<'a> Connection<'a> {
+    async fn open(address: &'a str) -> anyhow::Result<Self> {
+        let (uses_tls, authority) = address.strip_prefix(HTTPS).map_or((false, address), |rest| (true, rest));
+        let connect = async {
+            let stream = TcpStream::connect(authority).await.context(
+                "cannot connect; check that the member is running, and that its AdminServer is enabled",
+            )?;
+            let server = stream.peer_addr()?;
+            let is_local =
+                server.ip().to_canonical().is_loopback() || server.ip() == stream.local_addr()?.ip();
+
+            let stream = if uses_tls {
+                Either::Right(start_tls(stream, authority, |own| own.admin_security.tls).await?)
+            } else {
+                Either::Left(stream)
+            };
+            Ok(Self { authority, local_server: is_local.then_some(server), stream })
+        };
+        timeout(CONNECT_WAIT, connect).await.context("connection timed out")?
+    }
+
+    async fn send(self, request: Builder) -> anyhow::Result<Response<Incoming>> {
+        let (mut sender, connection) = http1::handshake(TokioIo::new(self.stream)).await?;
+        // The task ends with the connection, which ends after the response.
+        tokio::spawn(connection);
+
+        let request = request.header(header::HOST, self.authority).body(Empty::<Bytes>::new())?;
+        let response = sender.send_request(request).await;
+        response.context("no HTTP response: this may be ZooKeeper, an older Corral, or a port with TLS")
+    }
 }
 
 /// Performs a TLS handshake with the stores named in the [`defaults`]. Falls back to the stores of

@@ -296,7 +296,7 @@ struct Reply {
 /// Tries each member until one answers from up-to-date state. If none does, returns the answer that
 /// is based on the newest state.
 async fn request(options: &AskOptions, target: &str) -> Result<Reply> {
-    let authorization = authorization(options.auth.as_deref())?;
+    let authorization = authorization(options.auth.as_deref(), options.server.as_deref())?;
     let accept = if options.json { "application/json" } else { "text/plain" };
     let exchange = async |address: &str| {
         let response = ask(address, target, &authorization, accept).await?;

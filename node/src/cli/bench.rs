@@ -9,23 +9,14 @@ use bench::BenchOptions;
 use futures_util::FutureExt as _;
 
 use super::four_letter::with_client_port;
-use super::login::log_in;
+use super::login::{credentials, log_in};
 use super::output::{print, print_error};
 use super::serve::raise_file_limit;
 use super::servers::{ConnectString, is_tls_default, named};
-use super::session::credentials;
 use super::{EXIT_FAILURE, EXIT_USAGE};
 
 /// Runs the load and prints the measurements.
 pub(super) fn run(mut options: BenchOptions) -> ExitCode {
-    if is_tls_default() && !credentials(None).is_empty() {
-        print_error(
-            "this command has no TLS, and would send CORRAL_AUTH in plain text: set CORRAL_TLS=false to \
-             allow that",
-        );
-        return ExitCode::from(EXIT_FAILURE);
-    }
-
     if options.servers.is_empty() {
         let found = ConnectString::parse(named(None).as_deref().unwrap_or("127.0.0.1"));
         if !found.chroot.is_empty() || found.addresses.is_empty() {
@@ -39,8 +30,17 @@ pub(super) fn run(mut options: BenchOptions) -> ExitCode {
 
     options.servers = options.servers.iter().map(|server| with_client_port(server.trim())).collect();
 
+    let auth = credentials(None, &options.servers);
+    if is_tls_default() && !auth.is_empty() {
+        print_error(
+            "this command has no TLS, and would send CORRAL_AUTH in plain text: set CORRAL_TLS=false to \
+             allow that",
+        );
+        return ExitCode::from(EXIT_FAILURE);
+    }
+
     raise_file_limit();
-    use_login_of_environment(&options.servers);
+    use_login(auth, &options.servers);
     match bench::run(&options, print) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -50,9 +50,8 @@ pub(super) fn run(mut options: BenchOptions) -> ExitCode {
     }
 }
 
-/// Makes each connection of the benchmark log in with `CORRAL_AUTH`.
-fn use_login_of_environment(servers: &[String]) {
-    let auth = credentials(None);
+/// Makes each connection of the benchmark log in with `auth`.
+fn use_login(auth: String, servers: &[String]) {
     // Kerberos needs the name of a server.
     let names: HashMap<_, _> = servers
         .iter()

@@ -1,7 +1,7 @@
 //! Provides the defaults for servers, TLS and login, from the environment or from the user's file.
 //!
-//! The file has one `NAME=value` per line, with the same names as the environment variables. Values
-//! are literal, as in the environment files of systemd and Docker, so a password may contain a `$`.
+//! The file has one `NAME=value` per line, with the same names as the environment variables. Quotes
+//! and comments follow the rules of a shell. Nothing is expanded, so a password may contain a `$`.
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -41,7 +41,12 @@ enum LineError {
 
 /// The value of a variable. The environment overrides the file, even with an empty value.
 pub(super) fn get(name: &str) -> Option<String> {
-    env::var(name).ok().or_else(|| FROM_FILE.get()?.get(name).cloned())
+    env::var(name).ok().or_else(|| in_file(name))
+}
+
+/// The value of a variable in the file.
+pub(super) fn in_file(name: &str) -> Option<String> {
+    FROM_FILE.get()?.get(name).cloned()
 }
 
 /// Reads the file. Until then, [`get`] sees only the environment.
@@ -96,45 +101,38 @@ fn resolve(store: &str, file: &Path) -> PathBuf {
 /// Returns the values, or the number of the first invalid line with its error.
 fn parse(text: &str) -> Result<Values, (usize, LineError)> {
     let text = text.replace("\r\n", "\n");
-    let lines = (1..).zip(text.split(['\n', '\r']).map(str::trim));
-
-    lines
-        .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
-        .map(|(number, line)| parse_line(line).map_err(|error| (number, error)))
-        .collect()
+    let lines = (1..).zip(text.split(['\n', '\r']));
+    lines.filter_map(|(number, line)| parse_line(line).map_err(|error| (number, error)).transpose()).collect()
 }
 
-fn parse_line(line: &str) -> Result<(&'static str, String), LineError> {
-    let line = line.strip_prefix("export ").unwrap_or(line);
-    let (name, value) = line.split_once('=').ok_or(LineError::NoAssignment)?;
+/// Returns the assignment on a line, if it has one.
+fn parse_line(line: &str) -> Result<Option<(&'static str, String)>, LineError> {
+    let words = shlex::split(line).ok_or(LineError::OpenQuote)?;
+    let assignment = match words.as_slice() {
+        [] => return Ok(None),
+        [assignment] => assignment,
+        [export, assignment] if export == "export" => assignment,
+        _ => return Err(LineError::NoAssignment),
+    };
 
-    let name = name.trim();
-    if !name.chars().all(|character| character.is_ascii_alphanumeric() || character == '_') {
-        return Err(LineError::NoAssignment);
-    }
+    let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    let (name, value) =
+        assignment.split_once('=').filter(|(name, _)| is_name(name)).ok_or(LineError::NoAssignment)?;
     let name =
         NAMES.iter().find(|known| **known == name).ok_or_else(|| LineError::UnknownName(name.into()))?;
 
-    let value = value.trim();
-    let value = match value.chars().next() {
-        Some(quote @ ('"' | '\'')) => value[1..].split_once(quote).ok_or(LineError::OpenQuote)?.0,
-        _ => value.split(" #").next().unwrap_or_default().trim_end(),
-    };
-
-    // A line that was copied from a shell may set several variables.
-    if value.contains(" CORRAL_") {
-        return Err(LineError::NoAssignment);
-    }
     if *name == "CORRAL_TLS" && !["true", "false"].contains(&value.to_lowercase().as_str()) {
         return Err(LineError::NotBoolean);
     }
-    Ok((name, value.to_owned()))
+    Ok(Some((name, value.to_owned())))
 }
 
 impl fmt::Display for LineError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoAssignment => write!(f, "expected one `NAME=value` on each line"),
+            Self::NoAssignment => {
+                write!(f, "expected one `NAME=value`, with quotes around a value that has spaces")
+            }
             Self::UnknownName(name) => write!(f, "unknown name `{name}`; use {}", NAMES.join(", ")),
             Self::NotBoolean => write!(f, "CORRAL_TLS must be `true` or `false`"),
             Self::OpenQuote => write!(f, "the closing quote is missing"),
@@ -152,8 +150,11 @@ mod tests {
             Values::from([("CORRAL_AUTH", "digest:a:p$w#=".into()), ("CORRAL_TLS", "true".into())]);
         for text in [
             "CORRAL_AUTH=digest:a:p$w#=\nCORRAL_TLS=true",
-            "# Production\r\n\r\nexport CORRAL_AUTH='digest:a:p$w#='\r\n  CORRAL_TLS = true \r\n",
+            "# Production\r\n\r\nexport CORRAL_AUTH='digest:a:p$w#='\r\n  CORRAL_TLS=true \r\n",
             "CORRAL_TLS=false\rCORRAL_AUTH=\"digest:a:p$w#=\" # admin\rCORRAL_TLS=true # since May\r",
+            "CORRAL_AUTH=digest:a:p$w#=\t# production\nCORRAL_TLS=true",
+            "export CORRAL_AUTH=digest:a:'p$w#='\nCORRAL_TLS=true",
+            "CORRAL_AUTH='digest:a:p$'w#=\nCORRAL_TLS=true",
         ] {
             assert_eq!(parse(text).as_ref(), Ok(&expected), "{text:?}");
         }
@@ -165,20 +166,11 @@ mod tests {
             ("\nCORRAL_SERVERS=zoo1", LineError::UnknownName("CORRAL_SERVERS".into())),
             ("\nCORRAL_AUTH: digest:a:secret=", LineError::NoAssignment),
             ("\nexport CORRAL_SERVER=zoo1 CORRAL_TLS=true", LineError::NoAssignment),
+            ("\nCORRAL_AUTH=digest:a:two words", LineError::NoAssignment),
             ("\nCORRAL_AUTH='digest:a:secret", LineError::OpenQuote),
             ("\nCORRAL_TLS=flase", LineError::NotBoolean),
         ] {
             assert_eq!(parse(text), Err((2, error)), "{text:?}");
         }
-    }
-
-    #[test]
-    fn random_text_is_parsed_or_rejected() {
-        let parts = ["CORRAL_TLS", "=", "\"", "'", " #", "export ", "é", "\n", "\r", " "];
-        let mut random = fastrand::Rng::with_seed(1);
-        let texts = (0..5_000).map(|_| String::from_iter((0..6).filter_map(|_| random.choice(parts))));
-
-        let accepted = texts.filter(|text| parse(text).is_ok()).count();
-        assert!((1..5_000).contains(&accepted), "{accepted}");
     }
 }

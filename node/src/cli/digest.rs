@@ -196,8 +196,8 @@ fn describe_stopped(comparison: &Comparison, lines: &mut Vec<String>) -> DigestR
 /// Returns the comparison of the first server that answers.
 async fn request_digests(options: &DigestOptions) -> anyhow::Result<Value> {
     let path = format!("{}/digest", options.url);
-    let authorization = authorization(None)?;
     let servers = if options.server.is_empty() { None } else { Some(options.server.join(",")) };
+    let authorization = authorization(None, servers.as_deref())?;
     first_admin_server(servers.as_deref(), async |address| {
         let answer = async { read_json(get(address, &path, &authorization).await?).await };
         timeout(ANSWER_WAIT, answer).await.context("the comparison timed out")?

@@ -82,7 +82,7 @@ async fn request(options: &LevelOptions) -> anyhow::Result<Value> {
         check_not_empty(options.server.as_deref())?;
     }
 
-    let authorization = authorization(options.auth.as_deref())?;
+    let authorization = authorization(options.auth.as_deref(), options.server.as_deref())?;
     let (address, levels) = first_admin_server(options.server.as_deref(), async |address| {
         let path = format!("{}/feature_level", options.url);
         let response = timeout(ANSWER_WAIT, get(address, &path, &authorization)).await;

@@ -6,6 +6,9 @@
 //! | `kerberos`, `kerberos:SERVICE` | SASL with the user's Kerberos ticket |
 //! | any other `SCHEME:CREDENTIALS` | an `auth` request |
 //! | empty, or `x509` | none: a certificate is presented in the TLS handshake |
+use std::env;
+use std::sync::Once;
+
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use kerberos::protocol::CLIENT_TOKENS;
@@ -14,7 +17,10 @@ use node_security::auth::{TicketLogin, respond_to_sasl};
 use proto::Op;
 use proto::jute::read::Reader;
 
+use super::defaults;
+use super::output::print_note;
 use super::reason::{Reason, rejection};
+use super::servers::addresses_of;
 
 /// The default SASL service name, as in ZooKeeper's clients.
 const SERVICE: &str = "zookeeper";
@@ -23,6 +29,36 @@ const REFUSED: &str = "the server has refused the SASL login, or offers none: it
 
 /// The body of a reply or its error code. The outer error means that the connection failed.
 type Reply = Result<Result<Bytes, i32>>;
+
+/// The credentials for the servers at `addresses`: those in `--auth`, in `$CORRAL_AUTH`, or in the
+/// user's file.
+///
+/// A password in the file goes only to the servers that it was stored for: those that the file
+/// names, or else those that a command would use without `--server`.
+pub(super) fn credentials(option: Option<&str>, addresses: &[String]) -> String {
+    if let Some(given) = option.map(str::to_owned).or_else(|| env::var("CORRAL_AUTH").ok()) {
+        return given;
+    }
+
+    let stored = defaults::in_file("CORRAL_AUTH").unwrap_or_default();
+    let has_password = stored.split_once(':').is_some_and(|(scheme, _)| scheme != "kerberos");
+    if !has_password {
+        return stored;
+    }
+
+    let intended = addresses_of(defaults::in_file("CORRAL_SERVER").as_deref());
+    let is_intended = |address: &&String| intended.iter().any(|known| known.eq_ignore_ascii_case(address));
+    let Some(other) = addresses.iter().find(|address| !is_intended(address)) else { return stored };
+
+    static NOTE: Once = Once::new();
+    NOTE.call_once(|| {
+        print_note(format_args!(
+            "continuing without a login: the stored password is for {}, not for {other}",
+            intended.join(",")
+        ));
+    });
+    String::new()
+}
 
 /// Logs in with the value of `--auth`. `call` sends a request to the server at `address`.
 pub(super) async fn log_in(auth: &str, address: &str, mut call: impl AsyncFnMut(&Op) -> Reply) -> Result<()> {

@@ -9,9 +9,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use consensus::offline::{self, NewEnsemble, Recovered, Survivor};
-use proto::{ClusterId, Zxid};
+use proto::ClusterId;
 
-use super::backup::parse_zxid;
 use super::container::advice;
 use super::load_config::load_config;
 use super::output::{print, print_error};
@@ -46,10 +45,6 @@ pub(super) struct RecoverOptions {
     /// Confirm the loss of writes that only the lost members had
     #[arg(long, requires = "force_new_ensemble")]
     accept_data_loss: bool,
-
-    /// Give zxids above this one, if clients have seen a later epoch than this member
-    #[arg(long, value_name = "ZXID", requires = "force_new_ensemble", value_parser = parse_zxid)]
-    zxids_above: Option<Zxid>,
 }
 
 /// Runs the recovery and prints what was changed.
@@ -62,7 +57,6 @@ pub(super) fn run(options: &RecoverOptions) -> ExitCode {
         }
     };
 
-    let zxids_above = options.zxids_above.unwrap_or_default();
     let result = match (options.force_new_ensemble, options.accept_data_loss) {
         (false, _) => offline::recover(&config, options.even_if_well).map(|recovered| {
             print_recovered(config.member, &recovered);
@@ -73,13 +67,11 @@ pub(super) fn run(options: &RecoverOptions) -> ExitCode {
             print_error("nothing was changed; to continue, add --accept-data-loss");
             ExitCode::from(EXIT_FAILURE)
         }),
-        (true, true) => {
-            offline::force_new_ensemble(&config, random_cluster_id(), zxids_above).map(|forced| {
-                print_survivor(&forced.survivor);
-                print_new_ensemble(&forced);
-                ExitCode::SUCCESS
-            })
-        }
+        (true, true) => offline::force_new_ensemble(&config, random_cluster_id()).map(|forced| {
+            print_survivor(&forced.survivor);
+            print_new_ensemble(&forced);
+            ExitCode::SUCCESS
+        }),
     };
 
     result.unwrap_or_else(|fault| {
@@ -159,8 +151,8 @@ fn print_new_ensemble(forced: &NewEnsemble) {
         print(format_args!("moved aside: {}", directory.display()));
     }
     print(format_args!(
-        "member {} is the only member of the new ensemble {}; new zxids start above {}",
-        forced.survivor.member, forced.cluster, forced.zxid
+        "member {} is the only member of the new ensemble {}",
+        forced.survivor.member, forced.cluster
     ));
     print(
         "start this member. If the other members still have their old data, empty their directories or \

@@ -114,10 +114,18 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
 
     // Install the handlers before the migration, so that no signal is lost between the migration
     // and the start of the member.
-    let kinds = [SignalKind::terminate(), SignalKind::hangup()];
-    let [Ok(terminate), Ok(hangup)] = runtime.block_on(async { kinds.map(signal) }) else {
+    let kinds = [SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()];
+    let [Ok(terminate), Ok(hangup), Ok(mut quit)] = runtime.block_on(async { kinds.map(signal) }) else {
         return print_failure("cannot install signal handlers");
     };
+    // Operators send SIGQUIT to a Java server for a thread dump, and expect it to keep running.
+    runtime.spawn(async move {
+        while quit.recv().await.is_some() {
+            tracing::info!(
+                "SIGQUIT ignored: there is no thread dump. Run `corral status` to see what is wrong"
+            );
+        }
+    });
 
     let configured = config.migrate_from.as_deref().map(|zoo_cfg| Source { zoo_cfg, ignores_digest: false });
     // `corral migrate` prints the progress of a migration, whereas `corral serve` logs it.

@@ -19,7 +19,7 @@ use futures_util::future::select_ok;
 use node_server::admin::ServerIdentity;
 use tokio::time::timeout;
 
-use super::admin_client::{HTTPS, get, with_admin_port};
+use super::admin_client::{HTTPS, probe, with_admin_port};
 use super::container::user::is_in_image;
 use super::defaults;
 use super::four_letter::{WordPort, with_client_port};
@@ -151,13 +151,12 @@ async fn identity_of(client_address: &str) -> Option<ServerIdentity> {
 /// belong to a different one.
 async fn check_identity(expected: ServerIdentity, client_address: &str, admin_address: &str) -> Result<()> {
     let advice = "name its AdminServer as `http://HOST:PORT`, or map that port to the same number";
-    let response = timeout(DISCOVERY_WAIT, get(admin_address, "/", "ip")).await;
-    let response = response.context("timed out").flatten();
-    let response = response.with_context(|| {
+    let headers = timeout(DISCOVERY_WAIT, probe(admin_address)).await.context("timed out").flatten();
+    let headers = headers.with_context(|| {
         format!("the AdminServer at {admin_address} (if its port is mapped, name it as `http://HOST:PORT`)")
     })?;
 
-    let header = response.headers().get(ServerIdentity::HEADER).and_then(|value| value.to_str().ok());
+    let header = headers.get(ServerIdentity::HEADER).and_then(|value| value.to_str().ok());
     ensure!(
         header.and_then(ServerIdentity::parse).is_some_and(|found| expected.is_served_by(found)),
         "{admin_address} belongs to a different server than {client_address}: {advice}"
@@ -213,6 +212,14 @@ pub(super) fn is_tls_default() -> bool {
 pub(super) fn named(option: Option<&str>) -> Option<String> {
     let texts = [option.map(str::to_owned), defaults::get("CORRAL_SERVER")];
     texts.into_iter().flatten().find(|text| !text.trim().is_empty())
+}
+
+/// The servers that a command uses for this value of `--server`, each with its port.
+pub(super) fn addresses_of(option: Option<&str>) -> Vec<String> {
+    match named(option) {
+        Some(list) if list.contains("://") => entries(&list).map(with_admin_port).collect(),
+        _ => ConnectString::find(option).map(|found| found.addresses).unwrap_or_default(),
+    }
 }
 
 /// Rejects an empty `--server`. A command that changes something must not fall back to a different

@@ -15,8 +15,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 
 use super::admin_client::start_tls;
-use super::defaults;
-use super::login::log_in;
+use super::login::{credentials, log_in};
 use super::reason::{Reason, rejection};
 use super::servers::{ConnectString, no_answer};
 
@@ -42,12 +41,6 @@ pub(super) struct LoginOptions {
     /// Use TLS, with the stores in $CORRAL_TRUST_STORE and $CORRAL_KEY_STORE [default: $CORRAL_TLS]
     #[arg(long, global = true)]
     pub(super) tls: bool,
-}
-
-/// The credentials from `--auth`, or else from `$CORRAL_AUTH`. Unlike the command line, the
-/// variable is hidden from other users of this machine.
-pub(super) fn credentials(option: Option<&str>) -> String {
-    option.map(str::to_owned).or_else(|| defaults::get("CORRAL_AUTH")).unwrap_or_default()
 }
 
 /// Connects to a client port.
@@ -83,10 +76,10 @@ impl Servers {
         login: &LoginOptions,
     ) -> Self {
         Self {
+            auth: credentials(login.auth.as_deref(), &addresses),
             addresses,
             chroot,
             uses_tls: login.tls || needs_tls,
-            auth: credentials(login.auth.as_deref()),
             session_timeout: SESSION_TIMEOUT,
         }
     }

@@ -16,12 +16,24 @@ const ID_VARIABLES: [&str; 5] = ["MY_ID", "MYID", "SERVER_ID", "ZK_ID", "ZOOKEEP
 /// so they do not prevent a start.
 ///
 /// # Errors
-/// The member would start with an empty tree, although a mount has ZooKeeper's data.
+/// The member would serve alone although it is meant for an ensemble, or start with an empty tree
+/// although a mount has ZooKeeper's data.
 pub(super) fn review(
     variables: &ContainerVariables,
     config: &Config,
     host: &dyn HostEnvironment,
 ) -> Result<Vec<Note>, ConfigError> {
+    // Debezium's image forms an ensemble from SERVER_ID and SERVER_COUNT.
+    let implies_ensemble = |name: &&str| variables.get(name).is_some_and(|value| value.trim() != "1");
+    if config.standalone
+        && let Some(name) = ID_VARIABLES.into_iter().chain(["SERVER_COUNT"]).find(implies_ensemble)
+    {
+        return Err(ConfigError::general(format!(
+            "{name} is not supported, so each member would serve a separate tree: set ZOO_MY_ID and \
+             ZOO_SERVERS, or remove {name} for a standalone server"
+        )));
+    }
+
     let advice = "this variable is not used, so this member runs as a standalone server: set ZOO_MY_ID \
                   and ZOO_SERVERS";
     let ids = ID_VARIABLES.into_iter().filter(|name| config.standalone && variables.get(name).is_some());

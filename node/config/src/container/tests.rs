@@ -64,7 +64,7 @@ fn leftovers_of_other_images_are_named() {
     check(&[mount, ("/data/state/CURRENT", "")], &["the data is not on this mount"]);
     check(&[mount, old_data], &["would begin empty in /data: set ZOO_DATA_DIR"]);
     check(&[mount, old_data, ("/data/state/CURRENT", "")], &["member: 1"]);
-    check(&[("MY_ID", "3")], &["runs as a standalone server: set ZOO_MY_ID"]);
+    check(&[("MY_ID", "1")], &["runs as a standalone server: set ZOO_MY_ID"]);
     check(&[("ZOOKEEPER_SERVERS", "server.1=zookeeper:2888:3888")], &["rename it"]);
 }
 
@@ -112,6 +112,8 @@ fn variables_that_could_split_the_ensemble_or_open_access_are_refused() {
         (("ZOOCFGDIR", "/etc/zk"), "/etc/zk/zoo.cfg: cannot read"),
         (("ZOOKEEPER_SERVER_2", "zoo2"), "ZOOKEEPER_SERVER_2 is not supported"),
         (("ZK_SERVERS", "zoo1,zoo2"), "ZK_SERVERS is not supported"),
+        (("SERVER_ID", "2"), "SERVER_ID is not supported"),
+        (("SERVER_COUNT", "3"), "SERVER_COUNT is not supported"),
     ] {
         check(&[variable], &[expected]);
     }

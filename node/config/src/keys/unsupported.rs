@@ -92,6 +92,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("messageTracker.*", ELECTION),
     ("metricsProvider.*", METRICS),
     ("multiAddress.*", Ignored("only the first address of a member is used")),
+    ("multiRead.*", Ignored("the reply to a multiRead has a fixed limit of 32 MiB")),
     ("netty.*", JAVA),
     ("nio.*", JAVA),
     ("observer.*", OBSERVERS),

@@ -1,6 +1,5 @@
 //! Reads the keys that protect the AdminServer.
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use super::tls::{self, ClientAuth, TlsConfig};
 use crate::settings::Settings;
@@ -52,7 +51,7 @@ pub(crate) fn validate(
     if requires_login && users.is_empty() && !has_super_user {
         settings.warn(
             "corral.adminLoginRequired",
-            "nobody can log in, and backups fail: name a super user, or one in `corral.adminUser.NAME`",
+            "nobody can log in from another host: name a super user, or one in `corral.adminUser.NAME`",
         );
     }
 
@@ -64,14 +63,22 @@ fn users(settings: &Settings) -> Result<BTreeSet<String>, ConfigError> {
     let read = |name: &str, user: &str| match user.split_once(':') {
         Some(("digest", id)) if id.contains(':') => Ok(user.to_owned()),
         Some(("x509", subject)) if subject.contains('=') => Ok(user.to_owned()),
-        Some(("ip", address)) if let Ok(address) = address.parse::<IpAddr>() => Ok(format!("ip:{address}")),
         // The message omits the value, which may be a password.
         _ => Err(ConfigError::at(
             settings.location(&format!("corral.adminUser.{name}")),
-            format!("`corral.adminUser.{name}` must be `digest:USER:HASH`, `x509:SUBJECT` or `ip:ADDRESS`"),
+            format!("`corral.adminUser.{name}` must be `digest:USER:HASH` or `x509:SUBJECT`"),
         )),
     };
 
     let set = settings.with_prefix("corral.adminUser.").filter(|(_, property)| !property.value.is_empty());
+    let set = set.filter(|(name, property)| {
+        let is_address = property.value.starts_with("ip:");
+        if is_address {
+            let advice =
+                "ignored, because an address proves nothing: use `digest:USER:HASH` or `x509:SUBJECT`";
+            settings.warn(&format!("corral.adminUser.{name}"), advice);
+        }
+        !is_address
+    });
     set.map(|(name, property)| read(name, &property.value)).collect()
 }

@@ -9,16 +9,19 @@
 //! | `ip` | its address |
 //! | `ip x509` | its address, and its certificate if it has one |
 //!
-//! An [`AdminRule`] then decides whether that identity is an administrator.
+//! An *administrator* has the member's [token](super::token), or logs in as a user that the
+//! configuration names. An address proves nothing, because other users share it and proxies forward
+//! from it. Neither does the ACL of `/`: while it was open, any client could have written it.
 use std::net::IpAddr;
 
 use axum::http::{HeaderMap, header};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use machine::Identities;
-use node_core::context::ServerContext;
+use node_explain::Rejection;
 use node_security::auth;
 use proto::request::Auth;
-use proto::{Permissions, Text};
+use proto::{Id, Text};
+
+use super::AdminState;
 
 /// The client of an AdminServer connection.
 #[derive(Clone, Debug)]
@@ -27,36 +30,46 @@ pub(super) struct Caller {
     /// Whether the caller connected to `localhost`. The source address is weaker evidence, because
     /// a service mesh forwards remote requests from a loopback address.
     pub(super) is_local: bool,
-    /// Whether the caller runs on this member's host, whichever name it connected to.
+    /// Whether the caller seems to run on this member's host, whichever name it connected to.
     pub(super) is_on_own_host: bool,
     pub(super) uses_tls: bool,
     /// The subject of the caller's verified certificate.
     pub(super) subject: Option<String>,
 }
 
-/// The result of checking an operator's credentials.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum CredentialCheck {
+/// An administrator's identities, for ACL checks and the audit log.
+#[derive(Default)]
+pub(super) struct Administrator {
+    /// Empty unless the caller has chosen the scheme `ip`.
+    pub(super) address: Text,
+    pub(super) identities: Vec<Id>,
+}
+
+/// Why a caller does not count as an administrator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Denial {
     /// The request has no credentials.
-    #[default]
     Missing,
     /// The credentials are invalid.
     Invalid,
-    /// The caller is authenticated, but is not an administrator.
+    /// The caller is somebody else.
     Unauthorized,
-    /// The caller is an administrator. If a login is required, that means a user named in the
-    /// configuration. Otherwise it means anyone with all permissions on the root znode, as in
-    /// ZooKeeper.
-    Authorized,
 }
 
-/// Who counts as an administrator.
-#[derive(Clone, Copy)]
-enum AdminRule {
-    /// Anyone with all permissions on the root znode, as in ZooKeeper.
-    RootAcl,
-    /// The super user, and the users that the configuration names.
-    NamedUsers,
+/// How a command can prove that an administrator runs it.
+pub(super) const PROOF_ADVICE: &str = "Run the command on the member's host, as root or as the member's \
+    user. For a container, put `docker compose exec SERVICE` before it, and leave `--server` out. From \
+    elsewhere, log in as a super user or a user in `corral.adminUser.NAME`";
+
+impl From<Denial> for Rejection {
+    /// Each text begins like ZooKeeper's.
+    fn from(denial: Denial) -> Self {
+        match denial {
+            Denial::Missing => Self::login_needed(401, "Auth info is missing for the command"),
+            Denial::Invalid => Self::login_needed(401, "Not authenticated"),
+            Denial::Unauthorized => Self::login_needed(403, format!("Not authorized. {PROOF_ADVICE}")),
+        }
+    }
 }
 
 /// User names are truncated to this length in the log.
@@ -86,48 +99,16 @@ pub(super) fn claimed_user(headers: &HeaderMap, caller: &Caller) -> Option<Strin
     Some(user.chars().take(LOGGED_USER_CHARS_MAX).collect())
 }
 
-/// Checks the `Authorization` header of a request.
-pub(super) fn check_credentials(
-    context: &ServerContext,
-    headers: &HeaderMap,
-    caller: &Caller,
-) -> CredentialCheck {
-    authorize(context, headers, caller).err().unwrap_or(CredentialCheck::Authorized)
-}
-
-/// Like [`check_credentials`], but returns the administrator's address and identities for ACL
-/// checks.
+/// Authenticates the caller, and checks that it is an administrator.
 pub(super) fn authorize(
-    context: &ServerContext,
+    context: &AdminState,
     headers: &HeaderMap,
     caller: &Caller,
-) -> Result<(Text, Vec<proto::Id>), CredentialCheck> {
-    let requires_login = context.config.admin_security.requires_login;
-    let rule = if requires_login { AdminRule::NamedUsers } else { AdminRule::RootAcl };
-    authorize_by(context, headers, caller, rule)
-}
-
-/// Authorizes a command that disrupts clients. As with ZooKeeper's `reconfig`, an open root znode
-/// is not enough, except on `localhost`: see `docs/reference/security.md`, "AdminServer".
-pub(super) fn authorize_maintenance(
-    context: &ServerContext,
-    headers: &HeaderMap,
-    caller: &Caller,
-) -> Result<(Text, Vec<proto::Id>), CredentialCheck> {
-    match authorize_by(context, headers, caller, AdminRule::NamedUsers) {
-        Err(_) if caller.is_local => authorize(context, headers, caller),
-        result => result,
-    }
-}
-
-/// Authenticates the caller, and checks that it is an administrator under `rule`.
-fn authorize_by(
-    context: &ServerContext,
-    headers: &HeaderMap,
-    caller: &Caller,
-    rule: AdminRule,
-) -> Result<(Text, Vec<proto::Id>), CredentialCheck> {
-    let Some(authorization) = authorization(headers) else { return Err(CredentialCheck::Missing) };
+) -> Result<Administrator, Denial> {
+    let has_token = context.token.get().is_some_and(|token| token.is_in(headers));
+    let Some(authorization) = authorization(headers) else {
+        return has_token.then(Administrator::default).ok_or(Denial::Missing);
+    };
     let (scheme, secret) = authorization.split_once(' ').unwrap_or((&authorization, ""));
     let auth = Auth { scheme: scheme.into(), credentials: secret.to_owned().into() };
 
@@ -137,27 +118,16 @@ fn authorize_by(
     if offers_certificate && let Some(subject) = &caller.subject {
         identities = auth::certificate_identities(subject.clone(), &context.config.auth);
     } else if auth::authenticate(&auth, &context.config.auth, &mut identities).is_err() {
-        return Err(CredentialCheck::Invalid);
+        return Err(Denial::Invalid);
     }
 
-    // The address authenticates only clients of the `ip` scheme.
     let address = if scheme == "ip" { Text::from(caller.address.to_string()) } else { Text::default() };
     if identities.is_empty() && address.is_empty() {
-        return Err(CredentialCheck::Invalid);
+        return Err(Denial::Invalid);
     }
 
-    let security = &context.config.admin_security;
-    let is_permitted = match rule {
-        AdminRule::RootAcl => {
-            let identities = Identities { address: &address, authenticated: &identities };
-            context.consensus.read(|machine| machine.permits_all("/", identities, Permissions::ALL))
-        }
-        // The ACL of the root proves nothing: while it was open, any client could have written it.
-        AdminRule::NamedUsers => {
-            let is_named = |scheme: &str, id: &str| security.users.contains(&format!("{scheme}:{id}"));
-            is_named("ip", &address)
-                || identities.iter().any(|id| id.scheme == "super" || is_named(&id.scheme, &id.id))
-        }
-    };
-    if is_permitted { Ok((address, identities)) } else { Err(CredentialCheck::Unauthorized) }
+    let users = &context.config.admin_security.users;
+    let is_named = |id: &Id| id.scheme == "super" || users.contains(&format!("{}:{}", id.scheme, id.id));
+    let is_administrator = has_token || identities.iter().any(is_named);
+    is_administrator.then_some(Administrator { address, identities }).ok_or(Denial::Unauthorized)
 }

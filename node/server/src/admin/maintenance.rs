@@ -1,4 +1,4 @@
-//! Authorizes, audits and runs the AdminServer's maintenance commands.
+//! Audits and runs the AdminServer's maintenance commands.
 //!
 //! The work itself is done by [`crate::maintenance`].
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 use axum::http::HeaderMap;
 use node_explain::{Parameters, Rejection, session_id};
 use node_security::audit::{AdminCommand, AuditResult};
-use proto::{Id, MemberId};
+use proto::MemberId;
 use serde_json::{Value, json};
 
-use super::credentials::{Caller, CredentialCheck, authorize_maintenance, claimed_user};
+use super::credentials::{Caller, authorize, claimed_user};
 use crate::admin::AdminState;
 use crate::maintenance::{DRAIN_RATE_DEFAULT, DRAIN_RATE_MAX, drain, leader, session};
 
@@ -47,7 +47,7 @@ pub(super) async fn perform(
 
     let rate =
         parameters.number("rate", 1..=DRAIN_RATE_MAX.into())?.map_or(DRAIN_RATE_DEFAULT, |rate| rate as u32);
-    let identities = authorize(&context, admin_command, headers, caller)?;
+    let identities = authorize(&context, headers, caller)?.identities;
     let address = caller.address.to_string().into();
     let operator = describe_operator(headers, caller);
 
@@ -80,34 +80,12 @@ pub(super) async fn perform(
     recorded.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| failed(&error))
 }
 
-/// Checks that the caller may run this admin command, and returns its identities. A refusal is
-/// audited.
-pub(super) fn authorize(
-    context: &AdminState,
-    admin_command: AdminCommand,
-    headers: &HeaderMap,
-    caller: &Caller,
-) -> Result<Vec<Id>, Rejection> {
-    let check = match authorize_maintenance(context, headers, caller) {
-        Ok((_, identities)) => return Ok(identities),
-        Err(check) => check,
-    };
-
-    audit_refusal(context, admin_command, caller);
-    Err(not_allowed(check))
-}
-
-/// Audits a request for this task that was refused before its parameters were read.
-pub(super) fn audit_refused_task(context: &AdminState, task: Task, query: &str, caller: &Caller) {
-    if let Ok(Some(admin_command)) = admin_command_of(task, &Parameters::parse(query)) {
-        audit_refusal(context, admin_command, caller);
-    }
-}
-
-/// Audits a refusal. The record has only the caller's address, because no other identity was
-/// proven.
-fn audit_refusal(context: &AdminState, admin_command: AdminCommand, caller: &Caller) {
-    if let Some(audit) = &context.audit {
+/// Audits a refused request for this task. The record has only the caller's address, because no
+/// other identity was proven.
+pub(super) fn audit_refusal(context: &AdminState, task: Task, query: &str, caller: &Caller) {
+    if let Some(audit) = &context.audit
+        && let Ok(Some(admin_command)) = admin_command_of(task, &Parameters::parse(query))
+    {
         audit.admin_command(admin_command, AuditResult::Failure, &caller.address.to_string().into(), &[]);
     }
 }
@@ -153,18 +131,6 @@ fn member(parameters: &Parameters) -> Result<MemberId, Rejection> {
 pub(super) fn describe_operator(headers: &HeaderMap, caller: &Caller) -> String {
     let user = claimed_user(headers, caller).filter(|user| !user.starts_with("ip:"));
     format!("The operator{} at {}", user.map(|user| format!(" {user}")).unwrap_or_default(), caller.address)
-}
-
-fn not_allowed(check: CredentialCheck) -> Rejection {
-    match check {
-        CredentialCheck::Unauthorized => Rejection::login_needed(
-            403,
-            "Not authorized: log in as a super user or a user in `corral.adminUser.NAME`. At localhost, all \
-             permissions on `/` are enough. A published port of a container is not its localhost: put \
-             `docker compose exec SERVICE` before the command, and leave `--server` out",
-        ),
-        _ => Rejection::login_needed(401, "Not authenticated"),
-    }
 }
 
 fn failed(error: &anyhow::Error) -> Rejection {

@@ -16,7 +16,8 @@
 //! # The path of a command
 //!
 //! 1. `http/server.rs` accepts `GET /commands/srst`, and `http/access.rs` checks that the caller
-//!    may use the command, if necessary by its `credentials`.
+//!    may use the command. `endpoints` says what each needs, and `credentials` and `token` verify
+//!    it.
 //! 2. The handler collects a report, and `commands` chooses the answer without side effects. If the
 //!    command changes something, the answer names an `action`: here, resetting the statistics.
 //! 3. The handler performs the action and sends the JSON.
@@ -31,6 +32,7 @@ mod backup_age;
 mod commands;
 mod credentials;
 mod dump;
+mod endpoints;
 mod four_letter;
 mod gauges;
 mod host;
@@ -45,10 +47,13 @@ mod state;
 mod streamed_listing;
 #[cfg(test)]
 mod test_report;
+mod token;
 mod watch_listing;
 
+pub use endpoints::{Interface, Need, endpoints};
 pub(crate) use four_letter::FourLetterWords;
 pub use http::RefusalReason;
 pub(crate) use http::{HttpServer, admin_routes, metrics_routes};
 pub use identity::ServerIdentity;
 pub(crate) use state::AdminState;
+pub use token::AdminToken;

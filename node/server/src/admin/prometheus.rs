@@ -72,15 +72,18 @@ fn write_metrics(out: &mut Formatter<'_>, report: &Report<'_>) -> fmt::Result {
     writeln!(out, "# EOF")
 }
 
-/// One series for each znode that is near a limit. The root is always included, so that the metric
-/// always exists.
+/// One series for each top-level znode, with the worst znode below it. Deeper names may be
+/// protected by an ACL. The root is always included, so that the metric always exists.
 fn near_limits(report: &Report<'_>) -> Sample {
-    let near =
-        report.near_limits.iter().rev().map(|znode| (znode.path.as_str(), znode.percent.cast_signed()));
+    let near = report.near_limits.iter().rev().map(|znode| {
+        let path = znode.path.as_str();
+        let end = path.match_indices('/').nth(1).map_or(path.len(), |(slash, _)| slash);
+        (&path[..end], znode.percent.cast_signed())
+    });
     let worst = std::collections::BTreeMap::from_iter([("/", 0)].into_iter().chain(near));
     Sample {
         name: "corral_znode_limit_percent",
-        help: "Part of jute.maxbuffer or of the sequence numbers that a znode uses, from 80 on",
+        help: "Largest part of jute.maxbuffer or of the sequence numbers in use below a top-level znode, from 80 on",
         value: Value::KeyedLevel(worst.into_iter().map(|(path, percent)| (path.into(), percent)).collect()),
     }
 }

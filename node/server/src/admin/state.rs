@@ -1,11 +1,12 @@
 //! Holds the state that is shared by operator requests only.
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::Deref;
-use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use consensus::LogLimiter;
+use consensus::offline::DataDirs;
 use node_core::context::ServerContext;
 use parking_lot::Mutex;
 use proto::limits::{CONCURRENT_BACKUPS_MAX, CONCURRENT_LISTINGS_MAX};
@@ -13,6 +14,7 @@ use tokio::sync::Semaphore;
 
 use super::action::TRACE_MASK;
 use super::backup_age::BackupAge;
+use super::token::AdminToken;
 
 /// A member's [`ServerContext`], plus the limits for expensive admin commands.
 pub(crate) struct AdminState {
@@ -31,6 +33,8 @@ pub(crate) struct AdminState {
     pub(super) digest_permit: Semaphore,
     /// ZooKeeper's trace mask. It is stored and reported, but has no effect.
     pub(super) trace_mask: AtomicI64,
+    /// Set once the AdminServer listens.
+    pub(super) token: OnceLock<AdminToken>,
 }
 
 impl AdminState {
@@ -38,7 +42,7 @@ impl AdminState {
     pub(crate) fn new(context: Arc<ServerContext>) -> Self {
         Self {
             backup_age: Arc::new(BackupAge::read(
-                &consensus::offline::DataDirs::of(&context.config.consensus).state,
+                &DataDirs::of(&context.config.consensus).state,
                 context.metrics.clone(),
             )),
             context,
@@ -48,6 +52,19 @@ impl AdminState {
             rejected_login_log: LogLimiter::default(),
             digest_permit: Semaphore::new(1),
             trace_mask: AtomicI64::new(TRACE_MASK),
+            token: OnceLock::new(),
+        }
+    }
+
+    /// Writes the token for the AdminServer at these addresses.
+    pub(crate) fn issue_token(&self, addresses: &[SocketAddr]) {
+        match AdminToken::create(&DataDirs::of(&self.config.consensus).state, addresses) {
+            Ok(token) => drop(self.token.set(token)),
+            Err(error) => tracing::error!(
+                %error,
+                "cannot write the file `{}`; backups and maintenance need a login until the next restart",
+                AdminToken::FILE_NAME
+            ),
         }
     }
 }

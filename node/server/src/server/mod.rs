@@ -41,7 +41,6 @@ use node_security::tls::{Audience, ClientTls, ReloadingTls};
 use node_telemetry::recorder::series::{HandOver, MemberEventKind};
 use proto::limits::{CLOSE_TIMEOUT, SHUTDOWN_TIMEOUT};
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::admin::{AdminState, FourLetterWords, HttpServer, admin_routes, metrics_routes};
@@ -123,10 +122,16 @@ impl Server {
         let admin_state = Arc::new(AdminState::new(context.clone()));
         if let Some(admin) = &context.config.admin {
             let routes = admin_routes(admin_state.clone(), admin);
-            open_port("AdminServer", &admin.listen, routes, admin_tls, &tasks, shutdown).await;
+            if let Some(server) = open_port("AdminServer", &admin.listen, routes, admin_tls).await {
+                admin_state.issue_token(&server.addresses());
+                tasks.spawn(server.accept(tasks.clone(), shutdown.clone()));
+            }
         }
-        if let Some(listen) = &context.config.metrics {
-            open_port("metrics", listen, metrics_routes(admin_state.clone()), None, &tasks, shutdown).await;
+        if let Some(listen) = &context.config.metrics
+            && let Some(server) =
+                open_port("metrics", listen, metrics_routes(admin_state.clone()), None).await
+        {
+            tasks.spawn(server.accept(tasks.clone(), shutdown.clone()));
         }
 
         for (listener, address) in sockets {
@@ -300,18 +305,18 @@ async fn open_port(
     listen: &ListenAddress,
     routes: Router,
     tls: Option<Arc<ReloadingTls>>,
-    tasks: &TaskTracker,
-    shutdown: &CancellationToken,
-) {
+) -> Option<HttpServer> {
     let ListenAddress { host, port } = listen;
     match HttpServer::bind(listen, routes, tls).await {
         Ok(server) => {
-            let address = server.address().map_or_else(|_| format!("{host}:{port}"), |at| at.to_string());
+            let address =
+                server.addresses().first().map_or_else(|| format!("{host}:{port}"), ToString::to_string);
             tracing::info!(%address, "listening for operators: {name}");
-            tasks.spawn(server.accept(tasks.clone(), shutdown.clone()));
+            Some(server)
         }
         Err(error) => {
             tracing::error!(%host, port, %error, "cannot open the {name} port; the member runs without it");
+            None
         }
     }
 }

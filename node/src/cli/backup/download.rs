@@ -88,7 +88,10 @@ async fn confirm(options: &BackupOptions, member: Option<String>) {
     let Some(address) = member else { return };
     let report = async {
         let path = format!("{}/snapshot?saved=true", options.url);
-        read_json(get(&address, &path, &authorization(options.auth.as_deref())?).await?).await
+        read_json(
+            get(&address, &path, &authorization(options.auth.as_deref(), options.server.as_deref())?).await?,
+        )
+        .await
     };
     if !matches!(timeout(ELECTION_WAIT, report).await, Ok(Ok(_))) {
         print_error(format_args!("the backup is saved, but the metrics of {address} do not count it"));
@@ -98,7 +101,7 @@ async fn confirm(options: &BackupOptions, member: Option<String>) {
 /// Asks each member for a backup until one sends it, and retries while an election may be in
 /// progress. Returns that member's address and its response.
 async fn request(options: &BackupOptions) -> anyhow::Result<(String, Response<Incoming>)> {
-    let authorization = authorization(options.auth.as_deref())?;
+    let authorization = authorization(options.auth.as_deref(), options.server.as_deref())?;
     let stale = if options.stale { "&stale=true" } else { "" };
     let path = format!("{}/snapshot?streaming=true&saved=later{stale}", options.url);
     let lacks_leader = AtomicBool::new(false);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use clap::Args;
 use consensus::offline::BackupDescription;
-pub(super) use restore::{RestoreOptions, parse_zxid, restore};
+pub(super) use restore::{RestoreOptions, restore};
 
 use super::output::{print, print_error, print_note};
 use super::{EXIT_FAILURE, small_runtime};
@@ -27,9 +27,8 @@ Examples:
 The backup contains every write that was acknowledged before the request. This needs a
 leader; without one the request fails, unless --stale accepts what the member has.
 
-Without credentials, the member checks the permissions of the caller's IP address. The
-backup contains all znodes, whatever their ACLs say, and session passwords. The caller
-therefore needs all permissions on `/`, or with corral.adminLoginRequired the login of an
+The backup contains all znodes, whatever their ACLs say, and session passwords. So run
+this command on the member's host as root or as the member's user, or log in as an
 administrator. Only the owner can read the file. Checksum and digest are verified at the
 end.")]
 pub(super) struct BackupOptions {

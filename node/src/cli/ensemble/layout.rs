@@ -1,9 +1,10 @@
 //! Chooses the ports and directories of a local test ensemble, and writes its configuration files.
 use std::io;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use node_server::admin::AdminToken;
 
 /// The distance from the peer port to the election port. Corral does not use the election port, but
 /// every server line must have one.
@@ -59,6 +60,14 @@ impl MemberLayout {
     /// Address for clients.
     pub(super) fn client_address(&self) -> String {
         format!("127.0.0.1:{}", self.client_port)
+    }
+
+    /// The address of the running member's console, with the token that logs in to it.
+    pub(super) fn console_link(&self) -> String {
+        let server = SocketAddr::from(([127, 0, 0, 1], self.admin_port));
+        let token = AdminToken::read(&self.data.join("state").join(AdminToken::FILE_NAME), server);
+        let login = token.map(|token| format!("#token={}", token.text())).unwrap_or_default();
+        format!("http://{server}/console/{login}")
     }
 }
 

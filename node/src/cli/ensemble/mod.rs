@@ -188,8 +188,10 @@ impl Ensemble<'_> {
         print(format_args!("  connect string  {connect}"));
         print(format_args!("  try             {} --server {connect}", command(&["status"])));
         print(format_args!("  or              zkCli.sh -server {connect}"));
+        for member in self.children.iter().map(MemberProcess::member) {
+            print(format_args!("  console {:<7} {}", member.id, member.console_link()));
+        }
         if let Some(port) = self.children.first().map(|child| child.member().admin_port) {
-            print(format_args!("  console         http://127.0.0.1:{port}/console/"));
             print(format_args!("  AdminServer     http://127.0.0.1:{port}/commands"));
         }
         print(format_args!("  data            {}", self.options.data()));

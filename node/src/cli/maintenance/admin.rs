@@ -71,7 +71,7 @@ impl AdminOptions {
 
     async fn find_admin(&self) -> Result<Admin<'_>> {
         check_not_empty(self.server.as_deref())?;
-        let authorization = authorization(self.auth.as_deref())?;
+        let authorization = authorization(self.auth.as_deref(), self.server.as_deref())?;
         let path = format!("{}/ruok", self.url);
 
         let address = first_admin_server(self.server.as_deref(), async |address| {

@@ -30,8 +30,7 @@ pub(super) const ADMIN_SERVER: Topic = Topic {
         row(
             &["admin.needClientAuth"],
             "`false`",
-            "whether commands other than probes and metrics need a trusted client certificate. \
-             It needs HTTPS",
+            "whether all commands other than probes and metrics need an administrator",
         ),
         row(
             &["corral.adminLoginRequired"],
@@ -39,7 +38,7 @@ pub(super) const ADMIN_SERVER: Topic = Topic {
             "whether commands other than probes and metrics need a super user, or a user in \
              `corral.adminUser.NAME`. The ACL of `/` does not count, because any client may have written it",
         ),
-        row(&["corral.adminUser.*"], "none", "`corral.adminUser.NAME` names one user who may log in"),
+        row(&["corral.adminUser.*"], "none", "`corral.adminUser.NAME` names one administrator"),
         row(&["corral.adminHosts"], "none", "further host names under which the AdminServer may be called"),
         row(
             &["corral.adminPublishedPort"],

@@ -3,13 +3,13 @@
 //! [`answer`] is a pure function of the request and a [`Report`]. If a command needs I/O or has a
 //! side effect, the [`CommandAnswer`] tells the HTTP handler what to do. See `proto/protocol.md`,
 //! "AdminServer".
-use consensus::{LeaderRequestError, MemberDigest, StaleBackup};
+use consensus::{MemberDigest, StaleBackup};
 use node_core::serving::Serving;
 use proto::peer::{FeatureLevelsReply, MemberFeatureLevel};
 use serde_json::{Map, Value, json};
 
+use super::Need;
 use super::action::OperatorAction;
-use super::credentials::CredentialCheck;
 use super::http::RefusalReason;
 use super::json;
 use super::maintenance::Task;
@@ -134,8 +134,6 @@ pub(super) struct CommandRequest<'a> {
     pub(super) stale: Option<&'a str>,
     /// The query parameter `traceMask`.
     pub(super) trace_mask: Option<&'a str>,
-    /// The result of checking the credentials.
-    pub(super) credentials: CredentialCheck,
 }
 
 /// The answer to a command, or the work that the caller must do to produce it.
@@ -161,48 +159,41 @@ pub(super) enum CommandAnswer {
     /// A backup, which the caller must create. The flag says whether to send the data or only the
     /// headers, and the last field what to do without a leader.
     Snapshot(&'static str, bool, StaleBackup),
-    /// A maintenance task, which the caller must authorize and perform.
+    /// A maintenance task, which the caller must perform.
     Maintenance(&'static str, Task),
     /// The HTTP method is not allowed.
     MethodNotAllowed,
 }
 
-/// The task of the named command, if it is a maintenance command.
-pub(super) fn maintenance_task(name: &str) -> Option<Task> {
-    match COMMANDS.iter().find(|(_, names)| names.contains(&name))? {
-        (Command::Maintenance(task), _) => Some(*task),
-        _ => None,
-    }
-}
-
 /// Answers the named command. Refuses unknown commands, and most commands while the member is not
-/// serving clients.
+/// serving clients. The caller has what the command [needs](Command::need).
 pub(super) fn answer(name: &str, request: CommandRequest<'_>, report: &Report<'_>) -> CommandAnswer {
-    let found = COMMANDS.iter().find(|(_, names)| names.contains(&name));
-    let Some((command, [primary, ..])) = found else {
+    let Some((command, primary)) = Command::named(name) else {
         let text = failure(name, &format!("Unknown command: {name}"));
         return CommandAnswer::Refused(200, text, RefusalReason::UnknownCommand);
     };
 
     // After the permanent loss of a majority, a stale backup of this member may be the only copy.
-    let is_last_resort = *command == Command::Snapshot && request.leaderless() == StaleBackup::Accepted;
+    let is_last_resort = command == Command::Snapshot && request.leaderless() == StaleBackup::Accepted;
     if report.serving == Serving::No && command.needs_serving() && !is_last_resort {
-        return CommandAnswer::Refused(200, failure(name, NOT_SERVING), RefusalReason::NotServing);
+        // ZooKeeper answers 200, but `curl --fail` must not save an error as a backup.
+        let is_like_zookeeper = !matches!(
+            command,
+            Command::Digest | Command::FeatureLevel | Command::RaiseFeatureLevel | Command::Snapshot
+        );
+        let status = if is_like_zookeeper { 200 } else { 503 };
+        return CommandAnswer::Refused(status, failure(name, NOT_SERVING), RefusalReason::NotServing);
     }
 
-    if matches!(command, Command::Snapshot | Command::Restore | Command::RaiseFeatureLevel) {
-        return answer_privileged(*command, primary, request, report);
-    }
-
-    // Maintenance tasks that change something need POST. All other commands here need GET.
-    let needs_post = matches!(command, Command::Maintenance(task) if *task != Task::DrainProgress);
-    if request.is_post != needs_post {
+    let changes_ensemble = command.need() == Need::Administrator && command != Command::Snapshot;
+    if request.is_post != changes_ensemble {
         return CommandAnswer::MethodNotAllowed;
     }
 
+    let allows_backups = report.config.admin.as_ref().is_some_and(|admin| admin.backups_enabled);
     let body = match command {
-        Command::Watching(format) => return CommandAnswer::Watching(primary, *format),
-        Command::Maintenance(task) => return CommandAnswer::Maintenance(primary, *task),
+        Command::Watching(format) => return CommandAnswer::Watching(primary, format),
+        Command::Maintenance(task) => return CommandAnswer::Maintenance(primary, task),
         Command::Dump => return CommandAnswer::Dump(primary),
         Command::Digest => return CommandAnswer::Digest(primary),
         Command::FeatureLevel => return CommandAnswer::FeatureLevels(primary, false),
@@ -216,11 +207,18 @@ pub(super) fn answer(name: &str, request: CommandRequest<'_>, report: &Report<'_
         Command::Leader if report.config.standalone => {
             return rejected(200, primary, "server is not initialized");
         }
-        Command::ObserverStatReset
-        | Command::Ruok
-        | Command::Snapshot
-        | Command::Restore
-        | Command::RaiseFeatureLevel => json!({}),
+        Command::RaiseFeatureLevel => return CommandAnswer::FeatureLevels(primary, true),
+        Command::Restore => {
+            return rejected(503, primary, "disabled: stop the members and use `corral restore FILE`");
+        }
+        Command::Snapshot if !allows_backups => {
+            return rejected(503, primary, "disabled: admin.snapshot.enabled=false");
+        }
+        Command::Snapshot => {
+            let streaming = request.streaming.is_none_or(is_true);
+            return CommandAnswer::Snapshot(primary, streaming, request.leaderless());
+        }
+        Command::ObserverStatReset | Command::Ruok => json!({}),
         Command::Configuration => json::configuration(report.config),
         Command::Connections => json::connections(report),
         Command::Dirs => {
@@ -250,13 +248,8 @@ pub(super) fn links(commands_url: &str) -> String {
     COMMANDS.iter().filter_map(|(_, names)| names.first()).map(|name| link(name)).collect()
 }
 
-/// The JSON answer of `digest`.
-pub(super) fn digests(command: &str, comparison: Result<Vec<MemberDigest>, LeaderRequestError>) -> String {
-    let members = match comparison {
-        Ok(members) => members,
-        Err(error) => return failure(command, &error.to_string()),
-    };
-
+/// The body of the answer to `digest`.
+pub(super) fn digests(members: &[MemberDigest]) -> Value {
     let describe = |compared: &MemberDigest| match &compared.digest {
         Ok(found) => json!({
             "member": compared.member.get(),
@@ -268,16 +261,13 @@ pub(super) fn digests(command: &str, comparison: Result<Vec<MemberDigest>, Leade
         }),
         Err(error) => json!({ "member": compared.member.get(), "error": error }),
     };
-    success(command, json!({ "members": members.iter().map(describe).collect::<Vec<_>>() }))
+    json!({ "members": members.iter().map(describe).collect::<Vec<_>>() })
 }
 
-/// The JSON answer of `feature_level` and `raise_feature_level`.
-pub(super) fn feature_levels(command: &str, reply: Result<FeatureLevelsReply, LeaderRequestError>) -> String {
-    let FeatureLevelsReply { current, members, obstacles } = match reply {
-        Ok(reply) => reply,
-        Err(error) => return failure(command, &error.to_string()),
-    };
-
+/// The body of the answer to `feature_level` and `raise_feature_level`.
+pub(super) fn feature_levels(
+    FeatureLevelsReply { current, members, obstacles }: FeatureLevelsReply,
+) -> Value {
     let member = |member: &MemberFeatureLevel| {
         json!({
             "member": member.member,
@@ -288,7 +278,7 @@ pub(super) fn feature_levels(command: &str, reply: Result<FeatureLevelsReply, Le
         })
     };
     let members: Vec<Value> = members.iter().map(member).collect();
-    success(command, json!({ "feature_level": current, "members": members, "obstacles": obstacles }))
+    json!({ "feature_level": current, "members": members, "obstacles": obstacles })
 }
 
 /// The JSON answer of a successful command.
@@ -297,6 +287,11 @@ pub(super) fn success(command: &str, body: Value) -> String {
 }
 
 impl Command {
+    /// The command with this name, and its primary name.
+    pub(super) fn named(name: &str) -> Option<(Self, &'static str)> {
+        COMMANDS.iter().find(|(_, names)| names.contains(&name)).map(|(command, names)| (*command, names[0]))
+    }
+
     const fn needs_serving(self) -> bool {
         !matches!(
             self,
@@ -308,34 +303,6 @@ impl Command {
                 | Self::SystemProperties
                 | Self::ZabState
         )
-    }
-}
-
-/// Answers `snapshot`, `restore` or `raise_feature_level`, which need an administrator.
-fn answer_privileged(
-    command: Command,
-    name: &'static str,
-    request: CommandRequest<'_>,
-    report: &Report<'_>,
-) -> CommandAnswer {
-    match request.credentials {
-        CredentialCheck::Missing => return rejected(401, name, "Auth info is missing for the command"),
-        CredentialCheck::Invalid => return login_needed(401, name, "Not authenticated"),
-        CredentialCheck::Unauthorized => return login_needed(403, name, "Not authorized"),
-        CredentialCheck::Authorized => {}
-    }
-
-    let needs_post = command != Command::Snapshot;
-    if request.is_post != needs_post {
-        return CommandAnswer::MethodNotAllowed;
-    }
-
-    let allows_backups = report.config.admin.as_ref().is_some_and(|admin| admin.backups_enabled);
-    match command {
-        Command::Restore => rejected(503, name, "disabled: stop the members and use `corral restore FILE`"),
-        Command::RaiseFeatureLevel => CommandAnswer::FeatureLevels(name, true),
-        _ if !allows_backups => rejected(503, name, "disabled: admin.snapshot.enabled=false"),
-        _ => CommandAnswer::Snapshot(name, request.streaming.is_none_or(is_true), request.leaderless()),
     }
 }
 
@@ -361,10 +328,6 @@ fn set_trace_mask(name: &str, mask: Option<&str>) -> CommandAnswer {
         ),
         Err(_) => rejected(200, name, &format!("{missing}, got {text}")),
     }
-}
-
-fn login_needed(status: u16, name: &str, error: &str) -> CommandAnswer {
-    CommandAnswer::Refused(status, failure(name, error), RefusalReason::LoginNeeded)
 }
 
 fn rejected(status: u16, name: &str, error: &str) -> CommandAnswer {

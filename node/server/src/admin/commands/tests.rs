@@ -104,38 +104,13 @@ fn answers_contain_the_primary_command_name() {
                 CommandAnswer::Maintenance(primary, task) => {
                     assert_eq!((primary, task), (names[0], Task::DrainProgress));
                 }
-                CommandAnswer::MethodNotAllowed => {
-                    assert!(matches!(command, Command::Maintenance(_)), "{name}");
-                }
-                CommandAnswer::Json(401, _) => {
-                    let is_privileged =
-                        matches!(command, Command::Snapshot | Command::Restore | Command::RaiseFeatureLevel);
-                    assert!(is_privileged, "{name}");
+                CommandAnswer::MethodNotAllowed => assert_eq!(command.need(), Need::Administrator, "{name}"),
+                CommandAnswer::Snapshot(primary, ..) => {
+                    assert_eq!((primary, command), (names[0], Command::Snapshot));
                 }
                 other => panic!("{name}: {other:?}"),
             }
         }
-    }
-}
-
-#[test]
-fn older_builds_find_the_reason_of_a_refusal_in_its_text() {
-    let config = ensemble();
-    let serving = report(&config, Role::Follower);
-    let not_serving = Report { serving: Serving::No, ..report(&config, Role::Looking) };
-
-    for (name, credentials, report, expected) in [
-        ("wchx", CredentialCheck::Authorized, &serving, RefusalReason::UnknownCommand),
-        ("snapshot", CredentialCheck::Authorized, &not_serving, RefusalReason::NotServing),
-        ("snapshot", CredentialCheck::Invalid, &serving, RefusalReason::LoginNeeded),
-        ("snapshot", CredentialCheck::Unauthorized, &serving, RefusalReason::LoginNeeded),
-    ] {
-        let refusal = answer(name, CommandRequest { credentials, ..CommandRequest::default() }, report);
-        assert!(matches!(refusal, CommandAnswer::Refused(.., reason) if reason == expected), "{refusal:?}");
-
-        let (status, body) = parsed(&refusal);
-        let text = body["error"].as_str().unwrap();
-        assert_eq!(RefusalReason::of_response(status, &Default::default(), text), expected);
     }
 }
 
@@ -150,9 +125,9 @@ fn rejected_commands_have_an_error() {
     );
 
     let not_serving = Report { serving: Serving::No, ..report(&config, Role::Looking) };
-    for name in ["srvr", "wchs", "ruok", "snapshot"] {
-        let answer: Value = serde_json::from_str(&ask(name, &not_serving)).expect("JSON");
-        assert_eq!(answer, json!({ "command": name, "error": NOT_SERVING }));
+    for (name, status) in [("srvr", 200), ("wchs", 200), ("ruok", 200), ("snapshot", 503)] {
+        let refusal = parsed(&answer(name, CommandRequest::default(), &not_serving));
+        assert_eq!(refusal, (status, json!({ "command": name, "error": NOT_SERVING })));
     }
 
     for name in ["env", "gtmk", "mntr", "sysp", "zabstate"] {
@@ -183,31 +158,16 @@ fn trace_mask_must_be_a_number() {
 }
 
 #[test]
-fn backups_need_all_permissions_on_the_root() {
+fn backup_is_sent_or_has_an_error_status() {
     let config = ensemble();
     let report = report(&config, Role::Follower);
 
-    for (name, is_post) in [("snapshot", false), ("restore", true)] {
-        for (credentials, status) in [
-            (CredentialCheck::Missing, 401),
-            (CredentialCheck::Invalid, 401),
-            (CredentialCheck::Unauthorized, 403),
-        ] {
-            let request = CommandRequest { is_post, credentials, ..CommandRequest::default() };
-            let (found, answer) = parsed(&answer(name, request, &report));
-            assert_eq!((found, &answer["command"]), (status, &json!(name)));
-            assert!(answer["error"].is_string(), "{answer}");
-        }
-
-        let request = CommandRequest {
-            is_post: !is_post,
-            credentials: CredentialCheck::Authorized,
-            ..CommandRequest::default()
-        };
+    for (name, is_post) in [("snapshot", true), ("restore", false)] {
+        let request = CommandRequest { is_post, ..CommandRequest::default() };
         assert_eq!(answer(name, request, &report), CommandAnswer::MethodNotAllowed);
     }
 
-    let authorized = CommandRequest { credentials: CredentialCheck::Authorized, ..CommandRequest::default() };
+    let authorized = CommandRequest::default();
     for (streaming, sends_data) in [(None, true), (Some("true"), true), (Some("false"), false)] {
         let request = CommandRequest { streaming, ..authorized };
         assert_eq!(
@@ -222,7 +182,7 @@ fn backups_need_all_permissions_on_the_root() {
 
     let leaderless = Report { serving: Serving::No, ..report.clone() };
     assert_eq!(answer("snap", stale, &leaderless), stale_backup);
-    assert!(parsed(&answer("snap", authorized, &leaderless)).1["error"].is_string());
+    assert_eq!(parsed(&answer("snap", authorized, &leaderless)).0, 503);
 
     assert_eq!(parsed(&answer("rest", CommandRequest { is_post: true, ..authorized }, &report)).0, 503);
 

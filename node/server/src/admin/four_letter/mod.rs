@@ -61,7 +61,7 @@ pub(crate) enum FourLetterWord {
 }
 
 /// All words with their names.
-const WORDS: [(FourLetterWord, &str); 24] = [
+pub(super) const WORDS: [(FourLetterWord, &str); 24] = [
     (FourLetterWord::Adid, "adid"),
     (FourLetterWord::Admn, "admn"),
     (FourLetterWord::Conf, "conf"),

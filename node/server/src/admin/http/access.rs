@@ -5,42 +5,46 @@
 //! 1. It comes from this host, unless the AdminServer is configured to serve other hosts.
 //! 2. It was not sent by a foreign web page through an operator's browser ([`super::browsers`]).
 //! 3. It has the TLS, the client certificate and the login that the configuration requires.
+//! 4. It comes from an administrator, if the command [needs](Need) one.
 //!
-//! The [`OPEN_COMMANDS`] and `/metrics` skip step 2, and need no certificate or login. `ruok` also
-//! skips step 1.
+//! Probes and `/metrics` skip steps 2 and 3. `ruok` also skips step 1.
 use std::sync::Arc;
 
-use axum::Extension;
-use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::extract::{Path, Request, State};
+use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, RequestExt as _};
 use node_explain::Rejection;
 
 use super::browsers::{is_from_another_origin, names_this_member};
 use super::rejection_response;
-use crate::admin::AdminState;
-use crate::admin::commands;
-use crate::admin::credentials::{Caller, CredentialCheck, check_credentials, claimed_user};
-use crate::admin::maintenance::audit_refused_task;
-
-/// Commands for probes and scrapers, which never need a certificate or a login. Every other command
-/// may need both, so a new command is protected by default.
-const OPEN_COMMANDS: [&str; 5] = ["ruok", "is_read_only", "isro", "monitor", "mntr"];
+use crate::admin::commands::Command;
+use crate::admin::credentials::{Caller, authorize, claimed_user};
+use crate::admin::maintenance::audit_refusal;
+use crate::admin::{AdminState, Need};
 
 /// Middleware that rejects the requests that the configuration does not allow.
 pub(super) async fn restrict(
     State(context): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let Some(admin) = &context.config.admin else { return StatusCode::NOT_FOUND.into_response() };
 
+    // The name is decoded as for the handler, or `%73napshot` would pass as an unknown command.
+    let name = request.extract_parts::<Path<String>>().await.map(|Path(name)| name).unwrap_or_default();
+    let found = Command::named(&name);
+    let command = found.map_or(name.as_str(), |(_, primary)| primary);
+
     let uri = request.uri().clone();
-    let command = uri.path().strip_prefix(&admin.commands_url).and_then(|rest| rest.strip_prefix('/'));
-    let command = command.unwrap_or_default();
-    let is_open = OPEN_COMMANDS.contains(&command) || uri.path() == "/metrics";
+    let need = match found {
+        Some((command, _)) => command.need(),
+        None if uri.path() == "/metrics" => Need::Nothing,
+        None => Need::ConfiguredLogin,
+    };
+    let is_open = need == Need::Nothing;
 
     // With TLS, the certificate proves the host name. Remote callers may use names that this member
     // cannot know.
@@ -48,8 +52,8 @@ pub(super) async fn restrict(
     let checks_host = !caller.uses_tls && knows_host_names;
 
     let failure = |rejection: Rejection| {
-        if let Some(task) = commands::maintenance_task(command) {
-            audit_refused_task(&context, task, uri.query().unwrap_or_default(), &caller);
+        if let Some((Command::Maintenance(task), _)) = found {
+            audit_refusal(&context, task, uri.query().unwrap_or_default(), &caller);
         }
         rejection_response(command, &rejection)
     };
@@ -71,21 +75,15 @@ pub(super) async fn restrict(
         return failure(Rejection::new(403, reason));
     }
 
-    let user = claimed_user(request.headers(), &caller);
-    let response = match check_authentication(&context, &caller, &request, is_open) {
+    match check_authentication(&context, &caller, &request, need) {
         Ok(()) => next.run(request).await,
-        Err(rejection) => failure(rejection),
-    };
-
-    // Look at the response, because some commands check the login themselves.
-    let is_rejected = matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
-    if is_rejected && user.is_some() && context.rejected_login_log.allows(&caller.address) {
-        tracing::warn!(
-            from = %caller.address, user,
-            "AdminServer login rejected; further ones from this address are not logged for a minute"
-        );
+        Err(rejection) => {
+            if matches!(rejection.status, 401 | 403) {
+                log_rejected_login(&context, request.headers(), &caller);
+            }
+            failure(rejection)
+        }
     }
-    response
 }
 
 /// Checks that the caller has the TLS, the certificate and the login that are required.
@@ -93,27 +91,32 @@ fn check_authentication(
     context: &AdminState,
     caller: &Caller,
     request: &Request,
-    is_open: bool,
+    need: Need,
 ) -> Result<(), Rejection> {
     let security = &context.config.admin_security;
     if security.requires_tls && !caller.uses_tls {
         return Err(Rejection::invalid("HTTPS is required"));
     }
-    if is_open {
+    if need == Need::Nothing {
         return Ok(());
     }
     if security.requires_certificate && caller.subject.is_none() {
         return Err(Rejection::new(401, "A client certificate is required"));
     }
-    if !security.requires_login {
-        return Ok(());
-    }
 
-    match check_credentials(context, request.headers(), caller) {
-        CredentialCheck::Authorized => Ok(()),
-        CredentialCheck::Missing | CredentialCheck::Invalid => {
-            Err(Rejection::login_needed(401, "Not authenticated"))
-        }
-        CredentialCheck::Unauthorized => Err(Rejection::login_needed(403, "Not authorized")),
+    if need == Need::Administrator || security.requires_login {
+        authorize(context, request.headers(), caller)?;
+    }
+    Ok(())
+}
+
+/// Logs that a request with credentials was rejected.
+pub(super) fn log_rejected_login(context: &AdminState, headers: &HeaderMap, caller: &Caller) {
+    let user = claimed_user(headers, caller);
+    if user.is_some() && context.rejected_login_log.allows(&caller.address) {
+        tracing::warn!(
+            from = %caller.address, user,
+            "AdminServer login rejected; further ones from this address are not logged for a minute"
+        );
     }
 }

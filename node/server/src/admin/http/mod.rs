@@ -13,6 +13,7 @@ mod server;
 mod slots;
 
 use std::convert::Infallible;
+use std::os::unix::ffi::OsStrExt as _;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -23,22 +24,23 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
 use backup::BackupRequest;
+use consensus::LeaderRequestError;
 use node_config::AdminConfig;
 use node_explain::Rejection;
 use query::CommandQuery;
 pub use refusal::RefusalReason;
+use serde_json::Value;
 pub(crate) use server::HttpServer;
 use slots::Slot;
 
 use super::commands::{self, CommandAnswer, CommandRequest};
-use super::credentials::{Caller, check_credentials, claimed_user};
+use super::credentials::{Caller, claimed_user};
 use super::dump::SessionDump;
 use super::report::Report;
 use super::streamed_listing::{StreamedListing, stream_listing};
 use super::watch_listing::{Chunks, WatchListing};
 use super::{maintenance, prometheus};
-use crate::admin::AdminState;
-use crate::admin::ServerIdentity;
+use crate::admin::{AdminState, AdminToken, ServerIdentity};
 
 /// The routes of the AdminServer: commands below `commands_url`, the metrics, and the console.
 pub(crate) fn admin_routes(context: Arc<AdminState>, config: &AdminConfig) -> Router {
@@ -61,10 +63,20 @@ pub(crate) fn admin_routes(context: Arc<AdminState>, config: &AdminConfig) -> Ro
         .layer(middleware::map_response_with_state(context, add_identity))
 }
 
-async fn add_identity(State(context): State<Arc<AdminState>>, mut response: Response) -> Response {
+/// Tells a command which member answers, and where on this host its token is.
+async fn add_identity(
+    State(context): State<Arc<AdminState>>,
+    Extension(caller): Extension<Caller>,
+    mut response: Response,
+) -> Response {
     let identity = ServerIdentity::of(&context.config, &context.consensus.status().borrow());
     if let Ok(value) = identity.to_string().try_into() {
         response.headers_mut().insert(ServerIdentity::HEADER, value);
+    }
+
+    let token = context.token.get().filter(|_| caller.is_on_own_host);
+    if let Some(Ok(file)) = token.map(|token| token.file().as_os_str().as_bytes().try_into()) {
+        response.headers_mut().insert(AdminToken::FILE_HEADER, file);
     }
     response
 }
@@ -104,7 +116,6 @@ async fn command(
         streaming: query.streaming,
         stale: query.stale,
         trace_mask: query.trace_mask,
-        credentials: check_credentials(&context, &headers, &caller),
     };
 
     let answer = commands::answer(&name, request, &Report::collect(&context));
@@ -128,13 +139,16 @@ async fn command(
         CommandAnswer::Digest(name) => {
             // One comparison at a time, because each makes all members read their whole state.
             let _permit = context.digest_permit.acquire().await;
-            json_response(200, commands::digests(name, context.consensus.compare().await))
+            leader_response(
+                name,
+                context.consensus.compare().await.map(|members| commands::digests(&members)),
+            )
         }
         CommandAnswer::FeatureLevels(name, raise) => {
             let consensus = &context.consensus;
             let reply =
                 if raise { consensus.raise_feature_level().await } else { consensus.feature_levels().await };
-            json_response(200, commands::feature_levels(name, reply))
+            leader_response(name, reply.map(commands::feature_levels))
         }
         CommandAnswer::Snapshot(name, streaming, leaderless) => {
             let user = claimed_user(&headers, &caller);
@@ -155,6 +169,14 @@ async fn command(
             }
         }
         CommandAnswer::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED.into_response(),
+    }
+}
+
+/// The response to a command that needs the leader.
+fn leader_response(command: &str, body: Result<Value, LeaderRequestError>) -> Response {
+    match body {
+        Ok(body) => json_response(200, commands::success(command, body)),
+        Err(error) => json_response(503, commands::failure(command, &error.to_string())),
     }
 }
 

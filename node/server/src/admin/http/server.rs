@@ -54,12 +54,9 @@ impl HttpServer {
         Ok(Self { listener, routes, tls })
     }
 
-    /// The local address.
-    ///
-    /// # Errors
-    /// Errors of the socket.
-    pub(crate) fn address(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
+    /// The bound addresses.
+    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
+        self.listener.local_addrs()
     }
 
     /// Accepts connections until `shutdown` is cancelled, and spawns a task in `tasks` for each.
@@ -114,7 +111,7 @@ async fn handshake(
 ) -> io::Result<(HttpStream, Caller)> {
     let own_address = stream.local_addr()?.ip().to_canonical();
     let is_local = LOCALHOST.contains(&own_address);
-    // Debian maps the host's own_address name to 127.0.1.1.
+    // Debian maps the host's own name to 127.0.1.1.
     let is_loopback_pair = own_address.is_loopback() && LOCALHOST.contains(&address);
     let is_on_own_host = is_local || own_address == address || is_loopback_pair;
 

@@ -88,6 +88,13 @@ const VIEW_OF = {
 
 /** Shows the current route, and selects it in the navigation bar and in the znode tree. */
 async function navigate() {
+  // `corral ensemble` prints such links. The token must not stay in the address bar.
+  if (route().startsWith("token=")) {
+    loginName = "Token";
+    setLogin("", route().slice("token=".length));
+    history.replaceState(null, "", "#ensemble");
+  }
+
   const view = (/** @type {string} */ target) => target.split(/[?/]/)[0];
   const current = Object.entries(VIEW_OF).find(([start]) => route().startsWith(start))?.[1] ?? view(route());
   for (const link of document.querySelectorAll("nav a")) {
@@ -150,8 +157,8 @@ async function submit(form) {
 
 function logIn() {
   const [name, password] = login.querySelectorAll("input");
-  loginName = name.value;
-  setLogin(loginName, password.value);
+  loginName = name.value || (password.value && "Token");
+  setLogin(name.value, password.value);
   password.value = "";
 
   user.click();

@@ -10,7 +10,7 @@
 //! An API request passes [`Console::check_reachable`] and gets a [`Viewer`], which says what its
 //! caller may see and do. `node_explain` then answers a `GET`, and [`mod@write`] performs any other
 //! method. An *overview* is a route such as `ensemble`, which anonymous callers may read too: it
-//! shows paths, sessions and client addresses only to operators.
+//! shows paths, sessions and client addresses only to administrators.
 
 mod axis;
 mod html;
@@ -32,9 +32,12 @@ use proto::limits::CONSOLE_REQUESTS_MAX;
 use tokio::sync::Semaphore;
 
 use super::RefusalReason;
+use super::access::log_rejected_login;
 use super::browsers::{is_from_another_origin, names_this_member};
-use crate::admin::AdminState;
-use crate::admin::credentials::{Caller, CredentialCheck, authorize, claimed_user};
+use crate::admin::credentials::{Administrator, Caller, Denial, PROOF_ADVICE, authorize, claimed_user};
+use crate::admin::endpoints::need_of_route;
+use crate::admin::maintenance::{Task, audit_refusal};
+use crate::admin::{AdminState, AdminToken, Need};
 
 /// Marks a response as coming from the console's routes. The value is the keyword of the answer's
 /// conclusion, such as `degraded`, or `none`.
@@ -129,7 +132,12 @@ impl Console {
         format: Format,
     ) -> Result<Answer, Rejection> {
         let is_read = request.method() == Method::GET;
-        let viewer = self.viewer(request.headers(), caller, is_read && node_explain::is_overview(route))?;
+        let need = if is_read { need_of_route(route) } else { Need::Administrator };
+        let viewer = self.viewer(request.headers(), caller, need, format).inspect_err(|_| {
+            if let Some(id) = route.strip_prefix("sessions/").filter(|_| !is_read) {
+                audit_refusal(&self.context, Task::EndSession, &format!("session={id}"), caller);
+            }
+        })?;
         let viewer = Viewer { wants_details: format != Format::Text, ..viewer };
 
         let busy = |_| Rejection::new(429, "This member is busy with other queries. Try again.");
@@ -163,9 +171,8 @@ impl Console {
         if !caller.is_on_own_host && !serves_other_hosts {
             return Err(Rejection::new(
                 403,
-                "The AdminServer accepts only local requests. Run the command on the member's host. If you \
-                 open it with `admin.serverAddress`, also set `corral.adminLoginRequired=true`, or \
-                 anyone may be able to download a backup.",
+                "The AdminServer accepts only local requests. Run the command on the member's host, or \
+                 open the AdminServer with `admin.serverAddress`.",
             ));
         }
         if !caller.uses_tls && !names_this_member(headers, config) {
@@ -193,8 +200,14 @@ impl Console {
         if self.access() == ConsoleAccess::Off { Err(Rejection::new(403, text)) } else { Ok(()) }
     }
 
-    /// Decides what a caller may do. Operator access needs the same permissions as a backup.
-    fn viewer(&self, headers: &HeaderMap, caller: &Caller, is_overview: bool) -> Result<Viewer, Rejection> {
+    /// Decides what a caller may do.
+    fn viewer(
+        &self,
+        headers: &HeaderMap,
+        caller: &Caller,
+        need: Need,
+        format: Format,
+    ) -> Result<Viewer, Rejection> {
         let context = &self.context;
         if is_from_another_origin(headers) {
             return Err(Rejection::new(403, "A page of another site has sent this request."));
@@ -207,15 +220,16 @@ impl Console {
             wants_details: false,
             is_writer: false,
         };
+        let is_overview = need != Need::Administrator;
         let is_open = is_overview && !context.config.admin_security.requires_login;
 
         match authorize(context, headers, caller) {
-            Err(CredentialCheck::Missing) => Err(Rejection::new(
+            Err(Denial::Missing) => Err(Rejection::new(
                 401,
                 "Send the header `Authorization: ip`, or `Authorization: digest USER:PASSWORD`.",
             )),
             Ok(_) if is_overview && self.access() == ConsoleAccess::Off => Ok(anonymous),
-            Ok((address, mut identities)) => {
+            Ok(Administrator { address, mut identities }) => {
                 self.check_enabled()?;
                 identities.extend(auth::initial_identities(&context.config.auth));
                 Ok(Viewer {
@@ -227,33 +241,33 @@ impl Console {
                 })
             }
             Err(_) if is_open => Ok(anonymous),
-            Err(check) => Err(self.reject_login(check, headers, caller)),
+            Err(denial) => {
+                log_rejected_login(context, headers, caller);
+                Err(ask_for_login(denial, headers, caller, format))
+            }
         }
     }
+}
 
-    /// Logs a failed login, and returns the rejection that tells the caller which login is needed.
-    fn reject_login(&self, check: CredentialCheck, headers: &HeaderMap, caller: &Caller) -> Rejection {
-        let context = &self.context;
-        if context.rejected_login_log.allows(&caller.address) {
-            tracing::warn!(
-                from = %caller.address, user = claimed_user(headers, caller),
-                "AdminServer login rejected; further ones from this address are not logged for a minute"
-            );
+/// Tells a caller how to log in.
+fn ask_for_login(denial: Denial, headers: &HeaderMap, caller: &Caller, format: Format) -> Rejection {
+    // A browser may have chosen the certificate without asking.
+    let is_certificate = |user: &String| caller.subject.is_some() && user.starts_with("x509:");
+    let who = claimed_user(headers, caller).filter(is_certificate);
+    let who = who.map(|user| format!(" `{user}` is not one.")).unwrap_or_default();
+
+    let file = AdminToken::FILE_NAME;
+    let text = match format {
+        Format::Html => format!(
+            "Log in as an administrator.{who} You can also leave the user empty, and enter this member's \
+             token as the password. It is in `dataDir/state/{file}`, and changes at each start. With \
+             compose, run `docker compose exec SERVICE cat /data/state/{file}`."
+        ),
+        Format::Json | Format::Text => {
+            format!("Not authorized: this needs an administrator.{who} {PROOF_ADVICE}.")
         }
-
-        let needed = if context.config.admin_security.requires_login {
-            "an administrator"
-        } else {
-            "a user with all permissions on `/`"
-        };
-        // A browser may have chosen the certificate without asking.
-        let is_certificate = |user: &String| caller.subject.is_some() && user.starts_with("x509:");
-        let who = claimed_user(headers, caller).filter(is_certificate);
-        let who = who.map(|user| format!(" `{user}` is not one.")).unwrap_or_default();
-
-        let status = if check == CredentialCheck::Invalid { 401 } else { 403 };
-        Rejection::login_needed(status, format!("Log in as {needed}.{who}"))
-    }
+    };
+    Rejection::login_needed(if denial == Denial::Invalid { 401 } else { 403 }, text)
 }
 
 fn respond(answer: Result<Answer, Rejection>, format: Format, certificate: Option<&str>) -> Response {

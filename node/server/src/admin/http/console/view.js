@@ -4,16 +4,19 @@
 // Authenticates by the caller's address, and by its certificate if the browser presented one.
 const WITHOUT_PASSWORD = "ip x509";
 
-let authorization = WITHOUT_PASSWORD;
+/** @type {Record<string, string>} */
+let credentials = { Authorization: WITHOUT_PASSWORD };
 
 /**
- * Sends this login with all further requests. An empty name logs out.
+ * Sends this login with all further requests. Without a name, the password is the member's token.
  * @param {string} name
  * @param {string} password
  */
 export function setLogin(name, password) {
   const bytes = new TextEncoder().encode(`${name}:${password}`);
-  authorization = name ? `Basic ${btoa(String.fromCharCode(...bytes))}` : WITHOUT_PASSWORD;
+  credentials = name
+    ? { Authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` }
+    : { Authorization: WITHOUT_PASSWORD, "Corral-Token": password.replace(/[^!-~]/g, "") };
 }
 
 /**
@@ -26,7 +29,7 @@ export async function request(target, method = "GET", body) {
   // A link could use `..` to reach another command of the AdminServer.
   if (!url.href.startsWith(api)) throw new Error("There is no such view.");
 
-  const headers = { Accept: "text/html", Authorization: authorization };
+  const headers = { Accept: "text/html", ...credentials };
   const response = await fetch(url, { method, body, headers, signal: AbortSignal.timeout(15000) });
   if (!response.headers.has("corral-verdict")) throw new Error(`Status ${response.status}.`);
 

@@ -7,14 +7,13 @@ use node_core::client::connect_in_memory;
 use node_explain::answer::{Answer, Block, Conclusion, Link, Tone};
 use node_explain::{Inquiry, Parameters, Rejection, Viewer, session_id};
 use node_remote::{RemoteConnection, explain_error};
-use node_security::audit::AdminCommand;
 use proto::op::flags::PERSISTENT;
 use proto::{Code, Op, SessionId};
 use std::sync::Arc;
 
 use super::Console;
 use crate::admin::credentials::Caller;
-use crate::admin::maintenance::{authorize, describe_operator};
+use crate::admin::maintenance::describe_operator;
 use crate::maintenance::session::request_end;
 
 /// Performs a request that is not a `GET`.
@@ -36,10 +35,8 @@ pub(super) async fn perform(
         ("znode", _) => change_znode(console, parameters, request, caller, viewer).await?,
         (_, Some(id)) if method == Method::DELETE => {
             let id = session_id(id)?;
-            let identities =
-                authorize(&console.context, AdminCommand::EndSession(id), request.headers(), caller)?;
             if let Some(audit) = &console.context.audit {
-                audit.operator_ends(id, &caller.address.to_string().into(), &identities);
+                audit.operator_ends(id, &caller.address.to_string().into(), &viewer.identities);
             }
             end_session(console, id, operator).await?
         }
