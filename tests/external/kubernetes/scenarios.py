@@ -10,20 +10,37 @@ import base64
 import hashlib
 import json
 import os
-import re
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from kazoo.client import KazooClient
 from release import CHART, HERE, IMAGE, JAVA_IMAGE, PREVIOUS_IMAGE, Release, run, wait_until, writers
 
 
+@contextmanager
+def without_gaps_of_kube_proxy() -> Iterator[None]:
+    """Refuses connection attempts that no rule of kube-proxy has matched.
+
+    When a Service gets its first pod, kube-proxy deletes the rule that refuses connections a few
+    milliseconds before it adds the rule that forwards them. An attempt in between hangs, and no chart
+    can prevent that.
+    """
+    rule = ["OUTPUT", "--destination=10.96.0.0/24", "--protocol=tcp", "--jump=REJECT"]
+    run("iptables", "--wait", "--append", *rule)
+    try:
+        yield
+    finally:
+        run("iptables", "--wait", "--delete", *rule)
+
+
 def rollouts(zk: Release) -> None:
     """A new image, a new configuration and a plain restart each replace all pods, and stall no client."""
     zk.install()
-    with writers(zk.connect_string, kazoo=15, short_lived=2, max_stall=2):
+    with without_gaps_of_kube_proxy(), writers(zk.connect_string, kazoo=15, short_lived=2, max_stall=2):
         for rollout in range(int(os.environ.get("ROLLOUTS", "10"))):
             before = zk.pods()
             if rollout % 3 == 0:
@@ -194,11 +211,8 @@ def restore(zk: Release) -> None:
     assert "SessionExpiredError" in client.communicate(timeout=300)[1]
 
     zk.corral("create", "/later")
-    message = run(*zk.command(f"restore.file={file}"), fails=True)
-    assert "The members stay stopped" in message, message
-    above = re.search(r"--zxids-above (0x\w+)", message)[1]
-    zk.upgrade(f"restore.file={file},restore.zxidsAbove={above}")
-    zk.upgrade("restore.file=,restore.claim=,restore.zxidsAbove=")
+    zk.upgrade(f"restore.file={file}")
+    zk.upgrade("restore.file=,restore.claim=")
     assert zk.corral("ls", "/").split() == ["kept", "zookeeper"]
 
 

@@ -18,6 +18,20 @@ impl Ensemble {
         body
     }
 
+    /// The token with which a caller of the running member's `AdminServer` is an administrator.
+    ///
+    /// # Panics
+    /// If the member has written none.
+    pub fn admin_token(&self, id: usize) -> String {
+        let file = self.directory(id).join("data/state/admin-token");
+        std::fs::read_to_string(file).expect("the member has a token").trim_end().to_owned()
+    }
+
+    /// The request header with [`Self::admin_token`].
+    pub fn token_header(&self, id: usize) -> String {
+        format!("Corral-Token: {}", self.admin_token(id))
+    }
+
     /// Runs a command with `--json` against one member, which it finds by its client address.
     ///
     /// The command waits 2 s for the member, and the member 1 s for its peers. A stall of the whole

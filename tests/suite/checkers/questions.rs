@@ -10,7 +10,6 @@
 //! 5. Ends the fault.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
 use fastrand::Rng;
 use harness::connection::ConnectRequest;
@@ -105,16 +104,14 @@ fn no_verdict_is_false_under_faults_restarts_and_wrapped_rings() {
         members.retain(|id| *id != victim || !matches!(fault, Fault::Kill | Fault::Pause));
         let count = if matches!(fault, Fault::Pause) { SLOW_ROUND } else { QUICK_ROUND };
         let truths = Vec::from_iter(&incidents.truths);
-        let questions = (0..count).map(|_| {
-            (
-                ensemble.admin_address(*random.choice(&members).unwrap()).unwrap(),
-                *random.choice(&truths).unwrap(),
-            )
-        });
+        let questions =
+            (0..count).map(|_| (*random.choice(&members).unwrap(), *random.choice(&truths).unwrap()));
 
-        for (route, verdict) in
-            ask_all(&Vec::from_iter(questions), &format!("round {round}, {fault:?} of member {victim}"))
-        {
+        for (route, verdict) in ask_all(
+            &ensemble,
+            &Vec::from_iter(questions),
+            &format!("round {round}, {fault:?} of member {victim}"),
+        ) {
             for key in [format!("{fault:?}"), route, "all".to_owned()] {
                 let [unknown, all] = counts.entry(key).or_default();
                 *unknown += usize::from(verdict == "unknown");
@@ -234,7 +231,7 @@ impl Incidents {
         // Wait for the two expiries.
         for id in [&silent, &gone] {
             let question = format!("explain/session/{id}");
-            let answer = || ask(ensemble.admin_address(1).unwrap(), &question);
+            let answer = || ask(ensemble, 1, &question);
             let text = wait::until("the session had expired", || {
                 Some(answer()["text"].to_string()).filter(|text| text.contains("expired at"))
             });
@@ -276,9 +273,13 @@ impl Incidents {
 
 /// Asks the questions concurrently, and panics on a false answer. Returns the kind and the verdict
 /// of each question.
-fn ask_all(questions: &[(SocketAddr, (&String, &Truth))], context: &str) -> Vec<(String, String)> {
-    let check = |(member, (question, truth)): &(SocketAddr, (&String, &Truth))| {
-        let answer = ask(*member, question);
+fn ask_all(
+    ensemble: &Ensemble,
+    questions: &[(usize, (&String, &Truth))],
+    context: &str,
+) -> Vec<(String, String)> {
+    let check = |(member, (question, truth)): &(usize, (&String, &Truth))| {
+        let answer = ask(ensemble, *member, question);
         let verdict = answer["verdict"].as_str().unwrap_or("none");
 
         let text = answer["text"].to_string();
@@ -298,9 +299,9 @@ fn ask_all(questions: &[(SocketAddr, (&String, &Truth))], context: &str) -> Vec<
 }
 
 /// Asks over HTTP, because starting the command line would take most of the time.
-fn ask(member: SocketAddr, question: &str) -> Value {
-    let (_, body) =
-        harness::http::call(member, &format!("GET /api/v1/{question}"), &["Authorization: ip"], "");
+fn ask(ensemble: &Ensemble, member: usize, question: &str) -> Value {
+    let (server, token) = (ensemble.admin_address(member).unwrap(), ensemble.token_header(member));
+    let (_, body) = harness::http::call(server, &format!("GET /api/v1/{question}"), &[&token], "");
     serde_json::from_str(&body).unwrap()
 }
 

@@ -1,6 +1,6 @@
 //! Tests container znodes, TTL znodes and quotas.
 
-use harness::codes::{DELETED, NO_NODE, NOT_EMPTY, QUOTA_EXCEEDED};
+use harness::codes::{BAD_ARGUMENTS, DELETED, NO_NODE, NOT_EMPTY, QUOTA_EXCEEDED};
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind, wait};
 
@@ -167,4 +167,29 @@ fn quota_is_enforced_on_every_member_and_after_a_leader_change() {
     let mut last = ensemble.open(survivor);
     assert_eq!(usage(&mut last), "count=2,bytes=6");
     must_succeed(&mut last, &Op::create("/a/h", b"1234", PERSISTENT));
+}
+
+#[test]
+fn quota_that_would_limit_nothing_is_refused() {
+    let ensemble = Ensemble::start(&EnsembleOptions::members(1));
+    let mut client = ensemble.open(1);
+    let limits = "/zookeeper/quota/a/zookeeper_limits";
+    must_succeed(&mut client, &Op::create("/zookeeper/quota/a", b"", PERSISTENT));
+
+    let mut assert_refused =
+        |request: Op| assert_eq!(client.call(&request).err, BAD_ARGUMENTS, "{request:?}");
+    assert_refused(Op::create(limits, b"count=-1,bytes=10MB", PERSISTENT));
+    assert_refused(Op::create("/zookeeper/quota/zookeeper_limits", b"count=5,bytes=-1", PERSISTENT));
+
+    must_succeed(&mut client, &Op::create(limits, b"", PERSISTENT));
+    for (text, code) in [
+        ("count=5,bytes=-1", 0),
+        ("count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=5\n", 0),
+        ("count=10k,bytes=-1", BAD_ARGUMENTS),
+        ("count=5, bytes=7", BAD_ARGUMENTS),
+        ("count=-1,bytes=-1=;bytesHardLimit=5", BAD_ARGUMENTS),
+        ("5", BAD_ARGUMENTS),
+    ] {
+        assert_eq!(client.call(&Op::set_data(limits, text.as_bytes(), -1)).err, code, "{text}");
+    }
 }

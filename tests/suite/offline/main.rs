@@ -202,8 +202,7 @@ async fn sole_survivor_continues_with_all_acknowledged_writes() {
     assert_eq!(survivor.voters, [survivor.member]);
 
     let cluster_id = ClusterId::new(0xf0).unwrap();
-    let forced = offline::force_new_ensemble(&host.config, cluster_id, Zxid::ZERO).unwrap();
-    assert_eq!(forced.zxid, Zxid::new(1 << 32));
+    let forced = offline::force_new_ensemble(&host.config, cluster_id).unwrap();
     assert_eq!(forced.old_dirs.len(), 2);
 
     // Every state has four znodes from the beginning.
@@ -212,7 +211,7 @@ async fn sole_survivor_continues_with_all_acknowledged_writes() {
         assert_eq!(member.consensus.status().borrow().cluster_id, Some(cluster_id));
         assert_eq!(member.consensus.read(Machine::stats).znodes, znodes);
         member.create_znodes(&format!("after-{znodes}"), 1).await;
-        assert!(member.consensus.read(Machine::last_zxid) > forced.zxid);
+        assert!(member.consensus.read(Machine::last_zxid) > forced.survivor.zxid);
         member.stop().await;
     }
 }

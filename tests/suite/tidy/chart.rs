@@ -97,11 +97,6 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     ("restore.file", "Name of the backup to restore. The members stay stopped while it is set"),
     ("restore.claim", "Volume claim that holds this backup, if it is not on the chart's backup volume"),
-    (
-        "restore.zxidsAbove",
-        "The newest zxid that clients may have seen. Needed if the ensemble has already been \
-         [restored](../repair/disaster-recovery.md) since the backup was taken",
-    ),
 ];
 
 /// A value in `values.yaml`.

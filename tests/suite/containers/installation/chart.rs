@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use harness::containers::{Container, Network, docker, root, run_successfully};
 use harness::load_check::check_load;
-use harness::{Load, output_text};
+use harness::{Load, corral_command, output_text};
 use serde_json::Value;
 
 use crate::prepared;
@@ -80,10 +80,23 @@ fn values_render_to_valid_resources() {
 }
 
 #[test]
+fn members_know_the_generated_login_of_the_backup_job() {
+    let chart = render("backup.enabled=true");
+    let encoded = chart["Secret/zk-corral-backup-login"]["data"]["auth"].as_str().unwrap();
+    let login = run_successfully(Command::new("sh").args(["-c", r#"echo "$0" | base64 -d"#, encoded]));
+
+    let user =
+        run_successfully(&mut corral_command(&["acl", "digest", login.strip_prefix("digest:").unwrap()]));
+    assert!(zoo_cfg(&chart).contains(&format!("chartBackup=digest:{}", user.trim())), "{}", zoo_cfg(&chart));
+    assert!(chart["CronJob/zk-corral-backup"].to_string().contains("zk-corral-backup-login"));
+}
+
+#[test]
 fn each_value_has_an_effect() {
     let schema = fs::read_to_string(root().join("deploy/helm/values.schema.json")).unwrap();
     let schema: Value = serde_json::from_str(&schema).unwrap();
-    let base = "backup.enabled=true,serviceMonitor.enabled=true,auth.jaasSecret=a,restore.file=a,\
+    // The generated login for backups would differ each time.
+    let base = "backup.enabled=true,backup.authSecret=a,serviceMonitor.enabled=true,auth.jaasSecret=a,restore.file=a,\
         kerberos.keytabSecret=a,kerberos.realm=A";
     let unchanged = render(base);
     let changes = "image=x imagePullPolicy=Never imagePullSecrets[0].name=x replicas=5 observers=1 config=x \
@@ -96,7 +109,7 @@ fn each_value_has_an_effect() {
         extraVolumeMounts[0].name=x,extraVolumeMounts[0].mountPath=/x clusterDomain=x networkPolicy=false \
         service.type=NodePort service.annotations.x=x serviceMonitor.enabled=false serviceMonitor.labels.x=x \
         backup.enabled=false backup.schedule=x backup.keep=1 backup.keepDaily=1 backup.size=1Gi \
-        backup.className=x backup.authSecret=x restore.file=x restore.claim=x restore.zxidsAbove=0x1 \
+        backup.className=x backup.authSecret=x restore.file=x restore.claim=x \
         kerberos.keytabSecret=x kerberos.realm=X kerberos.principal=x/x kerberos.krb5Conf=x \
         kerberos.rules={DEFAULT} kerberos.removeHostFromPrincipal=true kerberos.removeRealmFromPrincipal=true";
 
@@ -133,7 +146,7 @@ fn unknown_foreign_and_unsafe_values_are_rejected() {
         ("auth.client.enabled=true", "use `auth.jaasSecret`"),
         ("image.tag=1", "image=REGISTRY/NAME:TAG"),
         ("image.tag=1,replicaCount=5,tls.a=b", "use `secrets`"),
-        ("restore.zxidsAbove=0x1", "To end a restore"),
+        ("restore.claim=x", "To end a restore"),
         ("observers=3", "less than `replicas`"),
         ("auth.required=true", "needs users"),
         ("kerberos.realm=A", "need `kerberos.keytabSecret`"),

@@ -1,4 +1,5 @@
-//! Reads the licence notices of both images, and runs `zkCli.sh` in the image that has it.
+//! Reads the licence notices of both images, starts one as OpenShift does, and runs `zkCli.sh`
+//! in the image that has it.
 
 use harness::containers::Container;
 
@@ -25,5 +26,16 @@ fn zkcli_works_with_the_variables_of_each_image() {
 
         container.shell("echo 'create /a hello' | zkCli.sh -server localhost:2182");
         assert_eq!(last_answer(&container.shell("zkCli.sh -server localhost:2182 get /a")), "hello");
+    }
+}
+
+#[test]
+fn image_serves_as_any_user_of_group_0() {
+    for volume in ["--volume=/data", "--volume=/bitnami/zookeeper"] {
+        let options =
+            ["--network=none", "--user=1000670000:0", "--cap-drop=ALL", volume, &prepared("CORRAL_IMAGE")];
+        let container = Container::run(&options);
+        container.wait_for(&["corral", "health"]);
+        assert!(container.shell("corral backup /tmp/backup").contains("verified"));
     }
 }

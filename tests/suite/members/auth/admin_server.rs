@@ -113,14 +113,14 @@ fn required_login_admits_only_administrators() {
         [200, 403, 200]
     );
     assert_eq!(status(&["--anyauth", "--user", "super:secret"]), 200, "the challenge names `Basic`");
-    assert_eq!(status(&["--interface", "127.0.0.9", "--header", "Authorization: ip"]), 200);
+    assert_eq!(status(&["--interface", "127.0.0.9", "--header", "Authorization: ip"]), 403);
 }
 
 #[test]
 fn certificate_opens_the_console_only_for_its_own_pages() {
     let server = AdminServer::start(
         "admin.forceHttps=true\nadmin.needClientAuth=true\ncorral.adminLoginRequired=true\n\
-         corral.adminUser.desk=ip:127.0.0.9\ncorral.console=write",
+         corral.console=write",
     );
     let login = "Authorization: ip x509";
     for (certificate, options, status) in [
@@ -128,7 +128,6 @@ fn certificate_opens_the_console_only_for_its_own_pages() {
         ("operator.pem", &["-H", login, "-X", "POST"], 200),
         ("operator.pem", &["-H", "Authorization: ip"], 403),
         ("server.pem", &["-H", login], 403),
-        ("server.pem", &["-H", login, "--interface", "127.0.0.9"], 200),
         // A browser also presents the certificate for requests that other sites trigger.
         ("operator.pem", &[], 401),
         ("operator.pem", &["-X", "POST"], 401),

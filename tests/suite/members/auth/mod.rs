@@ -8,6 +8,7 @@ mod admin_server;
 mod audit;
 mod client_certificates;
 mod digest_md5;
+mod endpoints;
 mod peers;
 mod required;
 mod sasl;

@@ -3,6 +3,7 @@
 //! The test client has no TLS, so it connects through a local [`Tunnel`] that presents the
 //! certificate.
 
+use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -401,4 +402,23 @@ fn incomplete_handshake_does_not_block_other_clients() {
         drop(hostile);
     }
     assert_eq!(healthy.call(&Op::ping()).err, 0);
+}
+
+#[test]
+fn probes_of_a_migration_and_noisy_clients_hide_no_refused_client() {
+    let certificates = Certificates::new();
+    let lines = certificates.config_lines(&certificates.file("server.pem")).join("\n");
+    let options = EnsembleOptions { has_secure_port: true, ..EnsembleOptions::members(1) };
+    let ensemble = Ensemble::start(&options.with_config_line(&lines));
+    let secure = ensemble.secure_address(1);
+
+    for (host, bytes) in [(65, b"srvr"), (66, b"junk"), (66, b"junk"), (77, b"junk")] {
+        let mut stream = Connection::dial_from([127, 0, 0, host].into(), secure).unwrap().into_stream();
+        stream.write_all(&[&bytes[..], b"\n"].concat()).unwrap();
+        let _alert_or_reset = stream.read_to_end(&mut Vec::new());
+    }
+
+    ensemble.wait_for_line(1, &["TLS connection failed", "127.0.0.77"]);
+    ensemble.wait_for_metric(1, "auth_failed_count", 3);
+    assert!(!ensemble.log(1).contains("127.0.0.65"));
 }

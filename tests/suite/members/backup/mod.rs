@@ -15,12 +15,11 @@ use std::process::{Command, Output};
 use harness::codes::NO_NODE;
 use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
+use harness::relay::Relay;
 use harness::{
     Connection, Ensemble, EnsembleOptions, Op, ServerKind, corral_binary, output_text, run_corral, wait,
 };
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::ALL_PERMISSIONS;
 
 /// Longer than any fault of these tests.
 const TIMEOUT_MS: i32 = 30_000;
@@ -229,21 +228,6 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     let without_replace = cluster.restore(1, &file, &[]);
     assert!(output_text(&without_replace).contains("add --replace"), "{}", output_text(&without_replace));
     assert_eq!(file_names(&cluster.data_dirs()[0]), before);
-
-    // A second restore would reuse zxids that clients have seen after the first one.
-    cluster.restore_all(&file, &["--replace"]);
-    cluster.ensemble.start_all();
-    cluster.ensemble.stop(1);
-    let second_restore = cluster.restore(1, &file, &["--replace"]);
-    let text = output_text(&second_restore);
-    assert_eq!(second_restore.status.code(), Some(1), "{text}");
-    assert!(text.contains("add --zxids-above 0x1"), "{text}");
-
-    // With that option, the zxids continue in the next epoch, which is their upper 32 bits.
-    cluster.restore_all(&file, &["--replace", "--zxids-above", "0x100000007"]);
-    cluster.ensemble.start_all();
-    let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
-    assert!(client.call(&Op::get_data("/n-7", false)).zxid >= 0x2_0000_0000);
 }
 
 /// Opens a backup of format 1, with the state of `fixtures/data-format-1`. This format must stay
@@ -329,7 +313,8 @@ fn backup_with_answers(answers: &'static [&str]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let server = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
-        for answer in answers {
+        // Before each request, the command asks for the path of the token's file.
+        for answer in answers.iter().flat_map(|answer| ["HTTP/1.1 200 OK\r\n\r\n", answer]) {
             let (mut stream, _) = listener.accept().unwrap();
             BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty);
             stream.write_all(answer.as_bytes()).unwrap();
@@ -369,7 +354,7 @@ fn file_names(directory: &Path) -> Vec<String> {
 }
 
 #[test]
-fn backup_needs_all_permissions_on_the_root() {
+fn backup_without_the_token_needs_the_login_of_an_administrator() {
     if ServerKind::under_test().is_apache() {
         return;
     }
@@ -381,8 +366,9 @@ fn backup_needs_all_permissions_on_the_root() {
         .with_config_line("admin.rateLimiterIntervalInMS=3600000");
     let mut cluster = AdminEnsemble::prepare(&options);
     cluster.ensemble.start_all();
-    let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
-    assert_eq!(client.call(&Op::set_acl("/", ALL_PERMISSIONS, "digest", "bob:x")).err, 0);
+    // The command sends no token through a forwarder.
+    let forwarder = Relay::to(cluster.ensemble.admin_address(1).unwrap()).unwrap();
+    cluster.admin[0] = format!("http://{}", forwarder.address());
 
     for (flags, expected) in
         [(&[][..], "403"), (&["--auth", "digest:eve:guess"], "403"), (&["--auth", "unknown:eve"], "401")]

@@ -1,50 +1,59 @@
-//! Tests that a restore never reuses zxids that clients have seen.
+//! Tests that no restore and no forced ensemble reuses zxids that clients have seen.
 
-use std::fs;
 use std::path::Path;
 
-use harness::op::flags::PERSISTENT;
-use harness::{EnsembleOptions, Op, output_text};
+use harness::connection::ConnectRequest;
+use harness::{Connection, EnsembleOptions, wait};
 
 use super::AdminEnsemble;
+use crate::copies::{copy, create, data_dir, run_on};
 
 #[test]
-fn second_restore_does_not_reuse_zxids_that_only_the_log_has() {
+fn each_restore_of_one_backup_has_higher_zxids() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/fixtures/backup-format-1");
-    let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
-    cluster.restore_all(&file, &[]);
-    // A member that has never run may be restored again.
-    cluster.restore_all(&file, &["--replace"]);
+    for members in [1, 3] {
+        let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::members(members));
+        let mut seen = 0;
 
-    cluster.ensemble.start_all();
-    let zxid = cluster.ensemble.open(1).call(&Op::create("/fence", b"", PERSISTENT)).zxid;
-    cluster.ensemble.kill(1);
+        for has_lost_disks in [true, true, false] {
+            if has_lost_disks {
+                cluster.ensemble.ids().for_each(|id| cluster.ensemble.clear_data(id));
+            }
+            cluster.restore_all(&file, &["--replace"]);
+            cluster.ensemble.start_all();
 
-    let refused = output_text(&cluster.restore(1, &file, &["--replace"]));
-    let advised = refused.split("add --zxids-above 0x").nth(1).unwrap_or_else(|| panic!("{refused}"));
-    assert!(i64::from_str_radix(advised.trim(), 16).unwrap() >= zxid, "{refused}");
+            let zxid = create(&cluster.ensemble, 1, "/fence");
+            assert!(zxid > seen, "{zxid:#x} follows {seen:#x}");
+            seen = zxid;
+            cluster.ensemble.kill_all();
+        }
+    }
 }
 
 #[test]
-fn restore_warns_if_the_last_zxid_of_the_old_data_is_unknown() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/fixtures/backup-format-1");
-    let cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
-    let warns = || {
-        let output = cluster.restore(1, &file, &["--replace"]);
-        assert!(output.status.success(), "{}", output_text(&output));
-        output_text(&output).contains("its last zxid is unknown")
-    };
-    assert!(!warns() && !warns());
+fn each_ensemble_that_is_forced_from_one_copy_has_higher_zxids() {
+    let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
+    let server = &mut cluster.ensemble;
+    server.start_all();
+    let mut seen = create(server, 1, "/before");
+    server.stop(1);
+    let snapshot = server.directory(1).join("snapshot");
+    copy(&data_dir(server, 1), &snapshot);
 
-    let data = cluster.ensemble.directory(1).join("data");
-    for lost in ["log", "state"] {
-        fs::remove_dir_all(data.join(lost)).unwrap();
-        assert!(warns(), "without {lost}");
-    }
+    for _ in 0..2 {
+        copy(&snapshot, &data_dir(server, 1));
+        run_on(server, 1, &["recover", "--force-new-ensemble", "--accept-data-loss"]);
+        server.start_member(1);
 
-    // Corrupt the log.
-    for file in fs::read_dir(data.join("log")).unwrap() {
-        fs::write(file.unwrap().path(), [7; 4_096]).unwrap();
+        // The first client remembers the zxid of the previous ensemble, and must not be locked out.
+        let request = ConnectRequest { last_zxid: seen, ..ConnectRequest::new(30_000) };
+        wait::until("the client had a session", || {
+            Connection::try_connect(server.address(1), &request, wait::TIMEOUT).ok()
+        });
+
+        let zxid = create(server, 1, "/fence");
+        assert!(zxid > seen, "{zxid:#x} follows {seen:#x}");
+        seen = zxid;
+        server.kill(1);
     }
-    assert!(warns());
 }

@@ -2,6 +2,7 @@
 
 mod losses;
 mod moves;
+mod old_logs;
 mod random;
 mod restores;
 

@@ -169,16 +169,10 @@ fn last_write_of_an_idle_ensemble_is_kept_aside_and_can_be_served_again() {
     let mut reader = Ensemble::prepare(&EnsembleOptions::members(1));
     copy(&diverged_directory(&ensemble, 3), &data_dir(&reader, 1));
     fs::write(data_dir(&reader, 1).join("myid"), "3").unwrap();
-    run_on(
-        &reader,
-        1,
-        &["recover", "--force-new-ensemble", "--accept-data-loss", "--zxids-above=0x700000009"],
-    );
+    run_on(&reader, 1, &["recover", "--force-new-ensemble", "--accept-data-loss"]);
     reader.start_all();
 
     assert_eq!(tree(&reader, 1), ["only"]);
-    // The epoch, which is the upper half of a zxid, is the next one after that of `--zxids-above`.
-    assert_eq!(create(&reader, 1, "/next") >> 32, 8);
 }
 
 fn diverged_directory(ensemble: &Ensemble, id: usize) -> PathBuf {

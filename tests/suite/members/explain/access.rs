@@ -9,9 +9,10 @@ use crate::{ALL_PERMISSIONS, READ_PERMISSION};
 /// The header of a caller who has no identity other than its IP address.
 pub(super) const IP: &str = "Authorization: ip";
 
-/// Status and body of `METHOD path`.
+/// Status and body of `METHOD path`, for a caller who has the member's token.
 pub(super) fn call(ensemble: &Ensemble, request: &str, headers: &[&str], body: &str) -> (u16, String) {
-    harness::http::call(ensemble.admin_address(1).unwrap(), request, headers, body)
+    let token = ensemble.token_header(1);
+    harness::http::call(ensemble.admin_address(1).unwrap(), request, &[headers, &[&token]].concat(), body)
 }
 
 #[test]
@@ -32,7 +33,6 @@ fn other_sites_anonymous_callers_and_writers_are_refused_by_default() {
         ("GET /", &[][..], 307),
         ("GET /console/", &[], 200),
         ("GET /console/", &["Host: rebound.example"], 421),
-        ("GET /api/v1/ensemble", &[], 401),
         ("GET /api/v1/ensemble", &[IP, "Host: rebound.example"], 421),
         ("GET /api/v1/ensemble", &[IP, "Sec-Fetch-Site: cross-site"], 403),
         ("GET /api/v1/znode?path=/private", &[IP], 403),
@@ -45,11 +45,14 @@ fn other_sites_anonymous_callers_and_writers_are_refused_by_default() {
         assert_eq!(call(&ensemble, request, headers, "").0, status, "{request} {headers:?}");
     }
 
+    // All permissions on the root are no substitute for the token.
     succeed(&mut client, &[Op::set_acl("/", ALL_PERMISSIONS, "auth", "")]);
-    let statuses = [IP, login].map(|who| {
-        ["GET /api/v1/ensemble", "GET /api/v1/sessions"].map(|request| call(&ensemble, request, &[who], "").0)
-    });
-    assert_eq!(statuses, [[200, 403], [200, 200]]);
+    let status =
+        |request, headers| harness::http::call(ensemble.admin_address(1).unwrap(), request, headers, "").0;
+    let callers: [&[&str]; 3] = [&[], &[IP], &[login]];
+    let statuses = callers
+        .map(|who| ["GET /api/v1/ensemble", "GET /api/v1/sessions"].map(|request| status(request, who)));
+    assert_eq!(statuses, [[401, 401], [200, 403], [200, 403]]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 fn get(ensemble: &Ensemble, id: usize, route: &str) -> Value {
     let server = ensemble.admin_address(id).unwrap();
-    let (_, body) = http::call(server, &format!("GET /api/v1/{route}"), &["Authorization: ip"], "");
+    let (_, body) = http::call(server, &format!("GET /api/v1/{route}"), &[&ensemble.token_header(id)], "");
     serde_json::from_str(&body).unwrap()
 }
 

@@ -57,3 +57,28 @@ fn all_commands_take_the_option_server() {
         assert!(output.status.success(), "{command}: {}", output_text(&output));
     }
 }
+
+#[test]
+fn stored_password_goes_only_to_the_servers_that_it_was_stored_for() {
+    let ensemble = Ensemble::start(&EnsembleOptions::members(3));
+    let [first, second, other] = [1, 2, 3].map(|id| ensemble.address(id).to_string());
+    let file = ensemble.directory(1).join("client.env");
+
+    // An ACL with the scheme `auth` is accepted only after a login.
+    let logs_in = |variable: &str, option: &str| {
+        let mut create = corral_command(&["create", "/n-", "--sequential", "--acl", "auth::cdrwa"]);
+        create.env("CORRAL_CLIENT_CONFIG", &file);
+        create.envs((!variable.is_empty()).then_some(("CORRAL_SERVER", variable)));
+        let output =
+            create.args((!option.is_empty()).then(|| format!("--server={option}"))).output().unwrap();
+        assert_ne!(output_text(&output).contains("without a login"), output.status.success(), "{output:?}");
+        output.status.success()
+    };
+
+    fs::write(&file, format!("CORRAL_SERVER={first},{second}\nCORRAL_AUTH=digest:alice:secret\n")).unwrap();
+    assert!(logs_in("", "") && logs_in("", &second) && logs_in(&other, &first));
+    assert!(!logs_in("", &other) && !logs_in(&other, "") && !logs_in("", &format!("{first},{other}")));
+
+    fs::write(&file, "CORRAL_AUTH=digest:alice:secret\n").unwrap();
+    assert!(logs_in(&first, "") && !logs_in(&first, &other) && !logs_in("", &other));
+}

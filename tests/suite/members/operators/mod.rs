@@ -3,6 +3,7 @@
 mod data_directories;
 mod defaults;
 mod drift;
+mod hosts;
 mod in_sync;
 mod local_ensemble;
 mod maintenance;

@@ -137,7 +137,7 @@ fn admin_server_answers_other_hosts_only_their_probes_by_default() {
             (own_host, own_host, "/commands/monitor", 200),
             (localhost, Ipv4Addr::new(127, 0, 1, 1), "/commands/monitor", 200),
             (OTHER_HOST, own_host, "/commands/ruok", 200),
-            (OTHER_HOST, own_host, "/commands/snapshot?streaming=false", remote_status),
+            (OTHER_HOST, own_host, "/commands/dump", remote_status),
             (OTHER_HOST, own_host, "/metrics", remote_status),
         ] {
             let server = (host, ensemble.admin_address(1).unwrap().port()).into();

@@ -31,29 +31,31 @@ fn assert_status(ensemble: &Ensemble, method: &str, host: &str, headers: &[&str]
 }
 
 #[test]
-fn admin_commands_need_localhost_or_a_configured_administrator() {
+fn admin_commands_need_the_token_or_a_configured_administrator() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin());
+    let token = &*ensemble.token_header(1);
 
     for (method, host, headers, status) in [
-        ("POST", "127.0.0.1", &[NO_LOGIN][..], ALLOWED),
-        ("GET", "127.0.0.1", &[NO_LOGIN], 405),
+        ("POST", "127.0.0.1", &[token][..], ALLOWED),
+        ("GET", "127.0.0.1", &[token], 405),
         ("POST", "127.0.0.1", &[], 401),
-        ("POST", "127.0.0.1", &[NO_LOGIN, "Origin: http://site.example"], 403),
-        ("POST", "127.0.0.1", &[NO_LOGIN, "Host: rebound.example"], 421),
-        ("POST", REMOTE, &[NO_LOGIN], 403),
+        ("POST", "127.0.0.1", &[NO_LOGIN], 403),
+        ("POST", "127.0.0.1", &[NO_LOGIN, "Corral-Token: "], 403),
+        ("POST", "127.0.0.1", &[token, "Origin: http://site.example"], 403),
+        ("POST", "127.0.0.1", &[token, "Host: rebound.example"], 421),
     ] {
         assert_status(&ensemble, method, host, headers, status);
     }
 
-    // Neither an open root nor one that a client has claimed is enough for other hosts.
+    // Neither the token of an earlier run nor a root that a client has claimed is enough.
     ensemble.restart_with(1, "admin.serverAddress=0.0.0.0");
     ensemble.wait_until_serving();
-    assert_status(&ensemble, "POST", REMOTE, &[NO_LOGIN], 403);
+    assert_status(&ensemble, "POST", "127.0.0.1", &[NO_LOGIN, token], 403);
     assert_eq!(ensemble.open(1).call(&Op::set_acl("/", ALL_PERMISSIONS, "digest", USER)).err, 0);
-    assert_status(&ensemble, "POST", REMOTE, &[LOGIN], 403);
-    assert_status(&ensemble, "POST", "127.0.0.1", &[NO_LOGIN], 403);
-    assert_status(&ensemble, "POST", "127.0.0.1", &[LOGIN], ALLOWED);
-    expect(&ensemble, 1, "leader 1", 1, "Use --auth");
+    assert_status(&ensemble, "POST", "127.0.0.1", &[LOGIN], 403);
+
+    std::fs::remove_file(ensemble.directory(1).join("data/state/admin-token")).unwrap();
+    expect(&ensemble, 1, "leader 1", 1, "as root or as the member's user");
 
     ensemble.restart_with(1, &format!("corral.adminUser.ops=digest:{USER}"));
     ensemble.wait_until_serving();
