@@ -226,7 +226,7 @@ pub fn explain_error(error: i32) -> String {
         (Code::NoAuth, "the ACL does not allow it"),
         (Code::InvalidAcl, "the ACL is invalid, or the server has not enabled its scheme"),
         (Code::BadVersion, "the znode has another version now"),
-        (Code::BadArguments, "the path is invalid or reserved"),
+        (Code::BadArguments, "the path is invalid or reserved, or the data of a quota is mistyped"),
         (Code::NoChildrenForEphemerals, "an ephemeral znode cannot have children"),
         (Code::QuotaExceeded, "a quota is exceeded"),
         (Code::SystemError, "the server lacks memory or disk space"),

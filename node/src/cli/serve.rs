@@ -198,8 +198,14 @@ fn restart_without_data(config: &consensus::Config, cause: consensus::Restart) -
 /// Exits after an incomplete shutdown, without waiting for any threads.
 fn abandon(reason: impl std::fmt::Display) -> ! {
     print_error(reason);
+    exit_without_shutdown(EXIT_FAILURE)
+}
+
+/// Exits while another thread may still use the state. A normal exit would destroy RocksDB's locks
+/// under that thread, and its abort would replace the exit code and the last line of the log.
+fn exit_without_shutdown(code: u8) -> ! {
     flush_log();
-    glibc::process::exit_at_once(EXIT_FAILURE)
+    glibc::process::exit_at_once(code)
 }
 
 /// Why a running member shuts down.
@@ -239,9 +245,12 @@ async fn serve(
     let server = tokio::select! {
         started = Server::start(config, in_memory) => match started {
             Ok(server) => server,
-            Err(error) => return print_failure(format_args!("member {member} cannot start: {error:#}")),
+            Err(error) => {
+                print_failure(format_args!("member {member} cannot start: {error:#}"));
+                exit_without_shutdown(EXIT_FAILURE)
+            }
         },
-        () = wait_for_signal(&mut terminate, &mut interrupt, until_stdin_ends) => return ExitCode::SUCCESS,
+        () = wait_for_signal(&mut terminate, &mut interrupt, until_stdin_ends) => exit_without_shutdown(0),
     };
 
     container::advice::log_usage();

@@ -167,6 +167,12 @@ fn find_troubles(inquiry: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
         add(clause, facts.into_iter().map(|fact| Evidence::recorded(None, fact)).collect(), advice);
     }
 
+    if inquiry.is_current {
+        let (sizes, counters) = growth::near_limits(inquiry);
+        add("a znode is near or above a limit", sizes, growth::SIZE_ADVICE);
+        add("a sequence counter is about to overflow, or has overflowed", counters, growth::COUNTER_ADVICE);
+    }
+
     if inquiry.viewer.is_operator && inquiry.is_current {
         let advice = match inquiry.context.config.consensus.entry_flags.contains(EntryFlags::QUOTA_ENFORCED) {
             true => growth::LEAK_ADVICE,
@@ -175,10 +181,6 @@ fn find_troubles(inquiry: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
         let lacks_memory = roster.states.values().any(MemberState::lacks_memory);
         let grown = Vec::from_iter(lacks_memory.then(|| growth::grown_subtree(inquiry)).flatten());
         add("a subtree is filling the memory", grown, advice);
-
-        let (sizes, counters) = growth::near_limits(inquiry);
-        add("a znode is near or above a limit", sizes, growth::SIZE_ADVICE);
-        add("a sequence counter is about to overflow, or has overflowed", counters, growth::COUNTER_ADVICE);
         add("a lock is stuck", tree::stuck_locks(inquiry), "`corral explain lock PATH` shows a lock.");
         add(
             "a client probably keeps stale data",

@@ -51,6 +51,7 @@ pub(crate) fn near_limits(inquiry: &Inquiry<'_>) -> (Vec<Evidence>, Vec<Evidence
             Extent::List => ("list of children", "`jute.maxbuffer`"),
             Extent::Sequence => ("sequence counter", "its range"),
         };
+        let path = if inquiry.viewer.is_operator { &*path } else { "a znode that only administrators see" };
         Evidence::recorded(None, format!("The {what} of {path} has reached {percent} % of {limit}."))
     };
 

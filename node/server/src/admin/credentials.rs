@@ -21,7 +21,7 @@ use node_security::auth;
 use proto::request::Auth;
 use proto::{Id, Text};
 
-use super::AdminState;
+use super::{AdminState, AdminToken};
 
 /// The client of an AdminServer connection.
 #[derive(Clone, Debug)]
@@ -40,6 +40,8 @@ pub(super) struct Caller {
 /// An administrator's identities, for ACL checks and the audit log.
 #[derive(Default)]
 pub(super) struct Administrator {
+    /// The user that the configuration names, for the log. `None` if only the token is the proof.
+    pub(super) user: Option<String>,
     /// Empty unless the caller has chosen the scheme `ip`.
     pub(super) address: Text,
     pub(super) identities: Vec<Id>,
@@ -52,8 +54,10 @@ pub(super) enum Denial {
     Missing,
     /// The credentials are invalid.
     Invalid,
-    /// The caller is somebody else.
-    Unauthorized,
+    /// The caller has named only its address.
+    Anonymous,
+    /// The caller's login is somebody else's. A wrong password looks the same.
+    OtherLogin,
 }
 
 /// How a command can prove that an administrator runs it.
@@ -67,7 +71,12 @@ impl From<Denial> for Rejection {
         match denial {
             Denial::Missing => Self::login_needed(401, "Auth info is missing for the command"),
             Denial::Invalid => Self::login_needed(401, "Not authenticated"),
-            Denial::Unauthorized => Self::login_needed(403, format!("Not authorized. {PROOF_ADVICE}")),
+            Denial::Anonymous => Self::login_needed(403, format!("Not authorized. {PROOF_ADVICE}")),
+            Denial::OtherLogin => Self::login_needed(
+                403,
+                "Not authorized: the password is wrong, or this login is no administrator's. Add it to \
+                 `corral.adminUser.NAME`, or run the command on the member's host as root",
+            ),
         }
     }
 }
@@ -107,7 +116,8 @@ pub(super) fn authorize(
 ) -> Result<Administrator, Denial> {
     let has_token = context.token.get().is_some_and(|token| token.is_in(headers));
     let Some(authorization) = authorization(headers) else {
-        return has_token.then(Administrator::default).ok_or(Denial::Missing);
+        let denial = if headers.contains_key(AdminToken::HEADER) { Denial::Invalid } else { Denial::Missing };
+        return has_token.then(Administrator::default).ok_or(denial);
     };
     let (scheme, secret) = authorization.split_once(' ').unwrap_or((&authorization, ""));
     let auth = Auth { scheme: scheme.into(), credentials: secret.to_owned().into() };
@@ -128,6 +138,9 @@ pub(super) fn authorize(
 
     let users = &context.config.admin_security.users;
     let is_named = |id: &Id| id.scheme == "super" || users.contains(&format!("{}:{}", id.scheme, id.id));
-    let is_administrator = has_token || identities.iter().any(is_named);
-    is_administrator.then_some(Administrator { address, identities }).ok_or(Denial::Unauthorized)
+    let user = claimed_user(headers, caller).filter(|_| identities.iter().any(is_named));
+    if user.is_none() && !has_token {
+        return Err(if identities.is_empty() { Denial::Anonymous } else { Denial::OtherLogin });
+    }
+    Ok(Administrator { user, address, identities })
 }

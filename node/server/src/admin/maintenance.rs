@@ -9,7 +9,7 @@ use node_security::audit::{AdminCommand, AuditResult};
 use proto::MemberId;
 use serde_json::{Value, json};
 
-use super::credentials::{Caller, authorize, claimed_user};
+use super::credentials::{Caller, authorize};
 use crate::admin::AdminState;
 use crate::maintenance::{DRAIN_RATE_DEFAULT, DRAIN_RATE_MAX, drain, leader, session};
 
@@ -49,7 +49,7 @@ pub(super) async fn perform(
         parameters.number("rate", 1..=DRAIN_RATE_MAX.into())?.map_or(DRAIN_RATE_DEFAULT, |rate| rate as u32);
     let identities = authorize(&context, headers, caller)?.identities;
     let address = caller.address.to_string().into();
-    let operator = describe_operator(headers, caller);
+    let operator = describe_operator(&context, headers, caller);
 
     // Run in a separate task, so that the result is audited even if the caller disconnects.
     let recorded = tokio::spawn(async move {
@@ -128,8 +128,8 @@ fn member(parameters: &Parameters) -> Result<MemberId, Rejection> {
 
 /// Describes the caller as the subject of a sentence, such as `The operator digest:alice at
 /// 10.0.0.7`.
-pub(super) fn describe_operator(headers: &HeaderMap, caller: &Caller) -> String {
-    let user = claimed_user(headers, caller).filter(|user| !user.starts_with("ip:"));
+pub(super) fn describe_operator(context: &AdminState, headers: &HeaderMap, caller: &Caller) -> String {
+    let user = authorize(context, headers, caller).ok().and_then(|administrator| administrator.user);
     format!("The operator{} at {}", user.map(|user| format!(" {user}")).unwrap_or_default(), caller.address)
 }
 

@@ -73,7 +73,9 @@ pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
     let config = match load_config(options.zoo_cfg.as_deref()) {
         Ok(loaded) => loaded.config.consensus,
         Err(error) => {
-            print_error(error);
+            // The two files may have been swapped.
+            let named = options.zoo_cfg.as_ref().map(|file| format!(" in {}", file.display()));
+            print_error(format_args!("invalid configuration{}: {error}", named.unwrap_or_default()));
             return ExitCode::from(EXIT_USAGE);
         }
     };

@@ -90,6 +90,7 @@ fn protected_znode_appears_only_where_zookeeper_shows_it() {
     let showing = |secret| {
         BTreeSet::from_iter(answers.iter().filter(|(_, text)| text.contains(secret)).map(|(name, _)| *name))
     };
+    assert_eq!(showing("a znode is near or above a limit"), ["ensemble"].into());
     assert_eq!(showing(NAME), SHOWN_BY_ZOOKEEPER.into());
     assert_eq!([DATA, HASH, &ensemble.admin_token(1)].map(showing), [const { BTreeSet::new() }; 3]);
 }
@@ -109,6 +110,16 @@ fn backup_needs_the_token_and_sends_it_only_to_its_member() {
 
     assert!(back_up(server).status.success());
     assert!(fs::read(file).unwrap().windows(DATA.len()).any(|bytes| bytes == DATA.as_bytes()));
+}
+
+#[test]
+fn backup_is_not_logged_under_a_login_that_was_not_proven() {
+    let (ensemble, ..) = start_with_protected_znode();
+    let headers = [&ensemble.token_header(1), "Authorization: digest backup:guess"];
+
+    let request = "GET /commands/snapshot?streaming=false";
+    assert_eq!(http::call(ensemble.admin_address(1).unwrap(), request, &headers, "").0, 200);
+    ensemble.wait_for_line(1, &["sending a backup", "the holder of the token"]);
 }
 
 #[test]

@@ -370,9 +370,11 @@ fn backup_without_the_token_needs_the_login_of_an_administrator() {
     let forwarder = Relay::to(cluster.ensemble.admin_address(1).unwrap()).unwrap();
     cluster.admin[0] = format!("http://{}", forwarder.address());
 
-    for (flags, expected) in
-        [(&[][..], "403"), (&["--auth", "digest:eve:guess"], "403"), (&["--auth", "unknown:eve"], "401")]
-    {
+    for (flags, expected) in [
+        (&[][..], "403"),
+        (&["--auth", "digest:super:guess"], "password is wrong"),
+        (&["--auth", "unknown:eve"], "401"),
+    ] {
         let refused = cluster.backup(1, &file, flags);
         assert_eq!(refused.status.code(), Some(1));
         assert!(output_text(&refused).contains(expected), "{expected}: {}", output_text(&refused));

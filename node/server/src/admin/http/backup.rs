@@ -72,6 +72,7 @@ async fn send(context: &AdminState, request: BackupRequest, slot: &Slot) -> Resp
     let zxid = backup.zxid();
     let bytes = backup.bytes();
     let stale = backup.is_stale();
+    let user = user.as_deref().unwrap_or("the holder of the token");
     tracing::info!(%from, user, %zxid, bytes, streaming, stale, "sending a backup");
     let zookeeper_headers = [("last_zxid", zxid.to_string()), ("snapshot_size", bytes.to_string())];
     if !streaming {

@@ -34,7 +34,7 @@ pub(crate) use server::HttpServer;
 use slots::Slot;
 
 use super::commands::{self, CommandAnswer, CommandRequest};
-use super::credentials::{Caller, claimed_user};
+use super::credentials::{Caller, authorize};
 use super::dump::SessionDump;
 use super::report::Report;
 use super::streamed_listing::{StreamedListing, stream_listing};
@@ -151,7 +151,7 @@ async fn command(
             leader_response(name, reply.map(commands::feature_levels))
         }
         CommandAnswer::Snapshot(name, streaming, leaderless) => {
-            let user = claimed_user(&headers, &caller);
+            let user = authorize(&context, &headers, &caller).ok().and_then(|caller| caller.user);
             let request = BackupRequest {
                 name,
                 streaming,

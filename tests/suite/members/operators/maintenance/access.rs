@@ -65,7 +65,8 @@ fn admin_commands_need_the_token_or_a_configured_administrator() {
 
 #[test]
 fn admin_commands_and_their_results_are_audited() {
-    let ensemble = Ensemble::start(&options().with_config_line("audit.enable=true"));
+    let lines = "audit.enable=true\ncorral.adminUser.alice=digest:alice:aYXlLOpEooaV1cRAvUL1fp9Qt7E=";
+    let ensemble = Ensemble::start(&options().with_config_line(lines));
 
     expect(&ensemble, 1, "drain 2 --auth digest:alice:secret", 0, "is drained");
     expect(&ensemble, 1, "leader 2", 1, "it is draining");

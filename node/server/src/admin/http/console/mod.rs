@@ -229,7 +229,7 @@ impl Console {
                 "Send the header `Authorization: ip`, or `Authorization: digest USER:PASSWORD`.",
             )),
             Ok(_) if is_overview && self.access() == ConsoleAccess::Off => Ok(anonymous),
-            Ok(Administrator { address, mut identities }) => {
+            Ok(Administrator { address, mut identities, .. }) => {
                 self.check_enabled()?;
                 identities.extend(auth::initial_identities(&context.config.auth));
                 Ok(Viewer {

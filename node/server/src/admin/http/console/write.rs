@@ -30,7 +30,7 @@ pub(super) async fn perform(
     }
 
     let method = request.method().clone();
-    let operator = describe_operator(request.headers(), caller);
+    let operator = describe_operator(&console.context, request.headers(), caller);
     let (text, link) = match (route, route.strip_prefix("sessions/")) {
         ("znode", _) => change_znode(console, parameters, request, caller, viewer).await?,
         (_, Some(id)) if method == Method::DELETE => {
