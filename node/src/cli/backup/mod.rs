@@ -20,7 +20,7 @@ use super::{EXIT_FAILURE, small_runtime};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  corral backup --server zoo1:8080 zk-backup     One backup, into this file
+  corral backup zk-backup                        One backup, into this file
   corral backup --keep 24 /backups               One backup, into this directory: for timers
   corral backup --every 1h --keep 24 /backups    The same every hour, until it is stopped
 

@@ -73,7 +73,9 @@ fn restore_recipe_returns_to_the_backup() {
     let backup = directory.path().join("today.backup").display().to_string();
 
     corral(&["create", "/before", "data"]);
-    corral(&["backup", &backup]);
+    run_successfully(
+        &mut cluster.shell(&format!("docker compose exec -T corral1 corral backup - > {backup}")),
+    );
     corral(&["create", "/after", "data"]);
 
     // A failed restore must not start the members with their old data.
