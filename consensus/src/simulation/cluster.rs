@@ -215,9 +215,9 @@ impl SimCluster {
                     drop(log);
                     close_log.await;
                     if was_complete {
-                        log_disk.replace()
+                        log_disk.replace();
                     } else {
-                        log_disk.recover()
+                        log_disk.recover();
                     }
                     (log, close_log) = log_disk.open(&process, config.overlaps_syncs)?;
                     check_same_cluster(log.known_cluster_id(), &machine)?;
