@@ -29,7 +29,7 @@ def without_gaps_of_kube_proxy() -> Iterator[None]:
     milliseconds before it adds the rule that forwards them. An attempt in between hangs, and no chart
     can prevent that.
     """
-    rule = ["OUTPUT", "--destination=10.96.0.0/24", "--protocol=tcp", "--jump=REJECT"]
+    rule = ["OUTPUT", "--destination", "10.96.0.0/24", "--protocol", "tcp", "--jump", "REJECT"]
     run("iptables", "--wait", "--append", *rule)
     try:
         yield
