@@ -1,6 +1,7 @@
 //! Counts what the state contains, for operators.
 
 use crate::apply::Machine;
+use crate::{CONFIG, QUOTAS};
 
 /// Statistics for operators.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,13 +31,15 @@ pub struct StateStats {
 }
 
 impl Machine {
-    /// Whether no client has ever changed a znode. Sessions do not count.
+    /// Whether no client has ever changed a znode. Sessions and the member list do not count.
     pub fn is_unwritten(&self) -> bool {
         let versions = |machine: &Self, path: &str| {
-            machine.stat_at(path).map(|stat| (stat.mzxid, stat.pzxid, stat.aversion))
+            let has_client_data = path != CONFIG;
+            let stat = machine.stat_at(path)?;
+            Some((has_client_data.then_some(stat.mzxid), stat.pzxid, stat.aversion))
         };
         let new = Self::new();
-        let initial = ["/", "/zookeeper", crate::QUOTAS, crate::tree::CONFIG];
+        let initial = ["/", "/zookeeper", QUOTAS, CONFIG];
         self.tree.len() == initial.len()
             && initial.iter().all(|path| versions(self, path) == versions(&new, path))
     }
@@ -57,5 +60,22 @@ impl Machine {
             history_bytes: self.history.bytes() + self.watches.deletions.bytes() as u64,
             state_bytes: self.state_bytes(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Action, Command, EntryFlags, Machine};
+
+    #[test]
+    fn change_of_the_members_is_no_write_of_a_client() {
+        let mut machine = Machine::new();
+        for line in ["server.1=zoo1:2888:3888", "server.1=zoo2:2888:3888"] {
+            let action = Action::SetMemberList { lines: [line.into()].into() };
+            machine.apply(&Command { time: machine.clock(), flags: EntryFlags::default(), action });
+        }
+
+        assert!(machine.last_zxid().get() > 0);
+        assert!(machine.is_unwritten());
     }
 }

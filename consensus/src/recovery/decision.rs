@@ -154,7 +154,10 @@ impl<'a> Findings<'a> {
 
 /// A tree that no client has written to gives way to the ensemble in the configuration.
 fn discard_unwritten_tree(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
-    let is_dispensable = findings.could_lead_alone && !situation.is_written;
+    // After a reload, a sole voter still leads. It must first refuse clients, or one could still
+    // write.
+    let is_idle_leader = situation.is_excluded && situation.must_ask_first();
+    let is_dispensable = (findings.could_lead_alone || is_idle_leader) && !situation.is_written;
     if is_dispensable && (findings.is_former_single || findings.has_rival) {
         return Some((Step::BeginEmpty, None));
     }
