@@ -122,18 +122,14 @@ fn wait_for_end(ensemble: &Ensemble, allows: impl Fn(&str) -> bool) -> Result<St
         };
         let mut causes = CAUSES.into_iter().filter(|(cause, _)| allows(cause));
         let cause = causes.find_map(|cause| ALL.into_iter().find_map(|id| reported_by(cause, id)));
-        if serving.len() < ALL.len() && (cause.is_none() || last.1.elapsed() < STEADY_FOR) {
+        // Even service is no end at once: a member that was started alone serves its own tree until
+        // it has heard from the others.
+        if last.1.elapsed() < STEADY_FOR || (serving.len() < ALL.len() && cause.is_none()) {
             return None;
         }
 
         let trees = Vec::from_iter(serving.iter().map(|id| tree(ensemble, *id)));
-        let is_one_tree = trees.iter().all(|other| *other == trees[0]);
-        // A member that was started alone serves its own tree until it has heard from the others.
-        if !is_one_tree && last.1.elapsed() < STEADY_FOR {
-            return None;
-        }
-
-        assert!(is_one_tree, "the members {serving:?} serve {trees:?}");
+        assert!(trees.iter().all(|other| *other == trees[0]), "the members {serving:?} serve {trees:?}");
         Some(cause.map_or_else(|| Ok(format!("/{}", trees[0].concat())), Err))
     });
     end.unwrap_or_else(|| panic!("neither service nor an expected cause: {:#?}", last.0))
