@@ -42,6 +42,9 @@ use super::review::FindingKind;
 /// How long to wait for any member to change its phase before giving up with a verdict.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long to wait for a ZooKeeper that was started. It loads its whole tree before it answers.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(600);
+
 /// How long to wait before advising a start of ZooKeeper, which may only be electing a leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -309,6 +312,7 @@ impl Coordinator {
             // A request may have to be repeated, but an operator's command runs only once.
             Step::Ask(..) if times_taken < ASK_ATTEMPTS_MAX => StepAction::Take,
             _ if times_taken == 0 => StepAction::Take,
+            Step::StartZooKeeper => StepAction::WaitUpTo(LOAD_TIMEOUT),
             _ => StepAction::WaitUpTo(PROGRESS_TIMEOUT),
         }
     }
@@ -342,6 +346,7 @@ impl Coordinator {
             (Step::StartZooKeeper, _) => {
                 let outcome = self.start_old_servers(answers, |_| true).await?;
                 ensure!(outcome != CommandOutcome::Failed, "the command of --start has started nothing");
+                self.say("waiting", "for ZooKeeper to load its tree. If this takes minutes, check its log");
             }
             _ => {}
         }
