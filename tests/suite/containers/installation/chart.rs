@@ -48,6 +48,11 @@ pub(super) fn server_lines(chart: &Value) -> &str {
     chart["ConfigMap/zk-corral-members"]["data"]["servers.cfg"].as_str().unwrap()
 }
 
+fn backup_login(chart: &Value) -> String {
+    let encoded = chart["Secret/zk-corral-backup-login"]["data"]["auth"].as_str().unwrap();
+    run_successfully(Command::new("sh").args(["-c", r#"echo "$0" | base64 -d"#, encoded]))
+}
+
 #[test]
 fn values_render_to_valid_resources() {
     let chart = render("config=a=b: #c,secrets={tls},storage.className=ssd,networkPolicy=false");
@@ -82,8 +87,7 @@ fn values_render_to_valid_resources() {
 #[test]
 fn members_know_the_generated_login_of_the_backup_job() {
     let chart = render("backup.enabled=true");
-    let encoded = chart["Secret/zk-corral-backup-login"]["data"]["auth"].as_str().unwrap();
-    let login = run_successfully(Command::new("sh").args(["-c", r#"echo "$0" | base64 -d"#, encoded]));
+    let login = backup_login(&chart);
 
     let user =
         run_successfully(&mut corral_command(&["acl", "digest", login.strip_prefix("digest:").unwrap()]));
@@ -165,7 +169,7 @@ fn unknown_foreign_and_unsafe_values_are_rejected() {
 
 #[test]
 fn rollout_under_load_loses_no_write() {
-    let chart = render("backup.enabled=true,backup.authSecret=super");
+    let chart = render("backup.enabled=true");
     let member = &pod(&chart)["spec"]["containers"][0];
     let directory = tempfile::tempdir().unwrap();
     let [config, servers] =
@@ -249,8 +253,10 @@ fn rollout_under_load_loses_no_write() {
     // The backup job works against these pods.
     let job_template = &chart["CronJob/zk-corral-backup"]["spec"]["jobTemplate"];
     let job = &job_template["spec"]["template"]["spec"]["containers"][0];
+    let login = format!("--env=CORRAL_AUTH={}", backup_login(&chart));
     let printed = docker(
-        &[&["run", "--rm", "--network", &network.0], &RESTRICTED[..], &[image], &command(job)].concat(),
+        &[&["run", "--rm", "--network", &network.0, &login], &RESTRICTED[..], &[image], &command(job)]
+            .concat(),
     );
     assert!(printed.contains("saved       /data/corral-"), "{printed}");
 }
