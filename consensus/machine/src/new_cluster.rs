@@ -8,7 +8,8 @@
 //!    which is the upper half of a zxid.
 //! 2. The first command that is applied to such a state moves its zxid up to the leader's time.
 //!
-//! Clock zxids grow by four billion a second, so no earlier ensemble can have reached them.
+//! Clock zxids grow by four billion a second, so no earlier ensemble can have reached them. An
+//! import without sessions leaves such a state too, and so may also continue at the clock's zxid.
 
 use proto::{Attachment, ClusterId, SessionId, Zxid};
 
