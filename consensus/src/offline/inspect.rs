@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::Path;
 
-use machine::{Action, Machine, StateStats};
+use machine::{Command, Machine, StateStats};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use proto::{ClusterId, MemberId, Zxid};
@@ -58,10 +58,19 @@ pub struct LogDescription {
 pub struct EntryDescription {
     /// Position of the entry.
     pub position: LogPosition,
-    /// Timestamp of the leader, in milliseconds since the epoch.
-    pub time: Option<i64>,
-    /// A description of each command.
-    pub commands: Vec<String>,
+    /// What the entry contains.
+    pub content: EntryContent,
+}
+
+/// The content of a log entry.
+#[derive(Clone, Debug)]
+pub enum EntryContent {
+    /// Nothing: the first entry of a term.
+    Blank,
+    /// The voters and observers with their addresses, as text.
+    Members(String),
+    /// Commands for the state machine.
+    Commands(Vec<Command>),
 }
 
 /// The contents of a state.
@@ -125,62 +134,12 @@ pub fn inspect_state(root: &Path) -> Result<StateDescription, Fault> {
 }
 
 fn describe_entry(entry: &Entry) -> Result<EntryDescription, Fault> {
-    let mut time = None;
-    let descriptions = match &entry.payload {
-        EntryPayload::Blank => vec!["first entry of the term".to_owned()],
-        EntryPayload::Membership(membership) => vec![format!("members: {}", describe_membership(membership))],
-        EntryPayload::Normal(Batch(batch)) => {
-            let commands = entry::decode(batch)?;
-            time = commands.first().map(|command| command.time);
-            commands.iter().map(|command| describe_command(&command.action)).collect()
-        }
+    let content = match &entry.payload {
+        EntryPayload::Blank => EntryContent::Blank,
+        EntryPayload::Membership(membership) => EntryContent::Members(describe_membership(membership)),
+        EntryPayload::Normal(Batch(batch)) => EntryContent::Commands(entry::decode(batch)?),
     };
-
-    Ok(EntryDescription { position: LogPosition::of(entry.log_id()), time, commands: descriptions })
-}
-
-fn describe_command(action: &Action) -> String {
-    match action {
-        Action::Open { connection, timeout_ms, address, .. } => {
-            format!(
-                "open a session with a timeout of {timeout_ms} ms for {address} on connection {connection}"
-            )
-        }
-        Action::Attach { session, connection, seen, .. } => {
-            format!("attach session {session} to connection {connection}; last zxid of the client: {seen}")
-        }
-        Action::Write { session, attachment, seq, operation, .. } => match &operation.write {
-            Some(write) => {
-                format!("session {session}, write {attachment}.{seq}: {}", shorten(&format!("{write:?}")))
-            }
-            None => {
-                format!("session {session}, write {attachment}.{seq}: invalid {:?}", operation.op)
-            }
-        },
-        Action::UpdateWatches { session, changes, .. } => {
-            format!("session {session}, {} watches added or removed", changes.len())
-        }
-        Action::SetMemberList { lines } => format!("publish the members: {}", lines.join(" ")),
-        Action::SetClusterId { cluster } => format!("set the cluster id {cluster}"),
-        Action::FinishReconfig { .. } => "finish a reconfiguration".to_owned(),
-        Action::ExpireSession { session, attachment } => {
-            format!("expire session {session} if its attachment is still {attachment}")
-        }
-        Action::ExpireZnode { path, .. } => format!("delete {path} if it has expired"),
-        Action::ConfirmEvents { received, .. } => {
-            format!("confirm the events of {} sessions", received.len())
-        }
-        Action::RaiseFeatureLevel { to } => format!("raise the feature level to {to}"),
-    }
-}
-
-/// Shortens a description, which may contain 1 MB of data.
-fn shorten(text: &str) -> String {
-    const CHARACTERS_MAX: usize = 200;
-    match text.char_indices().nth(CHARACTERS_MAX) {
-        Some((at, _)) => format!("{}…", &text[..at]),
-        None => text.to_owned(),
-    }
+    Ok(EntryDescription { position: LogPosition::of(entry.log_id()), content })
 }
 
 fn members(stored: &StoredMembership) -> String {

@@ -41,7 +41,7 @@ pub use data_dirs::DataDirs;
 pub use difference::Difference;
 pub use force_new_ensemble::{NewEnsemble, Survivor, force_new_ensemble, inspect_survivor, last_state};
 pub use inspect::{
-    EntryDescription, LogDescription, LogPosition, StateDescription, inspect_log, inspect_state,
+    EntryContent, EntryDescription, LogDescription, LogPosition, StateDescription, inspect_log, inspect_state,
 };
 pub use new_member::NewMember;
 pub use recover::{Recovered, recover, set_aside};

@@ -133,6 +133,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
         }
     }
 
+    /// Takes the events that have arrived while a reply was awaited. A resumed session does not
+    /// receive them again.
+    pub fn take_events(&mut self) -> impl Iterator<Item = RemoteEvent> {
+        self.events.drain(..)
+    }
+
     fn next_xid(&mut self, request: &Op) -> Xid {
         self.last_xid = self.last_xid.next();
         if request.opcode == proto::OpCode::Auth.to_wire() { Xid::AUTH } else { self.last_xid }

@@ -86,3 +86,13 @@ impl Reason {
 pub(super) fn rejection(subject: &str, code: i32) -> anyhow::Error {
     Reason::of_code(code).with(format_args!("{subject}: {}", explain_error(code))).into()
 }
+
+/// Like [`rejection`], for a request that may create a TTL znode.
+pub(super) fn rejection_of_creation(path: &str, code: i32) -> anyhow::Error {
+    let error = rejection(path, code);
+    if code == Code::Unimplemented.to_wire() {
+        error.context("TTL znodes need `extendedTypesEnabled=true`")
+    } else {
+        error
+    }
+}

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use consensus::{LogRetention, offline};
 use host::{Host, wait_until};
-use machine::{ChangeKind, Machine};
+use machine::{Action, ChangeKind, Machine};
 use proto::{ClusterId, MemberId, Zxid};
 use tokio::time::timeout;
 
@@ -225,19 +225,25 @@ async fn offline_tools_describe_log_and_state() {
         member.consensus.read(|machine| (machine.last_zxid(), machine.digest(), machine.cluster()));
     member.stop().await;
 
-    let mut commands = Vec::new();
-    let log = offline::inspect_log(&host.path("log"), |entry| commands.extend(entry.commands)).unwrap();
+    let mut members = Vec::new();
+    let mut actions = Vec::new();
+    let log = offline::inspect_log(&host.path("log"), |entry| match entry.content {
+        offline::EntryContent::Blank => {}
+        offline::EntryContent::Members(text) => members.push(text),
+        offline::EntryContent::Commands(commands) => {
+            actions.extend(commands.into_iter().map(|command| command.action))
+        }
+    })
+    .unwrap();
     assert_eq!(
         (log.member, log.cluster, log.purged, log.is_recovering),
         (Some(MemberId::new(1)), cluster_id, None, false)
     );
-    assert!(commands.iter().any(|command| command.starts_with("members: 1 voter")), "{commands:?}");
-    assert!(commands.contains(&format!("set the cluster id {}", cluster_id.unwrap())), "{commands:?}");
-    let created = format!("session {session}, write 1.3: Create");
-    assert!(
-        commands.iter().any(|command| command.starts_with(&created) && command.contains("/filled-2")),
-        "{commands:?}"
-    );
+    assert!(members[0].starts_with("1 voter"), "{members:?}");
+    assert!(actions.contains(&Action::SetClusterId { cluster: cluster_id.unwrap() }), "{actions:?}");
+    let is_write =
+        |action: &&Action| matches!(action, Action::Write { session: writer, .. } if *writer == session);
+    assert_eq!(actions.iter().filter(is_write).count(), 3, "{actions:?}");
 
     // The replay assigns a zxid to each change.
     let mut creations = Vec::new();

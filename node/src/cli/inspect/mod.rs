@@ -1,4 +1,5 @@
 //! Implements `corral inspect`, which prints the log and the state in a data directory.
+mod commands;
 mod transactions;
 
 use std::path::{Path, PathBuf};
@@ -7,7 +8,7 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use consensus::Fault;
 use consensus::offline::{
-    EntryDescription, LogDescription, LogPosition, StateDescription, inspect_log, inspect_state,
+    EntryContent, EntryDescription, LogDescription, LogPosition, StateDescription, inspect_log, inspect_state,
 };
 use machine::Record;
 use serde_json::{Value, json};
@@ -87,7 +88,10 @@ fn log(options: &DirectoryOptions) -> Result<(), Fault> {
     let mut commands = 0;
     let summary = inspect_log(&subdirectory(&options.dir, "log"), |entry| {
         entries += 1;
-        commands += entry.commands.len();
+        commands += match &entry.content {
+            EntryContent::Commands(commands) => commands.len(),
+            EntryContent::Blank | EntryContent::Members(_) => 1,
+        };
         if !options.summary {
             print_entry(&entry, options.json);
         }
@@ -136,15 +140,18 @@ fn log(options: &DirectoryOptions) -> Result<(), Fault> {
 }
 
 fn print_entry(entry: &EntryDescription, as_json: bool) {
-    let EntryDescription { position, time, commands } = entry;
+    let EntryDescription { position, content } = entry;
     if as_json {
-        print_or_exit(
-            json!({ "term": position.term, "index": position.index, "time": time, "acts": commands }),
-        );
+        let time = match content {
+            EntryContent::Commands(commands) => commands.first().map(|command| command.time),
+            EntryContent::Blank | EntryContent::Members(_) => None,
+        };
+        let acts = commands::entry_json(content);
+        print_or_exit(json!({ "term": position.term, "index": position.index, "time": time, "acts": acts }));
         return;
     }
-    for command in commands {
-        print_or_exit(format_args!("{}.{} {command}", position.term, position.index));
+    for line in commands::entry_lines(content) {
+        print_or_exit(format_args!("{}.{} {line}", position.term, position.index));
     }
 }
 
@@ -253,5 +260,5 @@ fn print_record(record: &Record, as_json: bool) {
 }
 
 fn kinds(kinds: impl Iterator<Item = machine::WatchKind>) -> String {
-    kinds.map(|kind| format!("{kind:?}").to_lowercase()).collect::<Vec<_>>().join(", ")
+    kinds.map(commands::kind_name).collect::<Vec<_>>().join(", ")
 }

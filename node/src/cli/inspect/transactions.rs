@@ -9,11 +9,10 @@ use std::path::Path;
 use consensus::Fault;
 use consensus::offline::{LogPosition, purged_position, read_commands, replay_log};
 use machine::{Action, Applied, Outcome};
-use node_remote::text::visible;
-use proto::request::{Create, KeeperWrite, Write};
 use proto::{Code, SessionId};
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::commands::{request_json, summary};
 use crate::cli::output::{print_note, print_or_exit};
 
 /// Replays the log and prints every command that got a zxid, in order.
@@ -104,88 +103,5 @@ fn transaction_outcome(applied: &Applied) -> Option<(Option<SessionId>, &'static
         Outcome::ZnodeExpired => Some((None, "reap", None)),
         Outcome::MemberListSet if !applied.changes.is_empty() => Some((None, "describe", None)),
         _ => None,
-    }
-}
-
-/// The request of a write, or the removal of an expired znode.
-fn request_json(action: &Action) -> Option<Value> {
-    match action {
-        Action::Write { operation, .. } => Some(match &operation.write {
-            Some(write) => write_json(write),
-            None => json!({ "op": "malformed" }),
-        }),
-        Action::ExpireZnode { path, .. } => Some(json!({ "op": "reap", "path": path.to_string() })),
-        _ => None,
-    }
-}
-
-fn write_json(write: &Write) -> Value {
-    match write {
-        Write::Create(Create { path, data, flags, ttl, container, .. })
-        | Write::Keeper(KeeperWrite::CreateIfNotExists(Create {
-            path, data, flags, ttl, container, ..
-        })) => json!({
-            "op": if matches!(write, Write::Create(_)) { "create" } else { "create-if-not-exists" },
-            "path": path.to_string(),
-            "data": text(data.as_deref()),
-            "flags": flags,
-            "ttl": ttl,
-            "container": container,
-        }),
-        Write::Delete { path, version } => {
-            json!({ "op": "delete", "path": path.to_string(), "version": version.get() })
-        }
-        Write::SetData { path, data, version } => json!({
-            "op": "set",
-            "path": path.to_string(),
-            "data": text(data.as_deref()),
-            "version": version.get(),
-        }),
-        Write::SetAcl { path, version, .. } => {
-            json!({ "op": "set-acl", "path": path.to_string(), "version": version.get() })
-        }
-        Write::Check { path, version } => {
-            json!({ "op": "check", "path": path.to_string(), "version": version.get() })
-        }
-        Write::Keeper(KeeperWrite::CheckNotExists { path, version }) => {
-            json!({ "op": "check-not-exists", "path": path.to_string(), "version": version.get() })
-        }
-        Write::Keeper(KeeperWrite::CheckStat { path, version, .. }) => {
-            json!({ "op": "check-stat", "path": path.to_string(), "version": version.get() })
-        }
-        Write::Keeper(KeeperWrite::RemoveRecursive { path, znodes_max }) => {
-            json!({ "op": "remove-recursive", "path": path.to_string(), "limit": znodes_max })
-        }
-        Write::RaiseCounters(all) => {
-            let parts = all.iter().map(|counters| {
-                json!({
-                    "op": "raise-counters",
-                    "path": counters.path.to_string(),
-                    "version": counters.version,
-                    "aversion": counters.aversion,
-                    "sequence": counters.sequence,
-                })
-            });
-            json!({ "op": "multi", "parts": Vec::from_iter(parts) })
-        }
-        Write::Reconfig(_) => json!({ "op": "reconfig" }),
-        Write::Multi(parts) => {
-            json!({ "op": "multi", "parts": parts.iter().map(write_json).collect::<Vec<_>>() })
-        }
-        Write::CloseSession => json!({ "op": "close" }),
-    }
-}
-
-/// Data as text. Invalid UTF-8 is replaced by U+FFFD.
-fn text(data: Option<&[u8]>) -> Option<String> {
-    data.map(|data| String::from_utf8_lossy(data).into_owned())
-}
-
-/// A request on one line, without data.
-fn summary(request: &Value) -> String {
-    let word = |key: &str| request[key].as_str().unwrap_or_default().to_owned();
-    match request["parts"].as_array() {
-        Some(parts) => format!("multi [{}]", parts.iter().map(summary).collect::<Vec<_>>().join("; ")),
-        None => format!("{} {}", word("op"), visible(&word("path"))).trim_end().to_owned(),
     }
 }

@@ -87,7 +87,7 @@ fn parse_entry(text: &str) -> Result<Acl, &'static str> {
 }
 
 /// The entry as servers show it to a client that may not change the ACL.
-pub(super) fn masked(entry: &Acl) -> Acl {
+pub(in crate::cli) fn masked(entry: &Acl) -> Acl {
     match (&*entry.id.scheme, entry.id.id.split_once(':')) {
         ("digest", Some((user, _))) => Acl { id: Id::new("digest", format!("{user}:x")), ..*entry },
         _ => entry.clone(),

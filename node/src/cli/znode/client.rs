@@ -41,7 +41,7 @@ const ATTEMPTS_MAX: usize = 5;
 const RECONNECT_WAIT: Duration = Duration::from_secs(60);
 
 /// The pause between two rounds of reconnection attempts.
-pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The body of a reply, or its error code.
 pub(super) type Reply = Result<Bytes, i32>;
@@ -164,6 +164,32 @@ impl Client {
         tokio::select! {
             result = work => result,
             never = ping => never,
+        }
+    }
+
+    /// Continues the same session on any server after `error`, and sends `first` there. Retries
+    /// until a server answers, because only a server knows whether the session has expired.
+    /// `consequence` says in the error what an expiry means.
+    pub(super) async fn resume(
+        &mut self,
+        error: &anyhow::Error,
+        first: &Op,
+        consequence: &str,
+    ) -> Result<()> {
+        print_note(format_args!("{}: {error:#}", self.servers.address(&self.session)));
+        let resume = self.session.connection.resume_request();
+
+        loop {
+            if let Ok(resumed) = self.servers.connect(self.session.server + 1, Some(&resume)).await {
+                self.session =
+                    resumed.with_context(|| format!("the session has expired, so {consequence}"))?;
+                if let Ok(Ok(_)) = self.session.connection.call(first).await {
+                    let address = self.servers.address(&self.session);
+                    print_note(format_args!("session {} continues on {address}", resume.session));
+                    return Ok(());
+                }
+            }
+            sleep(RETRY_PAUSE).await;
         }
     }
 

@@ -24,6 +24,7 @@ mod write;
 
 use std::process::ExitCode;
 
+pub(super) use acl_text::masked;
 use anyhow::Result;
 use clap::Subcommand;
 use target::Target;

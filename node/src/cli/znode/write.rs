@@ -8,15 +8,15 @@ use clap::Args;
 use node_remote::text::visible;
 use proto::jute::read::Reader;
 use proto::op::flags::PERSISTENT;
-use proto::request::{CreateMode, Lifetime};
+use proto::request::{CreateMode, Lifetime, TTL_MAX_MS};
 use proto::{Code, Op, Version};
 use serde_json::json;
 
 use super::acl_text::{ACL_HELP, AclText};
-use super::client::{Client, with_client};
+use super::client::{Client, stop_signal, with_client};
 use super::target::{ChangeTarget, ClientOptions, ENDS_IN_SLASH, parse_prefix};
-use crate::cli::output::{print, print_json};
-use crate::cli::reason::{Reason, rejection};
+use crate::cli::output::{print, print_json, print_note};
+use crate::cli::reason::{Reason, rejection, rejection_of_creation};
 
 /// Options of `corral set`.
 #[derive(Debug, Args)]
@@ -50,6 +50,42 @@ pub(crate) struct CreateOptions {
     /// Append a sequence number to the name
     #[arg(long)]
     sequential: bool,
+    #[command(flatten)]
+    lifetime: LifetimeOptions,
+}
+
+/// When a new znode is deleted.
+#[derive(Debug, Args)]
+#[group(multiple = false)]
+struct LifetimeOptions {
+    /// Keep running, and keep the znode only until Ctrl-C or SIGTERM
+    #[arg(long)]
+    ephemeral: bool,
+    /// Let the server delete the znode after its last child
+    #[arg(long)]
+    container: bool,
+    /// Let the server delete the znode when it has no children and is unchanged for this long
+    #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
+    ttl: Option<i64>,
+}
+
+impl LifetimeOptions {
+    const fn get(&self) -> Lifetime {
+        match *self {
+            Self { ephemeral: true, .. } => Lifetime::Ephemeral,
+            Self { container: true, .. } => Lifetime::Container,
+            Self { ttl: Some(ttl_ms), .. } => Lifetime::Ttl(ttl_ms),
+            _ => Lifetime::Persistent,
+        }
+    }
+}
+
+/// Parses a time to live into milliseconds.
+fn parse_ttl(text: &str) -> Result<i64, &'static str> {
+    let ttl_ms = humantime::parse_duration(text).ok().and_then(|ttl| i64::try_from(ttl.as_millis()).ok());
+    ttl_ms
+        .filter(|ttl_ms| (1..=TTL_MAX_MS).contains(ttl_ms))
+        .ok_or("must be a time from 1 ms to 34 years with its unit, such as `500ms`, `30s` or `1h`")
 }
 
 /// Replaces the data.
@@ -64,9 +100,9 @@ pub(super) async fn set(SetOptions { target, data, version }: &SetOptions) -> Re
     .await
 }
 
-/// Creates the znode, and prints its path.
+/// Creates the znode, and prints its path. For an ephemeral znode, it then waits for a signal.
 pub(super) async fn create(options: &CreateOptions) -> Result<()> {
-    let CreateOptions { path, data, options, acl, parents, sequential } = options;
+    let CreateOptions { path, data, options, acl, parents, sequential, lifetime } = options;
     let is_complete = *sequential || path == "/" || !path.ends_with('/');
     ensure!(is_complete, Reason::Refused.with(format_args!("the path {path} {ENDS_IN_SLASH}")));
 
@@ -74,27 +110,51 @@ pub(super) async fn create(options: &CreateOptions) -> Result<()> {
     let acl = acl.checked(&servers)?;
     let data = data.as_ref().map_or(Ok(Vec::new()), read_argument)?;
 
-    let created = with_client(servers, async |client| {
+    let mode = CreateMode { lifetime: lifetime.get(), sequential: *sequential };
+
+    let mut client = Client::open(servers).await?;
+    let mut is_created = false;
+    let work = async {
         let path =
             if *sequential { format!("{}{path}", client.servers.chroot) } else { client.full_path(path) };
-        let mode = CreateMode { lifetime: Lifetime::Persistent, sequential: *sequential };
-        let request = Op::create_znode(&path, Some(&data), acl, mode);
-
         if *parents {
-            create_parents(client, &path).await?;
+            create_parents(&mut client, &path).await?;
         }
 
-        let created = Reader::new(client.session.call(&path, &request).await?).text()?;
-        Ok(client.shown_path(&created).to_owned())
-    })
-    .await?;
+        let reply = client.session.try_call(&path, &Op::create_znode(&path, Some(&data), acl, mode)).await?;
+        let created = Reader::new(reply.map_err(|code| rejection_of_creation(&path, code))?).text()?;
+        let created = client.shown_path(&created);
+        if options.json {
+            print_json(&json!({"path": created}));
+        } else {
+            print(visible(created));
+        }
 
-    if options.json {
-        print_json(&json!({"path": created}));
-    } else {
-        print(visible(&created));
-    }
+        is_created = true;
+        if mode.lifetime == Lifetime::Ephemeral { hold_session(&mut client).await } else { Ok(()) }
+    };
+
+    // The handlers come first, so that a signal right after the output still closes the session.
+    let result = tokio::select! {
+        biased;
+        stopped = stop_signal() => stopped,
+        result = work => result,
+    };
+    client.session.close().await;
+    result?;
+    ensure!(is_created, "interrupted");
     Ok(())
+}
+
+/// Keeps the session alive across server failures. Returns only if it expires.
+async fn hold_session(client: &mut Client) -> Result<()> {
+    let session = client.session.connection.resume_request().session;
+    print_note(format_args!("session {session} holds the znode until Ctrl-C"));
+    loop {
+        if let Err(error) = client.session.connection.next_event().await {
+            client.resume(&error, &Op::sync("/"), "the znode is deleted").await?;
+        }
+    }
 }
 
 /// Creates the missing ancestors of `path`, with an open ACL.

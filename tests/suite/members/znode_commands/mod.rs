@@ -3,6 +3,7 @@
 mod daily;
 mod guards;
 mod interruptions;
+mod lifetimes;
 mod numbers;
 mod output;
 mod prefixes;

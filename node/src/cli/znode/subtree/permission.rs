@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
 use proto::request::{CreateMode, Lifetime};
-use proto::{Acl, Code, Op, Permissions};
+use proto::{Acl, Op, Permissions};
 
 use super::counters::placeholder;
 use super::plan::{Plan, Presence};
 use super::writes::{Step, Writes};
-use crate::cli::reason::rejection;
+use crate::cli::reason::rejection_of_creation;
 use crate::cli::znode::client::Client;
 use crate::cli::znode::probe;
 
@@ -149,10 +149,5 @@ async fn require(
 
 /// The error for a write to this znode that the server rejected with `code`.
 pub(super) fn failure_of(plan: &Plan<'_>, znode: usize, code: i32) -> anyhow::Error {
-    let error = rejection(&plan.path(znode), code);
-    if code == Code::Unimplemented.to_wire() {
-        error.context("TTL znodes need `extendedTypesEnabled=true`")
-    } else {
-        error
-    }
+    rejection_of_creation(&plan.path(znode), code)
 }
