@@ -363,6 +363,12 @@ impl Consensus {
         self.member.node.election.timeouts.round_trips().all()
     }
 
+    /// The mean of the recent round trips to each other member. Unlike the shortest, it includes
+    /// the wait on a congested link, and for a CPU.
+    pub fn mean_round_trips(&self) -> BTreeMap<MemberId, Duration> {
+        self.member.node.election.timeouts.round_trips().means()
+    }
+
     /// Watches this member's view of the ensemble.
     pub fn status(&self) -> watch_channel::Receiver<Status> {
         self.member.node.status.clone()

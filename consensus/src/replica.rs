@@ -21,6 +21,9 @@ type Changes = Vec<(RecordKey, Option<Record>)>;
 
 /// Callbacks after apply. The calls `applied` and `replaced` are made under the write lock.
 pub trait ApplyListener: Send + Sync + 'static {
+    /// The state was loaded from disk. Called once, before Raft starts and any command is applied.
+    fn loaded(&self, _machine: &Machine) {}
+
     /// A command was applied. `machine` is the state right after it.
     fn applied(&self, machine: &Machine, command: &Command, applied: &Applied);
 

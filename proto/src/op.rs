@@ -149,6 +149,30 @@ impl Op {
         Self::new(OpCode::Check, |out| path_and_version(out, path, version))
     }
 
+    /// ClickHouse Keeper's `checkStat`, for a multi: the znode at `path` was created by the
+    /// transaction `czxid`.
+    pub fn check_creation(path: &str, czxid: i64) -> Self {
+        // -1 matches any value.
+        let stat = crate::Stat {
+            czxid,
+            mzxid: -1,
+            ctime: -1,
+            mtime: -1,
+            version: -1,
+            cversion: -1,
+            aversion: -1,
+            ephemeral_owner: -1,
+            data_length: -1,
+            num_children: -1,
+            pzxid: -1,
+        };
+        Self::new(OpCode::CheckStat, |out| {
+            out.text(path);
+            out.int(crate::Version::ANY.get());
+            out.stat(&stat);
+        })
+    }
+
     /// `exists`.
     pub fn exists(path: &str, watch: bool) -> Self {
         Self::new(OpCode::Exists, |out| path_and_watch(out, path, watch))

@@ -7,7 +7,9 @@
 use std::fmt;
 
 use proto::request::{SetWatches, Write};
-use proto::{Attachment, ClusterId, Code, Id, MemberId, OpCode, Seq, SessionId, Text, ZnodePath, Zxid};
+use proto::{
+    Attachment, ClusterId, Code, EventKind, Id, MemberId, OpCode, Seq, SessionId, Text, ZnodePath, Zxid,
+};
 
 use crate::entry_flags::EntryFlags;
 use crate::level::FeatureLevel;
@@ -235,6 +237,21 @@ impl WatchKind {
     /// Whether its first event ends the watch.
     pub const fn is_one_shot(self) -> bool {
         matches!(self, Self::Data | Self::Exist | Self::Child)
+    }
+
+    /// Whether an event of this kind fires the watch, given that the watch [covers](Self::covers)
+    /// the event's path.
+    pub const fn reports(self, event: EventKind) -> bool {
+        match self {
+            Self::Data | Self::Exist | Self::Recursive => !matches!(event, EventKind::ChildrenChanged),
+            Self::Child => matches!(event, EventKind::ChildrenChanged | EventKind::Deleted),
+            Self::Persistent => true,
+        }
+    }
+
+    /// Whether such a watch at `watched` receives events that name `path`.
+    pub fn covers(self, watched: &str, path: &str) -> bool {
+        if self == Self::Recursive { proto::path::is_within(path, watched) } else { watched == path }
     }
 
     /// All kinds, ordered by number.

@@ -3,7 +3,7 @@
 //! Each query can be made in batches, so that the caller can release the lock between them.
 
 use proto::limits::{ENDED_SESSION_PATHS_MAX, ITEMS_PER_LOCK_MAX, LOCK_CHILDREN_MAX, NEAR_LIMIT_ZNODES_MAX};
-use proto::{SessionId, Stat, ZnodePath, Zxid};
+use proto::{Acl, ArcSlice, SessionId, Stat, ZnodePath, Zxid};
 
 use crate::apply::Machine;
 use crate::outcome::ChangeKind;
@@ -19,8 +19,8 @@ pub struct FoundChange {
     pub path: ZnodePath,
     /// The kind of change.
     pub kind: ChangeKind,
-    /// Whether an ACL of the znode or its parent kept its events from some clients.
-    pub is_restricted: bool,
+    /// The znode's ACL at the time. `None` if all clients could read the znode and its parent.
+    pub acl: Option<ArcSlice<Acl>>,
 }
 
 /// Where a search of the history continues.
@@ -53,7 +53,7 @@ impl Machine {
             zxid: stored.zxid,
             path: stored.path.clone(),
             kind: stored.kind,
-            is_restricted: self.history.acls(position).is_some(),
+            acl: self.history.acls(position).map(|acls| acls.own.clone()),
         });
         let found: Vec<_> = found.collect();
 

@@ -59,6 +59,7 @@ impl StartedRaft {
         let addresses = PeerAddresses::new(config.member, config.servers.clone());
         let peers = Peers::new(network, config, &log, addresses.clone(), election.clone(), feature_levels);
 
+        listener.loaded(&machine);
         let replica = Arc::new(Replica::new(machine, hooks, listener));
         let digests = MarkerDigests::new(log.last().map_or(0, |last| last.index()));
         let unapplied = election.unapplied.clone();

@@ -1,4 +1,4 @@
-//! Keeps the shortest recent round trip to each other member.
+//! Keeps the shortest and the mean recent round trip to each other member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,51 +18,66 @@ pub(crate) struct RoundTrips(Arc<Mutex<Measurements>>);
 
 #[derive(Debug, Default)]
 struct Measurements {
-    shortest: BTreeMap<MemberId, Shortest>,
+    samples: BTreeMap<MemberId, Samples>,
     /// The current voters. Empty until the membership is known; then every member counts as one.
     voters: BTreeSet<MemberId>,
 }
 
-/// The shortest samples of the current and of the previous period.
+/// The samples of the current and of the previous period.
 #[derive(Clone, Copy, Debug)]
-struct Shortest {
+struct Samples {
     period_began: Instant,
     last_sample: Instant,
-    current: Duration,
-    previous: Option<Duration>,
+    current: Period,
+    previous: Period,
 }
+
+/// A summary of the samples of one period.
+#[derive(Clone, Copy, Debug)]
+struct Period {
+    shortest: Duration,
+    sum: Duration,
+    count: u32,
+}
+
+const EMPTY: Period = Period { shortest: Duration::MAX, sum: Duration::ZERO, count: 0 };
 
 impl RoundTrips {
     /// Records how long a member took to answer a call.
     pub(crate) fn record(&self, member: MemberId, time: Duration) {
         let now = Instant::now();
-        let first = Shortest { period_began: now, last_sample: now, current: time, previous: None };
+        let first = Samples { period_began: now, last_sample: now, current: EMPTY, previous: EMPTY };
         let mut measurements = self.0.lock();
-        let shortest = measurements.shortest.entry(member).or_insert(first);
-
-        shortest.last_sample = now;
-        if now.duration_since(shortest.period_began) >= PERIOD {
-            *shortest = Shortest { previous: Some(shortest.current), ..first };
-        } else {
-            shortest.current = shortest.current.min(time);
+        let samples = measurements.samples.entry(member).or_insert(first);
+        if now.duration_since(samples.period_began) >= PERIOD {
+            *samples = Samples { previous: samples.current, ..first };
         }
+
+        let Period { shortest, sum, count } = samples.current;
+        samples.current = Period { shortest: shortest.min(time), sum: sum + time, count: count + 1 };
+        samples.last_sample = now;
+    }
+
+    /// The mean round trips to all members that have answered.
+    pub(crate) fn means(&self) -> BTreeMap<MemberId, Duration> {
+        self.0.lock().samples.iter().map(|(member, samples)| (*member, samples.mean())).collect()
     }
 
     /// The round trip to a member. `None` if it has never answered.
     pub(crate) fn get(&self, member: MemberId) -> Option<Duration> {
-        self.0.lock().shortest.get(&member).map(Shortest::get)
+        self.0.lock().samples.get(&member).map(Samples::shortest)
     }
 
     /// The round trips to all members that have answered.
     pub(crate) fn all(&self) -> BTreeMap<MemberId, Duration> {
-        self.0.lock().shortest.iter().map(|(member, shortest)| (*member, shortest.get())).collect()
+        self.0.lock().samples.iter().map(|(member, samples)| (*member, samples.shortest())).collect()
     }
 
     /// The longest round trip to a voter, or zero if none has answered.
     pub(crate) fn to_farthest_voter(&self) -> Duration {
         let measurements = self.0.lock();
-        let voters = measurements.shortest.iter().filter(|(member, _)| measurements.is_voter(**member));
-        voters.map(|(_, shortest)| shortest.get()).max().unwrap_or_default()
+        let voters = measurements.samples.iter().filter(|(member, _)| measurements.is_voter(**member));
+        voters.map(|(_, samples)| samples.shortest()).max().unwrap_or_default()
     }
 
     /// Whether this member's distance counts for a quorum.
@@ -78,7 +93,7 @@ impl RoundTrips {
     /// Whether a member has answered so recently that no measurement is needed.
     pub(crate) fn is_recent(&self, member: MemberId) -> bool {
         let measurements = self.0.lock();
-        measurements.shortest.get(&member).is_some_and(|shortest| shortest.last_sample.elapsed() < PERIOD / 2)
+        measurements.samples.get(&member).is_some_and(|samples| samples.last_sample.elapsed() < PERIOD / 2)
     }
 }
 
@@ -88,9 +103,13 @@ impl Measurements {
     }
 }
 
-impl Shortest {
-    fn get(&self) -> Duration {
-        self.previous.map_or(self.current, |previous| previous.min(self.current))
+impl Samples {
+    fn shortest(&self) -> Duration {
+        self.current.shortest.min(self.previous.shortest)
+    }
+
+    fn mean(&self) -> Duration {
+        (self.current.sum + self.previous.sum) / (self.current.count + self.previous.count)
     }
 }
 
@@ -114,6 +133,7 @@ mod tests {
             round_trips.record(NEAR, millis(sample));
         }
         assert_eq!(round_trips.get(NEAR), Some(millis(10)));
+        assert_eq!(round_trips.means()[&NEAR], millis(20));
 
         tokio::time::advance(PERIOD).await;
         round_trips.record(NEAR, millis(200));
@@ -122,6 +142,7 @@ mod tests {
         tokio::time::advance(PERIOD).await;
         round_trips.record(NEAR, millis(210));
         assert_eq!(round_trips.get(NEAR), Some(millis(200)), "the path has become longer");
+        assert_eq!(round_trips.means()[&NEAR], millis(205));
     }
 
     #[tokio::test(start_paused = true)]

@@ -4,6 +4,7 @@
 //! the parts of the apply listener are built first.
 use std::sync::Arc;
 
+use consensus::offline::DataDirs;
 use consensus::{Consensus, LogLimiter, watch_channel};
 use futures_util::future::BoxFuture;
 use node_config::Config;
@@ -24,7 +25,7 @@ use crate::watch::{IdleWatchers, UpdatePace, WatchManager, WatchMemory};
 use node_security::audit::AuditLog;
 use node_security::auth::TicketChecker;
 use node_telemetry::metrics::Metrics;
-use node_telemetry::recorder::Recorder;
+use node_telemetry::recorder::{Recorder, saved};
 use node_telemetry::stats::Stats;
 use node_telemetry::stats::leadership::LeadershipMetrics;
 use node_telemetry::stats::quota::QuotaLog;
@@ -82,6 +83,7 @@ impl ServerBuilder {
             quota_log: QuotaLog::default(),
             stats: self.stats.clone(),
             recorder: self.recorder.clone(),
+            records_file: saved::file_of(&DataDirs::of(&self.config.consensus)),
             metrics: self.metrics.clone(),
             slow_sync_threshold: self.config.slow_sync_threshold,
             unreplicated_watch_log: LogLimiter::default(),
@@ -126,6 +128,7 @@ impl ServerBuilder {
             full_disks: self.full_disks,
             stats: self.stats,
             recorder: self.recorder,
+            explainer: std::sync::OnceLock::new(),
             audit: self.audit,
             metrics,
             leadership,

@@ -2,8 +2,10 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use consensus::{Consensus, watch_channel};
-use machine::{FeatureLevel, Machine};
+use futures_util::future::BoxFuture;
+use machine::{FeatureLevel, Identities, Machine};
 use node_config::Config;
 use proto::limits::FIRST_LEVEL_TIMEOUT;
 use tokio::sync::Semaphore;
@@ -21,13 +23,21 @@ use crate::watch::{IdleWatchers, UpdatePace, WatchManager};
 use node_security::audit::AuditLog;
 use node_security::auth::TicketChecker;
 use node_telemetry::metrics::Metrics;
-use node_telemetry::recorder::Recorder;
 use node_telemetry::recorder::series::{HandOver, MemberEvent, MemberEventKind};
+use node_telemetry::recorder::session_report::ReportContext;
+use node_telemetry::recorder::{Moment, Recorder};
 use node_telemetry::stats::Stats;
 use node_telemetry::stats::leadership::LeadershipMetrics;
 
 /// How often a waiting connection looks at the feature level.
 const LEVEL_CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Answers the questions of `corral explain` that arrive on a client port.
+pub trait Explainer: Send + Sync {
+    /// Returns an [`Explanation`](proto::request::Explanation) as JSON, for a client with these
+    /// identities. `question` is a route of the console with its query.
+    fn explain(&self, question: String, client: Identities<'_>) -> BoxFuture<'static, Bytes>;
+}
 
 /// The state that all connections of this member share.
 pub struct ServerContext {
@@ -57,6 +67,8 @@ pub struct ServerContext {
     pub stats: Arc<Stats>,
     /// What this member has recently seen, for explanations.
     pub recorder: Arc<Recorder>,
+    /// Set by the server before it accepts clients.
+    pub explainer: OnceLock<Box<dyn Explainer>>,
     /// The audit log, if it is enabled.
     pub audit: Option<Arc<AuditLog>>,
     /// Checks Kerberos tickets, if Kerberos is configured.
@@ -87,6 +99,12 @@ impl ServerContext {
     /// The memory of all requests, replies and queued events that the member counts at present.
     pub fn client_buffer_bytes(&self) -> usize {
         self.budget.used() + self.watches.queues.bytes()
+    }
+
+    /// The context for a session report that this member makes now.
+    pub fn report_context(&self) -> ReportContext {
+        let applied = self.consensus.read(Moment::of);
+        ReportContext { boot: self.config.consensus.boot, applied, now: consensus::wall() }
     }
 
     /// Gives a new ensemble a moment to reach a level with this feature. Returns whether it has.

@@ -4,16 +4,20 @@
 //! members, and tracks whether the result is current and complete.
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use consensus::InspectError;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use machine::{Identities, Machine, Millis};
 use node_core::context::ServerContext;
 use proto::limits::INSPECT_TIMEOUT;
 use proto::{Id, MemberId, Text, Zxid};
 use serde::de::DeserializeOwned;
 
-use super::answer::{Answer, OldState, Source};
-use super::inspect::{Question, respond};
+use crate::answer::{Answer, Cell, OldState, Source};
+use crate::question::Question;
+
+/// Answers a question from this member's own records.
+pub(super) type Responder = fn(&ServerContext, &Question) -> Bytes;
 
 /// The caller, and what they are allowed to do.
 #[derive(Clone, Debug)]
@@ -39,15 +43,18 @@ impl Viewer {
 }
 
 /// The context of one request. Its methods block, so it must not be used on an async worker thread.
-pub struct Inquiry<'a> {
+pub(super) struct Inquiry<'a> {
     pub(super) context: &'a ServerContext,
     pub(super) viewer: &'a Viewer,
+    respond: Responder,
     /// When the inquiry began.
     pub(super) now: Millis,
     /// The members that have not answered.
     pub(super) missing: BTreeMap<MemberId, InspectError>,
     /// Whether a search stopped early because it reached a limit.
     pub(super) is_partial: bool,
+    /// A sentence for each list that is cut.
+    pub(super) omissions: Vec<String>,
     /// Whether this member has applied everything that was committed when the question arrived.
     pub(super) is_current: bool,
 }
@@ -66,10 +73,12 @@ impl Replica for Inquiry<'_> {
 
 impl<'a> Inquiry<'a> {
     /// Begins an inquiry.
-    pub fn new(context: &'a ServerContext, viewer: &'a Viewer) -> Self {
+    pub(super) fn new(context: &'a ServerContext, viewer: &'a Viewer, respond: Responder) -> Self {
         Self {
             context,
             viewer,
+            respond,
+            omissions: Vec::new(),
             now: consensus::wall(),
             missing: BTreeMap::new(),
             is_partial: false,
@@ -133,13 +142,14 @@ impl<'a> Inquiry<'a> {
             async move { (peer, context.consensus.inspect(peer, request).await) }
         });
 
-        let own_reply = (own, Ok(respond(context, question)));
-        let replies = tokio::runtime::Handle::current().block_on(join_all(calls));
+        // The calls are polled first, so that the peers work while this member does.
+        let own_reply = async { (own, Ok((self.respond)(context, question))) };
+        let (replies, own_reply) =
+            tokio::runtime::Handle::current().block_on(join(join_all(calls), own_reply));
 
         let mut answers = BTreeMap::new();
         for (member, reply) in replies.into_iter().chain([own_reply]) {
-            let decode =
-                |bytes: bytes::Bytes| serde_json::from_slice(&bytes).or(Err(InspectError::OtherVersion));
+            let decode = |bytes: Bytes| serde_json::from_slice(&bytes).or(Err(InspectError::OtherVersion));
             match reply.and_then(decode) {
                 Ok(answer) => drop(answers.insert(member, answer)),
                 Err(error) => drop(self.missing.insert(member, error)),
@@ -148,8 +158,15 @@ impl<'a> Inquiry<'a> {
         answers
     }
 
+    /// Says so if a list shows only some of its `total` items.
+    pub(super) fn note_cut(&mut self, shown: usize, total: usize, items: &str) {
+        if shown < total {
+            self.omissions.push(format!("Only {shown} of {} {items} are listed.", Cell::count(total)));
+        }
+    }
+
     /// Completes an answer with its [`Source`].
-    pub fn finish(self, answer: Answer) -> Answer {
+    pub(super) fn finish(self, answer: Answer) -> Answer {
         let zxid: Zxid = self.read(Machine::last_zxid);
         let old_state = self.old_state();
         let records = self.context.recorder.applied_records();
@@ -162,6 +179,7 @@ impl<'a> Inquiry<'a> {
             records_since: self.context.recorder.is_on().then(|| records_since.unwrap_or(self.now)),
             missing: self.missing.into_iter().map(|(member, error)| (member, error.to_string())).collect(),
             is_partial: self.is_partial,
+            omissions: self.omissions,
         };
         Answer { source, ..answer }
     }

@@ -7,7 +7,7 @@
 //! | question | file |
 //! |---|---|
 //! | Who leads and led, what is wrong, and why are writes slow? | `ensemble` |
-//! | Why did this client not get that event? | `event` |
+//! | Who missed this change, and why? | `event` |
 //! | Why did this session expire? | `session` |
 //! | What is in this znode, who changed it, who holds this lock? | `tree` |
 //! | Which client or path causes the load? | `top` |
@@ -30,28 +30,33 @@
 //! # The path of a question
 //!
 //! 1. `corral explain session 0x1…` sends a request to the AdminServer of one member.
-//!    `admin/console` checks the caller, and passes the route and the `Parameters` to `answer` on a
-//!    blocking thread.
+//!    `admin/console` checks the caller, and passes the route and the `Parameters` to
+//!    `routes::answer` on a blocking thread. A caller who is no administrator asks on a client port
+//!    instead, and `access` limits the answer to what the ACLs let it read.
 //! 2. `Inquiry::confirm_state` waits for a read index. Without one, this member's state may be
 //!    stale. The answer then starts with the age of that state, and has no verdict about the
 //!    present.
-//! 3. `Inquiry::gather` sends a question to all members, where `inspect` answers it. A member that
-//!    does not reply within a second is named in the answer, and is not asked again.
+//! 3. `Inquiry::gather` sends a `question` to all members, where the `responder` answers it. A
+//!    member that does not reply within a second is named in the answer, and is not asked again.
 //! 4. The `Answer` holds the conclusion and the tables. The JSON, the terminal text and the console
 //!    page are all rendered from this one value.
 //!
 //! A long search works in bounded batches and releases the replica's lock between them, so that
 //! writes continue. Its answer may therefore mix two states.
 
+mod access;
 pub mod answer;
-pub mod archiver;
+pub mod background;
 mod ensemble;
 mod event;
+mod history;
+pub mod in_sync;
 mod inquiry;
-pub mod inspect;
 mod parameters;
 mod preview;
-pub mod sampler;
+mod question;
+pub mod responder;
+pub mod routes;
 mod search;
 mod session;
 #[cfg(test)]
@@ -59,85 +64,6 @@ mod tests;
 mod top;
 mod tree;
 
-use answer::Answer;
 pub use answer::format;
-pub use inquiry::{Inquiry, Viewer};
+pub use inquiry::Viewer;
 pub use parameters::{Parameters, Rejection, session_id};
-
-/// The routes that show paths, sessions and client addresses only to administrators.
-const OVERVIEWS: [&str; 4] = ["ensemble", "series", "explain/writes", "explain/elections"];
-
-/// All other routes. `ID` stands for a session id.
-const DETAILS: [&str; 17] = [
-    "changes",
-    "children",
-    "explain/event",
-    "explain/lock",
-    "explain/session/ID",
-    "explain/znode",
-    "locks",
-    "preview/deletion",
-    "preview/end",
-    "search",
-    "sessions",
-    "sessions/ID",
-    "top",
-    "tree",
-    "usage",
-    "watchers",
-    "znode",
-];
-
-/// All routes. One that is not listed is not answered.
-pub fn routes() -> impl Iterator<Item = &'static str> {
-    OVERVIEWS.into_iter().chain(DETAILS)
-}
-
-/// Whether a route may be answered for callers who are not administrators.
-pub fn is_overview(route: &str) -> bool {
-    OVERVIEWS.contains(&route)
-}
-
-/// Answers the question at a route. It blocks.
-///
-/// # Errors
-/// An unknown route or an invalid parameter.
-pub fn answer(mut inquiry: Inquiry<'_>, route: &str, parameters: &Parameters) -> Result<Answer, Rejection> {
-    inquiry.confirm_state();
-    match (route_to(&mut inquiry, route, parameters), inquiry.old_state()) {
-        (Ok(answer), _) => Ok(inquiry.finish(answer)),
-        // Something that is missing from a stale state may still exist, so do not answer 404.
-        (Err(Rejection { status: 404, text, .. }), Some(old)) => {
-            Err(Rejection::new(503, format!("{old} {text}")))
-        }
-        (Err(rejection), _) => Err(rejection),
-    }
-}
-
-fn route_to(inquiry: &mut Inquiry<'_>, route: &str, parameters: &Parameters) -> Result<Answer, Rejection> {
-    let session_route = route.strip_prefix("sessions/").or(route.strip_prefix("explain/session/"));
-    Ok(match routes().find(|known| *known == route).unwrap_or_default() {
-        "ensemble" => ensemble::status(inquiry),
-        "series" => ensemble::plots(inquiry, parameters)?,
-        "explain/writes" => ensemble::writes(inquiry),
-        "explain/elections" => ensemble::elections(inquiry, parameters)?,
-        "znode" => tree::znode(inquiry, &parameters.path()?, parameters)?,
-        "tree" => tree::outline(inquiry, parameters)?,
-        "children" | "usage" | "watchers" | "changes" => {
-            tree::part(inquiry, route, &parameters.path()?, parameters)?
-        }
-        "explain/znode" => tree::explain_znode(inquiry, &parameters.path()?, parameters)?,
-        "locks" => tree::locks(inquiry, parameters)?,
-        "explain/lock" => tree::explain_lock(inquiry, &parameters.path()?, parameters)?,
-        "sessions" => session::list(inquiry, parameters)?,
-        "explain/event" => event::explain(inquiry, parameters)?,
-        "top" => top::top(inquiry, parameters)?,
-        "preview/deletion" => preview::deletion(inquiry, &parameters.path()?)?,
-        "preview/end" => preview::session_end(inquiry, session_id(parameters.required("session")?)?)?,
-        "search" => search::search(inquiry, parameters.get("q").unwrap_or_default().trim())?,
-        _ => match session_route {
-            Some(id) => session::explain(inquiry, session_id(id)?),
-            None => return Err(Rejection::not_found("There is no such route.")),
-        },
-    })
-}

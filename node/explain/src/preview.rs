@@ -1,12 +1,14 @@
 //! Previews the effects of deleting a znode or ending a session, before an operator confirms.
 use std::collections::BTreeSet;
 
-use machine::WatchKind;
 use proto::limits::PAGE_ROWS;
-use proto::{SessionId, ZnodePath};
+use proto::{EventKind, SessionId, ZnodePath};
 
-use super::answer::{Answer, Block, Conclusion, Form, Link, Tone, format};
-use super::{Inquiry, Rejection, tree};
+use crate::answer::{Answer, Block, Conclusion, Form, Link, Tone, format};
+use crate::event::current_watches;
+use crate::inquiry::Inquiry;
+use crate::parameters::Rejection;
+use crate::tree;
 
 /// Previews the deletion of a znode.
 pub(super) fn deletion(inquiry: &mut Inquiry<'_>, path: &ZnodePath) -> Result<Answer, Rejection> {
@@ -35,20 +37,24 @@ fn preview(inquiry: &mut Inquiry<'_>, title: &str, deleted: &[ZnodePath], target
         BTreeSet::from_iter(deleted.iter().filter_map(|path| ZnodePath::parse(path.parent()?).ok()));
     // The lowest session id, so that no watcher is skipped.
     let first = SessionId::from_wire(i64::MIN);
-    let own = deleted.iter().flat_map(|path| tree::watchers(inquiry, path, first, PAGE_ROWS));
-    let of_parents = parents.iter().flat_map(|path| tree::watchers(inquiry, path, first, PAGE_ROWS));
-    let of_parents =
-        of_parents.filter(|(_, watch)| matches!(watch.kind, WatchKind::Child | WatchKind::Persistent));
+    let fired_by = |event: EventKind, path| {
+        current_watches(inquiry, path, first, PAGE_ROWS, |watch| {
+            watch.fired.is_none() && watch.kind.reports(event)
+        })
+    };
+    let own = deleted.iter().flat_map(|path| fired_by(EventKind::Deleted, path));
+    let of_parents = parents.iter().flat_map(|path| fired_by(EventKind::ChildrenChanged, path));
     let watchers: Vec<_> = own.chain(of_parents).take(PAGE_ROWS).collect();
     inquiry.is_partial |= watchers.len() == PAGE_ROWS;
 
     let sessions = BTreeSet::from_iter(watchers.iter().map(|(id, _)| id)).len();
     let znodes = format::counted(deleted.len(), "znode");
     let sessions = format::counted(sessions, "session");
+    let at_least = if inquiry.is_partial { "at least " } else { "" };
     let holders = parents
         .iter()
         .flat_map(|parent| tree::next_holders(inquiry, parent, |path, _| deleted.contains(path)));
-    let text = format!("This deletes {znodes}, and notifies {sessions}.");
+    let text = format!("This deletes {at_least}{znodes}, and notifies {at_least}{sessions}.");
     answer.conclusion = Some(Conclusion::new("preview", Tone::Warning, text).because(holders));
 
     if let Some(path) = deleted.first() {

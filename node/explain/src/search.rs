@@ -5,9 +5,10 @@ use machine::Machine;
 use proto::limits::PAGE_ROWS;
 use proto::{SessionId, ZnodePath, Zxid};
 
-use super::answer::{Answer, Block, Cell, Conclusion, Link, Table, Tone, format};
-use super::parameters::client_address;
-use super::{Inquiry, Parameters, Rejection, session, session_id, tree};
+use crate::answer::{Answer, Block, Cell, Conclusion, Link, Table, Tone, format};
+use crate::inquiry::Inquiry;
+use crate::parameters::{Parameters, Rejection, client_address, session_id};
+use crate::{session, tree};
 
 /// The length of the shortest session id. A shorter number could also be part of a name.
 const SESSION_ID_DIGITS_MIN: usize = 15;

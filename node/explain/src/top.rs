@@ -16,10 +16,11 @@ use proto::limits::{PAGE_ROWS_MAX, READS_PER_SAMPLE, TOP_CHANGES_MAX};
 use proto::{SessionId, Zxid};
 use serde::{Deserialize, Serialize};
 
-use super::answer::{Answer, Block, Cell, Conclusion, Evidence, Link, Tone, format};
-use super::inspect::Question;
-use super::tree::search_history;
-use super::{Inquiry, Parameters, Rejection};
+use crate::answer::{Answer, Block, Cell, Conclusion, Evidence, Link, Tone, format};
+use crate::history::search_history;
+use crate::inquiry::Inquiry;
+use crate::parameters::{Parameters, Rejection};
+use crate::question::Question;
 
 /// The values of the parameter `by`. `requests` are reads and writes together.
 const ORDERS: [&str; 6] = ["requests", "reads", "writes", "bytes", "errors", "events"];
@@ -35,6 +36,9 @@ struct Rates([f32; 5]);
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct MemberLoad {
     total: Rates,
+    /// When its records begin, if that is within the window.
+    #[serde(default)]
+    begins: Option<Millis>,
     /// The busiest sessions, each with its client's address.
     sessions: Vec<((SessionId, IpAddr), Rates)>,
     /// The busiest client addresses.
@@ -44,11 +48,11 @@ pub(super) struct MemberLoad {
 }
 
 impl MemberLoad {
-    /// Aggregates the records from `since` on. If a ring buffer starts later than that, its rates
-    /// cover only the time that it has.
+    /// Aggregates the records from `since` on. If a ring buffer has dropped some of them, its rates
+    /// cover only the time that it has. A restart does not shorten the window, because the member
+    /// had no clients while it was down.
     pub(super) fn of(context: &ServerContext, since: Millis, by: &str, depth: usize) -> Self {
         let now = consensus::wall();
-        let since = since.max(now - context.stats.uptime().as_millis() as i64);
         // The seconds that a ring covers, given the time at which it begins. At least 100 ms.
         let seconds_since =
             |ring_start: Option<Millis>| (now - since.max(ring_start.unwrap_or(since))).max(100) as f32 / 1e3;
@@ -56,7 +60,8 @@ impl MemberLoad {
         let mut loads = context.stats.unrecorded_loads();
         let records = context.recorder.connections();
         loads.extend(records.loads.iter().copied());
-        let seconds = seconds_since(records.loads.cut_at(|load| load.time, now));
+        let begins = records.loads.cut_at(|load| load.time, now).filter(|time| *time > since);
+        let seconds = seconds_since(begins);
         let per_sample = READS_PER_SAMPLE as f32 / seconds_since(records.reads.cut_at(|read| read.time, now));
         let reads: Vec<_> =
             records.reads.iter_from(|read| read.time < since).map(|read| read.path.clone()).collect();
@@ -68,6 +73,7 @@ impl MemberLoad {
             .map(|entry| (entry, Rates::of(entry.load, seconds)));
         let reads = reads.iter().map(|path| (group(path, depth), Rates([per_sample, 0.0, 0.0, 0.0, 0.0])));
         Self {
+            begins,
             total: loads.clone().fold(Rates::default(), |sum, (_, rates)| sum.plus(rates)),
             sessions: ranked(
                 loads.clone().map(|(entry, rates)| ((entry.session, entry.address), rates)),
@@ -102,24 +108,29 @@ pub(super) fn top(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<
     let [reads, writes, _, events, _] = total.0.map(Cell::Rate);
     let span = format::counted(window as usize, "second");
     let text = format!("{reads} reads, {writes} writes and {events} events a second in the last {span}.");
-    answer.conclusion = Some(Conclusion::new("measured", Tone::Neutral, text));
+    let text = text + " A multi counts as one write, whatever the number of its changes.";
+    let shortened = members.iter().filter_map(|(id, member)| {
+        let span = format::millis(inquiry.now - member.begins?);
+        Some(Evidence::recorded(None, format!("The rates of member {id} cover only the last {span}.")))
+    });
+    answer.conclusion = Some(Conclusion::new("measured", Tone::Neutral, text).because(shortened));
 
-    let sessions = ranked(members.values().flat_map(|member| member.sessions.iter().copied()), by, rows);
-    let sessions = sessions
-        .into_iter()
+    let sessions = members.values().flat_map(|member| member.sessions.iter().copied());
+    let sessions = busiest(inquiry, sessions, by, rows, "sessions")
         .map(|((id, address), rates)| rates.row(vec![Cell::Session(id), Cell::Address(address.to_string())]));
     answer.add_table("sessions", &[&["session", "address"][..], &RATE_COLUMNS].concat(), sessions.collect());
 
-    let addresses = ranked(members.values().flat_map(|member| member.addresses.iter().copied()), by, rows);
-    let addresses =
-        addresses.into_iter().map(|(address, rates)| rates.row(vec![Cell::Address(address.to_string())]));
+    let addresses = members.values().flat_map(|member| member.addresses.iter().copied());
+    let addresses = busiest(inquiry, addresses, by, rows, "addresses")
+        .map(|(address, rates)| rates.row(vec![Cell::Address(address.to_string())]));
     answer.add_table("addresses", &[&["address"][..], &RATE_COLUMNS].concat(), addresses.collect());
 
     // The members have sampled the reads, and the history has the writes.
     let read_paths = members.into_values().flat_map(|member| member.paths);
     let paths = read_paths.chain(changed_paths(inquiry, since, depth as usize));
     let path_order = if matches!(by, "reads" | "writes") { by } else { "requests" };
-    let paths = ranked(paths, path_order, rows).into_iter().map(|(group, rates)| path_row(&group, rates));
+    let paths =
+        busiest(inquiry, paths, path_order, rows, "paths").map(|(group, rates)| path_row(&group, rates));
     answer.add_table("paths", &["path", "sampled_reads_per_second", "changes_per_second"], paths.collect());
     answer.mark_excerpts();
     Ok(answer)
@@ -166,9 +177,10 @@ pub(super) fn busiest_writer(inquiry: &mut Inquiry<'_>) -> Option<Evidence> {
 
 /// The rate of changes for each group of paths, from the newest changes since a time.
 fn changed_paths(inquiry: &mut Inquiry<'_>, since: Millis, depth: usize) -> Vec<(String, Rates)> {
-    let Some(first) = inquiry.context.recorder.applied_records().authors.first_after(since) else {
-        return Vec::new();
-    };
+    let records = inquiry.context.recorder.applied_records();
+    let Some(first) = records.authors.first_after(since) else { return Vec::new() };
+    let records_begin = records.complete_after(records.authors.cut_at()).map_or(since, |start| start.time);
+    drop(records);
 
     let mut paths = Vec::new();
     let mut oldest = Zxid::ZERO;
@@ -184,8 +196,8 @@ fn changed_paths(inquiry: &mut Inquiry<'_>, since: Millis, depth: usize) -> Vec<
     let oldest =
         inquiry.context.recorder.applied_records().authors.get(oldest).map(|transaction| transaction.at.time);
     // If the search stopped at its limit, the changes cover a shorter time.
-    let since = if paths.len() == TOP_CHANGES_MAX { oldest.unwrap_or(since) } else { since };
-    let since = since.max(inquiry.now - inquiry.context.stats.uptime().as_millis() as i64);
+    let since =
+        if paths.len() == TOP_CHANGES_MAX { oldest.unwrap_or(since) } else { since.max(records_begin) };
 
     // Each change counts as one write in that time.
     let each = Rates([0.0, 1e3 / (inquiry.now - since).max(100) as f32, 0.0, 0.0, 0.0]);
@@ -195,9 +207,25 @@ fn changed_paths(inquiry: &mut Inquiry<'_>, since: Millis, depth: usize) -> Vec<
 /// The first `depth` components of a path. A name that ends in a sequence number becomes `*`.
 fn group(path: &str, depth: usize) -> String {
     let names = path.split('/').skip(1).take(depth);
-    let folded = names.map(|name| if super::tree::sequence_number(name).is_some() { "*" } else { name });
+    let folded = names.map(|name| if proto::path::sequence_number(name).is_some() { "*" } else { name });
     // Truncate, so that a member's reply stays small however long its clients' paths are.
     folded.flat_map(|name| ['/'].into_iter().chain(name.chars())).take(200).collect()
+}
+
+/// Like [`ranked`], and notes in the answer if there are more.
+fn busiest<K: Ord>(
+    inquiry: &mut Inquiry<'_>,
+    items: impl Iterator<Item = (K, Rates)>,
+    by: &str,
+    rows: usize,
+    noun: &str,
+) -> std::vec::IntoIter<(K, Rates)> {
+    let mut ranked = ranked(items, by, rows + 1);
+    if ranked.len() > rows {
+        inquiry.omissions.push(format!("Only the {rows} busiest {noun} are listed."));
+    }
+    ranked.truncate(rows);
+    ranked.into_iter()
 }
 
 /// Sums the rates by key, and returns the highest ones.

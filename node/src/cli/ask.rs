@@ -1,10 +1,12 @@
 //! Implements `corral status`, `explain`, `top`, `sessions` and `locks`.
 //!
 //! Each command queries a member's AdminServer and prints the answer. The member renders the text,
-//! so it matches the console.
+//! so it matches the console. If the AdminServer refuses a question about one path, the command
+//! asks again on a client port, where the ACL of that path decides.
 use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::io::IsTerminal as _;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -12,14 +14,19 @@ use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use http_body_util::BodyExt as _;
 use hyper::HeaderMap;
+use node_explain::routes;
 use node_remote::text::visible_lines;
 use node_server::admin::RefusalReason;
+use proto::jute::reply::read_data;
+use proto::request::{EXPLANATIONS, Explanation};
+use proto::{Code, Op};
 use tokio::time::timeout;
 
 use super::admin_client::{LOGIN_ADVICE, ask, authorization};
 use super::output::{print, print_error_of, print_failure, print_or_exit};
-use super::reason::Reason;
-use super::servers::{chroot, first_admin_server};
+use super::reason::{Reason, rejection};
+use super::servers::{ConnectString, chroot, first_admin_server, named};
+use super::session::{LoginOptions, Servers};
 use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
 /// Exit code of `status` if the ensemble serves, but something is wrong.
@@ -35,7 +42,7 @@ pub(super) struct AskOptions {
     #[arg(short, long, value_name = "HOST:PORT,…", global = true)]
     server: Option<String>,
 
-    /// Such as `digest:super:password` [default: $CORRAL_AUTH]
+    /// Such as `digest:USER:PASSWORD` [default: $CORRAL_AUTH]
     #[arg(long, value_name = "CREDENTIALS", global = true)]
     auth: Option<String>,
 
@@ -118,13 +125,20 @@ Exit codes:
 /// The questions of `corral explain`.
 #[derive(Debug, Subcommand)]
 pub(super) enum Question {
-    /// Why did this client not get an event?
+    /// Who missed the last change of this znode, and why?
     Event {
-        /// The path that the event would name, with the client's chroot
+        /// The changed znode, or the parent of a new child. Include the client's chroot
         path: String,
-        /// Session id, or IP address of the client
+        /// Show the evidence for this session id, client address or host [default: list all
+        /// watchers]
         #[arg(long, value_name = "ID")]
-        session: String,
+        session: Option<String>,
+        /// Show the next page, with the cursor from the previous one
+        #[arg(long, value_name = "CURSOR")]
+        after: Option<String>,
+        /// The number of watchers on a page, up to 1000 [default: 10]
+        #[arg(long, value_name = "ROWS")]
+        limit: Option<String>,
         /// The change [default: the last one]
         #[arg(long)]
         zxid: Option<String>,
@@ -176,7 +190,7 @@ pub(super) fn run(command: &AskCommand) -> ExitCode {
         && std::io::stdout().is_terminal();
 
     loop {
-        match runtime.block_on(request(options, &target)) {
+        match runtime.block_on(request_with_any_right(options, &target)) {
             Ok(Reply { status: 200, text, .. }) if redraws => {
                 // Clear the terminal first.
                 print_or_exit(format_args!("\x1b[H\x1b[2J{text}"));
@@ -205,6 +219,8 @@ fn print_refusal(reply: &Reply) -> ExitCode {
     let json = serde_json::from_str::<serde_json::Value>(&reply.text).unwrap_or_default();
     let error = json["error"].as_str().unwrap_or(&reply.text);
     let advice = match RefusalReason::of_response(reply.status, &reply.headers, error) {
+        // A reply from a client port has no headers.
+        RefusalReason::LoginNeeded if reply.headers.is_empty() => " Use --auth or CORRAL_AUTH.".to_owned(),
         RefusalReason::LoginNeeded => format!(" {LOGIN_ADVICE}."),
         _ => String::new(),
     };
@@ -249,11 +265,13 @@ fn target(command: &AskCommand) -> (&AskOptions, String) {
                 }
             };
             let route = match question {
-                Question::Event { path, session, zxid, time } => url(
+                Question::Event { path, session, after, limit, zxid, time } => url(
                     "explain/event",
                     &[
                         ("path", Some(&with_chroot(path))),
-                        ("session", Some(session)),
+                        ("session", session.as_deref().map(resolve_client).as_ref()),
+                        ("after", after.as_ref()),
+                        ("limit", limit.as_ref()),
                         ("zxid", zxid.as_ref()),
                         ("time", time.as_ref()),
                     ],
@@ -282,6 +300,15 @@ fn target(command: &AskCommand) -> (&AskOptions, String) {
     }
 }
 
+/// Replaces a host name by its first address, because members know only the addresses of clients.
+fn resolve_client(client: &str) -> String {
+    // The resolver would read a number as an address.
+    let is_name = node_explain::session_id(client).is_err();
+    let found =
+        is_name.then(|| (client, 0).to_socket_addrs().ok()?.min_by_key(SocketAddr::is_ipv6)).flatten();
+    found.map_or_else(|| client.to_owned(), |address| address.ip().to_string())
+}
+
 /// A member's reply.
 struct Reply {
     status: u16,
@@ -291,6 +318,41 @@ struct Reply {
     text: String,
     /// The last zxid of the member's state, if that state may be stale.
     stale_zxid: Option<u64>,
+}
+
+/// Asks as an administrator. If that fails, it asks a question about one path as a client.
+async fn request_with_any_right(options: &AskOptions, target: &str) -> Result<Reply> {
+    let as_administrator = request(options, target).await;
+    let question = target.trim_start_matches("/api/v1/");
+    let is_refused = as_administrator.as_ref().map_or(true, |reply| matches!(reply.status, 401 | 403 | 421));
+    let names_client_ports = named(options.server.as_deref()).is_none_or(|servers| !servers.contains("://"));
+    if !is_refused
+        || !names_client_ports
+        || !routes::is_of_one_path(question.split('?').next().unwrap_or_default())
+    {
+        return as_administrator;
+    }
+
+    request_as_client(options, question).await?.map_or(as_administrator, Ok)
+}
+
+/// Asks in a session of its own. Returns `None` if the server does not answer such questions.
+async fn request_as_client(options: &AskOptions, question: &str) -> Result<Option<Reply>> {
+    let login = LoginOptions { auth: options.auth.clone(), tls: false };
+    let mut session =
+        Servers::new(ConnectString::find(options.server.as_deref())?, &login).open_session().await?;
+    let path = format!("{EXPLANATIONS}{question}{}", if options.json { "&json=true" } else { "" });
+    let reply = session.try_call("explain", &Op::get_data(&path, false)).await;
+    session.close().await;
+
+    let data = match reply? {
+        Ok(body) => read_data(body)?.0.unwrap_or_default(),
+        Err(code) if code == Code::NoNode.to_wire() => return Ok(None),
+        Err(code) => return Err(rejection("explain", code)),
+    };
+    let Explanation { status, body } = serde_json::from_slice(&data).context("the answer is not JSON")?;
+    let text = visible_lines(body.trim_end());
+    Ok(Some(Reply { status, headers: HeaderMap::new(), verdict: String::new(), text, stale_zxid: None }))
 }
 
 /// Tries each member until one answers from up-to-date state. If none does, returns the answer that

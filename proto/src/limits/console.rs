@@ -30,9 +30,24 @@ pub const ARCHIVE_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// are lost.
 pub const ARCHIVE_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Time for which a member that stops waits for the file of its other records. On timeout: they
+/// are lost.
+pub const RECORDS_SAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Connections, events, stalls and refusals that a member reports about one session. At the limit:
 /// it reports the newest, and says since when they are complete.
 pub const SESSION_REPORT_RECORDS_MAX: usize = 64;
+
+/// Sessions that one request asks another member about. At the limit: further requests follow, so
+/// that no reply holds up replication.
+pub const SESSIONS_PER_QUESTION_MAX: usize = 500;
+
+/// Watchers of one path that an answer judges. At the limit: the answer says `partial`.
+pub const JUDGED_WATCHERS_MAX: usize = 20_000;
+
+/// Records of one kind that a member reports about all watchers of a path together. At the limit:
+/// it reports the newest of each, so that verdicts about older changes become "unknown".
+pub const WATCHER_RECORDS_MAX: usize = 30_000;
 
 /// Events that the record of a connection keeps. At the limit: older ones can only be inferred.
 pub const RECORDED_EVENTS_PER_CONNECTION_MAX: usize = 32;
@@ -107,3 +122,9 @@ pub const INSPECTIONS_MAX: usize = 8;
 /// Requests of the console that a member answers at once, so that probes and backups get through.
 /// At the limit: status 429.
 pub const CONSOLE_REQUESTS_MAX: usize = 8;
+
+/// Questions on the client ports that a member answers at once. At the limit: status 429.
+pub const CLIENT_QUESTIONS_MAX: usize = 2;
+
+/// Bytes of such a question. At the limit: status 414.
+pub const CLIENT_QUESTION_BYTES_MAX: usize = 8 << 10;

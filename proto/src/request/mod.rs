@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::{Acl, Code, SessionId, Text, Version, Zxid};
 
 pub use keeper::{Details, Dialect, KeeperWrite, List};
-pub use own::{SERVER_FACTS, ServerFacts, ZnodeCounters};
+pub use own::{EXPLANATIONS, Explanation, SERVER_FACTS, ServerFacts, ZnodeCounters};
 
 /// The operations of `proto/protocol.md`, "Opcodes". The values are those of the client protocol.
 #[repr(i32)]
@@ -162,6 +162,8 @@ pub enum Request {
     WhoAmI,
     /// A `getData` of a fact about this server, which is not a znode. Carries the answer.
     Fact(Bytes),
+    /// A `getData` below [`EXPLANATIONS`]. Carries the rest of its path.
+    Question(String),
     /// An opcode that is unknown or not supported.
     Unsupported(i32),
     /// An opcode that is reserved for ZooKeeper's servers. No client library sends it, so the

@@ -6,6 +6,20 @@ use crate::Text;
 /// The path at which `getData` returns [`ServerFacts`]. Other servers have no such znode.
 pub const SERVER_FACTS: &str = "/zookeeper/corral-facts";
 
+/// A `getData` of this prefix, followed by a route of the console and its query, returns an
+/// [`Explanation`]. Other servers have no such znodes.
+pub const EXPLANATIONS: &str = "/zookeeper/corral-explain/";
+
+/// The answer to a question on a client port.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Explanation {
+    /// The HTTP status code that the console's route would return.
+    pub status: u16,
+    /// The answer as text or JSON, or the reason for a refusal.
+    pub body: String,
+}
+
 /// What a command must know about a server before it changes many znodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

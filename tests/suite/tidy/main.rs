@@ -34,7 +34,7 @@ const FORBIDDEN: [(&str, &[&str]); 6] = [
 ];
 
 /// Crates that are a single subsystem, and so have no layers.
-const SUBSYSTEMS: [&str; 4] = ["node_config", "node_explain", "node_migration", "node_remote"];
+const SUBSYSTEMS: [&str; 3] = ["node_config", "node_migration", "node_remote"];
 
 /// Modules of `std` that the state machine must not use, because members would get different
 /// results.

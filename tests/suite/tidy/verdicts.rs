@@ -9,7 +9,8 @@ use crate::source::read;
 const PAGE: &str = "docs/reference/verdicts.md";
 
 /// Each section of the page, and the file whose function `name` returns its verdicts.
-const SECTIONS: [(&str, &str); 6] = [
+const SECTIONS: [(&str, &str); 7] = [
+    ("Watchers", "node/explain/src/event/watchers.rs"),
     ("Event", "node/explain/src/event/rules.rs"),
     ("Session", "node/explain/src/session/verdict.rs"),
     ("Lock", "node/explain/src/tree/locks/verdict.rs"),

@@ -42,7 +42,7 @@ impl ApplyListener {
                             ControlFlow::Continue(result) => result,
                             ControlFlow::Break(reason) => return mailbox.close(reason),
                         };
-                    if let Some((path, kind)) = watch_of(read, &result) {
+                    if let Some((path, kind)) = watch_of(read, &result, session, &self.recorder) {
                         watcher.set(path, kind);
                     }
                     result

@@ -5,6 +5,7 @@
 mod interleaved_reads;
 mod measurements;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,6 +50,8 @@ pub(crate) struct ApplyListener {
     pub stats: Arc<Stats>,
     /// Keeps the facts that explanations need.
     pub recorder: Arc<Recorder>,
+    /// Where the member's last run has left its records.
+    pub(crate) records_file: PathBuf,
     /// All other metrics.
     pub metrics: Arc<Metrics>,
     /// The duration of a log sync above which a warning is logged.
@@ -56,6 +59,10 @@ pub(crate) struct ApplyListener {
 }
 
 impl consensus::ApplyListener for ApplyListener {
+    fn loaded(&self, machine: &Machine) {
+        self.recorder.resume_from(&self.records_file, machine);
+    }
+
     fn applied(&self, machine: &Machine, command: &Command, applied: &Applied) {
         // Record the transaction first, so that a client that has its reply can find the records.
         if let Some(audit) = &self.audit {

@@ -22,6 +22,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         let listener = ApplyListener {
+            records_file: Default::default(),
             watches: Arc::default(),
             registry: Arc::new(Registry::new(ME, BOOT)),
             pinned_values: Arc::default(),

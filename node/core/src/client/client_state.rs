@@ -161,6 +161,7 @@ impl ClientState {
     /// Records the watch of a reply, for [`Self::register_watches`].
     pub(super) fn add_watch(&mut self, path: &Text, kind: WatchKind) {
         self.catch_up.watch_added();
+        self.catch_up.unlisted.renew(path, kind);
         self.new_watches.push((path.clone(), kind));
     }
 

@@ -1,11 +1,11 @@
 //! Recognizes the requests that only Corral's own commands send.
 //!
-//! There are two: the write `RaiseCounters`, and a `getData` of the path [`SERVER_FACTS`], which is
-//! no znode. The reply to that is a [`ServerFacts`] in JSON.
+//! There are three: the write `RaiseCounters`, and a `getData` of [`SERVER_FACTS`] or of a path
+//! below [`EXPLANATIONS`]. These paths are no znodes, and their data is JSON.
 
 use bytes::Bytes;
 use machine::{EntryFlags, Machine};
-use proto::request::{Dialect, Read, Request, SERVER_FACTS, ServerFacts};
+use proto::request::{Dialect, EXPLANATIONS, Read, Request, SERVER_FACTS, ServerFacts};
 use proto::{Code, OpCode};
 
 use crate::context::ServerContext;
@@ -24,6 +24,9 @@ pub(super) fn read_body(
     Ok(match dialect.read_body(op, body).or(Err(Code::MarshallingError))? {
         Request::Read(Read::GetData { path, .. }) if path == SERVER_FACTS => {
             Request::Fact(serde_json::to_vec(&facts(context)).unwrap_or_default().into())
+        }
+        Request::Read(Read::GetData { path, .. }) if path.starts_with(EXPLANATIONS) => {
+            Request::Question(path[EXPLANATIONS.len()..].to_owned())
         }
         request => request,
     })

@@ -18,7 +18,7 @@ use super::pipeline::{LocalRequest, RequestInfo};
 use crate::events::ReaderUpdate;
 use crate::overload::budget::PinnedValues;
 use crate::session::mailbox::{CloseReason, Delivery, Interleaved};
-use crate::watch::watch_of;
+use crate::watch::{requested_watch, watch_of};
 use node_security::auth;
 use node_telemetry::stats::{self, ConnectionTraffic};
 
@@ -149,14 +149,20 @@ pub(super) fn answer(
 
 /// Returns what apply needs to answer a request between two writes.
 pub(super) fn interleaved(
-    client: &ClientState,
+    client: &mut ClientState,
     config: &AuthConfig,
     request: &LocalRequest,
 ) -> Option<Interleaved> {
     use Interleaved::Known;
     Some(match request.clone() {
-        LocalRequest::Read(read) => Interleaved::Read(read),
+        LocalRequest::Read(read) => {
+            if let Some((path, kind)) = requested_watch(&read) {
+                client.catch_up.unlisted.renew(path, kind);
+            }
+            Interleaved::Read(read)
+        }
         LocalRequest::AddWatch { path, recursive } if client.watcher.may_add_persistent() => {
+            client.catch_up.unlisted.renew(&path, persistent_kind(recursive));
             Interleaved::AddWatch(path, persistent_kind(recursive))
         }
         LocalRequest::FindWatches { path, kind, remove } => Interleaved::FindWatches { path, kind, remove },
@@ -214,7 +220,7 @@ fn query(
 ) -> Result<Reply, Code> {
     let result = machine.read(read, client.session, client.as_identities());
     count_read(read, &result, traffic);
-    if let Some((path, kind)) = watch_of(read, &result) {
+    if let Some((path, kind)) = watch_of(read, &result, client.session, &client.recorder) {
         client.add_watch(path, kind);
     }
     result

@@ -10,10 +10,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use consensus::random::Hashing;
-use machine::{EventId, IncrementalMap, LargestFirst, PackedEvents, WatchEvent};
+use machine::{EventId, IncrementalMap, LargestFirst, PackedEvents, WatchEvent, WatchKind};
 use parking_lot::Mutex;
+use proto::Zxid;
 use proto::path::ancestors;
-use proto::{EventKind, Zxid};
 
 use super::WatcherSet;
 use super::dispatcher::{Cursor, Dispatcher, ReaderId};
@@ -135,7 +135,7 @@ impl EventQueues {
         let mut watches = self.append_to(state, event.path, is_recursive, event);
 
         let has_recursive = !state.queues[1].is_empty();
-        if has_recursive && event.id.kind != EventKind::ChildrenChanged {
+        if has_recursive && WatchKind::Recursive.reports(event.id.kind) {
             for root in std::iter::once(event.path).chain(ancestors(event.path)) {
                 let is_recursive = true;
                 watches += self.append_to(state, root, is_recursive, event);

@@ -1,27 +1,41 @@
 //! Tells which kinds of watch a request sets, checks or removes.
 use machine::WatchKind;
+use node_telemetry::recorder::Recorder;
 use proto::request::{List, Read, WatcherType};
-use proto::{Code, Reply, Text};
+use proto::{Code, Reply, SessionId, Text};
 
-/// Returns the watch that a read with this result sets.
-pub(crate) const fn watch_of<'a>(
-    read: &'a Read,
-    result: &Result<Reply, Code>,
-) -> Option<(&'a Text, WatchKind)> {
-    match (read, result) {
-        // A znode that does not exist can be watched only through `exists`.
-        (Read::Exists { path, watch: true }, Err(Code::NoNode)) => Some((path, WatchKind::Exist)),
-        (Read::Exists { path, watch: true } | Read::GetData { path, watch: true }, Ok(_)) => {
+/// Returns the watch that a read asks for.
+pub(crate) const fn requested_watch(read: &Read) -> Option<(&Text, WatchKind)> {
+    match read {
+        Read::Exists { path, watch: true } | Read::GetData { path, watch: true } => {
             Some((path, WatchKind::Data))
         }
-        (
-            Read::GetChildren { path, watch: true }
-            | Read::GetChildren2 { path, watch: true }
-            | Read::List(List { path, watch: true, .. }),
-            Ok(_),
-        ) => Some((path, WatchKind::Child)),
+        Read::GetChildren { path, watch: true }
+        | Read::GetChildren2 { path, watch: true }
+        | Read::List(List { path, watch: true, .. }) => Some((path, WatchKind::Child)),
         _ => None,
     }
+}
+
+/// Returns the watch that a read of `session` with this result sets. A read that fails sets none,
+/// which its client may overlook, so that is recorded.
+pub(crate) fn watch_of<'a>(
+    read: &'a Read,
+    result: &Result<Reply, Code>,
+    session: SessionId,
+    recorder: &Recorder,
+) -> Option<(&'a Text, WatchKind)> {
+    let (path, kind) = requested_watch(read)?;
+    match (read, result) {
+        (_, Ok(_)) => return Some((path, kind)),
+        // A znode that does not exist can be watched only through `exists`.
+        (Read::Exists { .. }, Err(Code::NoNode)) => return Some((path, WatchKind::Exist)),
+        (_, Err(code @ (Code::NoNode | Code::NoAuth))) => {
+            recorder.watch_failed(session, path, kind, *code == Code::NoAuth);
+        }
+        (_, Err(_)) => {}
+    }
+    None
 }
 
 /// Returns the kinds of watch that a request to check or remove watches covers. A data watch covers

@@ -53,7 +53,7 @@ mod sent_events;
 mod table;
 
 pub(crate) use idle_watchers::IdleWatchers;
-pub(crate) use kinds::{kinds_of, watch_of};
+pub(crate) use kinds::{kinds_of, requested_watch, watch_of};
 pub(crate) use manager::{WatchManager, Watcher};
 pub(crate) use memory::WatchMemory;
 pub(crate) use pace::UpdatePace;

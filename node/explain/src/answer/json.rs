@@ -10,7 +10,6 @@ impl Answer {
     /// The answer as one JSON object.
     pub fn json(&self) -> Value {
         let missing = self.source.missing.iter().map(|(id, reason)| json!({"member": id, "reason": reason}));
-        let cursor = self.next.iter().flat_map(|next| &next.parameters).find(|(name, _)| *name == "after");
         let old_state = self.source.old_state.map(|old| json!({"last_change": old.last_change.map(rfc3339)}));
         let mut answer = json!({
             "member": self.source.member,
@@ -18,8 +17,9 @@ impl Answer {
             "old_state": old_state,
             "records_since": self.source.records_since.map(rfc3339),
             "missing_members": Value::from_iter(missing),
-            "partial": self.source.is_partial,
-            "next": cursor.map(|(_, after)| after),
+            "partial": self.source.is_partial || !self.source.omissions.is_empty(),
+            "omissions": self.source.omissions,
+            "next": self.cursor(),
         });
 
         if let Some(Conclusion { verdict, text, evidence, advice, .. }) = &self.conclusion {

@@ -11,6 +11,8 @@ mod text;
 use machine::{Millis, WatchKind};
 use proto::{MemberId, SessionId, ZnodePath, Zxid};
 
+use crate::parameters::Parameters;
+
 pub use conclusion::{Conclusion, Evidence, Tone};
 
 /// The answer to one question.
@@ -52,6 +54,8 @@ pub struct Source {
     pub(crate) missing: Vec<(MemberId, String)>,
     /// Whether a search stopped early because it reached a limit.
     pub is_partial: bool,
+    /// A sentence for each list that is cut.
+    pub omissions: Vec<String>,
 }
 
 /// Describes the possibly stale state of a member that is partitioned, lagging or leaderless.
@@ -267,6 +271,11 @@ impl Answer {
         }
     }
 
+    /// The value of `after` that leads to the next page.
+    fn cursor(&self) -> Option<&str> {
+        self.next.as_ref()?.parameters.iter().find(|(name, _)| *name == "after").map(|(_, after)| &**after)
+    }
+
     /// The blocks, with each panel replaced by the blocks inside it.
     fn flat_blocks(&self) -> impl Iterator<Item = &Block> {
         self.blocks.iter().flat_map(|block| match block {
@@ -363,7 +372,7 @@ impl Link {
 
     /// Carries the named parameters over from the current request, if it has them.
     #[must_use]
-    pub(super) fn keeping(self, parameters: &super::Parameters, names: &[&'static str]) -> Self {
+    pub(super) fn keeping(self, parameters: &Parameters, names: &[&'static str]) -> Self {
         let present = names.iter().filter_map(|name| Some((*name, parameters.get(name)?)));
         present.fold(self, |link, (name, value)| link.with(name, value))
     }

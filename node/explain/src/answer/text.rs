@@ -32,9 +32,9 @@ impl Answer {
             }
         }
 
-        let cursor = self.next.iter().flat_map(|next| &next.parameters).find(|(name, _)| *name == "after");
-        parts.extend(cursor.map(|(_, after)| format!("Next page: --after {}", visible(after))));
-        parts.extend(self.caveats().iter().map(|caveat| visible(caveat)));
+        let next = self.cursor().map(|after| format!("Next page: --after {after}"));
+        let notes = Vec::from_iter(self.caveats().into_iter().chain(next).map(|note| visible(&note)));
+        parts.extend((!notes.is_empty()).then(|| notes.join("\n")));
         parts.join("\n\n") + "\n"
     }
 
@@ -48,7 +48,11 @@ impl Answer {
             .is_partial
             .then(|| "The search reached its limit, so the result is incomplete.".to_owned());
         // `corral status` already reports missing members in its table.
-        missing.filter(|_| self.command != ["status"]).chain(partial).collect()
+        missing
+            .filter(|_| self.command != ["status"])
+            .chain(partial)
+            .chain(self.source.omissions.clone())
+            .collect()
     }
 }
 

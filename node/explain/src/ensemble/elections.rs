@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use machine::Millis;
 use node_core::context::ServerContext;
 use node_telemetry::recorder::archive::Record;
-use node_telemetry::recorder::series::{MemberEvent, MemberEventKind};
+use node_telemetry::recorder::series::{HandOver, MemberEvent, MemberEventKind};
 use proto::MemberId;
 
-use super::describe_event;
 use crate::answer::{Answer, Cell, Conclusion, Link, Tone, format};
-use crate::inspect::Question;
-use crate::{Inquiry, Parameters, Rejection};
+use crate::inquiry::Inquiry;
+use crate::parameters::{Parameters, Rejection};
+use crate::question::Question;
 
 /// The default page size.
 const ROWS: usize = 30;
@@ -108,4 +108,38 @@ pub(crate) fn own_elections(context: &ServerContext, before: Millis, count: usiz
         );
         (is_wanted && event.time < before).then_some(*event)
     })
+}
+
+/// Describes an event as a phrase without a subject, such as "lost its leader".
+pub(super) fn describe_event(member: MemberId, kind: MemberEventKind) -> String {
+    match kind {
+        MemberEventKind::Started => "started".to_owned(),
+        MemberEventKind::Leader { leader, term } if leader == member => {
+            format!("became the leader of term {term}")
+        }
+        MemberEventKind::Leader { leader, term } => {
+            format!("started following member {leader} in term {term}")
+        }
+        MemberEventKind::HandsOver(HandOver::Asked) => {
+            "transferred leadership at an operator's request".to_owned()
+        }
+        MemberEventKind::HandsOver(HandOver::Drained) => {
+            "transferred leadership, because it was drained".to_owned()
+        }
+        MemberEventKind::HandsOver(HandOver::Stopped) => "stepped down, because it was stopped".to_owned(),
+        MemberEventKind::LeaderLost => "lost its leader".to_owned(),
+        MemberEventKind::SnapshotInstalled => "received a snapshot".to_owned(),
+        MemberEventKind::SlowSync { millis } => {
+            format!("took {} to fsync the log", format::millis(millis))
+        }
+        MemberEventKind::SlowApply { millis } => {
+            format!("took {} to apply committed entries", format::millis(millis))
+        }
+        MemberEventKind::Stalled { millis } => format!("was paused for at least {}", format::millis(millis)),
+        MemberEventKind::PeerSilent { member } => {
+            format!("got no answer from member {member} when its sessions expired")
+        }
+        MemberEventKind::DiskLow => "ran low on disk space".to_owned(),
+        MemberEventKind::RejectsWrites => "began to reject writes".to_owned(),
+    }
 }

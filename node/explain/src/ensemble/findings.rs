@@ -8,7 +8,8 @@ use node_core::stuck_work::WorkKind;
 use node_telemetry::recorder::series::WriteStage;
 use proto::MemberId;
 
-use super::{MemberState, Roster};
+use super::roster::Roster;
+use super::state::MemberState;
 use crate::answer::{Cell, Tone, format};
 
 /// A mean fsync above this many microseconds is too slow for any kind of disk.
@@ -184,7 +185,7 @@ fn check_data(state: &MemberState, found: &mut Vec<Finding>) {
     if state.other_data.contains(&state.id) {
         found.push(Finding::bad("data differs", "has data that differs from the majority's", remedy));
     }
-    // Older builds report a difference without naming the member.
+    // Without a majority of equal digests, no member can be named.
     if state.members_differ && state.diverged_peers.is_empty() && state.other_data.is_empty() {
         found.push(Finding::bad("data differs", "has found that the members have different data", remedy));
     }

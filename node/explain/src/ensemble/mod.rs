@@ -12,6 +12,7 @@ mod drift;
 mod elections;
 mod findings;
 mod plots;
+mod roster;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -19,84 +20,26 @@ mod totals;
 mod verdict;
 mod writes;
 
-use std::collections::BTreeMap;
-
 use consensus::InspectError;
+use elections::describe_event;
 pub(super) use elections::{elections, own_elections};
 use machine::EntryFlags;
-use node_telemetry::recorder::series::{HandOver, MemberEvent, MemberEventKind, WriteStage};
+use node_telemetry::recorder::series::WriteStage;
 pub(super) use plots::{MemberSeries, plots};
 use proto::MemberId;
 use proto::limits::MEMBER_EVENTS_SHOWN;
+use roster::Roster;
 pub(super) use state::MemberState;
 use verdict::Troubles;
 use writes::WritesVerdict;
 
-use super::answer::{Answer, Block, Cell, Evidence, Link, Tone, format};
-use super::inspect::Question;
-use super::tree::growth;
-use super::{Inquiry, session, top, tree};
+use crate::answer::{Answer, Block, Cell, Evidence, Link, Tone};
+use crate::inquiry::Inquiry;
+use crate::tree::growth;
+use crate::{session, top, tree};
 
 /// The most problems of one kind, such as stuck locks, that the overview lists.
 const TROUBLES_SHOWN: usize = 10;
-
-/// The members of the ensemble, and the state that each one reported.
-struct Roster {
-    /// The peer address of each member, and whether it votes.
-    members: BTreeMap<MemberId, (String, bool)>,
-    /// The report of each member that answered.
-    states: BTreeMap<MemberId, MemberState>,
-    /// The members that did not answer, each with the error.
-    missing: BTreeMap<MemberId, InspectError>,
-}
-
-impl Roster {
-    fn gather(inquiry: &mut Inquiry<'_>) -> Self {
-        Self {
-            states: inquiry.gather(&Question::State),
-            members: inquiry.members(),
-            missing: inquiry.missing.clone(),
-        }
-    }
-
-    fn voters(&self) -> Vec<MemberId> {
-        self.members.iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| *id).collect()
-    }
-
-    fn majority(&self) -> usize {
-        self.voters().len() / 2 + 1
-    }
-
-    /// Whether the voters that did not report form a majority, and so could have elected a leader.
-    fn may_hide_a_leader(&self) -> bool {
-        self.voters().iter().filter(|id| !self.states.contains_key(id)).count() >= self.majority()
-    }
-
-    /// Whether no leader can be elected without an operator, however many voters are up.
-    fn needs_operator(&self) -> bool {
-        let is_blocked = |state: &MemberState| state.is_majority_lost || !state.diverged_peers.is_empty();
-        self.leader().is_none() && self.states.values().any(is_blocked)
-    }
-
-    /// The queried member, if it is receiving a snapshot and no peer answered it.
-    fn lone_snapshot_receiver(&self) -> Option<MemberId> {
-        let (id, state) = self.states.first_key_value()?;
-        (self.states.len() == 1 && state.receives_snapshot).then_some(*id)
-    }
-
-    /// The queried member and its not-ready reason, if a peer rejected it and no peer answered it.
-    fn lone_outsider(&self) -> Option<(MemberId, &str)> {
-        let (id, state) = self.states.first_key_value()?;
-        let (cause, _) = state.not_ready_reason.as_ref()?;
-        let is_rejected = self.missing.values().any(|error| matches!(error, InspectError::Rejected(_)));
-        (self.states.len() == 1 && is_rejected).then_some((*id, cause.as_str()))
-    }
-
-    /// The leader of the newest term that any member follows.
-    fn leader(&self) -> Option<MemberId> {
-        self.states.values().filter_map(|state| Some((state.term, state.leader?))).max().map(|(_, id)| id)
-    }
-}
 
 /// Answers `corral status`.
 pub(super) fn status(inquiry: &mut Inquiry<'_>) -> Answer {
@@ -181,7 +124,11 @@ fn find_troubles(inquiry: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
         let lacks_memory = roster.states.values().any(MemberState::lacks_memory);
         let grown = Vec::from_iter(lacks_memory.then(|| growth::grown_subtree(inquiry)).flatten());
         add("a subtree is filling the memory", grown, advice);
-        add("a lock is stuck", tree::stuck_locks(inquiry), "`corral explain lock PATH` shows a lock.");
+        let [queues, singles] = tree::stuck_locks(inquiry);
+        add("a lock is stuck", queues, "`corral explain lock PATH` shows a lock.");
+        let advice =
+            "The znode stays until its session expires. `corral explain lock PATH` lists its watchers.";
+        add("the owner of a watched ephemeral znode is disconnected", singles, advice);
         add(
             "a client probably keeps stale data",
             session::stale_clients(inquiry, TROUBLES_SHOWN + 1),
@@ -286,64 +233,8 @@ fn add_member_events(answer: &mut Answer, roster: &Roster) {
     let mut events: Vec<_> = events.collect();
     events.sort_by_key(|(event, _)| std::cmp::Reverse(event.time));
     let rows = events.into_iter().take(MEMBER_EVENTS_SHOWN).map(|(event, id)| {
-        let cause = cause_of_leader_change(roster, *id, event).unwrap_or_default();
-        let text = describe_event(*id, event.kind) + &cause;
-        vec![Cell::Time(event.time), Cell::count(id.get()), Cell::Text(text)]
+        vec![Cell::Time(event.time), Cell::count(id.get()), Cell::Text(describe_event(*id, event.kind))]
     });
     answer.add_table("member_events", &["time", "member", "event"], rows.collect());
     answer.blocks.push(Block::Links(vec![("Earlier elections".to_owned(), Link::to("explain/elections"))]));
-}
-
-/// Says what happened to the previous leader, if `event` is the first leader change after its
-/// election.
-fn cause_of_leader_change(roster: &Roster, member: MemberId, event: &MemberEvent) -> Option<String> {
-    let concerns_leader = |event: &&MemberEvent| {
-        matches!(event.kind, MemberEventKind::Leader { .. } | MemberEventKind::LeaderLost)
-    };
-    let newest_first = roster.states.get(&member)?.events.iter().filter(concerns_leader);
-    let event_before = newest_first.skip_while(|other| *other != event).nth(1)?;
-    let MemberEventKind::Leader { leader, .. } = event_before.kind else { return None };
-
-    if let Some(InspectError::Unreachable(failure)) = roster.missing.get(&leader) {
-        return Some(format!("; the previous leader, member {leader}, is now unreachable: {failure}"));
-    }
-
-    let start =
-        roster.states.get(&leader)?.events.iter().find(|other| other.kind == MemberEventKind::Started)?;
-    (leader != member && start.time > event.time)
-        .then(|| format!("; the previous leader, member {leader}, restarted at {}", format::time(start.time)))
-}
-
-/// Describes an event as a phrase without a subject, such as "lost its leader".
-pub(super) fn describe_event(member: MemberId, kind: MemberEventKind) -> String {
-    match kind {
-        MemberEventKind::Started => "started".to_owned(),
-        MemberEventKind::Leader { leader, term } if leader == member => {
-            format!("became the leader of term {term}")
-        }
-        MemberEventKind::Leader { leader, term } => {
-            format!("started following member {leader} in term {term}")
-        }
-        MemberEventKind::HandsOver(HandOver::Asked) => {
-            "transferred leadership at an operator's request".to_owned()
-        }
-        MemberEventKind::HandsOver(HandOver::Drained) => {
-            "transferred leadership, because it was drained".to_owned()
-        }
-        MemberEventKind::HandsOver(HandOver::Stopped) => "stepped down, because it was stopped".to_owned(),
-        MemberEventKind::LeaderLost => "lost its leader".to_owned(),
-        MemberEventKind::SnapshotInstalled => "received a snapshot".to_owned(),
-        MemberEventKind::SlowSync { millis } => {
-            format!("took {} to fsync the log", format::millis(millis))
-        }
-        MemberEventKind::SlowApply { millis } => {
-            format!("took {} to apply committed entries", format::millis(millis))
-        }
-        MemberEventKind::Stalled { millis } => format!("was paused for at least {}", format::millis(millis)),
-        MemberEventKind::PeerSilent { member } => {
-            format!("got no answer from member {member} when its sessions expired")
-        }
-        MemberEventKind::DiskLow => "ran low on disk space".to_owned(),
-        MemberEventKind::RejectsWrites => "began to reject writes".to_owned(),
-    }
 }

@@ -13,8 +13,9 @@ use proto::limits::{PLOT_POINTS, SERIES_SECONDS_MAX};
 use serde::{Deserialize, Serialize};
 
 use crate::answer::{Answer, Block, Cell, Conclusion, Link, Plot, Plots};
-use crate::inspect::Question;
-use crate::{Inquiry, Parameters, Rejection};
+use crate::inquiry::Inquiry;
+use crate::parameters::{Parameters, Rejection};
+use crate::question::Question;
 
 /// How the values of several members are combined into one.
 #[derive(Clone, Copy)]

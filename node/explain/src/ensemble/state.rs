@@ -48,13 +48,13 @@ pub(crate) struct MemberState {
     pub(super) is_lagging: bool,
     /// Blocked operations, each with its age in milliseconds.
     pub(super) overdue: Vec<(WorkKind, i64)>,
-    /// Whether the member can count towards a quorum. Older builds do not report this.
+    /// Whether the member can count towards a quorum.
     pub(super) is_fit: Option<bool>,
     /// Whether the member has a new log, and has not finished voter recovery.
     pub(super) lacks_vote: bool,
     /// Whether the member neither serves nor stands for election.
     pub(super) is_excluded: bool,
-    /// Why the member cannot serve or vote, and the remedy. Older builds do not report this.
+    /// Why the member cannot serve or vote, and the remedy.
     #[serde(rename = "hindrance")]
     pub(super) not_ready_reason: Option<(String, String)>,
     /// A member of another ensemble that sends requests to this one, and whose id is unknown here.
@@ -63,8 +63,8 @@ pub(crate) struct MemberState {
     pub(super) is_draining: bool,
 
     // The configuration.
-    /// The keys that should be equal on all members. Older builds do not report them.
-    pub(super) shared_keys: Option<BTreeMap<String, String>>,
+    /// The keys that should be equal on all members.
+    pub(super) shared_keys: BTreeMap<String, String>,
     /// The keys that were edited in `zoo.cfg` since the start.
     pub(super) edited_keys: Vec<String>,
     /// Whether the server lines were edited, but not reloaded.
@@ -100,7 +100,7 @@ pub(crate) struct MemberState {
     pub(super) other_data: Vec<MemberId>,
     /// Whether the member has moved a diverged log aside.
     pub(super) has_history_aside: bool,
-    /// The data directories that the member has moved aside. Older builds do not report them.
+    /// The data directories that the member has moved aside.
     #[serde(rename = "folders_aside")]
     pub(super) directories_aside: Vec<String>,
     /// Whether a majority of the voters has lost its logs, so that the member waits for an
@@ -114,9 +114,9 @@ pub(crate) struct MemberState {
     /// The time until the first of its certificates expires.
     pub(super) certificate_seconds_left: Option<i64>,
     pub(super) has_faulty_certificates: bool,
-    /// When a backup was last taken from this member. Older builds do not report this.
+    /// When a backup was last taken from this member.
     pub(super) last_backup: Option<Millis>,
-    /// The round-trip time to each peer, in microseconds.
+    /// The mean round-trip time to each peer, in microseconds.
     pub(super) round_trips: Vec<(MemberId, f32)>,
     /// Whether the recorder is on. Otherwise there are no metrics.
     pub(super) is_recording: bool,
@@ -144,11 +144,10 @@ impl MemberState {
         let leaders =
             series.events.iter().filter(|event| matches!(event.kind, MemberEventKind::Leader { .. }));
         // The first leader after a start is not a change.
-        let has_new_leader = leaders.skip(1).any(|event| event.time >= recently);
-        // An older release could not decode a state that contains handover events.
-        let events =
-            series.events.iter().rev().filter(|event| !matches!(event.kind, MemberEventKind::HandsOver(_)));
-        let events = events.take(MEMBER_EVENTS_SHOWN).copied().collect();
+        let started = context.recorder.started;
+        let has_new_leader =
+            leaders.filter(|event| event.time >= started).skip(1).any(|event| event.time >= recently);
+        let events = series.events.iter().rev().take(MEMBER_EVENTS_SHOWN).copied().collect();
         drop(series);
 
         let lines = consensus.lines();
@@ -157,7 +156,9 @@ impl MemberState {
             |id: &MemberId| lines.0.get(id).is_some_and(|line| !line.observer) && !status.is_voter(*id);
         let joining = status.members.keys().copied().filter(is_joining).collect();
 
-        let (earlier, recent) = seconds.split_at(seconds.len().saturating_sub(RECENT_SECONDS));
+        let of_earlier_runs = seconds.partition_point(|second| second.time < started);
+        let (earlier, recent) =
+            seconds.split_at(seconds.len().saturating_sub(RECENT_SECONDS).max(of_earlier_runs));
         let role = match status.role {
             _ if config.standalone => "standalone",
             Role::Leader => "leader",
@@ -195,7 +196,7 @@ impl MemberState {
             foreign_caller: consensus.foreign_caller().filter(|id| !status.members.contains_key(id)),
             receives_snapshot: consensus.receives_snapshot(),
             is_draining: context.drain.is_on(),
-            shared_keys: Some(config.shared_keys.clone()),
+            shared_keys: config.shared_keys.clone(),
             edited_keys,
             needs_reload,
             kept_addresses: consensus.kept_addresses().into_iter().collect(),
@@ -224,7 +225,7 @@ impl MemberState {
             has_faulty_certificates: certificates.iter().any(|certificate| certificate.is_faulty),
             last_backup: *metrics.last_backup.lock(),
             round_trips: consensus
-                .round_trips()
+                .mean_round_trips()
                 .into_iter()
                 .map(|(id, round_trip)| (id, round_trip.as_micros() as f32))
                 .collect(),

@@ -1,4 +1,6 @@
 //! Tests the verdicts about the ensemble and its writes, including when reports are missing.
+use std::collections::BTreeMap;
+
 use node_core::stuck_work::WorkKind;
 
 use super::*;
@@ -35,18 +37,39 @@ fn roster(write_ms: f32, sync_ms: f32, paused: &[usize]) -> Roster {
 fn pause_is_always_listed_and_blamed_only_if_writes_waited_for_it() {
     for (case, write_ms, sync_ms, paused, verdict) in [
         ("both followers", 95.0, 1.0, &[2, 3][..], "starved"),
-        ("a follower that the quorum does not need", 95.0, 1.0, &[3], "queued"),
+        ("a follower that the quorum does not need", 95.0, 1.0, &[3], "slow"),
         ("the leader, with an ordinary disk", 11.0, 2.1, &[1], "starved"),
         ("the leader, with a slow disk", 43.0, 20.0, &[1], "slow_disk"),
         ("the leader, between fast writes", 5.5, 1.0, &[1], "normal"),
         ("nobody", 11.0, 4.0, &[], "slow_disk"),
-        ("nobody, on a busy host", 15.0, 3.2, &[], "queued"),
-        ("nobody, with a long queue", 34.0, 6.0, &[], "queued"),
+        ("nobody, on a busy host", 15.0, 3.2, &[], "slow"),
+        ("nobody, with a disk that explains little", 25.0, 5.2, &[], "slow"),
     ] {
         let conclusion = judge_writes(&roster(write_ms, sync_ms, paused));
         assert_eq!(conclusion.verdict, verdict, "{case}");
         let listed = conclusion.evidence.iter().filter(|fact| fact.text.contains("was paused"));
         assert_eq!(listed.count(), paused.len(), "{case}");
+    }
+}
+
+#[test]
+fn largest_delay_is_blamed_only_if_it_accounts_for_half() {
+    // Writes take 25 ms, and an fsync 5.2 ms.
+    for (case, rate, cpu_wait_ms, round_trip_ms, verdict) in [
+        ("few writes in flight", 12.0, 0.0, 0.1, "slow"),
+        ("many writes in flight", 1_000.0, 0.0, 0.1, "queued"),
+        ("a busy host", 12.0, 2.0, 4.0, "starved"),
+        ("a congested link", 12.0, 0.1, 18.0, "slow_network"),
+    ] {
+        let mut roster = roster(25.0, 5.2, &[]);
+        let leader = roster.states.get_mut(&MemberId::new(1)).unwrap();
+        leader.recent.writes = rate;
+        leader.recent.cpu_wait = cpu_wait_ms * 1e3;
+        leader.round_trips = [2, 3].map(|id| (MemberId::new(id), round_trip_ms * 1e3)).into();
+
+        let conclusion = judge_writes(&roster);
+        assert_eq!(conclusion.verdict, verdict, "{case}");
+        assert_eq!(conclusion.advice[0].contains("Fewer writes"), verdict == "queued", "{case}");
     }
 }
 
@@ -127,7 +150,7 @@ fn fewer_reports_give_the_same_verdict_about_writes_or_none() {
             state.recent.stages = state.recent.stages.map(|_| micros());
             state.recent.write_mean = micros();
             state.recent.timer_delay = micros();
-            state.round_trips = vec![(MemberId::new(1), micros())];
+            state.round_trips = vec![(MemberId::new(2), micros()), (MemberId::new(3), micros())];
             state.recent.rejected = f32::from(random.u8(..20) == 0);
             state.is_disk_low = random.bool();
             state.overdue.extend((random.u8(..20) == 0).then_some((WorkKind::ClientWrite, 3_000)));

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use machine::{Machine, Millis};
 use node_telemetry::recorder::series::Second;
 
-use super::Roster;
 use super::plots::gather_series;
-use crate::Inquiry;
+use super::roster::Roster;
 use crate::answer::{Block, Cell, Tile};
+use crate::inquiry::Inquiry;
 
 /// The time span of the sparklines, in milliseconds.
 const TREND_SPAN: Millis = 300_000;

@@ -7,7 +7,8 @@ use consensus::InspectError;
 use proto::MemberId;
 
 use super::findings::{self, Finding};
-use super::{MemberState, Roster};
+use super::roster::Roster;
+use super::state::MemberState;
 use crate::answer::{Conclusion, Evidence, Tone, format};
 
 /// The state of the ensemble.

@@ -9,7 +9,7 @@ use proto::Zxid;
 
 use super::facts::Facts;
 use super::rules::{Doubt, EventVerdict, confirmation};
-use super::watches::{TableEntry, is_one_shot};
+use super::watches::TableEntry;
 
 /// The number of pings that a client sends per session timeout.
 const PINGS_PER_TIMEOUT: Millis = 3;
@@ -63,7 +63,7 @@ pub(super) fn judge_arrival(facts: &Facts<'_>, zxid: Zxid, sent_at: Option<Milli
         last_connection.end.as_ref().is_some_and(|disconnect| disconnect.cause == DisconnectCause::Client);
     // A client reacts to the event of a one-shot watch immediately, by reading again.
     let would_have_answered =
-        facts.spans.iter().any(|span| is_one_shot(span.kind) && span.in_table == TableEntry::Fired(zxid));
+        facts.spans.iter().any(|span| span.kind.is_one_shot() && span.in_table == TableEntry::Fired(zxid));
 
     if was_heard_after_event {
         return Arrival::Likely;

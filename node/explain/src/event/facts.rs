@@ -7,18 +7,18 @@
 //! list of current watches. An *attachment* numbers the connections of a session, from 1, and an
 //! *attach* is the record of how one began. A *notice* is a member's record of an incident, such as
 //! an event that it withheld because of an ACL.
-use machine::{ChangeKind, FoundChange, Identities, Machine, Millis};
+use machine::{ChangeKind, FoundChange, Identities, Machine, Millis, WatchKind};
 use node_telemetry::recorder::Moment;
-use node_telemetry::recorder::connections::ConnectionRecord;
+use node_telemetry::recorder::connections::{ConnectionRecord, WatchListing, path_hash};
 use node_telemetry::recorder::sessions::KnownWatch;
 use proto::limits::{ITEMS_PER_LOCK_MAX, LOCK_CHILDREN_MAX, SESSION_REPORT_RECORDS_MAX};
 use proto::path::ancestors;
 use proto::{Attachment, EventKind, MemberId, Permissions, Stat, ZnodePath, Zxid};
 
 use super::watches::{self, WatchSpan};
+use crate::history::search_history;
 use crate::inquiry::Replica;
 use crate::session::Timeline;
-use crate::tree::search_history;
 
 /// What is known about a session and a path.
 pub(crate) struct Facts<'a> {
@@ -76,6 +76,8 @@ pub(super) struct Coverage {
     pub(super) lacks_notices: bool,
     /// A connection is open, and has not sent the missed events yet.
     pub(super) awaits_catch_up: bool,
+    /// The client may have begun one of the connections without listing its watches.
+    pub(super) may_be_unlisted: bool,
 }
 
 impl PathHistory {
@@ -105,7 +107,7 @@ impl PathHistory {
                 time: None,
                 event,
                 child,
-                is_restricted: change.is_restricted,
+                is_restricted: change.acl.is_some(),
             });
             changes.len() < LOCK_CHILDREN_MAX
         });
@@ -151,10 +153,16 @@ impl PathHistory {
 
     /// The changes of one transaction.
     pub(super) fn at(&self, zxid: Zxid) -> impl Iterator<Item = &PathChange> + Clone {
-        self.changes
-            .iter()
-            .skip_while(move |change| change.zxid > zxid)
-            .take_while(move |change| change.zxid == zxid)
+        self.up_to(zxid).iter().take_while(move |change| change.zxid == zxid)
+    }
+
+    /// The changes after a zxid, oldest first.
+    pub(super) fn after(&self, zxid: Zxid) -> impl Iterator<Item = &PathChange> {
+        self.changes[..self.changes.len() - self.up_to(zxid).len()].iter().rev()
+    }
+
+    fn up_to(&self, zxid: Zxid) -> &[PathChange] {
+        &self.changes[self.changes.partition_point(|change| change.zxid > zxid)..]
     }
 }
 
@@ -206,6 +214,37 @@ impl<'a> Facts<'a> {
         }
     }
 
+    /// The known watches that receive events of the path, oldest first.
+    pub(super) fn covering_spans(&self) -> impl DoubleEndedIterator<Item = &WatchSpan> {
+        self.spans.iter().filter(|span| span.kind.covers(&span.path, &self.history.path))
+    }
+
+    /// Whether the session is known to have watched the path, or to have tried.
+    pub(super) fn has_watched(&self) -> bool {
+        self.covering_spans().next().is_some() || self.timeline.failed_watch().is_some()
+    }
+
+    /// Whether a read that set a watch has shown the last change to the client.
+    pub(super) fn has_read_since(&self) -> bool {
+        let Some(change) = self.history.changes.first() else { return false };
+        let shows_change =
+            |span: &WatchSpan| span.kind.is_one_shot() && span.reports(&self.history.path, change.event);
+        self.spans.iter().any(|span| span.set_at >= change.zxid && shows_change(span))
+    }
+
+    /// Whether a recorded event with this hash of its path reports the transaction `zxid`. A
+    /// recursive watch reports a created or deleted child under the child's own path.
+    pub(super) fn is_event_of(&self, zxid: Zxid, hash: u32) -> bool {
+        let is_of_child = |change: &PathChange| {
+            change.event == EventKind::ChildrenChanged
+                && change.child.as_ref().is_none_or(|child| path_hash(child) == hash)
+        };
+        let is_recursive =
+            |span: &WatchSpan| span.kind == WatchKind::Recursive && !span.is_late && span.was_open_at(zxid);
+        hash == path_hash(&self.history.path)
+            || (self.spans.iter().any(is_recursive) && self.history.at(zxid).any(is_of_child))
+    }
+
     /// Whether the records of watches reach back to the opening of the session.
     pub(super) fn knows_all_watches(&self) -> bool {
         let timeline = &self.timeline;
@@ -243,14 +282,18 @@ impl<'a> Facts<'a> {
         self.attachment_at(zxid) == last
     }
 
-    /// Whether the session may have reconnected within one session timeout of a change.
+    /// Whether the session may have left a connection with unreplicated watches, within one session
+    /// timeout of a change.
     pub(super) fn may_have_moved_near(&self, change: &PathChange) -> bool {
         let (last, timeout) = self.last_attachment();
         let is_near = |at: Moment| change.time.is_none_or(|time| (time - at.time).abs() <= timeout);
 
-        // Every attachment after the first is a reconnect. One without a record may have been near.
-        (2..=last.get())
-            .any(|number| self.timeline.attach(Attachment::new(number)).is_none_or(|(at, _)| is_near(at)))
+        (1..last.get()).map(Attachment::new).any(|left| {
+            let end = self.timeline.connection(left).and_then(|(_, record)| record.end.as_ref());
+            // A reconnect without a record may have been near.
+            !end.is_some_and(|end| end.has_replicated_watches)
+                && self.timeline.attach(left.next()).is_none_or(|(at, _)| is_near(at))
+        })
     }
 
     /// Checks the records of the connection that was open at a change, and of all later
@@ -274,6 +317,12 @@ impl<'a> Facts<'a> {
                 None => !self.was_never_served(attachment),
             };
 
+            let listing = timeline.connection(attachment).map(|(_, record)| record.listing);
+            let had_event = timeline.attach(attachment).is_some_and(|(_, attach)| attach.seen >= zxid);
+            coverage.may_be_unlisted |= attachment.get() > 1
+                && !had_event
+                && listing.map_or(is_lost, |listing| listing == WatchListing::Missing);
+
             if is_lost && coverage.lost_until.is_none() {
                 let next_attach = timeline.attach(attachment.next());
                 coverage.lost_until = Some(next_attach.map_or(Millis::MIN, |(at, _)| at.time));
@@ -282,23 +331,24 @@ impl<'a> Facts<'a> {
         coverage
     }
 
-    /// Whether the member of a connection has not restarted since, and still has all its notices
+    /// Whether the member of a connection has not crashed since, and still has all its notices
     /// from `time` on. If the time is unknown, it must never have dropped a notice.
     fn has_notices_since(&self, member: MemberId, attachment: Attachment, time: Option<Millis>) -> bool {
         let Some((_, attach)) = self.timeline.attach(attachment) else { return false };
         let Some(current_run) = self.timeline.session_reports_of(member).next() else { return false };
 
         let just_before = time.map_or(Millis::MIN, |time| time - 1);
-        current_run.boot == attach.boot && current_run.notices_since.is_some_and(|since| since <= just_before)
+        current_run.covers_run(attach.boot)
+            && current_run.notices_since.is_some_and(|since| since <= just_before)
     }
 
     /// For a connection without a record: whether its member's records of that time are complete.
     /// Then nothing is lost, and the client left before it was served.
     fn was_never_served(&self, attachment: Attachment) -> bool {
         let Some((at, attach)) = self.timeline.attach(attachment) else { return false };
-        self.timeline
-            .session_reports_of(attach.member)
-            .any(|run| run.boot == attach.boot && run.connections_since.is_none_or(|since| since < at.time))
+        self.timeline.session_reports_of(attach.member).any(|run| {
+            run.covers_run(attach.boot) && run.connections_since.is_none_or(|since| since < at.time)
+        })
     }
 }
 

@@ -1,97 +1,175 @@
-//! Answers `corral explain event`: why a client did or did not get a watch event.
+//! Answers `corral explain event`: who got the event of a change, who did not, and why.
 //!
-//! The question is always about one path and one transaction: was this session sent an event that
-//! names this path? Creating a child therefore counts as a change at the parent's path.
+//! The question is always about one path and one transaction: was a session sent an event for it?
+//! Creating a child counts as a change at the parent's path.
 //!
-//! [`facts`] finds the changes, and [`watches`] reconstructs the watches that the session had at
-//! the time. [`proofs`] checks that no watch is missing from the records, [`rules`] reaches a
-//! verdict, and [`wording`] turns it into text. If the question names a client [`address`], each
-//! session from that address is judged. [`expiry`] decides whether a client whose session has
-//! expired was still there to receive the event.
+//! [`candidates`] finds the sessions that have watched the path. [`facts`] finds the changes, and
+//! [`watches`] reconstructs the watches that a session had at the time. [`proofs`] checks that no
+//! watch is missing from the records, [`rules`] reaches a verdict, and [`wording`] turns it into
+//! text. [`expiry`] decides whether a client whose session has expired was still there to receive
+//! the event.
+//!
+//! Each session is judged by the same rules, and [`watchers`] sorts the results. A question with
+//! only a path gets all of them as a table. A question that names a session or a client address
+//! gets the evidence for the first one.
 
-mod address;
+mod candidates;
 mod expiry;
 pub(super) mod facts;
 mod proofs;
 pub(super) mod rules;
+mod watchers;
 mod watches;
 mod wording;
 
-pub(super) use address::recent_watchers;
-use facts::{Facts, PathChange, PathHistory};
-use machine::{Machine, Millis};
-use node_core::context::ServerContext;
-use proto::{EventKind, ZnodePath, Zxid};
-use rules::EventVerdict;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::answer::{Answer, Block, Cell, Conclusion, Evidence, Form, Link};
-use super::inspect::Question;
-use super::parameters::client_address;
-use super::session::{Timeline, successors};
-use super::tree::{KnownAuthors, describe_author};
-use super::{Inquiry, Parameters, Rejection, session_id};
+pub(super) use candidates::{Candidates, current_watches};
+use facts::{Facts, PathChange, PathHistory};
+use machine::{Machine, Millis, WatchKind};
+use node_core::context::ServerContext;
+use node_telemetry::recorder::session_report::ReportRequest;
+use proto::limits::{PAGE_ROWS, PAGE_ROWS_MAX, SESSIONS_PER_QUESTION_MAX, WATCHER_RECORDS_MAX};
+use proto::{EventKind, SessionId, ZnodePath, Zxid};
+use rules::EventVerdict;
+use watchers::Watcher;
+
+use crate::answer::{Answer, Block, Cell, Conclusion, Evidence, Form, Link, watch_name};
+use crate::history::{KnownAuthors, describe_author};
+use crate::inquiry::Inquiry;
+use crate::parameters::{Parameters, Rejection, client_address, session_id};
+use crate::question::{EndFilter, Question};
+use crate::session::{Timeline, ended, successors};
 
 /// The number of transactions in the table of recent changes.
 const RECENT_CHANGES: usize = 8;
 
-/// Answers `corral explain event`. Without a path or a client, the answer is only the form.
+/// The default number of rows in the table of watchers, with which the answer fits a terminal.
+const WATCHER_ROWS: usize = 10;
+
+/// Answers `corral explain event`. Without a path, the answer is only the form.
 pub(super) fn explain(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<Answer, Rejection> {
-    let mut answer = Answer {
-        controls: vec![Block::Form(question_form(parameters))],
-        ..Answer::new("Why did this client not get an event?", &[])
+    let answer = match (parameters.get("path"), parameters.get("session")) {
+        (None, _) => Answer { blocks: vec![other_questions()], ..Answer::default() },
+        (Some(_), None) => overview(inquiry, &parameters.path()?, parameters)?,
+        (Some(_), Some(client)) => explain_client(inquiry, &parameters.path()?, client, parameters)?,
     };
+    let controls = vec![Block::Form(question_form(parameters))];
+    Ok(Answer { title: "Who missed this change?".to_owned(), controls, ..answer })
+}
 
-    let (Some(_), Some(client)) = (parameters.get("path"), parameters.get("session")) else {
-        answer.blocks.push(other_questions());
-        return Ok(answer);
-    };
-
-    let path = parameters.path()?;
+/// Lists everyone who watches a path or has recently done so, each with a verdict.
+pub(super) fn overview(
+    inquiry: &mut Inquiry<'_>,
+    path: &ZnodePath,
+    parameters: &Parameters,
+) -> Result<Answer, Rejection> {
     let until = last_zxid(inquiry, parameters)?;
-    let ids = match session_id(client) {
-        Ok(id) => vec![id],
-        Err(_) => address::sessions_of(inquiry, &client_address(client)?, &path),
+    let (history, authors) = find_changes(inquiry, path, until);
+    let Candidates { watchers: ids, elsewhere } = Candidates::gather(inquiry, path);
+    let elsewhere = BTreeMap::from_iter(elsewhere);
+    let all = gather_facts(inquiry, &history, ids.into_iter().chain(elsewhere.keys().copied()).collect());
+    let watchers = watchers::judge_all(&all, &elsewhere);
+
+    let mut answer = new_answer(&history, &[]);
+    answer.is_costly = watchers.len() > SESSIONS_PER_QUESTION_MAX;
+    let conclusion =
+        if inquiry.is_current { wording::summarize(&history, &watchers) } else { Conclusion::old_state() };
+    answer.conclusion = Some(conclusion.because(change_evidence(inquiry, &history, &authors)));
+    add_watchers(inquiry, &mut answer, "watchers", &watchers, parameters)?;
+    Ok(answer)
+}
+
+/// Explains the verdict of a session. Of the sessions of a client address, it takes the one that
+/// has fared worst.
+fn explain_client(
+    inquiry: &mut Inquiry<'_>,
+    path: &ZnodePath,
+    client: &str,
+    parameters: &Parameters,
+) -> Result<Answer, Rejection> {
+    let until = last_zxid(inquiry, parameters)?;
+    let (history, authors) = find_changes(inquiry, path, until);
+    let is_operator = inquiry.viewer.is_operator;
+
+    // Only an administrator may ask about a session that has not watched the path.
+    let (address, mut ids) = match session_id(client) {
+        Ok(id) if is_operator => (None, BTreeSet::from([id])),
+        Ok(id) => (None, &Candidates::gather(inquiry, path).watchers & &BTreeSet::from([id])),
+        Err(_) => (Some(client_address(client)?), Candidates::gather(inquiry, path).watchers),
     };
-
-    let (history, authors) = find_changes(inquiry, &path, until);
-
-    // Judge each session, and choose the one to explain.
-    let mut all = Vec::new();
-    for id in ids {
-        let timeline = Timeline::gather(inquiry, id, Some(&path));
-        all.push(Facts::new(inquiry, &history, timeline));
+    if let Some(address) = address.as_ref().filter(|_| is_operator) {
+        ids.extend(sessions_of(inquiry, address));
     }
-    let judged: Vec<_> = all.iter().map(|facts| (facts, rules::judge(facts))).collect();
-    let Some((facts, verdict)) = judged.get(address::choose(&judged)) else {
-        return Err(Rejection::not_found(format!(
-            "No session of {client} is known. `corral sessions` lists the addresses."
-        )));
+
+    let mut all = gather_facts(inquiry, &history, ids.into_iter().collect());
+    all.retain(|facts| address.is_none() || facts.timeline.address() == address.as_deref());
+    let elsewhere = BTreeMap::new();
+    let watchers = watchers::judge_all(&all, &elsewhere);
+    let Some(Watcher { facts, verdict, .. }) = watchers.first() else {
+        return Err(Rejection::not_found(format!("No session of {client} is known to have watched {path}.")));
     };
 
     let id = facts.timeline.id;
-    answer.command = ["explain", "event", &path, "--session", &id.to_string()].map(str::to_owned).into();
-    answer.command.extend(until.into_iter().flat_map(|zxid| ["--zxid".to_owned(), zxid.to_string()]));
-    let mut conclusion = conclude(inquiry, facts, verdict, &authors);
+    let mut answer = new_answer(&history, &["--session", &id.to_string()]);
+    let has_lost_watch =
+        matches!(verdict, EventVerdict::SessionEnded(_) | EventVerdict::Unheard(_)) && facts.has_watched();
+    let expiry = facts.timeline.end().filter(|(_, end)| end.is_expiry && has_lost_watch && is_operator);
+    let later = expiry.and_then(|(at, end)| successors(inquiry, at, end, Some(path)));
+    let mut conclusion =
+        wording::describe(facts, verdict).because(change_evidence(inquiry, &history, &authors).chain(later));
 
-    let names_an_address = session_id(client).is_err();
-    if names_an_address {
-        let watchers = judged.iter().filter(|(facts, _)| !facts.spans.is_empty()).count();
-        if watchers > 1 {
+    if address.is_some() {
+        if watchers.get(1).is_some_and(|next| next.facts.has_watched()) {
             conclusion.text +=
                 &format!(" That is session {id}; the address has others that watched the path.");
         }
-        add_sessions(&mut answer, &judged, facts);
+        add_watchers(inquiry, &mut answer, "sessions_of_the_address", &watchers, parameters)?;
     }
     answer.conclusion = Some(conclusion);
     add_recent_changes(&mut answer, facts);
     Ok(answer)
 }
 
+/// An empty answer with the command that asks about this change.
+fn new_answer(history: &PathHistory, options: &[&str]) -> Answer {
+    let mut answer = Answer::new("", &[&["explain", "event", &history.path], options].concat());
+    answer.command.extend(history.until.into_iter().flat_map(|zxid| ["--zxid".to_owned(), zxid.to_string()]));
+    answer
+}
+
+/// The live sessions of an address, and those that have ended last.
+fn sessions_of(inquiry: &mut Inquiry<'_>, address: &str) -> Vec<SessionId> {
+    let filter = EndFilter { address: Some(address.to_owned()), count: PAGE_ROWS, ..EndFilter::default() };
+    let ended = ended::gather(inquiry, &filter).into_iter().map(|event| event.session);
+    inquiry.read(|machine| {
+        let live = machine.sessions().filter(|session| *session.address == *address);
+        live.map(|session| session.id).take(PAGE_ROWS_MAX).chain(ended).collect()
+    })
+}
+
+/// Asks all members about these sessions. The more there are, the fewer records each one gets.
+fn gather_facts<'a>(
+    inquiry: &mut Inquiry<'_>,
+    history: &'a PathHistory,
+    sessions: Vec<SessionId>,
+) -> Vec<Facts<'a>> {
+    let records_max = (WATCHER_RECORDS_MAX / sessions.len().max(1)).clamp(3, PAGE_ROWS_MAX);
+    let request = ReportRequest { sessions, path: Some(history.path.clone()), records_max };
+    let all = Timeline::gather_all(inquiry, &request).into_iter().map(|timeline| {
+        let mut facts = Facts::new(inquiry, history, timeline);
+        // The viewer may have no permission on the ancestors.
+        facts.spans.retain(|span| inquiry.viewer.is_operator || span.kind.covers(&span.path, &history.path));
+        facts
+    });
+    all.collect()
+}
+
 /// The form that asks the question, filled in with the present parameters.
 fn question_form(parameters: &Parameters) -> Form {
     let labels = [
         ("path", "Path"),
-        ("session", "Session id or client address"),
+        ("session", "Session id or client address (default: all)"),
         ("zxid", "Zxid (default: the last change)"),
         ("time", "or time (UTC)"),
     ];
@@ -107,6 +185,8 @@ fn find_changes(
     until: Option<Zxid>,
 ) -> (PathHistory, KnownAuthors) {
     let mut history = PathHistory::find(inquiry, path, until);
+    // The viewer may have no permission on the descendants.
+    history.deeper.take_if(|_| !inquiry.viewer.is_operator);
 
     // If no change is known, a member may still remember that the znode was deleted.
     let zxids = recent(&history).map(|change| change.zxid).collect();
@@ -137,18 +217,22 @@ fn other_questions() -> Block {
     Block::Links(links.map(|(text, link)| (text.to_owned(), link)).into())
 }
 
-/// Turns a verdict into a conclusion. Adds the change as evidence, and what the client did after an
-/// expiry.
-fn conclude(
-    inquiry: &mut Inquiry<'_>,
-    facts: &Facts<'_>,
-    verdict: &EventVerdict<'_>,
+/// Evidence of the change that the question is about.
+fn change_evidence(
+    inquiry: &Inquiry<'_>,
+    history: &PathHistory,
     authors: &KnownAuthors,
-) -> Conclusion {
-    let path = &facts.history.path;
-    let change = facts.history.changes.first().map(|PathChange { zxid, time, event, child, .. }| {
-        let by = authors.get(*zxid).and_then(|transaction| transaction.author.as_ref()).map(describe_author);
+) -> std::option::IntoIter<Evidence> {
+    let path = &history.path;
+    let evidence = history.changes.first().map(|PathChange { zxid, time, event, child, is_restricted }| {
+        // The viewer may have no permission on a child.
+        let may_see_author = inquiry.viewer.is_operator
+            || *event != EventKind::ChildrenChanged
+            || (child.is_some() && !is_restricted);
+        let author = authors.get(*zxid).and_then(|transaction| transaction.author.as_ref());
+        let by = author.filter(|_| may_see_author).map(describe_author);
         let (by, session) = by.map_or((String::new(), None), |(by, session)| (format!(" {by}"), session));
+
         let what = match (event, child) {
             (EventKind::ChildrenChanged, Some(child)) => format!("The child {child} was created or deleted"),
             (EventKind::ChildrenChanged, None) => format!("A child of {path} was created or deleted"),
@@ -158,33 +242,48 @@ fn conclude(
         };
         Evidence::recorded(*time, format!("{what} at zxid {zxid}{by}.")).about(session)
     });
-
-    let has_lost_watch = matches!(verdict, EventVerdict::SessionEnded(_) | EventVerdict::Unheard(_))
-        && !facts.spans.is_empty();
-    let expiry = facts.timeline.end().filter(|(_, end)| end.is_expiry && has_lost_watch);
-    let later = expiry.and_then(|(at, end)| successors(inquiry, at, end, Some(path)));
-    wording::describe(facts, verdict).because(change.into_iter().chain(later))
+    evidence.into_iter()
 }
 
-/// Adds a table of the address's sessions, each with its verdict.
-fn add_sessions(answer: &mut Answer, judged: &[(&Facts<'_>, EventVerdict<'_>)], explained: &Facts<'_>) {
-    let rows = judged.iter().map(|(facts, verdict)| {
-        let id = facts.timeline.id;
-        let history = facts.history;
-        let link = Link::to("explain/event").with("path", &history.path).with("session", id);
-        let link = match history.until {
-            Some(zxid) => link.with("zxid", zxid),
-            None => link,
-        };
-        let yes_or_no = |is_so: bool| Cell::text(if is_so { "yes" } else { "no" });
-        let port =
-            facts.timeline.connections.last().map(|(_, connection)| Cell::text(connection.peer.port()));
-        let watched = yes_or_no(!facts.spans.is_empty());
-        let is_explained = yes_or_no(id == explained.timeline.id);
-        vec![Cell::Link(id.to_string(), link), port.into(), Cell::text(verdict.name()), watched, is_explained]
+/// Adds one page of the table of watchers. The parameter `after` is the number of rows to skip.
+fn add_watchers(
+    inquiry: &mut Inquiry<'_>,
+    answer: &mut Answer,
+    name: &'static str,
+    watchers: &[Watcher<'_>],
+    parameters: &Parameters,
+) -> Result<(), Rejection> {
+    let limit = if parameters.get("limit").is_some() { parameters.limit()? } else { WATCHER_ROWS };
+    let skipped = parameters.number("after", 0..=i32::MAX.into())?.unwrap_or(0) as usize;
+    let question =
+        Link::to("explain/event").keeping(parameters, &["path", "session", "zxid", "time", "limit"]);
+    answer.next = (watchers.len() > skipped + limit).then(|| question.clone().with("after", skipped + limit));
+
+    let rows = watchers.iter().skip(skipped).take(limit).map(|watcher| {
+        let Facts { history, timeline, .. } = watcher.facts;
+        let (verdict, reason) = wording::row(watcher);
+        let details = question.clone().with("path", watcher.other_path.unwrap_or(&history.path));
+        let watch = watcher.facts.covering_spans().next_back().map(|span| match span.kind {
+            WatchKind::Recursive if span.path != history.path => {
+                Cell::Text(format!("recursive at {}", span.path))
+            }
+            kind => Cell::text(watch_name(kind)),
+        });
+        vec![
+            Cell::Session(timeline.id),
+            timeline.address().map(|address| Cell::Address(address.to_owned())).into(),
+            timeline.connections.last().map(|(_, connection)| Cell::text(connection.peer.port())).into(),
+            Cell::text(timeline.users()),
+            watch.into(),
+            Cell::State(verdict, wording::tone(watcher.delivery)),
+            Cell::Text(reason),
+            Cell::Link("explain".to_owned(), details.with("session", timeline.id)),
+        ]
     });
-    let columns = ["session", "port", "verdict", "watched_the_path", "explained_here"];
-    answer.add_table("sessions_of_the_address", &columns, rows.collect());
+    let rows: Vec<_> = rows.collect();
+    inquiry.note_cut(rows.len(), watchers.len(), "sessions");
+    answer.add_table(name, &["session", "address", "port", "user", "watch", "verdict", "reason", ""], rows);
+    Ok(())
 }
 
 /// Adds a table of the latest changes at the path, each with its verdict for this session.

@@ -32,7 +32,7 @@ pub(super) struct WatchProofs {
     knows_table: bool,
     /// The session has removed a watch since the change.
     has_later_removal: bool,
-    /// The session may have reconnected within one session timeout of the change.
+    /// The session may have left unreplicated watches behind around the time of the change.
     may_have_moved: bool,
 }
 
@@ -78,17 +78,19 @@ impl WatchProofs {
     /// An active watch that the records have forgotten would have left a trace: an event, an entry
     /// in the watch table or a removal.
     const fn no_watch_has_left_a_trace(&self) -> bool {
-        let may_have_withheld = self.is_restricted && self.coverage.lacks_notices;
-        let has_left_no_event = self.was_nothing_sent() && !may_have_withheld;
-        self.reach_last_watch && has_left_no_event && self.knows_table && !self.has_later_removal
+        self.reach_last_watch && self.has_left_no_event() && self.knows_table && !self.has_later_removal
+    }
+
+    /// Whether a record would exist if the event had been sent or withheld.
+    const fn has_left_no_event(&self) -> bool {
+        self.was_nothing_sent() && !(self.is_restricted && self.coverage.lacks_notices)
     }
 
     /// Around a reconnect, the client can have a watch that its old member never replicated. If
     /// that watch fires before the client resends it, only the record of its event shows that it
     /// existed.
     const fn move_may_hide_watch(&self) -> bool {
-        let would_show_event =
-            self.was_nothing_sent() && !self.is_restricted && !self.coverage.awaits_catch_up;
+        let would_show_event = self.has_left_no_event() && !self.coverage.awaits_catch_up;
         self.may_have_moved && !would_show_event
     }
 }
@@ -143,7 +145,7 @@ mod tests {
         assert!(moved.rule_out_unknown_watch());
 
         let ways_to_hide_the_event: [fn(&mut WatchProofs); 3] = [
-            |proofs| proofs.is_restricted = true,
+            |proofs| (proofs.is_restricted, proofs.coverage.lacks_notices) = (true, true),
             |proofs| proofs.coverage.awaits_catch_up = true,
             |proofs| proofs.coverage.has_sent_later = true,
         ];

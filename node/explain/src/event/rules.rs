@@ -25,9 +25,9 @@
 //! `docs/internals/watches.md`.
 use machine::{FoundChange, Millis, WatchKind};
 use node_telemetry::recorder::Moment;
-use node_telemetry::recorder::connections::{ConnectionRecord, NoticeKind, SentEvent, path_hash};
+use node_telemetry::recorder::connections::{ConnectionRecord, DisconnectCause, NoticeKind, SentEvent};
 use node_telemetry::recorder::sessions::SessionEventKind;
-use proto::{Attachment, MemberId, Zxid};
+use proto::{Attachment, EventKind, MemberId, Zxid};
 
 use super::expiry::{had_left, judge_arrival};
 use super::facts::{Coverage, Facts, PathChange};
@@ -45,8 +45,10 @@ pub(crate) enum EventVerdict<'a> {
     Sent(MemberId, &'a ConnectionRecord, &'a SentEvent),
     /// The record is gone, but the event was due and the client has received later traffic.
     SentByInference(&'a WatchSpan),
-    /// An ACL kept the event from the client. Holds the member and the time, if they are recorded.
-    Withheld(Option<(MemberId, Millis)>),
+    /// The event was sent, but the client had begun this connection without listing the watch.
+    Discarded(MemberId, &'a ConnectionRecord, &'a SentEvent),
+    /// An ACL kept the event from the client. Holds the member and the time.
+    Withheld(MemberId, Millis),
     /// The event of this watch is due, and has not been sent yet.
     Waiting(&'a WatchSpan, WaitReason),
     /// The session ended first. Holds the watch if the session ended only after the change.
@@ -102,6 +104,9 @@ pub(crate) enum Doubt<'a> {
     Session,
     /// A sign of life from the client after the event was sent.
     Arrival,
+    /// Whether the event had arrived before the client began this connection without listing its
+    /// watch.
+    Unlisted(&'a ConnectionRecord),
     /// Changes that are older than the history.
     History,
     /// The earlier watches of the session.
@@ -120,7 +125,8 @@ impl EventVerdict<'_> {
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Sent(..) | Self::SentByInference(_) => "sent",
-            Self::Withheld(_) => "withheld",
+            Self::Discarded(..) => "probably_discarded",
+            Self::Withheld(..) => "withheld",
             Self::Waiting(..) => "waiting",
             Self::SessionEnded(_) | Self::Unheard(_) => "session_ended",
             Self::OpenedLater(_) | Self::WatchTooLate(_) => "watch_too_late",
@@ -316,15 +322,10 @@ fn judge_not_due<'a>(
     if let Some(span) = next {
         return EventVerdict::WatchTooLate(span);
     }
-    match facts.spans.iter().rfind(|span| was_open_at(span, change.zxid)) {
+    match facts.spans.iter().rfind(|span| span.was_open_at(change.zxid)) {
         Some(span) => EventVerdict::WrongWatch(span),
         None => EventVerdict::NoWatch,
     }
-}
-
-/// Whether the watch was set before a transaction, and not removed before it.
-fn was_open_at(span: &WatchSpan, zxid: Zxid) -> bool {
-    span.set_at < zxid && span.removal.as_ref().is_none_or(|removal| removal.zxid >= zxid)
 }
 
 fn was_removed_long_before(span: &WatchSpan, change: &PathChange) -> bool {
@@ -364,10 +365,14 @@ fn judge_due<'a>(facts: &'a Facts<'_>, change: &PathChange, span: &'a WatchSpan)
         return EventVerdict::SessionEnded(Some(span));
     }
 
+    // A recursive watch gets the event of the child, whose ACL a stat does not show.
+    let has_unknown_acl = !span.kind.reports(change.event) && change.child.is_none();
     let event = DueEvent {
         span,
         coverage: facts.coverage(zxid, change.time),
-        is_restricted: change.is_restricted || facts.history.at(zxid).any(|part| part.is_restricted),
+        is_restricted: change.is_restricted
+            || has_unknown_acl
+            || facts.history.at(zxid).any(|part| part.is_restricted),
         was_given_up: was_given_up(facts, span, zxid),
     };
     if event.coverage.is_complete() {
@@ -394,7 +399,7 @@ fn judge_unrecorded<'a>(facts: &'a Facts<'_>, change: &PathChange, event: &DueEv
     // Events are sent in order, so this one was sent if later ones were.
     let has_later_traffic = confirmation(facts, change.zxid).is_some() || coverage.lost_until.is_none();
 
-    if has_later_traffic && !is_restricted && !was_given_up {
+    if has_later_traffic && !is_restricted && !was_given_up && !coverage.may_be_unlisted {
         return judge_arrival(facts, change.zxid, change.time).verdict(EventVerdict::SentByInference(span));
     }
     if !has_later_traffic && had_member_failed(facts, change, coverage) {
@@ -426,10 +431,6 @@ fn judge_unsent<'a>(facts: &Facts<'_>, event: &DueEvent<'a>) -> EventVerdict<'a>
     if !connection.is_caught_up {
         return EventVerdict::Waiting(span, WaitReason::NoRequestYet);
     }
-    // In older releases, a catch-up withholds events without recording a notice.
-    if connection.unsent_events == 0 && is_restricted {
-        return EventVerdict::Withheld(None);
-    }
     EventVerdict::Waiting(span, WaitReason::Queued)
 }
 
@@ -458,39 +459,57 @@ fn judge_descendants<'a>(facts: &'a Facts<'_>) -> Option<EventVerdict<'a>> {
 }
 
 /// The verdict if a member has recorded that it sent or withheld the event.
-fn recorded_verdict<'a>(facts: &'a Facts<'_>, zxid: Zxid) -> Option<EventVerdict<'a>> {
-    let path_hash = path_hash(&facts.history.path);
-    for (member, connection) in facts.timeline.connections.iter().rev() {
+pub(super) fn recorded_verdict<'a>(facts: &'a Facts<'_>, zxid: Zxid) -> Option<EventVerdict<'a>> {
+    // A client that has not confirmed an event gets it again after a reconnect.
+    let copies = facts.timeline.connections.iter().filter_map(|(member, connection)| {
         let mut accepted_by_socket = connection.events.iter().rev().skip(connection.unsent_events);
-        let Some(event) = accepted_by_socket.find(|event| event.zxid == zxid && event.path_hash == path_hash)
-        else {
-            continue;
-        };
+        let event = accepted_by_socket
+            .find(|event| event.zxid == zxid && facts.is_event_of(zxid, event.path_hash))?;
+        Some((*member, connection, event))
+    });
+    let (unlisted, listed): (Vec<_>, Vec<_>) = copies.partition(|(.., event)| event.is_unlisted);
 
-        let sent = EventVerdict::Sent(*member, connection, event);
-        let was_silent_since = event.time > connection.last_packet;
-        if was_silent_since {
-            return Some(judge_arrival(facts, zxid, Some(event.time)).verdict(sent));
+    if let Some(&(member, connection, event)) = listed.last() {
+        let sent = EventVerdict::Sent(member, connection, event);
+        if event.time <= connection.last_packet {
+            return Some(sent);
         }
-        return Some(sent);
+
+        // Unless one side has closed it, the connection may have been broken before the event.
+        let causes = [DisconnectCause::Client, DisconnectCause::Member];
+        let was_closed = connection.end.as_ref().is_some_and(|end| causes.contains(&end.cause));
+        return Some(match unlisted.first() {
+            Some((_, next, _)) if !was_closed => EventVerdict::Unknown(Doubt::Unlisted(next)),
+            _ => judge_arrival(facts, zxid, Some(event.time)).verdict(sent),
+        });
+    }
+    if let Some(&(member, connection, event)) = unlisted.first() {
+        let is_first_copy = zxid > connection.attached_at || facts.coverage(zxid, None).is_complete();
+        return Some(match is_first_copy {
+            true => EventVerdict::Discarded(member, connection, event),
+            false => EventVerdict::Unknown(Doubt::Unlisted(connection)),
+        });
     }
 
-    let record = withholding(facts, zxid)?;
-    if may_have_been_sent_later(facts, zxid) {
-        return None;
+    let (member, time) = withholding(facts, zxid)?;
+    // For a change of the children, a recursive watch may have got the event of the child.
+    let has_no_recursive_watch =
+        facts.knows_all_watches() && facts.spans.iter().all(|span| span.kind != WatchKind::Recursive);
+    let would_show_other = zxid > facts.history.since
+        && (facts.history.at(zxid).all(|change| change.event != EventKind::ChildrenChanged)
+            || facts.coverage(zxid, None).is_complete());
+    if !has_no_recursive_watch && !would_show_other {
+        return Some(EventVerdict::Unknown(Doubt::History));
     }
-    Some(EventVerdict::Withheld(Some(record)))
+    (!may_have_been_sent_later(facts, zxid)).then_some(EventVerdict::Withheld(member, time))
 }
 
 /// The member that recorded withholding the event, and the time.
 pub(super) fn withholding(facts: &Facts<'_>, zxid: Zxid) -> Option<(MemberId, Millis)> {
-    let kind = NoticeKind::Withheld { zxid, path_hash: path_hash(&facts.history.path) };
-    facts
-        .timeline
-        .notices
-        .iter()
-        .find(|(_, notice)| notice.kind == kind)
-        .map(|(member, notice)| (*member, notice.time))
+    let (member, notice) = facts.timeline.notices.iter().find(|(_, notice)| {
+        matches!(notice.kind, NoticeKind::Withheld { zxid: of, path_hash } if of == zxid && facts.is_event_of(zxid, path_hash))
+    })?;
+    Some((*member, notice.time))
 }
 
 /// Whether a later connection may have sent a withheld event without leaving a record. A client

@@ -67,9 +67,7 @@ pub(super) fn rebuild(path: &ZnodePath, requests: &[WatchRequest], table: &[Know
     let mut spans = spans_of_requests(requests);
 
     // The table adds the watches whose requests are no longer recorded.
-    let is_at_or_above =
-        |watched: &ZnodePath| watched == path || proto::path::ancestors(path).any(|up| **watched == *up);
-    for watch in table.iter().filter(|watch| is_at_or_above(&watch.path)) {
+    for watch in table.iter().filter(|watch| proto::path::is_within(path, &watch.path)) {
         add_table_entry(&mut spans, watch);
     }
 
@@ -92,7 +90,7 @@ fn spans_of_requests(requests: &[WatchRequest]) -> Vec<WatchSpan> {
         // watch may have fired in between, and the client may never have had a late watch. In these
         // two cases, the request begins a span of its own.
         let continued =
-            spans.iter_mut().filter(is_open).find(|span| !span.is_late && !is_one_shot(span.kind));
+            spans.iter_mut().filter(is_open).find(|span| !span.is_late && !span.kind.is_one_shot());
         match continued {
             Some(span) => span.last_request = Some(request.order),
             None => spans.push(WatchSpan {
@@ -130,27 +128,22 @@ fn add_table_entry(spans: &mut Vec<WatchSpan>, watch: &KnownWatch) {
     }
 }
 
-/// Whether a watch of this kind ends with its first event.
-pub(super) const fn is_one_shot(kind: WatchKind) -> bool {
-    matches!(kind, WatchKind::Data | WatchKind::Exist | WatchKind::Child)
-}
-
 impl WatchSpan {
-    /// Whether this watch reports `event` at `path`, which is the watched path or a descendant.
+    /// Whether the change behind `event` at `path` fires this watch. A recursive watch gets the
+    /// event of the child instead of one for the list of children.
     pub(super) fn reports(&self, path: &ZnodePath, event: EventKind) -> bool {
-        match self.kind {
-            WatchKind::Recursive => event != EventKind::ChildrenChanged,
-            _ if self.path != *path => false,
-            WatchKind::Persistent => true,
-            WatchKind::Data | WatchKind::Exist => event != EventKind::ChildrenChanged,
-            WatchKind::Child => matches!(event, EventKind::ChildrenChanged | EventKind::Deleted),
-        }
+        self.kind.covers(&self.path, path) && (self.kind.reports(event) || self.kind == WatchKind::Recursive)
+    }
+
+    /// Whether the watch was set before a transaction, and not removed before it.
+    pub(super) fn was_open_at(&self, zxid: Zxid) -> bool {
+        self.set_at < zxid && self.removal.as_ref().is_none_or(|removal| removal.zxid >= zxid)
     }
 
     /// The state of this watch at a later transaction.
     pub(super) fn state_at(&self, zxid: Zxid, history: &PathHistory) -> WatchState {
         let removed = self.removal.as_ref().map(|removal| removal.zxid).filter(|removed| *removed < zxid);
-        if is_one_shot(self.kind) {
+        if self.kind.is_one_shot() {
             // A change with the same zxid as the removal happened before the removal.
             let is_between =
                 |at: Zxid| self.set_at < at && at < zxid && removed.is_none_or(|removed| at <= removed);
@@ -160,10 +153,9 @@ impl WatchSpan {
                 return WatchState::AlreadyFired(fired);
             }
 
-            for change in history.changes.iter().rev() {
-                if self.reports(&history.path, change.event) && is_between(change.zxid) {
-                    return WatchState::AlreadyFired(change.zxid);
-                }
+            let mut between = history.after(self.set_at).take_while(|change| is_between(change.zxid));
+            if let Some(first) = between.find(|change| self.reports(&history.path, change.event)) {
+                return WatchState::AlreadyFired(first.zxid);
             }
 
             if self.set_at < history.since && self.in_table == TableEntry::Absent {

@@ -4,19 +4,21 @@
 //! sentence, adds evidence with `because`, and adds advice with `advise`. An event was *due* if an
 //! active watch matched the change. A *span* is the lifetime of one watch.
 use machine::WatchKind;
-use node_telemetry::recorder::connections::{ConnectionRecord, SentEvent};
-use proto::{MemberId, Zxid};
+use node_telemetry::recorder::connections::{ConnectionRecord, SentEvent, WatchListing, path_hash};
+use proto::{Attachment, MemberId, Zxid};
 
 use super::facts::{Facts, PathHistory};
-use super::rules::{Doubt, EventVerdict, WaitReason, confirmation, withholding};
+use super::rules::{Doubt, EventVerdict, WaitReason, confirmation, recorded_verdict, withholding};
+use super::watchers::{Delivery, Watcher};
 use super::watches::WatchSpan;
 use crate::answer::{Conclusion, Evidence, Tone, format, watch_name};
 use crate::session::describe_timeline;
 
 // Advice that several verdicts share.
-const IN_THE_CLIENT: &str = "If the application did not see it, look for a blocked event thread, \
-                             or for a library that drops its callbacks when the connection \
-                             breaks, as kazoo does.";
+const IN_THE_CLIENT: &str = "If the application did not see it, look for a blocked event thread, for a callback that \
+                             throws, or for a watcher that was removed only in the client.";
+const SET_AGAIN: &str = "kazoo drops its callbacks when a connection breaks. Read the znode and set the watch again \
+                         after each reconnect, as its `DataWatch` does.";
 const NOT_HEARD: &str =
     "The client has sent nothing since. If that lasts beyond its next ping, it is paused or cut off.";
 const TOO_LATE: &str = "A watch reports only later changes. The read that sets it shows all earlier ones.";
@@ -24,8 +26,92 @@ const REMOVED: &str =
     "A watch ends with `removeWatches`, or when the client does not list it after a reconnect.";
 const CHROOT: &str = "If the client has a chroot, add it to the path.";
 
+/// Says how many watchers have missed the last change of a path. They must be sorted.
+pub(super) fn summarize(history: &PathHistory, watchers: &[Watcher<'_>]) -> Conclusion {
+    let path = &history.path;
+    let count = |delivery| watchers.iter().filter(|watcher| watcher.delivery == delivery).count();
+    let parts = [
+        (Delivery::Missed, "missed it"),
+        (Delivery::Unknown, "may have missed it"),
+        (Delivery::OtherPath, "watched a similar path"),
+        (Delivery::Sent, "got the event"),
+        (Delivery::Unaffected, "needed no event"),
+    ];
+    let parts = parts.into_iter().filter(|(delivery, _)| count(*delivery) > 0);
+    let parts = Vec::from_iter(
+        parts.map(|(delivery, what)| format!("{} {what}", format::counted(count(delivery), "session"))),
+    );
+
+    let worst = watchers.first().map_or(Delivery::Unaffected, |first| first.delivery);
+    let conclusion = match history.changes.first() {
+        None if history.since == Zxid::ZERO => {
+            Conclusion::new("nothing_changed", Tone::Neutral, never_changed(history))
+        }
+        None => Conclusion::unknown(format_args!(
+            "the history has no such change of {path}, and begins at zxid {}",
+            history.since
+        )),
+        Some(change) => {
+            let parts = if parts.is_empty() { "no watcher is known".to_owned() } else { parts.join(", ") };
+            Conclusion::new(
+                worst.name(),
+                tone(worst),
+                format!("The change of {path} at zxid {}: {parts}.", change.zxid),
+            )
+        }
+    };
+    conclusion.because(later_change_below(history)).advise("`--session ID` shows the evidence for one session.").advise(
+        "A client that is not listed set no watch here, or its records are gone. The server cannot see chroots or callbacks.",
+    )
+}
+
+/// The keyword and the reason in a watcher's row.
+pub(super) fn row(watcher: &Watcher<'_>) -> (&'static str, String) {
+    match watcher.other_path {
+        Some(path) => (
+            watcher.delivery.name(),
+            format!("It asked to watch {path} instead. The server cannot tell whether its chroot is wrong."),
+        ),
+        None => (watcher.verdict.name(), describe(watcher.facts, &watcher.verdict).text),
+    }
+}
+
+/// The colour of a watcher's verdict.
+pub(super) const fn tone(delivery: Delivery) -> Tone {
+    match delivery {
+        Delivery::Missed => Tone::Warning,
+        Delivery::Sent => Tone::Good,
+        Delivery::Unknown | Delivery::OtherPath | Delivery::Unaffected => Tone::Neutral,
+    }
+}
+
 /// The sentence, the evidence and the advice for the verdict about the last change.
 pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclusion {
+    let mut conclusion = describe_verdict(facts, verdict);
+    let last_watch = facts.covering_spans().next_back();
+    let failed = facts
+        .timeline
+        .failed_watch()
+        .filter(|read| last_watch.is_none_or(|span| span.time.is_some_and(|time| time < read.time)));
+
+    match (verdict, failed) {
+        (EventVerdict::Sent(..) | EventVerdict::SentByInference(_), _) => {}
+        (_, Some(read)) => {
+            let error = if read.is_denied {
+                "the ACL denied its read (NoAuth)"
+            } else {
+                "its read found no znode (NoNode)"
+            };
+            conclusion.text += &format!(" At {}, {error}, which sets no watch.", format::time(read.time));
+        }
+        (EventVerdict::WatchTooLate(_) | EventVerdict::OpenedLater(_), _) => {}
+        _ if facts.has_read_since() => conclusion.text += " The client has read the znode since.",
+        _ => {}
+    }
+    conclusion
+}
+
+fn describe_verdict(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclusion {
     let timeline = &facts.timeline;
     let id = timeline.id;
     let PathHistory { path, changes, .. } = facts.history;
@@ -38,7 +124,13 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
             let kind = event.kind;
             let zxid = event.zxid;
             let time = format::time(event.time);
-            let text = format!("Member {member} sent the event {kind} for zxid {zxid} at {time}.");
+            let child = facts
+                .history
+                .at(zxid)
+                .filter_map(|change| change.child.as_ref())
+                .find(|child| path_hash(child) == event.path_hash);
+            let subject = child.map_or_else(|| format!("zxid {zxid}"), ToString::to_string);
+            let text = format!("Member {member} sent the event {kind} for {subject} at {time}.");
 
             let is_silent_since = event.time > connection.last_packet && arrival(facts, zxid).is_none();
             let advice = if is_silent_since {
@@ -48,6 +140,14 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
             };
             conclusion(Tone::Good, text).because(delivery(facts, member, connection, event)).advise(advice)
         }
+        EventVerdict::Discarded(member, connection, event) => {
+            let text =
+                format!("{}, so its library has probably discarded the event.", without_listing(connection));
+            warning(text)
+                .because(describe_timeline(timeline))
+                .because(delivery(facts, member, connection, event).into_iter().take(1))
+                .advise(SET_AGAIN)
+        }
         EventVerdict::SentByInference(span) => {
             let text = format!(
                 "The event for zxid {zxid} was sent, as the session's watch and its later traffic show."
@@ -56,18 +156,16 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
             let traffic = arrival(facts, zxid).unwrap_or_else(|| Evidence::inferred(None, in_order));
             conclusion(Tone::Good, text).because([span.evidence(), traffic]).advise(IN_THE_CLIENT)
         }
-        EventVerdict::Withheld(record) => {
+        EventVerdict::Withheld(member, time) => {
             let text = "The event was withheld, because the ACL did not let the client read the znode.";
-            let evidence = record.map(|(member, time)| {
-                Evidence::recorded(time, format!("Member {member} withheld the event."))
-            });
+            let evidence = [Evidence::recorded(time, format!("Member {member} withheld the event."))];
             let advice = "Have the client log in before it sets watches, \
                           or grant it READ. A one-shot watch still counts as fired.";
             warning(text.to_owned()).because(evidence).advise(advice)
         }
         EventVerdict::Waiting(span, reason) => {
             let why = match reason {
-                WaitReason::Disconnected => "the client is disconnected, and gets it when it returns",
+                WaitReason::Disconnected => "the client is disconnected, and is sent it when it returns",
                 WaitReason::MemberFailed => "its member has failed, and the client gets it from the next one",
                 WaitReason::NoRequestYet => "the client has reconnected, and gets it with its first request",
                 WaitReason::Queued => "it is queued, because the client reads slowly or its member lags",
@@ -118,26 +216,31 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
                 Some(next) => format!("set again only at zxid {}", next.set_at),
                 None => "never set again".to_owned(),
             };
-            let text = format!(
-                "No event was due for zxid {zxid}: the watch had fired by zxid {fired}, and was {since}."
-            );
+            let mut text = format!("No event was due: the watch had fired by zxid {fired}, and was {since}.");
+            match recorded_verdict(facts, fired) {
+                Some(EventVerdict::Discarded(_, connection, _)) => {
+                    text +=
+                        &format!(" {}, and has probably discarded that event.", without_listing(connection));
+                }
+                Some(EventVerdict::Withheld(..)) => text += " The ACL had withheld that event.",
+                _ => {}
+            }
             let watches = [span].into_iter().chain(again).map(WatchSpan::evidence);
             let advice = "A one-shot watch fires once. Set it again with the \
                           read that follows each event, or use `addWatch`.";
             warning(text).because(watches.chain(denial(facts, fired))).advise(advice)
         }
-        EventVerdict::WatchRemoved(span) => {
-            let removed = span.removal.as_ref().map_or(zxid, |removal| removal.zxid);
-            let text = format!("No event was due for zxid {zxid}: the watch was removed at zxid {removed}.");
-            warning(text).because(span.removal_evidence()).advise(REMOVED)
-        }
-        EventVerdict::WatchGivenUp(span) => {
-            let text = format!(
-                "The event for zxid {zxid} was dropped: \
-                 the client did not list the watch when it reconnected."
-            );
+        EventVerdict::WatchRemoved(span) | EventVerdict::WatchGivenUp(span) => {
+            let (attachment, removed) =
+                span.removal.as_ref().map_or((0, zxid), |removal| (removal.order.0, removal.zxid));
+            let text = match timeline.connection(Attachment::new(attachment.into())) {
+                Some((_, connection)) if connection.listing == WatchListing::Shortened(removed) => {
+                    format!("{}, so its library has probably discarded it.", without_listing(connection))
+                }
+                _ => format!("No event was sent: the watch was removed at zxid {removed}."),
+            };
             let evidence = [span.evidence()].into_iter().chain(span.removal_evidence());
-            warning(text).because(evidence).advise(REMOVED)
+            warning(text).because(describe_timeline(timeline)).because(evidence).advise(REMOVED)
         }
         EventVerdict::WrongWatch(span) => {
             let event = changes.first().map(|last| last.event.to_string()).unwrap_or_default();
@@ -156,9 +259,7 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
             with_causes_of_no_watch(warning(text))
         }
         EventVerdict::NothingChanged => {
-            let until = facts.history.until.map(|zxid| format!(" up to zxid {zxid}")).unwrap_or_default();
-            let text =
-                format!("No event was due{until}: neither {path} nor its list of children has ever changed.");
+            let text = never_changed(facts.history);
             let advice = format!("setACL and failed writes send no event. {CHROOT}");
             conclusion(Tone::Neutral, text).advise(advice)
         }
@@ -171,18 +272,36 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
     }
 }
 
+/// Names the reconnect at which a client did not list a watch.
+fn without_listing(connection: &ConnectionRecord) -> String {
+    let time = connection.began.map(|time| format!(" at {}", format::time(time))).unwrap_or_default();
+    format!("The client reconnected{time} without listing this watch")
+}
+
+fn never_changed(PathHistory { path, until, stat, .. }: &PathHistory) -> String {
+    match (until, stat) {
+        (Some(zxid), _) => format!("Neither {path} nor its list of children had changed up to zxid {zxid}."),
+        (None, Some(_)) => format!("Neither {path} nor its list of children has ever changed."),
+        (None, None) => format!("There is no znode {path}, now or in the records."),
+    }
+}
+
+/// Evidence of a newer change deeper in the subtree, which the operator may have in mind.
+fn later_change_below(PathHistory { changes, deeper, .. }: &PathHistory) -> Option<Evidence> {
+    let change =
+        deeper.as_ref().filter(|deeper| changes.first().is_none_or(|last| last.zxid < deeper.zxid))?;
+    Some(Evidence::recorded(
+        None,
+        format!("Below it, {} changed at zxid {}. Ask about that path too.", change.path, change.zxid),
+    ))
+}
+
 /// Describes an unknown verdict: what is missing, and what is known nevertheless.
 fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion {
     let timeline = &facts.timeline;
-    let PathHistory { path, since, stat, changes, deeper, .. } = facts.history;
-    let deeper = deeper.as_ref().filter(|change| change.zxid > zxid).map(|change| {
-        let text = format!(
-            "Below it, {} changed at zxid {}. Only a recursive watch at {path} reports that.",
-            change.path, change.zxid
-        );
-        Evidence::recorded(None, text)
-    });
-    let watch_evidence = facts.spans.iter().rev().take(3).map(WatchSpan::evidence).chain(deeper);
+    let PathHistory { path, since, stat, changes, .. } = facts.history;
+    let watch_evidence =
+        facts.spans.iter().rev().take(3).map(WatchSpan::evidence).chain(later_change_below(facts.history));
 
     match doubt {
         Doubt::CurrentState => Conclusion::old_state(),
@@ -194,6 +313,12 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
                  and no record shows that its client was still there"
             );
             Conclusion::unknown(reason).because(describe_timeline(timeline))
+        }
+        Doubt::Unlisted(connection) => {
+            let mut unknown = Conclusion::unknown("the event may have arrived over an earlier connection");
+            unknown.text +=
+                &format!(" {}, so it has probably discarded the next copy.", without_listing(connection));
+            unknown.because(describe_timeline(timeline)).advise(SET_AGAIN)
         }
         Doubt::Session => Conclusion::unknown(format_args!(
             "session {} does not exist, and no member remembers its end",

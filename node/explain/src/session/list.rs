@@ -8,20 +8,19 @@ use std::collections::BTreeSet;
 use machine::{Machine, Millis};
 use node_core::context::ServerContext;
 use node_telemetry::recorder::connections::ConnectionRecord;
+use node_telemetry::recorder::session_report::ReportRequest;
 use node_telemetry::recorder::sessions::SessionEvent;
 use proto::limits::{ENDING_ITEMS_MAX, PAGE_ROWS_MAX};
-use proto::{MemberId, Permissions, SessionId, ZnodePath};
+use proto::{MemberId, SessionId, ZnodePath};
 use serde::{Deserialize, Serialize};
 
-use super::{EndFilter, Timeline, verdict};
+use super::timeline::Timeline;
+use super::{ended, verdict};
+use crate::access::readable_stat;
 use crate::answer::{Answer, Block, Cell, Form, Link, Tone};
-use crate::inspect::Question;
-use crate::parameters::client_address;
-use crate::{Inquiry, Parameters, Rejection, Viewer, session_id};
-
-/// The number of ended sessions per page that get a cause and a user. Each costs a request to all
-/// members.
-const EXPLAINED_ROWS: usize = 30;
+use crate::inquiry::{Inquiry, Viewer};
+use crate::parameters::{Parameters, Rejection, client_address, session_id};
+use crate::question::{EndFilter, Question};
 
 /// The most ephemeral znodes to try as a session's label, because the replica is locked meanwhile.
 const LABEL_CANDIDATES_MAX: usize = 16;
@@ -130,8 +129,8 @@ pub(crate) fn list(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result
         }
 
         let before = parameters.zxid("after")?;
-        let ends = EndFilter { address, member, before, only_expiries, count: limit + 1, times: None }
-            .gather(inquiry);
+        let filter = EndFilter { address, member, before, only_expiries, count: limit + 1, times: None };
+        let ends = ended::gather(inquiry, &filter);
         answer.next = (ends.len() > limit).then(|| link.with("after", ends[limit - 1].at.zxid));
 
         add_ended_table(inquiry, &mut answer, &ends[..ends.len().min(limit)]);
@@ -188,16 +187,14 @@ fn controls(parameters: &Parameters, is_ended: bool, only_expiries: bool) -> (Ve
 
 /// Adds the table of ended sessions.
 fn add_ended_table(inquiry: &mut Inquiry<'_>, answer: &mut Answer, ends: &[SessionEvent]) {
+    let request = ReportRequest {
+        records_max: 4,
+        ..ReportRequest::new(ends.iter().map(|end| end.session).collect(), None)
+    };
+    let timelines = Timeline::gather_all(inquiry, &request);
     let ends = ends.iter().filter_map(|event| Some((event.at, event.session, event.end()?)));
-    let rows = ends.enumerate().map(|(place, (at, id, end))| {
-        let timeline = (place < EXPLAINED_ROWS).then(|| Timeline::gather(inquiry, id, None));
-        let cause = match &timeline {
-            Some(timeline) if end.is_expiry => Cell::text(verdict::judge(timeline).name()),
-            _ => Cell::Empty,
-        };
-        let last_connection = timeline.as_ref().and_then(|timeline| timeline.connections.last());
-        let user = last_connection.map(|(_, connection)| Cell::text(&connection.users));
-
+    let rows = ends.zip(&timelines).map(|((at, id, end), timeline)| {
+        let cause = if end.is_expiry { Cell::text(verdict::judge(timeline).name()) } else { Cell::Empty };
         let state = if end.is_expiry {
             Cell::State("expired", Tone::Warning)
         } else {
@@ -214,11 +211,23 @@ fn add_ended_table(inquiry: &mut Inquiry<'_>, answer: &mut Answer, ends: &[Sessi
             watches,
             ephemerals,
             cause,
-            user.into(),
+            Cell::text(timeline.users()),
+            inquiry.read(|machine| label(machine, inquiry.viewer, end.first_ephemerals.iter())),
         ]
     });
 
-    let columns = ["session", "state", "time", "address", "member", "watches", "ephemerals", "cause", "user"];
+    let columns = [
+        "session",
+        "state",
+        "time",
+        "address",
+        "member",
+        "watches",
+        "ephemerals",
+        "cause",
+        "user",
+        "ephemeral_path",
+    ];
     answer.add_table("sessions", &columns, rows.collect());
 }
 
@@ -234,13 +243,7 @@ fn add_live_table(inquiry: &mut Inquiry<'_>, answer: &mut Answer, ids: &[Session
             _ => Cell::State("unknown", Tone::Neutral),
         };
 
-        let items = machine.items_of_session(live.id);
-        let watches = machine.watch_count_of(live.id);
-        // `items` counts watches and ephemerals together. It is cheap to get, but capped at a
-        // limit.
-        let ephemerals =
-            if items < ENDING_ITEMS_MAX { items - watches } else { machine.ephemerals_of(live.id).count() };
-
+        let [watches, ephemerals] = item_counts(machine, live.id);
         vec![
             Cell::Session(live.id),
             state,
@@ -256,9 +259,7 @@ fn add_live_table(inquiry: &mut Inquiry<'_>, answer: &mut Answer, ids: &[Session
             open.expires_in(live.id).map(Cell::millis).into(),
             Cell::count(watches),
             Cell::count(ephemerals),
-            visible_ephemeral(machine, inquiry.viewer, live.id)
-                .map(|path| Cell::Path(path.to_string()))
-                .into(),
+            label(machine, inquiry.viewer, machine.ephemerals_from(live.id, "")),
         ]
     };
 
@@ -285,10 +286,20 @@ fn add_live_table(inquiry: &mut Inquiry<'_>, answer: &mut Answer, ids: &[Session
     );
 }
 
+/// The numbers of a live session's watches and ephemeral znodes.
+pub(super) fn item_counts(machine: &Machine, id: SessionId) -> [usize; 2] {
+    let watches = machine.watch_count_of(id);
+    // This counts both together. It is cheap to get, but capped at a limit.
+    let items = machine.items_of_session(id);
+    [watches, if items < ENDING_ITEMS_MAX { items - watches } else { machine.ephemerals_of(id).count() }]
+}
+
 /// One ephemeral znode of a session, which usually identifies its application. The viewer must be
-/// allowed to read the znode, and to list its parent.
-fn visible_ephemeral<'a>(machine: &'a Machine, viewer: &Viewer, session: SessionId) -> Option<&'a ZnodePath> {
-    let is_readable = |path: &str| machine.permits_all(path, viewer.as_identities(), Permissions::READ);
-    let mut candidates = machine.ephemerals_from(session, "").take(LABEL_CANDIDATES_MAX);
-    candidates.find(|path| is_readable(path) && path.parent().is_some_and(is_readable))
+/// allowed to list its parent, and to read the znode if it still exists.
+fn label<'a>(machine: &Machine, viewer: &Viewer, ephemerals: impl Iterator<Item = &'a ZnodePath>) -> Cell {
+    let is_readable = |path: &str| readable_stat(machine, viewer, path).is_some();
+    let is_visible = |path: &&ZnodePath| {
+        path.parent().is_some_and(is_readable) && (is_readable(path) || !machine.contains(path))
+    };
+    ephemerals.take(LABEL_CANDIDATES_MAX).find(is_visible).map(|path| Cell::Path(path.to_string())).into()
 }

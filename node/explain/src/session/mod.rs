@@ -4,14 +4,13 @@
 //! [`wording`] turns the verdict into text. [`stale`] finds clients that have not set their watches
 //! again after an expiry.
 
-mod ended;
+pub(super) mod ended;
 mod list;
 mod stale;
 pub(super) mod timeline;
 pub(super) mod verdict;
 mod wording;
 
-pub(super) use ended::EndFilter;
 pub(super) use list::{OpenConnections, list};
 use machine::{ChangeKind, Millis};
 use node_telemetry::recorder::Moment;
@@ -20,41 +19,51 @@ use node_telemetry::recorder::sessions::{KnownWatch, SessionEnd};
 use proto::limits::{PAGE_ROWS, PAGE_ROWS_MAX};
 use proto::{EventKind, SessionId};
 pub(super) use stale::{STALE_CLIENT_ADVICE, find_stale_clients, stale_clients, still_stale, successors};
-pub(super) use timeline::{Timeline, report_context, report_session};
+pub(super) use timeline::{Timeline, report_sessions};
 pub(super) use wording::describe_timeline;
 
-use super::Inquiry;
-use super::answer::{Answer, Block, Cell, Evidence, Link, format, watch_name};
-use super::tree::search_history;
+use crate::answer::{Answer, Block, Cell, Evidence, Link, format, watch_name};
+use crate::history::search_history;
+use crate::inquiry::Inquiry;
+use crate::question::EndFilter;
 
 /// Sessions that end within this many milliseconds of each other probably share a cause.
 const SAME_TIME: Millis = 10_000;
 
 /// Answers `corral explain session`.
 pub(super) fn explain(inquiry: &mut Inquiry<'_>, id: SessionId) -> Answer {
-    let timeline = Timeline::gather(inquiry, id, None);
+    let timeline = Timeline::gather(inquiry, id);
     let mut answer = Answer::new(format!("Session {id}"), &["explain", "session", &id.to_string()]);
     let mut conclusion =
         wording::describe(&timeline, &verdict::judge(&timeline)).because(describe_timeline(&timeline));
 
-    let (watches, ephemerals) = match timeline.end() {
+    let (watches, ephemerals, totals) = match timeline.end() {
         Some((at, end)) => {
             if end.is_expiry {
                 conclusion = conclusion
                     .because(other_expiries(inquiry, at, end))
                     .because(successors(inquiry, at, end, None));
             }
-            (end.first_watches.clone(), end.first_ephemerals.clone())
+            (end.first_watches.clone(), end.first_ephemerals.clone(), [end.watches, end.ephemerals])
         }
         None => inquiry.read(|machine| {
             let watches = machine
                 .watches_of(id, None)
                 .take(PAGE_ROWS)
                 .map(|(path, watch)| KnownWatch::new(path, watch));
-            (watches.collect(), Vec::from_iter(machine.ephemerals_of(id).take(PAGE_ROWS).cloned()))
+            let ephemerals = machine.ephemerals_of(id).take(PAGE_ROWS).cloned();
+            (watches.collect(), ephemerals.collect(), list::item_counts(machine, id))
         }),
     };
-    inquiry.is_partial |= watches.len().max(ephemerals.len()) == PAGE_ROWS;
+    inquiry.note_cut(watches.len(), totals[0], "watches");
+    inquiry.note_cut(ephemerals.len(), totals[1], "ephemeral znodes");
+    let last_attachment =
+        timeline.live.as_ref().map(|live| live.attachment).or(timeline.end().map(|(_, end)| end.attachment));
+    inquiry.note_cut(
+        timeline.attaches().count(),
+        last_attachment.map_or(0, |last| last.get() as usize),
+        "connections",
+    );
     answer.conclusion = Some(conclusion);
 
     if inquiry.viewer.is_writer && timeline.live.is_some() {
@@ -116,8 +125,8 @@ fn add_last_events(inquiry: &Inquiry<'_>, answer: &mut Answer, timeline: &Timeli
 /// Counts the other sessions that expired at about the same time.
 fn other_expiries(inquiry: &mut Inquiry<'_>, at: Moment, end: &SessionEnd) -> Option<Evidence> {
     let times = Some(at.time - SAME_TIME..=at.time + SAME_TIME);
-    let found = EndFilter { times, only_expiries: true, count: PAGE_ROWS_MAX, ..EndFilter::default() }
-        .gather(inquiry);
+    let filter = EndFilter { times, only_expiries: true, count: PAGE_ROWS_MAX, ..EndFilter::default() };
+    let found = ended::gather(inquiry, &filter);
     let near: Vec<_> =
         found.iter().filter(|event| event.at.zxid != at.zxid).filter_map(|event| event.end()).collect();
 

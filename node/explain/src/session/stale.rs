@@ -25,14 +25,14 @@ use node_telemetry::recorder::Moment;
 use node_telemetry::recorder::archive::{Record, StaleClient};
 use node_telemetry::recorder::sessions::{KnownWatch, SessionEnd, SessionEvent};
 use proto::limits::{ITEMS_PER_LOCK_MAX, STALE_CLIENT_DELAY};
-use proto::path::ancestors;
+use proto::path::{ancestors, sequence_number};
 use proto::{SessionId, ZnodePath, Zxid};
 
-use super::{OpenConnections, Timeline};
-use crate::Inquiry;
+use super::list::OpenConnections;
+use super::timeline::Timeline;
 use crate::answer::{Evidence, format};
-use crate::inspect::Question;
-use crate::tree::sequence_number;
+use crate::inquiry::Inquiry;
+use crate::question::Question;
 
 /// What to do about a stale client.
 pub(crate) const STALE_CLIENT_ADVICE: &str =
@@ -101,19 +101,16 @@ pub(crate) fn stale_clients(inquiry: &mut Inquiry<'_>, count: usize) -> Vec<Evid
         Some(Evidence::inferred(event.at.time, text).about(id))
     };
 
-    suspects(inquiry)
-        .into_values()
-        .rev()
-        .filter(|(event, _)| has_returned(inquiry, event))
-        .filter_map(describe)
-        .take(count)
-        .collect()
+    let answers = inquiry.gather::<Vec<(SessionEvent, ZnodePath)>>(&Question::StaleClients);
+    let suspects = BTreeMap::from_iter(answers.into_values().flatten().map(|found| (found.0.at.zxid, found)));
+    let returned = suspects.into_values().rev().filter(|(event, _)| has_returned(inquiry, event));
+    returned.filter_map(describe).take(count).collect()
 }
 
 /// Evidence about the live sessions opened from the same address since a session ended. It says
 /// whether they watch `path` or, without a path, what the ended session watched.
 pub(crate) fn successors(
-    inquiry: &mut Inquiry<'_>,
+    inquiry: &Inquiry<'_>,
     at: Moment,
     end: &SessionEnd,
     path: Option<&ZnodePath>,
@@ -137,16 +134,7 @@ pub(crate) fn successors(
     let watches = if later.len() > SESSIONS_MAX {
         String::new()
     } else if let Some(path) = inquiry.read(first_unwatched) {
-        let is_same_client =
-            suspects(inquiry).get(&at.zxid).is_some_and(|(event, _)| has_returned(inquiry, event));
-        if is_same_client {
-            format!(" None of them watches {path}, so the client probably keeps stale data.")
-        } else {
-            format!(
-                " None of them watches {path}. If one is the same \
-                 client and needs that znode, it may keep stale data."
-            )
-        }
+        format!(" None of them watches {path}. If one is the same client, it may keep stale data.")
     } else {
         path.map(|path| format!(" One of them watches {path}.")).unwrap_or_default()
     };
@@ -195,12 +183,6 @@ fn is_deleted_since(context: &ServerContext, watch: &KnownWatch, zxid: Zxid) -> 
     }
 }
 
-/// The answers of all members to [`still_stale`], by the zxid of the expiry.
-fn suspects(inquiry: &mut Inquiry<'_>) -> BTreeMap<Zxid, (SessionEvent, ZnodePath)> {
-    let answers = inquiry.gather::<Vec<(SessionEvent, ZnodePath)>>(&Question::StaleClients);
-    answers.into_values().flatten().map(|suspect| (suspect.0.at.zxid, suspect)).collect()
-}
-
 /// Whether a connected session has the same address, timeout and login as an expired one. Only the
 /// member that holds a connection knows its login.
 fn has_returned(inquiry: &mut Inquiry<'_>, event: &SessionEvent) -> bool {
@@ -208,7 +190,7 @@ fn has_returned(inquiry: &mut Inquiry<'_>, event: &SessionEvent) -> bool {
     let mut later = later_sessions(inquiry, event.at, end);
     later.retain(|id| inquiry.read(|machine| is_bare_successor(machine, *id, end)));
 
-    let timeline = Timeline::gather(inquiry, event.session, None);
+    let timeline = Timeline::gather(inquiry, event.session);
     let open = OpenConnections::gather(inquiry, later.clone(), None);
     let mut logins = later.iter().filter_map(|id| open.of_session(*id)).map(|connection| &connection.users);
     // If the old connection's record was lost with its member, only a client without a login is

@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use machine::{Machine, Millis};
 use node_core::context::ServerContext;
 use node_telemetry::recorder::Moment;
-use node_telemetry::recorder::connections::{ConnectionRecord, Notice};
-use node_telemetry::recorder::session_report::{ReportContext, SessionReport};
+use node_telemetry::recorder::connections::{ConnectionRecord, FailedWatch, Notice};
+use node_telemetry::recorder::session_report::{ReportRequest, SessionReport};
 use node_telemetry::recorder::sessions::{Attach, SessionEnd, SessionEvent, WatchRequest};
-use proto::limits::SESSION_REPORT_RECORDS_MAX;
-use proto::{Attachment, MemberId, SessionId, ZnodePath, Zxid};
+use proto::limits::SESSIONS_PER_QUESTION_MAX;
+use proto::{Attachment, MemberId, SessionId, Zxid};
 
-use crate::Inquiry;
-use crate::inspect::Question;
+use crate::inquiry::Inquiry;
+use crate::question::Question;
 
 /// A live session in the replicated state.
 #[derive(Clone, Debug)]
@@ -62,24 +62,23 @@ pub(crate) struct Timeline {
     pub(crate) reports: Vec<(MemberId, SessionReport)>,
 }
 
-/// This member's report about a session.
-pub(crate) fn report_session(
-    context: &ServerContext,
-    id: SessionId,
-    path: Option<&ZnodePath>,
-) -> SessionReport {
-    let report_context = report_context(context);
-    let open = context.stats.open_records(|record| record.session == id, SESSION_REPORT_RECORDS_MAX);
-    let deadline =
-        context.consensus.session_deadlines().into_iter().flatten().find(|(_, other)| *other == id);
-    let expires_in = deadline.map(|(left, _)| left.as_millis() as Millis);
-    SessionReport { expires_in, ..context.recorder.report_session(id, path, open, report_context) }
-}
+/// This member's reports about sessions.
+pub(crate) fn report_sessions(context: &ServerContext, request: &ReportRequest) -> Vec<SessionReport> {
+    let report_context = context.report_context();
+    let wanted = BTreeSet::from_iter(&request.sessions);
+    let open = context.stats.open_records(|record| wanted.contains(&record.session), usize::MAX);
+    let mut reports = context.recorder.report_sessions(request, open, report_context);
 
-/// The context for a session report that this member makes now.
-pub(crate) fn report_context(context: &ServerContext) -> ReportContext {
-    let applied = context.consensus.read(Moment::of);
-    ReportContext { boot: context.config.consensus.boot, applied, now: consensus::wall() }
+    // A question about a path needs no deadlines, and may be about thousands of sessions.
+    if request.path.is_none() {
+        let deadlines = context.consensus.session_deadlines().into_iter().flatten();
+        let deadlines = deadlines.filter(|(_, id)| wanted.contains(id));
+        let deadlines = BTreeMap::from_iter(deadlines.map(|(left, id)| (id, left.as_millis() as Millis)));
+        for (id, report) in request.sessions.iter().zip(&mut reports) {
+            report.expires_in = deadlines.get(id).copied();
+        }
+    }
+    reports
 }
 
 impl LiveSession {
@@ -96,17 +95,32 @@ impl LiveSession {
 }
 
 impl Timeline {
-    /// Requests a session report from every member, and merges the reports.
-    pub(crate) fn gather(inquiry: &mut Inquiry<'_>, id: SessionId, path: Option<&ZnodePath>) -> Self {
-        let (live, now) = inquiry.read(|machine| (LiveSession::of(machine, id), Moment::of(machine)));
-        let session_reports = inquiry.gather(&Question::Session { id, path: path.cloned() });
-        Self::join(
-            id,
-            live,
-            inquiry.is_current.then_some(now),
-            inquiry.members().into_keys().collect(),
-            session_reports,
-        )
+    /// Requests reports about a session from every member, and merges them.
+    pub(crate) fn gather(inquiry: &mut Inquiry<'_>, id: SessionId) -> Self {
+        Self::gather_all(inquiry, &ReportRequest::new(vec![id], None)).swap_remove(0)
+    }
+
+    /// Like [`Self::gather`], for each session of the request.
+    pub(crate) fn gather_all(inquiry: &mut Inquiry<'_>, request: &ReportRequest) -> Vec<Self> {
+        let members: BTreeSet<_> = inquiry.members().into_keys().collect();
+        let mut timelines = Vec::new();
+        for ids in request.sessions.chunks(SESSIONS_PER_QUESTION_MAX) {
+            let (lives, now) = inquiry.read(|machine| {
+                (Vec::from_iter(ids.iter().map(|id| LiveSession::of(machine, *id))), Moment::of(machine))
+            });
+            let part = ReportRequest { sessions: ids.to_vec(), path: request.path.clone(), ..*request };
+            let replies = inquiry.gather::<Vec<SessionReport>>(&Question::Sessions(part));
+
+            let mut replies =
+                Vec::from_iter(replies.into_iter().map(|(id, reports)| (id, reports.into_iter())));
+            for (id, live) in ids.iter().zip(lives) {
+                let reports =
+                    replies.iter_mut().filter_map(|(member, reports)| Some((*member, reports.next()?)));
+                let now = inquiry.is_current.then_some(now);
+                timelines.push(Self::join(*id, live, now, members.clone(), reports.collect()));
+            }
+        }
+        timelines
     }
 
     /// Merges session reports. `live` was read from the state at `now`, and `now` is `None` if that
@@ -187,6 +201,25 @@ impl Timeline {
     /// The end of the session, if it is recorded.
     pub(crate) fn end(&self) -> Option<(Moment, &SessionEnd)> {
         self.events.iter().find_map(|event| Some((event.at, event.end()?)))
+    }
+
+    /// The client's last address, unless the session is forgotten.
+    pub(crate) fn address(&self) -> Option<&str> {
+        self.live.as_ref().map(|live| &*live.address).or(self.end().map(|(_, end)| &*end.address))
+    }
+
+    /// The names under which the client last logged in, as far as they are recorded.
+    pub(crate) fn users(&self) -> &str {
+        let mut users = self.connections.iter().map(|(_, connection)| &*connection.users);
+        users.rfind(|users| !users.is_empty()).unwrap_or_default()
+    }
+
+    /// The last read of the queried path that failed to set a watch.
+    pub(crate) fn failed_watch(&self) -> Option<&FailedWatch> {
+        self.reports
+            .iter()
+            .filter_map(|(_, report)| report.failed_watch.as_ref())
+            .max_by_key(|read| read.time)
     }
 
     /// When the session was opened, if that is recorded.

@@ -4,7 +4,7 @@
 //! added with `advise`.
 use machine::Millis;
 use node_telemetry::recorder::Moment;
-use node_telemetry::recorder::connections::NoticeKind;
+use node_telemetry::recorder::connections::{DisconnectCause, NoticeKind, WatchListing};
 use node_telemetry::recorder::sessions::{Attach, SessionEnd, SessionEvent, SessionEventKind};
 
 use super::timeline::{LiveSession, Timeline};
@@ -52,7 +52,7 @@ pub(super) fn describe(timeline: &Timeline, verdict: &SessionVerdict<'_>) -> Con
             let time = format::time(at.time);
             let timeout = format::millis(end.timeout_ms.into());
             let (reason, advice) = describe_cause(end, cause);
-            let text =
+            let mut text =
                 format!("The session expired at {time} with a timeout of {timeout}, because {reason}.");
             let refusal = match cause {
                 Cause::Refused(member, refused) => {
@@ -64,6 +64,11 @@ pub(super) fn describe(timeline: &Timeline, verdict: &SessionVerdict<'_>) -> Con
                 }
                 _ => None,
             };
+            let last = timeline.connection(end.attachment).and_then(|(_, record)| record.end.as_ref());
+            let has_left = last.is_some_and(|end| end.cause == DisconnectCause::Client);
+            if has_left && matches!(cause, Cause::MemberFailed(_)) {
+                text += " The client had closed its connection, so its process may have ended anyway.";
+            }
             conclusion(Tone::Warning, text).because(refusal).advise(advice)
         }
         SessionVerdict::Expired(at, end, Err(doubt)) => describe_doubt(timeline, *at, end, *doubt),
@@ -100,8 +105,8 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
         Cause::MemberFailed(Outage::Leaderless(millis)) => failed("had not reached the leader", millis),
         Cause::MemberFailed(Outage::Restarted) => (
             format!("its member {member} had restarted, and its client did not return in time"),
-            "The client may have ended before the restart, which has erased \
-             that record. Otherwise give it the addresses of all members.",
+            "The client may have ended before the restart. \
+             Otherwise give it the addresses of all members.",
         ),
         Cause::MemberFailed(Outage::Unreported) => (
             format!("its client was active, but member {member} did not report that to the leader"),
@@ -119,7 +124,12 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
              or let the client have fewer large requests in flight.",
         ),
         Cause::Refused(_, refused) => {
-            (format!("members refused connections from its address ({})", refused.reason), OTHER_MEMBERS)
+            let reason = format!(
+                "its client disconnected and did not return in time, while members refused connections \
+                 from its address ({})",
+                refused.reason
+            );
+            (reason, "The refused connections may have been another program's. Otherwise remove their cause.")
         }
         Cause::ClosedByMember(closed) => (
             format!(
@@ -224,8 +234,13 @@ fn describe_event(timeline: &Timeline, SessionEvent { at, kind, .. }: &SessionEv
             if attachment.get() == 1 {
                 format!("The session was opened on member {member} from {from}{users}.")
             } else {
+                let listing = match record.map(|connection| connection.listing) {
+                    Some(WatchListing::Missing) => " It listed none of its watches.",
+                    Some(WatchListing::Shortened(_)) => " It listed only some of its watches.",
+                    Some(WatchListing::Complete) | None => "",
+                };
                 format!(
-                    "The client reconnected to member {member} from {from}{users}, having seen zxid {seen}."
+                    "The client reconnected to member {member} from {from}{users}, having seen zxid {seen}.{listing}"
                 )
             }
         }

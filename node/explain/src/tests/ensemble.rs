@@ -17,10 +17,10 @@ use machine::{
 };
 use node_telemetry::recorder::connections::{
     ConnectionRecord, Disconnect, DisconnectCause, Notice, NoticeKind, RefusedConnection, SentEvent,
-    path_hash,
+    WatchListing, path_hash,
 };
 use node_telemetry::recorder::series::{MemberEvent, MemberEventKind, Second};
-use node_telemetry::recorder::session_report::ReportContext;
+use node_telemetry::recorder::session_report::{ReportContext, ReportRequest};
 use node_telemetry::recorder::{Moment, Recorder};
 use proto::request::{Create, Write};
 use proto::{
@@ -28,9 +28,9 @@ use proto::{
     Zxid,
 };
 
+use crate::history::KnownAuthors;
 use crate::session::Timeline;
 use crate::session::timeline::LiveSession;
-use crate::tree::KnownAuthors;
 
 /// The paths that the session watches, and that another session changes.
 pub(super) const PATHS: [&str; 3] = ["/a", "/a/b", "/a/b/c"];
@@ -46,6 +46,8 @@ pub(super) struct Losses {
     history: HistoryLimits,
     /// The number of events that a connection's record keeps.
     events_kept: usize,
+    /// The number of records of each kind that a member reports.
+    records_max: usize,
     /// The members that restart at the end, each with whether its archive survives.
     restarts: Vec<(usize, bool)>,
     /// The members that do not answer.
@@ -61,6 +63,8 @@ pub(super) struct Event {
     pub(super) zxid: Zxid,
     kind: EventKind,
     is_readable: bool,
+    /// Whether it has fired a recursive watch at its parent or above.
+    is_of_recursive_watch: bool,
 }
 
 /// Three members and one observed session, with the ground truth about what happened.
@@ -81,6 +85,7 @@ pub(super) struct ModelEnsemble {
     members: BTreeMap<usize, (Recorder, u64)>,
     recorder_bytes: [usize; 3],
     events_kept: usize,
+    records_max: usize,
     /// The members' position in the log. `machine` may end up behind it, to simulate lag.
     applied: Moment,
     /// The session that changes znodes, and the sequence number of its last write.
@@ -97,6 +102,8 @@ pub(super) struct ModelEnsemble {
     connection: Option<(usize, ConnectionRecord)>,
     /// The watches that the client has.
     watches: Vec<(ZnodePath, WatchKind)>,
+    /// The watches that the client has neither listed nor set on its present connection.
+    unlisted: Vec<(ZnodePath, WatchKind)>,
     /// The path of a data watch that was lost with its member.
     unreplicated: Option<&'static str>,
     /// The events that fired a watch while the client was disconnected.
@@ -113,6 +120,7 @@ impl Losses {
             recorder_bytes: [8 << 20; 3],
             history: HistoryLimits::default(),
             events_kept: usize::MAX,
+            records_max: usize::MAX,
             restarts: vec![],
             silent: vec![],
             lag: 0,
@@ -138,6 +146,7 @@ impl Losses {
                 .collect(),
             silent: (0..3).filter(|_| random.u8(..6) == 0).collect(),
             lag: if random.u8(..8) == 0 { random.usize(1..20) } else { 0 },
+            records_max: random.choice([3, usize::MAX]).unwrap(),
         }
     }
 }
@@ -167,22 +176,23 @@ impl ModelEnsemble {
     }
 
     pub(super) fn was_sent(&self, path: &ZnodePath, zxid: Zxid) -> bool {
-        self.sent.iter().any(|event| event.path == *path && event.zxid == zxid)
+        // A recursive watch reports a created or deleted child under the child's own path.
+        self.sent.iter().any(|event| {
+            event.zxid == zxid
+                && (event.path == *path || (event.is_of_recursive_watch && event.path.parent() == Some(path)))
+        })
     }
 
     pub(super) fn timeline(&self, path: Option<&ZnodePath>) -> Timeline {
         let session_reports = self.members.iter().map(|(member, (recorder, boot))| {
             let open = self.connection.iter().filter(|(at, _)| at == member && recorder.is_on());
             let report_context = ReportContext { boot: *boot, applied: self.applied, now: self.now };
-            (
-                id_of(*member),
-                recorder.report_session(
-                    self.session,
-                    path,
-                    open.map(|(_, record)| record.clone()).collect(),
-                    report_context,
-                ),
-            )
+            let request = ReportRequest {
+                records_max: self.records_max,
+                ..ReportRequest::new(vec![self.session], path.cloned())
+            };
+            let open = open.map(|(_, record)| record.clone()).collect();
+            (id_of(*member), recorder.report_sessions(&request, open, report_context).remove(0))
         });
 
         let live = LiveSession::of(&self.machine, self.session);
@@ -208,6 +218,7 @@ impl ModelEnsemble {
             members: BTreeMap::new(),
             recorder_bytes: losses.recorder_bytes,
             events_kept: losses.events_kept,
+            records_max: losses.records_max,
             applied: Moment::default(),
             writer: (SessionId::NONE, 0),
             session: SessionId::NONE,
@@ -216,6 +227,7 @@ impl ModelEnsemble {
             seen: Zxid::ZERO,
             connection: None,
             watches: Vec::new(),
+            unlisted: Vec::new(),
             unreplicated: None,
             missed: Vec::new(),
             withheld: None,
@@ -238,6 +250,18 @@ impl ModelEnsemble {
         recorder.set_silent_members((member == 0).then(Default::default).as_ref(), self.now);
         let boot = self.members.get(&member).map_or(0, |(_, boot)| boot + 1);
         self.members.insert(member, (recorder, boot));
+    }
+
+    /// Stops each member that has no connection cleanly, and starts it again.
+    pub(super) fn restart_idle_members(&mut self) {
+        let serving = self.connection.as_ref().map(|(member, _)| *member);
+        for (_, (recorder, boot)) in self.members.iter_mut().filter(|(member, _)| Some(**member) != serving) {
+            let new = Recorder::new(8 << 20, self.now);
+            new.restore(recorder.take_records(&self.machine, *boot), &self.machine);
+            let archived = recorder.archive.search(usize::MAX, |record| Some(record.clone()));
+            new.archive.settle(archived.into_iter().rev().collect(), self.now);
+            (*recorder, *boot) = (new, *boot + 1);
+        }
     }
 
     /// Applies the losses at the end of a run.
@@ -340,6 +364,7 @@ impl ModelEnsemble {
             began: Some(self.now),
             last_packet: self.now,
             is_caught_up: true,
+            listing: WatchListing::Complete,
             events: Default::default(),
             unsent_events: 0,
             dropped_until: Zxid::ZERO,
@@ -357,8 +382,13 @@ impl ModelEnsemble {
         self.note(format_args!("disconnects: {cause:?}"));
         let (member, mut record) = self.connection.take().unwrap();
         record.last_packet = self.now - silence;
-        record.end =
-            Some(Disconnect { time: self.now, cause, reason: String::new(), has_unread_bytes: false });
+        record.end = Some(Disconnect {
+            time: self.now,
+            cause,
+            reason: String::new(),
+            has_unread_bytes: false,
+            has_replicated_watches: true,
+        });
 
         self.members[&member].0.connection_ended(record);
         self.seen = self.applied.zxid;
@@ -386,19 +416,26 @@ impl ModelEnsemble {
             self.attach(member);
             self.attachment = self.attachment.next();
             self.connect(member);
+            let sends_no_list = self.unreplicated.is_none() && self.random.u8(..4) == 0;
             self.list_lost_watch();
 
             // Some clients do not list their persistent watches again.
             let given_up = self.watches.iter().position(|(_, kind)| *kind == WatchKind::Persistent);
-            if let Some(place) = given_up.filter(|_| self.random.bool()) {
+            if let Some(place) = given_up.filter(|_| !sends_no_list && self.random.bool()) {
                 let (path, kind) = self.watches.remove(place);
                 self.missed.retain(|(event, of)| (&event.path, *of) != (&path, kind));
                 self.update_watch(path, kind, false, self.seen);
             }
 
-            for (event, _) in
-                std::mem::take(&mut self.missed).into_iter().filter(|(event, _)| event.is_readable)
-            {
+            // Other clients list nothing at all.
+            self.unlisted.clear();
+            if sends_no_list {
+                let fired = self.missed.iter().map(|(event, kind)| (event.path.clone(), *kind));
+                self.unlisted = self.watches.iter().cloned().chain(fired).collect();
+                self.connection.as_mut().unwrap().1.listing = WatchListing::Missing;
+            }
+
+            for (event, _) in std::mem::take(&mut self.missed) {
                 self.send(event, true);
             }
 
@@ -480,6 +517,7 @@ impl ModelEnsemble {
         self.note(format_args!("{kind:?} watch at {path}: {is_set}"));
         self.updates += 1;
         self.withheld = None;
+        self.unlisted.retain(|watch| *watch != (path.clone(), kind));
 
         let session = self.session;
         let attachment = self.attachment;
@@ -528,6 +566,7 @@ impl ModelEnsemble {
                 zxid,
                 kind: change.kind.event(),
                 is_readable: is_readable(&change.acl),
+                is_of_recursive_watch: false,
             };
             self.trigger(own);
             if change.kind != ChangeKind::DataChanged {
@@ -537,13 +576,18 @@ impl ModelEnsemble {
                     zxid,
                     kind: EventKind::ChildrenChanged,
                     is_readable: is_readable(&change.parent_acl),
+                    is_of_recursive_watch: false,
                 });
             }
         }
     }
 
     /// Fires the session's watches for an event, and sends, withholds or defers it.
-    fn trigger(&mut self, event: Event) {
+    fn trigger(&mut self, mut event: Event) {
+        let is_above = |path: &ZnodePath| event.path != *path && event.path.starts_with(path.as_str());
+        event.is_of_recursive_watch =
+            self.watches.iter().any(|(path, kind)| *kind == WatchKind::Recursive && is_above(path));
+
         let is_own = event.kind != EventKind::ChildrenChanged;
         let fires = |(path, kind): &(ZnodePath, WatchKind)| match kind {
             WatchKind::Recursive => is_own && event.path.starts_with(path.as_str()),
@@ -561,29 +605,37 @@ impl ModelEnsemble {
         match &self.connection {
             None => self.missed.extend(fired.into_iter().map(|kind| (event.clone(), kind))),
             Some(_) if fired.is_empty() => {}
-            Some(_) if event.is_readable => self.send(event, false),
-            Some((member, _)) => {
-                self.withheld = fired.contains(&WatchKind::Data).then(|| event.clone());
-                let kind = NoticeKind::Withheld { zxid: event.zxid, path_hash: path_hash(&event.path) };
-                self.members[member].0.connections().notices.push(Notice {
-                    time: self.now,
-                    session: self.session,
-                    kind,
-                });
+            Some(_) => {
+                if !event.is_readable {
+                    self.withheld = fired.contains(&WatchKind::Data).then(|| event.clone());
+                }
+                self.send(event, false);
             }
         }
     }
 
+    /// Sends an event, or withholds it.
     fn send(&mut self, event: Event, is_missed: bool) {
         let (member, record) = self.connection.as_mut().unwrap();
+        if !event.is_readable {
+            let kind = NoticeKind::Withheld { zxid: event.zxid, path_hash: path_hash(&event.path) };
+            let notice = Notice { time: self.now, session: self.session, kind };
+            return self.members[member].0.connections().notices.push(notice);
+        }
+
+        let reports = |(path, kind): &(ZnodePath, WatchKind)| {
+            kind.covers(path, &event.path) && kind.reports(event.kind)
+        };
         let sent = SentEvent {
             time: self.now,
             zxid: event.zxid,
             path_hash: path_hash(&event.path),
             kind: event.kind,
             is_missed,
+            is_unlisted: self.unlisted.iter().any(reports),
         };
 
+        self.unlisted.retain(|watch| !reports(watch) || !watch.1.is_one_shot());
         self.members[member].0.event_encoded(record, sent);
         record.unsent_events = 0;
         record.keep_last_events(self.events_kept);

@@ -70,6 +70,8 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
         let losses = Losses::random(seed);
         let whole = ModelEnsemble::run(seed, &Losses::none());
         let partial = ModelEnsemble::run(seed, &losses);
+        let mut restarted = ModelEnsemble::run(seed, &Losses::none());
+        restarted.restart_idle_members();
 
         let paths = PATHS.map(|path| ZnodePath::parse(path).unwrap());
         let events = whole.events.iter().map(|event| Question::Event(event.path.clone(), Some(event.zxid)));
@@ -80,6 +82,12 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
         for question in events.chain(last).chain([Question::Session]) {
             let verdict = ask(&whole, &question);
             let with_losses = ask(&partial, &question);
+            assert_eq!(
+                ask(&restarted, &question),
+                verdict,
+                "after a clean restart: seed {seed}, {question:?}"
+            );
+
             // Compare the verdict of the run without losses with the ground truth.
             let is_true = match &question {
                 _ if verdict == "unknown" => true,
@@ -90,7 +98,9 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
                 {
                     true
                 }
-                Question::Event(path, Some(zxid)) => (verdict == "sent") == whole.was_sent(path, *zxid),
+                Question::Event(path, Some(zxid)) => {
+                    ["sent", "probably_discarded"].contains(&verdict) == whole.was_sent(path, *zxid)
+                }
                 Question::Event(..) => true,
                 Question::Session => verdict == whole.fate,
                 Question::Znode(path) => (verdict == "deleted") != whole.machine.contains(path),
@@ -119,7 +129,7 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
     println!("{seen:?}");
 
     // Rules that always answer "unknown" would pass the checks above.
-    let all = "sent withheld waiting session_ended no_watch watch_too_late watch_used_up \
+    let all = "sent probably_discarded withheld waiting session_ended no_watch watch_too_late watch_used_up \
                watch_removed wrong_watch nothing_changed connected disconnected closed \
                ended_by_operator silent member_failed refused closed_by_member returned_too_late \
                never_returned created changed deleted";

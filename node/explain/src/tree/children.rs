@@ -1,10 +1,11 @@
 //! Lists the children of a znode, a page at a time.
 use proto::{SessionId, Stat, ZnodePath};
 
-use super::walk::readable_stat;
-use super::{require_readable, summary};
+use super::walk::summary;
+use crate::access::{readable_stat, require_readable};
 use crate::answer::{Answer, Block, Cell, Form, Link, Panel, Table};
-use crate::{Inquiry, Parameters, Rejection};
+use crate::inquiry::Inquiry;
+use crate::parameters::{Parameters, Rejection};
 
 /// A list with more children than this gets controls for filtering and reversing it.
 const SHORT_LIST_MAX: usize = 10;

@@ -4,7 +4,7 @@ use std::io::Read as _;
 use proto::limits::{DATA_SHOWN_BYTES, UNPACKED_BYTES_MAX};
 
 use crate::answer::{Block, Cell, Form, Link, Panel, format};
-use crate::{Parameters, Rejection};
+use crate::parameters::{Parameters, Rejection};
 
 /// The deepest level of JSON that is indented. Without a limit, the output could grow quadratically
 /// with the nesting.

@@ -14,8 +14,9 @@ use machine::{Extent, NearLimit, ZNODE_BYTES};
 use proto::path::{ancestors, is_within};
 use proto::{ZnodePath, Zxid};
 
-use crate::Inquiry;
 use crate::answer::{Cell, Evidence};
+use crate::history::is_below;
+use crate::inquiry::Inquiry;
 
 /// The number of znodes sampled to represent the whole tree. Reading them holds the replica's lock
 /// for a few milliseconds.
@@ -74,7 +75,7 @@ pub(crate) fn grown_subtree(inquiry: &Inquiry<'_>) -> Option<Evidence> {
     let root = subtree_with_most_growth(&sample)?;
 
     let extrapolate = |in_sample: u64| in_sample * stats.znodes as u64 / sample.len() as u64;
-    let in_subtree = || sample.iter().filter(|znode| super::changes::is_below(&znode.path, root));
+    let in_subtree = || sample.iter().filter(|znode| is_below(&znode.path, root));
     let znodes = extrapolate(in_subtree().count() as u64);
     let data = extrapolate(in_subtree().map(|znode| znode.data_bytes).sum());
     let memory = extrapolate(in_subtree().map(SampledZnode::memory).sum());

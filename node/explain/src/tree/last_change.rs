@@ -12,10 +12,12 @@ use machine::{ChangeKind, FoundChange, Machine, Millis};
 use node_telemetry::recorder::authors::Author;
 use proto::{Stat, ZnodePath, Zxid};
 
-use super::changes::{KnownAuthors, add_changes, describe_author, is_below, search_history};
+use super::changes::add_changes;
+use crate::access::require_readable;
 use crate::answer::{Answer, Conclusion, Evidence, Tone, format};
-use crate::inquiry::Replica;
-use crate::{Inquiry, Parameters, Rejection};
+use crate::history::{KnownAuthors, describe_author, is_below, search_history};
+use crate::inquiry::{Inquiry, Replica};
+use crate::parameters::{Parameters, Rejection};
 
 const AUDIT_LOG: &str = "The audit log keeps the authors of all writes, if `audit.enable` is set.";
 
@@ -67,8 +69,10 @@ pub(crate) fn explain_znode(
         let facts = ZnodeFacts::find(inquiry, path, inquiry.is_current);
         let known = KnownAuthors::gather(inquiry, facts.zxids(), Some(path.clone()));
         let conclusion = describe(path, &facts, &known, judge(&facts, &known));
-        let shows_children =
-            facts.stat.is_some() && inquiry.is_current && super::require_readable(inquiry, path).is_ok();
+        let shows_children = facts.stat.is_some()
+            && inquiry.is_current
+            && inquiry.viewer.is_operator
+            && require_readable(inquiry, path).is_ok();
         answer.conclusion = Some(if shows_children {
             with_deletion_below(conclusion, path, &facts, &known)
         } else {

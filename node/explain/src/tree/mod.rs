@@ -16,21 +16,22 @@ pub(super) mod locks;
 mod outline;
 mod walk;
 
-pub(super) use changes::{KnownAuthors, describe_author, search_history, transaction};
+pub(super) use changes::transaction;
 use children::add_children;
 pub(super) use last_change::explain_znode;
-pub(super) use locks::{explain_lock, locks, next_holders, sequence_number, stuck_locks};
-use machine::WatchKind;
+pub(super) use locks::{explain_lock, locks, next_holders, stuck_locks};
 use node_telemetry::recorder::sessions::KnownWatch;
 pub(super) use outline::outline;
 use proto::limits::ITEMS_PER_LOCK_MAX;
-use proto::path::ancestors;
 use proto::request::Read;
-use proto::{Code, Permissions, Reply, SessionId, Stat, ZnodePath, Zxid};
-pub(super) use walk::walk;
+use proto::{Code, Reply, SessionId, Stat, ZnodePath, Zxid};
+pub(super) use walk::{summary, walk};
 
-use super::answer::{Answer, Block, Cell, Conclusion, Link, Tone, watch_name};
-use super::{Inquiry, Parameters, Rejection, session_id};
+use crate::access::{not_readable, require_readable};
+use crate::answer::{Answer, Block, Cell, Conclusion, Link, Tone, format, watch_name};
+use crate::event::{self, current_watches};
+use crate::inquiry::Inquiry;
+use crate::parameters::{Parameters, Rejection, session_id};
 
 /// The number of watchers and of changes shown on a znode's page.
 const SUMMARY_ROWS: &str = "10";
@@ -72,6 +73,7 @@ pub(super) fn znode(
     let to = |route: &str| Link::to(route).with("path", path);
     links.extend([
         ("Who changed it?".to_owned(), to("explain/znode")),
+        ("Who missed the change?".to_owned(), to("explain/event")),
         ("Who holds it?".to_owned(), to("explain/lock")),
         ("Changes below".to_owned(), to("changes").with("recursive", true)),
         ("Size of the subtree".to_owned(), to("usage")),
@@ -91,13 +93,18 @@ pub(super) fn znode(
 
     // The first few watchers and changes, with links to the full lists.
     let few = Parameters::of(&[("limit", SUMMARY_ROWS)]);
-    for name in ["watchers", "changes"] {
-        let mut part = part(inquiry, name, path, &few)?;
+    for (name, route) in [("watchers", "explain/event"), ("changes", "changes")] {
+        let mut part = if name == "watchers" {
+            event::overview(inquiry, path, &few)?
+        } else {
+            part(inquiry, name, path, &few)?
+        };
         if part.next.is_some() {
             part.mark_excerpts();
         }
+        answer.is_costly |= part.is_costly;
         answer.blocks.extend(part.blocks);
-        answer.blocks.extend(part.next.map(|_| Block::Links(vec![(format!("All {name}"), to(name))])));
+        answer.blocks.extend(part.next.map(|_| Block::Links(vec![(format!("All {name}"), to(route))])));
     }
     Ok(answer)
 }
@@ -151,30 +158,6 @@ pub(super) fn part(
     Ok(answer)
 }
 
-/// The watches that a change of the znode would fire, ordered by session: those at its path, and
-/// recursive ones at its ancestors. Returns at most `count`, starting at the session `first`.
-pub(super) fn watchers(
-    inquiry: &Inquiry<'_>,
-    path: &ZnodePath,
-    first: SessionId,
-    count: usize,
-) -> Vec<(SessionId, KnownWatch)> {
-    let mut found = Vec::new();
-    for watched in [path.as_str()].into_iter().chain(ancestors(path)).flat_map(ZnodePath::parse) {
-        inquiry.read(|machine| {
-            let all = machine.watchers_at(&watched, first);
-            let concerned = all.filter(|(_, watch)| {
-                watch.fired.is_none() && (watched == *path || watch.kind == WatchKind::Recursive)
-            });
-            found.extend(concerned.take(count).map(|(id, watch)| (id, KnownWatch::new(&watched, watch))));
-        });
-    }
-
-    found.sort_by_key(|(id, _)| *id);
-    found.truncate(count);
-    found
-}
-
 /// Adds a table of watchers, each with a link to the explanation of its events at `path`.
 pub(super) fn add_watcher_table(
     inquiry: &Inquiry<'_>,
@@ -213,7 +196,8 @@ fn add_watchers(
 
     // A page must not split the watches of one session, so read some extra. A session has only a
     // few watches between a znode and the root.
-    let mut found = watchers(inquiry, path, first, limit + ITEMS_PER_LOCK_MAX);
+    let mut found =
+        current_watches(inquiry, path, first, limit + ITEMS_PER_LOCK_MAX, |watch| watch.fired.is_none());
     if let Some(&(last, _)) = found.get(limit - 1)
         && found.last().is_some_and(|(id, _)| *id > last)
     {
@@ -225,15 +209,13 @@ fn add_watchers(
     Ok(())
 }
 
-/// The cells `children`, `data_bytes` and `mtime` of a znode, which are empty without its stat.
-pub(super) fn summary(stat: Option<Stat>) -> [Cell; 3] {
-    let Some(stat) = stat else { return [const { Cell::Empty }; 3] };
-    [Cell::count(stat.num_children), Cell::Bytes(stat.data_length as u64), Cell::Time(stat.mtime)]
-}
-
 /// Counts the readable znodes of a subtree, and their data.
 fn usage(inquiry: &mut Inquiry<'_>, root: &ZnodePath) -> Result<Conclusion, Rejection> {
     require_readable(inquiry, root)?;
+    if !inquiry.read(|machine| machine.contains(root)) {
+        return Err(Rejection::not_found(format!("{root} does not exist.")));
+    }
+
     let mut znodes = 1;
     let mut bytes = inquiry.read(|machine| machine.data_bytes_at(root));
     walk(inquiry, root, |_, stat| {
@@ -242,26 +224,11 @@ fn usage(inquiry: &mut Inquiry<'_>, root: &ZnodePath) -> Result<Conclusion, Reje
         true
     });
 
-    let znodes = super::format::counted(znodes, "znode");
+    let znodes = format::counted(znodes, "znode");
     let bytes = Cell::Bytes(bytes as u64);
     Ok(Conclusion::new(
         "measured",
         Tone::Neutral,
         format!("The subtree has {znodes} with {bytes} of data, as far as you may read it."),
     ))
-}
-
-/// Fails if the znode exists and the viewer may not read it.
-fn require_readable(inquiry: &Inquiry<'_>, path: &ZnodePath) -> Result<(), Rejection> {
-    let identities = inquiry.viewer.as_identities();
-    let is_allowed = inquiry
-        .read(|machine| !machine.contains(path) || machine.permits_all(path, identities, Permissions::READ));
-    is_allowed.then_some(()).ok_or_else(|| not_readable(path))
-}
-
-fn not_readable(path: &ZnodePath) -> Rejection {
-    Rejection::login_needed(
-        403,
-        format!("The ACL of {path} does not let you read it. Log in as a user that it names."),
-    )
 }

@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use proto::limits::PAGE_ROWS_MAX;
 use proto::{Stat, ZnodePath};
 
-use super::walk::{children, readable_stat};
+use super::walk::children;
+use crate::access::readable_stat;
 use crate::answer::{Answer, Block, TreeRow, TreeRowKind};
-use crate::{Inquiry, Parameters, Rejection};
+use crate::inquiry::Inquiry;
+use crate::parameters::{Parameters, Rejection};
 
 /// The number of children of one parent that get a row. One extra row links to the rest.
 const CHILDREN_SHOWN: usize = 30;

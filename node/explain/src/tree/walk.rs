@@ -1,11 +1,12 @@
 //! Visits the znodes of a subtree, as far as the viewer may list them.
 use std::collections::VecDeque;
 
-use machine::Machine;
 use proto::limits::{ITEMS_PER_LOCK_MAX, ITEMS_PER_SEARCH_MAX};
-use proto::{Permissions, Stat, ZnodePath};
+use proto::{Stat, ZnodePath};
 
-use crate::{Inquiry, Viewer};
+use crate::access::readable_stat;
+use crate::answer::Cell;
+use crate::inquiry::Inquiry;
 
 /// Visits the descendants of `root`, each with its stat if the viewer may read it. The answer is
 /// partial if `visit` ends the walk by returning false, or if `ITEMS_PER_SEARCH_MAX` does.
@@ -61,7 +62,8 @@ pub(super) fn children(
     })
 }
 
-/// The stat of a znode that exists and that the viewer may read.
-pub(super) fn readable_stat(machine: &Machine, viewer: &Viewer, path: &str) -> Option<Stat> {
-    machine.stat_at(path).filter(|_| machine.permits_all(path, viewer.as_identities(), Permissions::READ))
+/// The cells `children`, `data_bytes` and `mtime` of a znode, which are empty without its stat.
+pub(crate) fn summary(stat: Option<Stat>) -> [Cell; 3] {
+    let Some(stat) = stat else { return [const { Cell::Empty }; 3] };
+    [Cell::count(stat.num_children), Cell::Bytes(stat.data_length as u64), Cell::Time(stat.mtime)]
 }

@@ -40,13 +40,14 @@ pub fn endpoints() -> Vec<(Interface, &'static str, Need)> {
         (Interface::FourLetterWord, *name, need)
     });
     let commands = COMMANDS.iter().map(|(command, names)| (Interface::Command, names[0], command.need()));
-    let routes = node_explain::routes().map(|route| (Interface::ConsoleRoute, route, need_of_route(route)));
+    let routes =
+        node_explain::routes::all().map(|route| (Interface::ConsoleRoute, route, need_of_route(route)));
     words.chain(commands).chain(routes).collect()
 }
 
 /// What a `GET` of this route needs.
 pub(super) fn need_of_route(route: &str) -> Need {
-    if node_explain::is_overview(route) { Need::ConfiguredLogin } else { Need::Administrator }
+    if node_explain::routes::is_overview(route) { Need::ConfiguredLogin } else { Need::Administrator }
 }
 
 impl Command {

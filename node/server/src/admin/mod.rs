@@ -23,12 +23,14 @@
 //! 3. The handler performs the action and sends the JSON.
 //!
 //! The commands that move the leader, drain a member or end a session are in `maintenance`.
+//! `client_questions` answers `corral explain` on the client ports.
 //!
 //! Lists of all watches (`watch_listing`) and all sessions (`dump`) are too large for a report.
 //! `streamed_listing` collects them on a blocking thread, a limited number at a time.
 
 mod action;
 mod backup_age;
+mod client_questions;
 mod commands;
 mod credentials;
 mod dump;
@@ -50,6 +52,7 @@ mod test_report;
 mod token;
 mod watch_listing;
 
+pub(crate) use client_questions::ClientQuestions;
 pub use endpoints::{Interface, Need, endpoints};
 pub(crate) use four_letter::FourLetterWords;
 pub use http::RefusalReason;

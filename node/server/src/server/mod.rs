@@ -22,6 +22,7 @@ mod peer_handshake;
 
 use std::sync::Arc;
 
+use crate::recording::{archiver, sampler};
 use anyhow::Context;
 use axum::Router;
 use consensus::{ClusterProbe, Consensus, watch_channel};
@@ -34,7 +35,7 @@ use node_core::context::ServerContext;
 use node_core::serving::Serving;
 use node_core::session::mailbox::CloseReason;
 use node_core::stuck_work;
-use node_explain::{archiver, inspect::Inspector, sampler};
+use node_explain::responder::Inspector;
 use node_security::audit::AuditLog;
 use node_security::auth::TicketChecker;
 use node_security::tls::{Audience, ClientTls, ReloadingTls};
@@ -43,7 +44,7 @@ use proto::limits::{CLOSE_TIMEOUT, SHUTDOWN_TIMEOUT};
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
-use crate::admin::{AdminState, FourLetterWords, HttpServer, admin_routes, metrics_routes};
+use crate::admin::{AdminState, ClientQuestions, FourLetterWords, HttpServer, admin_routes, metrics_routes};
 use crate::maintenance::{self, CallHandler};
 
 /// A running member.
@@ -106,6 +107,7 @@ impl Server {
         tasks.spawn(shutdown.clone().run_until_cancelled_owned(differences::report(context.clone())));
         tasks.spawn(shutdown.clone().run_until_cancelled_owned(maintenance::drain::run(context.clone())));
         context.consensus.set_inspector(Box::new(CallHandler::new(&context, Inspector::new(&context))));
+        context.explainer.get_or_init(|| Box::new(ClientQuestions::new(&context)));
 
         for tls in [client_tls, peer_tls, admin_tls.clone()].into_iter().flatten() {
             tasks.spawn(shutdown.clone().run_until_cancelled_owned(tls.run(context.metrics.clone())));
@@ -213,6 +215,7 @@ impl Server {
         }
 
         self.context.consensus.shutdown().await;
+        archiver::save_records(&self.context).await;
         if let Some(audit) = &self.audit {
             audit.server_stopped().await;
         }

@@ -1,5 +1,5 @@
-//! Reads the memory usage and the CPU time of this process from `/proc`.
-use std::fs::read_to_string;
+//! Reads the memory usage, the CPU time and the scheduling delays of this process from `/proc`.
+use std::fs::{read_dir, read_to_string};
 
 /// The resident set size of this process.
 pub fn resident_bytes() -> u64 {
@@ -9,6 +9,21 @@ pub fn resident_bytes() -> u64 {
 /// The user and system CPU time of this process.
 pub fn cpu_seconds() -> f64 {
     parse_cpu_time(&read_to_string("/proc/self/stat").unwrap_or_default())
+}
+
+/// The nanoseconds for which the threads of this process have waited for a CPU, and how often they
+/// have got one. Both are 0 on a kernel without scheduler statistics.
+pub fn cpu_waits() -> (u64, u64) {
+    let threads = read_dir("/proc/self/task").into_iter().flatten().flatten();
+    let waits =
+        threads.filter_map(|thread| parse_waits(&read_to_string(thread.path().join("schedstat")).ok()?));
+    waits.fold((0, 0), |sum, (nanos, slices)| (sum.0 + nanos, sum.1 + slices))
+}
+
+/// The last two of the three numbers in a thread's `schedstat`.
+fn parse_waits(schedstat: &str) -> Option<(u64, u64)> {
+    let mut numbers = schedstat.split_whitespace().skip(1).map(|number| number.parse().ok());
+    Some((numbers.next()??, numbers.next()??))
 }
 
 /// The value of the line `VmRSS:   1234 kB` in `/proc/self/status`.
@@ -37,6 +52,11 @@ mod tests {
         let stat = "42 (a (b) c) S 1 42 42 0 -1 4194560 100 0 0 0 150 50 0 0 20 0 9 0";
         assert!((parse_cpu_time(stat) - 2.0).abs() < 1e-9);
         assert_eq!(parse_cpu_time(""), 0.0);
+    }
+
+    #[test]
+    fn parses_waits_for_a_cpu() {
+        assert_eq!([parse_waits("319037 88636 2\n"), parse_waits("")], [Some((88_636, 2)), None]);
     }
 
     #[test]

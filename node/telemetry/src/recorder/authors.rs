@@ -62,9 +62,9 @@ pub struct Transaction {
 
 /// A transaction packed into 16 bytes, because there are about as many as the history has changes.
 #[derive(Debug)]
-struct Stamp {
-    zxid: Zxid,
-    time_and_author: u64,
+pub(super) struct Stamp {
+    pub(super) zxid: Zxid,
+    pub(super) time_and_author: u64,
 }
 
 /// The author under which a session's writes are recorded.
@@ -80,8 +80,8 @@ struct KnownWriter {
 /// The authors of the latest transactions.
 #[derive(Debug)]
 pub struct Authors {
-    stamps: Ring<Stamp>,
-    authors: Ring<Arc<Author>>,
+    pub(super) stamps: Ring<Stamp>,
+    pub(super) authors: Ring<Arc<Author>>,
     /// The current author of each session that has written.
     writers: HashMap<SessionId, KnownWriter, Hashing>,
 }
@@ -150,8 +150,8 @@ impl Authors {
         // The stamp has only the low bits of the author's number, so count back from the newest.
         let newest = self.authors.added().checked_sub(1)?;
         let age = newest.wrapping_sub(stamp.time_and_author) & AUTHOR_MASK;
-        let author = self.authors.get(newest - age).map(|author| Author::clone(author));
-        Some(Transaction { at: stamp.moment(), author })
+        let author = newest.checked_sub(age).and_then(|number| self.authors.get(number));
+        Some(Transaction { at: stamp.moment(), author: author.map(|author| Author::clone(author)) })
     }
 
     /// The first recorded transaction after this time.

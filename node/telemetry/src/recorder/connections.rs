@@ -8,13 +8,16 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::AddAssign;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use machine::Millis;
+use machine::{Millis, WatchKind};
 use proto::limits::RECORDED_EVENTS_PER_CONNECTION_MAX;
-use proto::{Attachment, EventKind, SessionId, Zxid};
+use proto::{Attachment, EventKind, SessionId, ZnodePath, Zxid};
 use serde::{Deserialize, Serialize};
 
 use super::Recorder;
 use super::ring::{ALLOCATION_BYTES, HeapSize, Ring};
+
+/// The record of a connection grows by this many events at a time.
+const EVENTS_PER_PERMIT: usize = 4;
 
 /// A connection with a session, while it is open or after its end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +40,9 @@ pub struct ConnectionRecord {
     /// Whether the events that the client missed before this connection have been encoded for
     /// sending.
     pub is_caught_up: bool,
+    /// What the client has said about the watches of its earlier connections.
+    #[serde(default)]
+    pub listing: WatchListing,
     /// The last events, oldest first.
     pub events: VecDeque<SentEvent>,
     /// How many of the newest events the socket has not accepted.
@@ -45,6 +51,18 @@ pub struct ConnectionRecord {
     pub dropped_until: Zxid,
     /// How the connection has ended; `None` while it is open.
     pub end: Option<Disconnect>,
+}
+
+/// How a client's list of watches (`setWatches`) compared with the watches of its session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WatchListing {
+    /// The client has listed all of them, or there were none.
+    #[default]
+    Complete,
+    /// The list lacked some, and the member removed them at this zxid.
+    Shortened(Zxid),
+    /// The client has sent no list. The member keeps the watches, but the client may not.
+    Missing,
 }
 
 /// An event sent to a client. The path is left out to keep the size fixed; the history has it.
@@ -60,6 +78,10 @@ pub struct SentEvent {
     pub kind: EventKind,
     /// Whether the client had missed it, and got it in a catch-up.
     pub is_missed: bool,
+    /// Whether its watch is from an earlier connection, and the client has neither listed it nor
+    /// set it again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unlisted: bool,
 }
 
 /// The end of a connection.
@@ -74,6 +96,9 @@ pub struct Disconnect {
     /// Whether the socket still held bytes from the client that the member had not read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_unread_bytes: bool,
+    /// Whether all members knew all watches of the connection by then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_replicated_watches: bool,
 }
 
 /// Who ended a connection.
@@ -142,6 +167,21 @@ impl RefusedConnection {
     pub const NO_SERVICE: &str = "the member does not serve clients";
 }
 
+/// A read that asked for a watch, but failed and so set none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedWatch {
+    /// When the read was answered.
+    pub time: Millis,
+    /// The session that sent it.
+    pub session: SessionId,
+    /// The path that it named.
+    pub path: ZnodePath,
+    /// The kind of watch that it asked for.
+    pub kind: WatchKind,
+    /// Whether the error was `NoAuth`. Otherwise it was `NoNode`.
+    pub is_denied: bool,
+}
+
 /// Counts of requests other than pings, and of what they caused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Load {
@@ -158,7 +198,7 @@ pub struct Load {
 }
 
 /// The load of one session during an interval of at most a second that ends at `time`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct SessionLoad {
     /// When the requests were counted.
     pub time: Millis,
@@ -171,7 +211,7 @@ pub struct SessionLoad {
 }
 
 /// A sampled read, which represents [`proto::limits::READS_PER_SAMPLE`] reads.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct SampledRead {
     /// When the znode was read.
     pub time: Millis,
@@ -182,6 +222,8 @@ pub struct SampledRead {
 /// The records of this member's connections, apart from those that open connections hold.
 #[derive(Debug)]
 pub struct ConnectionRecords {
+    /// The earlier runs of this member that have left all their records here, by their boot ids.
+    pub(super) earlier_boots: Vec<u64>,
     /// Connections that ended with their session, or because it moved.
     pub(crate) finished: Ring<ConnectionRecord>,
     /// All other ended connections. They may explain a later expiry, so they have their own ring,
@@ -191,6 +233,8 @@ pub struct ConnectionRecords {
     pub notices: Ring<Notice>,
     /// The connections that this member has refused.
     pub refused: Ring<RefusedConnection>,
+    /// The reads that failed to set their watch.
+    pub failed_watches: Ring<FailedWatch>,
     /// The requests of each session over time.
     pub loads: Ring<SessionLoad>,
     /// A sample of the reads.
@@ -208,23 +252,25 @@ impl ConnectionRecord {
 impl ConnectionRecords {
     pub(super) fn new(share: usize) -> Self {
         Self {
+            earlier_boots: Vec::new(),
             finished: Ring::new(3 * share / 2),
             broken: Ring::new(3 * share / 2),
             notices: Ring::new(share / 2),
             refused: Ring::new(share / 2),
             loads: Ring::new(2 * share),
-            reads: Ring::new(share),
+            reads: Ring::new(share / 2),
+            failed_watches: Ring::new(share / 2),
         }
     }
 }
 
-/// Limits how many open connections keep their last events.
+/// Limits the events that all open connections keep together.
 #[derive(Debug)]
 pub(super) struct EventRingPermits(AtomicUsize);
 
 impl EventRingPermits {
     pub(super) const fn new(share: usize) -> Self {
-        Self(AtomicUsize::new(3 * share / (RECORDED_EVENTS_PER_CONNECTION_MAX * size_of::<SentEvent>())))
+        Self(AtomicUsize::new(3 * share / (EVENTS_PER_PERMIT * size_of::<SentEvent>())))
     }
 }
 
@@ -234,26 +280,25 @@ impl Recorder {
         let take_permit = || self.event_rings.0.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
         connection.unsent_events += 1;
 
-        // A connection holds a permit if and only if it has recorded events.
-        if connection.events.is_empty() && take_permit().is_err() {
-            connection.dropped_until = connection.dropped_until.max(event.zxid);
-            return;
+        // A connection holds one permit for each started group of events. So if there are many
+        // connections, each keeps a few events.
+        let events = &mut connection.events;
+        let needs_permit = events.len().is_multiple_of(EVENTS_PER_PERMIT);
+        if needs_permit && events.len() < RECORDED_EVENTS_PER_CONNECTION_MAX && take_permit().is_ok() {
+            events.reserve_exact(EVENTS_PER_PERMIT);
+        } else if needs_permit {
+            let oldest = events.pop_front();
+            connection.dropped_until = connection.dropped_until.max(oldest.unwrap_or(event).zxid);
+            if oldest.is_none() {
+                return;
+            }
         }
-
-        if connection.events.len() == RECORDED_EVENTS_PER_CONNECTION_MAX
-            && let Some(oldest) = connection.events.pop_front()
-        {
-            connection.dropped_until = connection.dropped_until.max(oldest.zxid);
-        }
-        connection.events.push_back(event);
+        events.push_back(event);
     }
 
     /// Keeps the record of a connection after its end.
     pub fn connection_ended(&self, connection: ConnectionRecord) {
-        let has_permit = !connection.events.is_empty();
-        if has_permit {
-            self.event_rings.0.fetch_add(1, Relaxed);
-        }
+        self.event_rings.0.fetch_add(connection.events.len().div_ceil(EVENTS_PER_PERMIT), Relaxed);
 
         let mut records = self.connections();
         match connection.end.as_ref().map(|end| end.cause) {
@@ -265,6 +310,16 @@ impl Recorder {
     /// Records a notice at the current time.
     pub fn notice(&self, session: SessionId, kind: NoticeKind) {
         self.connections().notices.push(Notice { time: consensus::wall(), session, kind });
+    }
+
+    /// Records a read that has set no watch, because its znode is missing or its ACL denies it.
+    pub fn watch_failed(&self, session: SessionId, path: &str, kind: WatchKind, is_denied: bool) {
+        if self.is_on
+            && let Ok(path) = ZnodePath::parse(path)
+        {
+            let failed = FailedWatch { time: consensus::wall(), session, path, kind, is_denied };
+            self.connections().failed_watches.push(failed);
+        }
     }
 
     /// Records a connection that got no session.
@@ -316,6 +371,12 @@ impl HeapSize for Notice {
 impl HeapSize for RefusedConnection {
     fn heap_bytes(&self) -> usize {
         ALLOCATION_BYTES + self.reason.capacity()
+    }
+}
+
+impl HeapSize for FailedWatch {
+    fn heap_bytes(&self) -> usize {
+        ALLOCATION_BYTES + self.path.len()
     }
 }
 

@@ -5,7 +5,8 @@
 //! replicated state, so it affects no digest, snapshot or backup.
 //!
 //! Each kind of record has its own in-memory [`ring`] buffer, which knows from when on it is
-//! complete. A restart empties the rings, and load evicts their content within hours. Rare records
+//! complete. A member that stops writes its rings to a file ([`saved`]). But a crash loses their
+//! newest content, and load evicts it within hours. Rare records
 //! therefore also go into the [`archive`], which keeps them on disk for a week. The rings and the
 //! archive grow on demand, and share the budget `corral.recorderMiB`. No record contains znode data
 //! or a password.
@@ -28,6 +29,7 @@ pub mod connections;
 pub(crate) mod leadership;
 mod pauses;
 mod ring;
+pub mod saved;
 pub mod series;
 pub mod session_report;
 pub mod sessions;
@@ -40,6 +42,8 @@ use machine::{Applied, Command, Machine, Millis};
 use parking_lot::{Mutex, MutexGuard};
 use pauses::PauseDetector;
 use proto::Zxid;
+use proto::limits::ITEMS_PER_LOCK_MAX;
+use ring::{HeapSize, Ring};
 use serde::{Deserialize, Serialize};
 use series::{MemberEvent, MemberEventKind, Series, StageTimes};
 use sessions::SessionRecords;
@@ -52,8 +56,10 @@ const SHARES: usize = 60;
 #[derive(Debug)]
 pub struct Recorder {
     is_on: bool,
+    /// The memory budget.
+    bytes_max: usize,
     /// When this run began, by the member's clock.
-    started: Millis,
+    pub started: Millis,
     applied: Mutex<AppliedRecords>,
     connections: Mutex<ConnectionRecords>,
     event_rings: EventRingPermits,
@@ -110,6 +116,7 @@ impl Recorder {
 
         Self {
             is_on: bytes > 0,
+            bytes_max: bytes,
             started,
             applied: Mutex::new(AppliedRecords { start: None, authors, sessions }),
             connections: Mutex::new(ConnectionRecords::new(share)),
@@ -142,6 +149,18 @@ impl Recorder {
         let Some(event) = records.sessions.applied(at, command, applied, decide) else { return };
         self.archive.inbox().add_session_event(&event);
         records.sessions.events.push(event);
+    }
+
+    /// Visits the records of a ring that apply fills, newest first. Apply may run in between.
+    pub fn scan<T: HeapSize>(&self, ring: fn(&AppliedRecords) -> &Ring<T>, mut visit: impl FnMut(&T)) {
+        let mut records = self.applied.lock();
+        for number in (0..ring(&records).added()).rev() {
+            let Some(record) = ring(&records).get(number) else { return };
+            visit(record);
+            if number.is_multiple_of(ITEMS_PER_LOCK_MAX as u64) {
+                MutexGuard::bump(&mut records);
+            }
+        }
     }
 
     /// Records that a snapshot has replaced the state, so that some commands were never seen.

@@ -2,6 +2,8 @@
 use std::collections::VecDeque;
 use std::collections::vec_deque::Iter;
 
+use serde::{Deserialize, Serialize};
+
 /// What the allocator and a reference count add to each allocation, in bytes.
 pub(super) const ALLOCATION_BYTES: usize = 32;
 
@@ -22,6 +24,20 @@ pub struct Ring<T> {
     heap_bytes: usize,
     heap_bytes_max: usize,
     dropped: u64,
+}
+
+/// The content of a ring, for the next run of the member.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SavedRing<T> {
+    /// The number of records before these.
+    pub(super) dropped: u64,
+    pub(super) records: VecDeque<T>,
+}
+
+impl<T> SavedRing<T> {
+    pub(super) fn map<U>(self, convert: impl FnMut(T) -> U) -> SavedRing<U> {
+        SavedRing { dropped: self.dropped, records: self.records.into_iter().map(convert).collect() }
+    }
 }
 
 impl<T: HeapSize> Ring<T> {
@@ -48,6 +64,21 @@ impl<T: HeapSize> Ring<T> {
         }
         self.heap_bytes += bytes;
         self.records.push_back(record);
+    }
+
+    /// Takes all records out, which then count as dropped.
+    pub(super) fn take(&mut self) -> SavedRing<T> {
+        let saved = SavedRing { dropped: self.dropped, records: std::mem::take(&mut self.records) };
+        self.dropped += saved.records.len() as u64;
+        self.heap_bytes = 0;
+        saved
+    }
+
+    /// Replaces the content with the newest saved records that fit. They keep their numbers.
+    pub(super) fn restore(&mut self, saved: SavedRing<T>) {
+        self.take();
+        self.dropped = saved.dropped;
+        saved.records.into_iter().for_each(|record| self.push(record));
     }
 
     /// The records, oldest first.

@@ -43,6 +43,8 @@ pub struct Second {
     pub stages: [f32; WriteStage::COUNT],
     /// The longest delay of the timer that detects pauses of the process.
     pub timer_delay: f32,
+    /// The mean time for which a thread waited for a CPU, once it was ready to run.
+    pub cpu_wait: f32,
 }
 
 /// A stage of a write's latency. Each stage is measured on the clock of a single member.
@@ -216,6 +218,7 @@ impl Second {
             write_mean: duration(&|second| second.write_mean),
             stages: std::array::from_fn(|stage| duration(&|second| second.stages[stage])),
             timer_delay: max(&|second| second.timer_delay),
+            cpu_wait: duration(&|second| second.cpu_wait),
         }
     }
 }

@@ -12,14 +12,16 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Range;
 
+use consensus::random::Hashing;
+use hashbrown::HashMap;
 use machine::Millis;
 use proto::limits::{ARCHIVE_INTERVAL, PAGE_ROWS_MAX, SESSION_REPORT_RECORDS_MAX, STALL_MIN};
-use proto::path::ancestors;
+use proto::path::is_within;
 use proto::{MemberId, SessionId, ZnodePath};
 use serde::{Deserialize, Serialize};
 
 use super::archive::{Expiry, Record};
-use super::connections::{ConnectionRecord, Notice, RefusedConnection};
+use super::connections::{ConnectionRecord, FailedWatch, Notice, RefusedConnection};
 use super::series::{MemberEvent, MemberEventKind};
 use super::sessions::{SessionEnd, SessionEvent, WatchRequest};
 use super::{Moment, Recorder};
@@ -33,6 +35,8 @@ const ARCHIVED_MAX: usize = 4;
 pub struct SessionReport {
     /// Identifies the run of the member's process.
     pub boot: u64,
+    /// The earlier runs whose connections and notices of this session are part of the report.
+    pub earlier_boots: Vec<u64>,
     /// The last command that the member had applied; `None` from older releases.
     pub applied: Option<Moment>,
     /// Whether the recorder is off, so that not even the open connections are known.
@@ -50,15 +54,18 @@ pub struct SessionReport {
     /// `watch_requests` is complete after this moment, up to `applied`.
     pub watches_since: Option<Moment>,
 
+    /// The last read of the queried path that failed to set a watch.
+    pub failed_watch: Option<FailedWatch>,
+
     /// The session's connections to this member.
     pub connections: Vec<ConnectionRecord>,
-    /// `connections` has every connection of this run that ended after this time. `None` means that
-    /// it has all of them.
+    /// `connections` has every connection of these runs that ended after this time. `None` means
+    /// that it has all of them.
     pub connections_since: Option<Millis>,
 
     /// The incidents that this member has recorded for the session.
     pub notices: Vec<Notice>,
-    /// `notices` is complete for this run after this time.
+    /// `notices` is complete for these runs after this time.
     pub notices_since: Option<Millis>,
 
     /// The last connections from the session's address that were refused before the session ended.
@@ -90,40 +97,57 @@ pub struct ReportContext {
     pub now: Millis,
 }
 
+/// What a report is about.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReportRequest {
+    /// The sessions, each of which gets a report.
+    pub sessions: Vec<SessionId>,
+    /// Only the watch requests at this path and its ancestors are reported.
+    pub path: Option<ZnodePath>,
+    /// The most watch requests, notices and events per connection in one report.
+    pub records_max: usize,
+}
+
+impl ReportRequest {
+    /// A request for as many records as a report can have.
+    pub const fn new(sessions: Vec<SessionId>, path: Option<ZnodePath>) -> Self {
+        Self { sessions, path, records_max: PAGE_ROWS_MAX }
+    }
+}
+
+/// The reports that are being built. Each ring is read once for all of them.
+type Reports = HashMap<SessionId, SessionReport, Hashing>;
+
 impl Recorder {
-    /// Builds the report about a session, including its watch requests at `path` and its ancestors.
+    /// Builds a report about each session, in the order of the request.
     ///
-    /// `open` holds the session's open connections. Read them before this call, so that a
-    /// connection that ends in between is found twice instead of being missed.
-    pub fn report_session(
+    /// `open` holds their open connections. Read them before this call, so that a connection that
+    /// ends in between is found twice instead of being missed.
+    pub fn report_sessions(
         &self,
-        id: SessionId,
-        path: Option<&ZnodePath>,
+        request: &ReportRequest,
         open: Vec<ConnectionRecord>,
         report_context: ReportContext,
-    ) -> SessionReport {
-        let mut session_report = self.report_from_rings(id, path, open, report_context);
+    ) -> Vec<SessionReport> {
+        let mut reports = self.reports_from_rings(request, open, report_context);
 
         // A snapshot skips commands, so an expiry that was archived before one may lack a later
         // return. The search goes from the newest record to the oldest.
         let mut has_later_snapshot = false;
-        let archived_reports = self.archive.search(SESSION_REPORT_RECORDS_MAX, |record| match record {
-            Record::Expiry(expiry) if expiry.end.session == id => {
-                let knows_returns = expiry.session_report.knows_returns && !has_later_snapshot;
-                Some(SessionReport { knows_returns, ..expiry.session_report.clone() })
-            }
-            Record::Member(MemberEvent { kind: MemberEventKind::SnapshotInstalled, .. }) => {
-                has_later_snapshot = true;
-                None
-            }
-            _ => None,
+        self.archive.search(usize::MAX, |record| {
+            has_later_snapshot |= matches!(
+                record,
+                Record::Member(MemberEvent { kind: MemberEventKind::SnapshotInstalled, .. })
+            );
+            let Record::Expiry(expiry) = record else { return None };
+
+            let report = reports.get_mut(&expiry.end.session)?;
+            report.knows_returns |= expiry.session_report.knows_returns && !has_later_snapshot;
+            report.archived.push(SessionReport { knows_returns: false, ..expiry.session_report.clone() });
+            Some(())
         });
 
-        for archived in archived_reports {
-            session_report.knows_returns |= archived.knows_returns;
-            session_report.archived.push(SessionReport { knows_returns: false, ..archived });
-        }
-        session_report
+        request.sessions.iter().map(|id| reports.remove(id).unwrap_or_default()).collect()
     }
 
     /// Takes the events that wait to be archived: all rejected attaches, and up to `expiries` of
@@ -137,9 +161,11 @@ impl Recorder {
     pub fn archive_sessions(&self, events: Vec<SessionEvent>, report_context: ReportContext) {
         let (ends, returns): (Vec<_>, Vec<_>) = events.into_iter().partition(|event| event.end().is_some());
         let expiry = |end, session_report| Record::Expiry(Box::new(Expiry { end, session_report }));
-        let records = ends.into_iter().map(|end| {
-            let session_report = self.report_from_rings(end.session, None, Vec::new(), report_context);
-            expiry(end.clone(), session_report.shortened(end))
+        let request = ReportRequest::new(ends.iter().map(|end| end.session).collect(), None);
+        let mut reports = self.reports_from_rings(&request, Vec::new(), report_context);
+        let records = ends.into_iter().filter_map(|end| {
+            let session_report = reports.remove(&end.session)?;
+            Some(expiry(end.clone(), session_report.shortened(end)))
         });
         self.archive.settle(records.collect(), report_context.now);
 
@@ -166,94 +192,144 @@ impl Recorder {
         self.archive.settle(records, report_context.now);
     }
 
-    /// Builds a report from the ring buffers alone, without the archive.
-    fn report_from_rings(
+    /// Builds the reports from the ring buffers alone, without the archive.
+    fn reports_from_rings(
         &self,
-        id: SessionId,
-        path: Option<&ZnodePath>,
+        request: &ReportRequest,
         open: Vec<ConnectionRecord>,
-        report_context: ReportContext,
-    ) -> SessionReport {
-        let ReportContext { boot, applied, now } = report_context;
-        let mut report = SessionReport {
+        ReportContext { boot, applied, now }: ReportContext,
+    ) -> Reports {
+        let empty = SessionReport {
             boot,
             applied: Some(applied),
             is_off: !self.is_on,
-            connections: open,
             silent_members: self.silent_members(),
             ..SessionReport::default()
         };
-
-        report.add_applied(self, id, path, applied);
-        report.add_connections(self, id);
-
-        let end = report.events.iter().find_map(|event| Some((event.at, event.end()?.clone())));
-        if let Some((at, end)) = end {
-            report.knows_returns = report.events_since.is_some_and(|since| since <= at);
-            report.add_refusals(self, at, &end);
-            report.add_outages(self, at, &end, now);
+        let mut reports: Reports = request.sessions.iter().map(|id| (*id, empty.clone())).collect();
+        if reports.is_empty() {
+            return reports;
         }
-        report
+
+        self.add_applied(&mut reports, request, applied);
+        self.add_connections(&mut reports, request, open);
+
+        for report in reports.values_mut() {
+            let end = report.events.iter().find_map(|event| Some((event.at, event.end()?.clone())));
+            if let Some((at, end)) = end {
+                report.knows_returns = report.events_since.is_some_and(|since| since <= at);
+                report.add_refusals(self, at, &end);
+                report.add_outages(self, at, &end, now);
+            }
+        }
+        reports
+    }
+
+    /// Adds the events of the sessions, and their watch requests at the path and above.
+    fn add_applied(&self, reports: &mut Reports, request: &ReportRequest, applied: Moment) {
+        self.scan(
+            |records| &records.sessions.events,
+            |event| {
+                reports
+                    .get_mut(&event.session)
+                    .into_iter()
+                    .for_each(|report| report.events.push(event.clone()))
+            },
+        );
+        if let Some(path) = &request.path {
+            self.scan(
+                |records| &records.sessions.watch_requests,
+                |watch| {
+                    if let Some(report) = reports.get_mut(&watch.session)
+                        && is_within(path, &watch.path)
+                    {
+                        report.watch_requests.push(watch.clone());
+                    }
+                },
+            );
+        }
+
+        // The rings may have dropped records during the scans, so their beginnings are read last.
+        let records = self.applied_records();
+        let events_since = records.complete_after(records.sessions.events.cut_at(|event| event.at, applied));
+        let watches_cut = records.sessions.watch_requests.cut_at(|watch| watch.at, applied);
+        let watches_since = records.complete_after(watches_cut).filter(|_| request.path.is_some());
+        drop(records);
+
+        for report in reports.values_mut() {
+            // Always include the first event and the end, so that a client that keeps retrying its
+            // expired session cannot evict them.
+            let ends = report.events.iter().filter(|event| event.end().is_some());
+            let essential: Vec<_> = ends.chain(report.events.last()).cloned().collect();
+            let cut = keep_newest(&mut report.events, SESSION_REPORT_RECORDS_MAX, |event| event.at);
+            report.events_since = events_since.map(|since| since.max(cut.unwrap_or(since)));
+            report.events.extend(essential);
+            report.events.sort_by_key(SessionEvent::order);
+            report.events.dedup();
+
+            let cut = keep_newest(&mut report.watch_requests, request.records_max, |watch| watch.at);
+            report.watches_since = watches_since.map(|since| since.max(cut.unwrap_or(since)));
+        }
+    }
+
+    /// Adds the connections of the sessions, their notices, and their failed reads of the path.
+    fn add_connections(&self, reports: &mut Reports, request: &ReportRequest, open: Vec<ConnectionRecord>) {
+        let records = self.connections();
+        let ended = records.finished.iter().chain(records.broken.iter());
+        let ended: Vec<_> = ended.filter(|record| reports.contains_key(&record.session)).cloned().collect();
+        for mut record in ended.into_iter().chain(open) {
+            record.keep_last_events(request.records_max);
+            reports.entry(record.session).or_default().connections.push(record);
+        }
+        for notice in records.notices.iter().rev() {
+            reports
+                .get_mut(&notice.session)
+                .into_iter()
+                .for_each(|report| report.notices.push(notice.clone()));
+        }
+        for failed in
+            records.failed_watches.iter().filter(|failed| Some(&failed.path) == request.path.as_ref())
+        {
+            reports
+                .get_mut(&failed.session)
+                .into_iter()
+                .for_each(|report| report.failed_watch = Some(failed.clone()));
+        }
+
+        let ended_at = |record: &ConnectionRecord| record.end.as_ref().map_or(Millis::MAX, |end| end.time);
+        let [finished_cut, broken_cut] =
+            [&records.finished, &records.broken].map(|ring| ring.cut_at(ended_at, Millis::MAX));
+        let notices_cut = records.notices.cut_at(|notice| notice.time, Millis::MAX);
+        let earlier_boots = records.earlier_boots.clone();
+        drop(records);
+
+        for report in reports.values_mut() {
+            report.connections.sort_by_key(|record| std::cmp::Reverse(ended_at(record)));
+            let cut = keep_newest(&mut report.connections, SESSION_REPORT_RECORDS_MAX, ended_at);
+            report.connections_since =
+                if self.is_on { cut.max(finished_cut).max(broken_cut) } else { Some(Millis::MAX) };
+
+            let cut = keep_newest(&mut report.notices, request.records_max, |notice| notice.time);
+            report.notices_since = self.is_on.then(|| cut.max(notices_cut).unwrap_or(Millis::MIN));
+
+            let boots = report.events.iter().filter_map(|event| Some(event.attach()?.boot));
+            report.earlier_boots = boots.filter(|boot| earlier_boots.contains(boot)).collect();
+        }
     }
 }
 
+/// Cuts a list, which has its newest record first, down to `count` records. If that drops any, it
+/// returns the position of the oldest one that is left.
+fn keep_newest<T, P>(records: &mut Vec<T>, count: usize, position: impl FnOnce(&T) -> P) -> Option<P> {
+    let is_cut = records.len() > count;
+    records.truncate(count.max(1));
+    records.last().filter(|_| is_cut).map(position)
+}
+
 impl SessionReport {
-    /// Adds the events of the session, and its watch requests at `path` and above.
-    fn add_applied(&mut self, recorder: &Recorder, id: SessionId, path: Option<&ZnodePath>, applied: Moment) {
-        let records = recorder.applied_records();
-        let events = &records.sessions.events;
-        let requests = &records.sessions.watch_requests;
-
-        let own = events.iter().filter(|event| event.session == id);
-        self.events = own.clone().rev().take(SESSION_REPORT_RECORDS_MAX).cloned().collect();
-        let oldest_at_limit = self.events.get(SESSION_REPORT_RECORDS_MAX - 1).map(|oldest| oldest.at);
-        self.events_since =
-            records.complete_after(oldest_at_limit.or(events.cut_at(|event| event.at, applied)));
-
-        // Always include the first event and the end, so that a client that keeps retrying its
-        // expired session cannot evict them.
-        self.events.extend(own.clone().take(1).chain(own.filter(|event| event.end().is_some())).cloned());
-        self.events.sort_by_key(SessionEvent::order);
-        self.events.dedup();
-
-        let Some(path) = path else { return };
-        let concerns = |watched: &str| **path == *watched || ancestors(path).any(|up| up == watched);
-        let own = requests.iter().rev().filter(|request| request.session == id && concerns(&request.path));
-        self.watch_requests = own.take(PAGE_ROWS_MAX).cloned().collect();
-        let oldest_at_limit = self.watch_requests.get(PAGE_ROWS_MAX - 1).map(|oldest| oldest.at);
-        self.watches_since =
-            records.complete_after(oldest_at_limit.or(requests.cut_at(|request| request.at, applied)));
-    }
-
-    /// Adds the session's ended connections, and its notices.
-    fn add_connections(&mut self, recorder: &Recorder, id: SessionId) {
-        let records = recorder.connections();
-        let ended_at =
-            |connection: &ConnectionRecord| connection.end.as_ref().map_or(Millis::MAX, |end| end.time);
-        for ring in [&records.finished, &records.broken] {
-            let own = ring
-                .iter()
-                .rev()
-                .filter(|connection| connection.session == id)
-                .take(SESSION_REPORT_RECORDS_MAX);
-            let own: Vec<_> = own.cloned().collect();
-            let oldest_at_limit =
-                own.get(SESSION_REPORT_RECORDS_MAX - 1).map(ended_at).or(ring.cut_at(ended_at, Millis::MAX));
-            self.connections_since = self.connections_since.max(oldest_at_limit);
-            self.connections.extend(own);
-        }
-
-        let own = records.notices.iter().rev().filter(|notice| notice.session == id);
-        self.notices = own.take(PAGE_ROWS_MAX).cloned().collect();
-        let oldest_at_limit = self.notices.get(PAGE_ROWS_MAX - 1).map(|oldest| oldest.time);
-        self.notices_since = oldest_at_limit
-            .or(records.notices.cut_at(|notice| notice.time, Millis::MAX))
-            .or(Some(Millis::MIN));
-
-        if self.is_off {
-            self.connections_since = Some(Millis::MAX);
-            self.notices_since = None;
-        }
+    /// Whether the connections and the notices of this run of the member are part of the report.
+    pub fn covers_run(&self, boot: u64) -> bool {
+        self.boot == boot || self.earlier_boots.contains(&boot)
     }
 
     /// Adds the last connections from the session's address that were refused before its end.
@@ -281,13 +357,15 @@ impl SessionReport {
             matches!(event.kind, MemberEventKind::Leader { .. } | MemberEventKind::LeaderLost)
         };
 
-        let leader = series.events.iter().filter(is_about_leader).rfind(|event| event.time <= at.time);
+        let in_this_run = recorder.started..=at.time;
+        let leader =
+            series.events.iter().filter(is_about_leader).rfind(|event| in_this_run.contains(&event.time));
         self.outages = series.events.iter().filter(is_stall_in_timeout).chain(leader).copied().collect();
         self.outages.push(MemberEvent { time: recorder.started, kind: MemberEventKind::Started });
 
         // A stall is recorded with the first sample after it, so one may be missing while that
         // sample is overdue.
-        let sampled = series.seconds.iter().next_back().map_or(recorder.started, |last| last.time);
+        let sampled = series.seconds.iter().next_back().map_or(0, |last| last.time).max(recorder.started);
         let is_overdue = now - sampled > (ARCHIVE_INTERVAL + STALL_MIN).as_millis() as Millis;
         let since = series.events.cut_at(|event| event.time, Millis::MAX).unwrap_or(Millis::MIN);
         self.outages_during = since..if is_overdue { sampled } else { Millis::MAX };

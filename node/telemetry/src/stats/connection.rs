@@ -18,7 +18,7 @@ use super::namespaces::{top_level_name, zookeeper_bytes};
 use super::trace::Trace;
 use super::{Namespace, Stats};
 use crate::metrics::Distribution;
-use crate::recorder::connections::SentEvent;
+use crate::recorder::connections::{SentEvent, WatchListing};
 
 /// The length field in front of each packet.
 const LENGTH_BYTES: u64 = 4;
@@ -121,6 +121,7 @@ pub struct ConnectionTraffic {
     pub(super) has_unsent_events: bool,
     /// Whether the events that the client had missed have been encoded.
     pub(super) is_caught_up: bool,
+    pub(super) listing: WatchListing,
     pub(super) published: Arc<Mutex<PublishedStats>>,
     pub(super) unpublished: UnpublishedTraffic,
     last: Option<LastReply>,
@@ -241,6 +242,7 @@ impl ConnectionTraffic {
             reads: id,
             has_unsent_events: false,
             is_caught_up: false,
+            listing: WatchListing::default(),
             published,
             unpublished: UnpublishedTraffic::default(),
             last: None,

@@ -7,14 +7,14 @@ use std::net::SocketAddr;
 use hdrhistogram::Histogram;
 use machine::Millis;
 use proto::limits::READS_PER_SAMPLE;
-use proto::{Attachment, EventKind, Id, SessionId, Zxid};
+use proto::{Attachment, Id, SessionId, Zxid};
 
 use super::connection::{ConnectionTraffic, Kind, UnpublishedTraffic};
 use super::{Stats, TrafficTotals};
 use crate::recorder::Recorder;
 use crate::recorder::authors::user_names;
 use crate::recorder::connections::{
-    ConnectionRecord, Disconnect, DisconnectCause, Load, SampledRead, SentEvent, SessionLoad,
+    ConnectionRecord, Disconnect, Load, SampledRead, SentEvent, SessionLoad, WatchListing,
 };
 use crate::recorder::series::Second;
 
@@ -90,6 +90,7 @@ impl ConnectionTraffic {
             began: Some(now),
             last_packet: now,
             is_caught_up: false,
+            listing: WatchListing::default(),
             events: Default::default(),
             unsent_events: 0,
             dropped_until: Zxid::ZERO,
@@ -112,15 +113,21 @@ impl ConnectionTraffic {
         }
     }
 
-    /// Records why the connection ends.
-    pub fn set_end(&self, cause: DisconnectCause, reason: String, has_unread_bytes: bool) {
-        let end = Disconnect { time: consensus::wall(), cause, reason, has_unread_bytes };
+    /// Records what the client has said about the watches of its earlier connections.
+    pub fn set_listing(&mut self, listing: WatchListing) {
+        if std::mem::replace(&mut self.listing, listing) != listing {
+            self.update_record(|record| record.listing = listing);
+        }
+    }
+
+    /// Records how the connection ends.
+    pub fn set_end(&self, end: Disconnect) {
         self.update_record(|record| record.end = Some(end));
     }
 
-    /// Records an encoded event.
-    pub fn event_encoded(&mut self, zxid: Zxid, kind: EventKind, path_hash: u32, is_missed: bool) {
-        self.unpublished.events.push(SentEvent { time: 0, zxid, path_hash, kind, is_missed });
+    /// Records an encoded event. Its time is set when it is published.
+    pub fn event_encoded(&mut self, event: SentEvent) {
+        self.unpublished.events.push(event);
         self.has_unsent_events = true;
     }
 

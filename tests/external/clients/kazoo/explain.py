@@ -254,8 +254,8 @@ def restarted_holder() -> None:
 
     restarted = connect(client_id=holder.client_id)
     restarted.sync("/")
-    # The callback died with its process, so only the advice can explain why it does not run.
-    assert "kazoo" in str(explain("sent", "event", "/restarted", "--session", holder.session))
+    # The callback died with its process, and the new process has listed no watch.
+    assert "kazoo" in str(explain("probably_discarded", "event", "/restarted", "--session", holder.session))
     queue_is("held", "/restarted-lock", [holder.session], [])
 
     restarted.stop()

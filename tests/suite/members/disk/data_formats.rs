@@ -101,6 +101,21 @@ fn data_of_level_4_opens_with_its_old_deletion() {
     assert!(events.contains(&(DELETED, "/gone".to_owned())), "{events:?}");
 }
 
+/// Two clients have watched `/config`, and one of them did not set its watch again.
+#[test]
+fn records_of_format_1_open() {
+    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(1) };
+    let mut ensemble = Ensemble::prepare(&options.with_admin());
+    copy(&fixtures().join("records-format-1"), &ensemble.directory(1).join("data"));
+    ensemble.start_all();
+
+    let answer = ensemble.ask(1, &["explain", "event", "/config"]);
+    let verdicts = answer["watchers"].as_array().unwrap().iter().map(|row| [&row["user"], &row["verdict"]]);
+    let expected = [["claimed digest:once", "watch_used_up"], ["claimed digest:always", "sent"]];
+    assert_eq!(Vec::from_iter(verdicts), expected, "{answer:#}");
+    assert!(answer["evidence"].to_string().contains("by session"), "{answer:#}");
+}
+
 /// Returns the running member. ZooKeeper cannot read the fixtures, so this always runs Corral.
 fn check_fixture(fixture: &str, expected: (&str, &str)) -> Ensemble {
     let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(1) };

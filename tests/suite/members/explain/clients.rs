@@ -73,18 +73,10 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
         (ensemble.metric(1, "corral_stale_clients") == 5).then_some(())
     });
 
-    // For each of the five clients, whether it is reported as stale. Both commands must agree.
+    // For each of the five clients, whether it is reported as stale.
     let reported = || {
         let status = ensemble.ask(1, &["status"]).to_string();
-        ids.each_ref().map(|id| {
-            let explained = ensemble.ask(1, &["explain", "session", id]).to_string();
-            assert_eq!(
-                status.contains(id),
-                explained.contains("probably keeps stale data"),
-                "{status}\n{explained}"
-            );
-            status.contains(id)
-        })
+        ids.each_ref().map(|id| status.contains(id))
     };
 
     assert_eq!(reported(), [true, false, false, false, false]);

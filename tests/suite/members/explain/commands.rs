@@ -34,7 +34,7 @@ fn commands_read_and_change_znodes() {
         ("get /secret", 1, "NoAuth (-102)"),
         ("watch /secret --count 0", 0, "its events are withheld"),
         ("explain znode /a/b", 0, "/app/a/b was last changed"),
-        ("explain event /typo --session 127.0.0.1", 0, "neither /app/typo nor"),
+        ("explain event /typo --session 127.0.0.1", 0, "There is no znode /app/typo"),
         ("explain event /a --session 127.0.0.1 --zxid 0xfffff", 1, "no zxid 0xfffff yet"),
         ("rm -r /", 1, "nothing was deleted"),
         ("rm /a", 1, "has children"),

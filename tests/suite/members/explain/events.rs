@@ -40,7 +40,7 @@ fn each_mistake_with_a_watch_has_its_verdict() {
         ("/data", vec![data("/data"), create("/data/child")], "wrong_watch"),
         ("/list", vec![children("/list"), set("/list")], "wrong_watch"),
         ("/deep", vec![create("/deep/a"), children("/deep"), create("/deep/a/b")], "wrong_watch"),
-        ("/tree", vec![Watch::Recursive.set_request("/tree"), create("/tree/a")], "wrong_watch"),
+        ("/tree", vec![Watch::Recursive.set_request("/tree"), create("/tree/a")], "sent"),
         ("/acl", vec![data("/acl"), hide("/acl"), set("/acl")], "withheld"),
         ("/none", vec![set("/none")], "no_watch"),
     ] {
@@ -76,13 +76,13 @@ fn event_waits_for_its_client_and_is_lost_with_its_session() {
     let (mut watcher, _) = Connection::connect(ensemble.address(3), &ConnectRequest::resume(&response, 0));
     assert_says(&expect(&ensemble, "/a", &id, "waiting"), &["first request"]);
     assert_eq!(watcher.call_with_events(&Op::sync("/")).0.len(), 1);
-    assert_says(&expect(&ensemble, "/a", &id, "sent"), &["Member 3"]);
+    assert_says(&expect(&ensemble, "/a", &id, "probably_discarded"), &["without listing"]);
 
     succeed(&mut watcher, &[Op::close_session()]);
     succeed(&mut writer, &[set("/a")]);
     let ended = expect(&ensemble, "/a", &id, "session_ended");
     assert!(!ended.to_string().contains("stale data"), "a client that closes its session needs no watch");
-    assert_eq!(ended["recent_changes"][1]["verdict"], "sent");
+    assert_eq!(ended["recent_changes"][1]["verdict"], "probably_discarded");
 }
 
 #[test]
@@ -134,5 +134,5 @@ fn each_client_of_an_address_gets_its_verdict() {
         .unwrap()
         .iter()
         .map(|row| [&row["session"], &row["verdict"]]);
-    assert_eq!(Vec::from_iter(verdicts.take(2)), [[served.as_str(), "sent"], [missed.as_str(), "waiting"]]);
+    assert_eq!(Vec::from_iter(verdicts.take(2)), [[missed.as_str(), "waiting"], [served.as_str(), "sent"]]);
 }

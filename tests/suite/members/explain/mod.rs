@@ -8,12 +8,14 @@ mod access;
 mod clients;
 mod commands;
 mod events;
+mod logins;
 mod members;
 mod morning;
 mod overview;
 mod pages;
 mod sessions;
 mod tour;
+mod watchers;
 mod znodes;
 
 use harness::connection::ConnectResponse;
@@ -30,6 +32,12 @@ const SHORT_MS: i32 = 10_000;
 fn start(members: usize, lines: &[&str]) -> Ensemble {
     let options = EnsembleOptions::members(members).with_admin().with_config_line("maxSessionTimeout=600000");
     Ensemble::start(&lines.iter().fold(options, |options, line| options.with_config_line(line)))
+}
+
+fn restart(ensemble: &mut Ensemble, id: usize) {
+    ensemble.stop(id);
+    ensemble.start_member(id);
+    ensemble.wait_until_serving();
 }
 
 /// Opens a session, and returns its id in the hexadecimal form that operators use.

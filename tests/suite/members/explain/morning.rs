@@ -1,7 +1,7 @@
 //! Tests explanations long after an incident.
 //!
 //! A member explains from the records of its flight recorder, which are in ring buffers in memory,
-//! and from the history of recent changes. Load overwrites both, and a restart empties the rings.
+//! and from the history of recent changes. Load overwrites both, and a crash empties the rings.
 //! So rare records, such as expiries and deletions, also go into the *archive*, a file on disk.
 
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use harness::disk_faults::DiskFault;
 use harness::op::flags::EPHEMERAL;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
 
-use super::{SHORT_MS, TIMEOUT_MS, assert_says, create, open, outrun_history, set, start, succeed};
+use super::{SHORT_MS, TIMEOUT_MS, assert_says, create, open, outrun_history, restart, set, start, succeed};
 use crate::ALL_PERMISSIONS;
 
 /// Overwrites the ring buffers: sets and fires many watches, deletes many znodes, and ends many
@@ -28,12 +28,6 @@ fn wrap_rings(ensemble: &Ensemble) {
         succeed(&mut client, &[creations.clone(), deletions.clone()]);
         (0..40).for_each(|_| succeed(&mut ensemble.open(2), &[Op::close_session()]));
     }
-}
-
-fn restart(ensemble: &mut Ensemble, id: usize) {
-    ensemble.stop(id);
-    ensemble.start_member(id);
-    ensemble.wait_until_serving();
 }
 
 fn archive_of(ensemble: &Ensemble, id: usize) -> PathBuf {
@@ -160,8 +154,8 @@ fn member_without_records_asks_the_others() {
     ensemble.clear_data(1);
     ensemble.start_member(1);
     ensemble.wait_until_serving();
-    ensemble.stop(1);
-    std::fs::remove_file(archive_of(&ensemble, 1)).unwrap();
+    ensemble.kill(1);
+    let _absent = std::fs::remove_file(archive_of(&ensemble, 1));
     ensemble.start_member(1);
     ensemble.wait_until_serving();
 

@@ -1,5 +1,6 @@
 //! Tests `corral explain znode`, `corral explain lock` and `corral top`.
 use harness::op::flags::{EPHEMERAL, EPHEMERAL_SEQUENTIAL};
+use harness::watches::Watch;
 use harness::{Op, wait};
 
 use super::{TIMEOUT_MS, assert_says, create, open, set, start, succeed};
@@ -68,10 +69,16 @@ fn lock_names_its_holder_and_warns_when_it_is_stuck() {
     let answer = expect("/lock", "held");
     assert_says(&answer, &[&first, "1 session waits"]);
     assert_eq!(answer["queue"][0]["data"], "host-1");
-    assert_says(&expect("/leader", "held"), &[&first, "1 session waits"]);
+    assert_says(&expect("/leader", "held"), &[&first, "1 session watches it"]);
+
+    // A waiter's znode leads to its queue, and the waiter is not taken for the holder.
+    let of_waiter = expect("/lock/a-lock-0000000001", "held");
+    assert_says(&of_waiter, &[&format!("Session {first} from 127.0.0.1 holds /lock,")]);
+    assert!(of_waiter["evidence"].to_string().contains(&format!("its session {second} waits")));
 
     let listed = ensemble.ask(1, &["locks"]);
     assert_eq!([&listed["locks"][0]["holder"], &listed["locks"][1]["path"]], [first.as_str(), "/leader"]);
+    assert!(listed["locks"][1]["waiting"].is_null() && listed["locks"][1]["watching"] == 1, "{listed:#}");
 
     // Znodes that only resemble a lock, and a semaphore.
     succeed(&mut waiter, &[create("/kept"), create("/kept/a__lock__0000000000")]);
@@ -152,4 +159,31 @@ fn top_names_the_busiest_session_and_path() {
             (top["sessions"][0]["session"] == session && top["paths"][0]["path"] == path).then_some(())
         });
     }
+}
+
+#[test]
+fn recursive_watcher_of_a_single_znode_is_seen() {
+    let ensemble = start(1, &[]);
+    let [mut owner, mut watcher] = [(); 2].map(|()| ensemble.open(1));
+    succeed(&mut owner, &[create("/app"), Op::create("/app/leader", b"", EPHEMERAL)]);
+    succeed(&mut watcher, &[Watch::Recursive.set_request("/app")]);
+
+    assert_says(&ensemble.ask(1, &["explain", "lock", "/app/leader"]), &["1 session watches it"]);
+    assert_eq!(ensemble.ask(1, &["locks"])["locks"][0]["path"], "/app/leader");
+}
+
+#[test]
+fn top_divides_by_the_window_also_on_a_member_that_has_just_started() {
+    let mut ensemble = start(3, &[]);
+    let (mut busier, id, _) = open(&ensemble, 2, TIMEOUT_MS);
+    succeed(&mut busier, &vec![set("/"); 120]);
+    ensemble.kill(1);
+    ensemble.start_all();
+    succeed(&mut open(&ensemble, 1, TIMEOUT_MS).0, &vec![set("/"); 90]);
+
+    wait::until("both sessions were listed", || {
+        let top = ensemble.ask(2, &["top", "--by", "writes", "--window", "600"]);
+        let rates = [0, 1].map(|row| top["sessions"][row]["writes_per_second"].as_f64());
+        (top["sessions"][0]["session"] == id && rates == [Some(0.2), Some(0.15)]).then_some(())
+    });
 }

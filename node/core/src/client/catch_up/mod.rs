@@ -23,23 +23,27 @@
 //! watch table, and a [`Replay`](machine::Replay) up to the present zxid into the mailbox. So the
 //! next transaction finds these watches, and its events follow. The connection reads the replay
 //! from the history later, in steps. A login after the list causes one more replay
-//! ([`late_login`]).
+//! ([`late_login`]). If no list comes, [`unlisted`] remembers which watches the client may have
+//! forgotten.
 
 mod late_login;
 mod resume_point;
+mod unlisted;
 mod watch_list;
 
 use consensus::Consensus;
 use late_login::LateLogin;
-use machine::{DeliveredEvents, EventSearch, Machine};
+use machine::{DeliveredEvents, EventSearch, Machine, WatchKind};
 use proto::Zxid;
 use proto::request::SetWatches;
 pub(super) use resume_point::ResumePoint;
+use unlisted::UnlistedWatches;
 use watch_list::{ListedKinds, WatchList};
 
 use super::client_state::ClientState;
 use crate::session::mailbox::{CloseReason, Delivery, Mailbox};
 use node_telemetry::metrics::CatchUpCause;
+use node_telemetry::recorder::connections::WatchListing;
 
 /// Why missed events are due.
 #[derive(Debug)]
@@ -85,6 +89,10 @@ pub(super) struct CatchUpState {
     /// The kinds of watches that the client's lists have covered. Late watches of these kinds are
     /// ignored.
     listed_kinds: ListedKinds,
+    /// How the client's list compared with the replicated watches.
+    pub(super) listing: WatchListing,
+    /// The watches that are kept although the client has sent no list.
+    pub(super) unlisted: UnlistedWatches,
     /// Whether an ACL has withheld a missed event.
     has_withheld_event: bool,
     /// The events sent by the catch-up, for deduplication. Kept until the client sets a new watch.
@@ -114,6 +122,8 @@ impl CatchUpState {
             resume,
             late_watches: Vec::new(),
             listed_kinds: ListedKinds::None,
+            listing: WatchListing::Complete,
+            unlisted: UnlistedWatches::default(),
             has_withheld_event: false,
             delivered: DeliveredEvents::default(),
             delivered_to_old_watches: None,
@@ -174,6 +184,16 @@ impl CatchUpState {
         self.delivered_to_old_watches = Some(DeliveredEvents::default());
     }
 
+    /// Records watches of earlier connections, unless the client has sent a list.
+    fn keep_unlisted<'a>(&mut self, watches: impl Iterator<Item = (&'a str, WatchKind)>) {
+        if self.listed_kinds == ListedKinds::None {
+            watches.for_each(|(path, kind)| self.unlisted.add(path, kind));
+        }
+        if !self.unlisted.is_empty() {
+            self.listing = WatchListing::Missing;
+        }
+    }
+
     /// Returns the events that the watches of earlier connections have received on this one.
     fn delivered_to_old_watches(&mut self) -> &mut DeliveredEvents {
         self.delivered_to_old_watches.as_mut().unwrap_or(&mut self.delivered)
@@ -198,7 +218,10 @@ pub(super) fn catch_up_before_reply(machine: &Machine, client: &mut ClientState,
 
     match std::mem::replace(&mut client.catch_up.phase, Phase::Done) {
         Phase::LoggingIn => {
-            let ClientState { catch_up: state, watcher, .. } = client;
+            let ClientState { session, catch_up: state, watcher, .. } = client;
+            let watches = machine.watches_of(*session, None);
+            state.keep_unlisted(watches.map(|(path, watch)| (path.as_str(), watch.kind)));
+
             let mut search = EventSearch::new(machine, watcher.recipient(), &mut state.delivered);
             watcher.register_all(&search.add_replicated(&state.resume.of_replicated(machine, None)));
             out.extend(Delivery::missed_events(search.finish(), CatchUpCause::Attach));
@@ -237,6 +260,7 @@ pub(super) fn restore_watches(
 ) -> Zxid {
     let kinds = ListedKinds::of(op);
     client.catch_up.listed_kinds = client.catch_up.listed_kinds.max(kinds);
+    client.catch_up.unlisted = UnlistedWatches::default();
     if kinds == ListedKinds::All {
         client.watcher.expect_late_watches(false);
     }
@@ -326,6 +350,7 @@ fn remove_unlisted_watches(machine: &Machine, client: &mut ClientState, list: &W
             client.catch_up.delivered = DeliveredEvents::default();
         }
         client.watch_replicator.record(path, kind, machine.last_zxid(), false);
+        client.catch_up.listing = WatchListing::Shortened(machine.last_zxid());
     }
 }
 
@@ -347,6 +372,9 @@ fn send_events_of_late_watches(machine: &Machine, client: &mut ClientState, out:
             }
             ListedKinds::All => continue,
         }
+        let lists = WatchKind::lists(&late).into_iter();
+        state.keep_unlisted(lists.flat_map(|(kind, paths)| paths.iter().map(move |path| (&**path, kind))));
+
         let mut search =
             EventSearch::new(machine, client.watcher.recipient(), state.delivered_to_old_watches());
         client.watcher.register_all(&search.add_late(&late));

@@ -155,6 +155,6 @@ fn is_full<'a>(paths: impl Iterator<Item = &'a str>) -> bool {
 
 /// Maps exist watches to data watches. A session has one of them at a path, and its client may list
 /// the other kind.
-const fn normalized_kind(kind: WatchKind) -> WatchKind {
+pub(super) const fn normalized_kind(kind: WatchKind) -> WatchKind {
     if matches!(kind, WatchKind::Exist) { WatchKind::Data } else { kind }
 }

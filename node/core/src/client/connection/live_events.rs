@@ -17,7 +17,7 @@ use crate::client::client_state::ClientState;
 use crate::client::close::ConnectionEnd;
 use crate::events::{Event, EventReader, EventsDropped};
 use crate::session::mailbox::CloseReason;
-use node_telemetry::recorder::connections::NoticeKind;
+use node_telemetry::recorder::connections::{NoticeKind, SentEvent};
 use node_telemetry::stats::ConnectionTraffic;
 
 impl Connection<'_> {
@@ -110,20 +110,26 @@ struct EventCounts {
 
 impl EventSender<'_> {
     fn send(&mut self, event: &Event) {
-        if self.admit(event.id, event.acl.as_ref(), event.path_hash) {
+        if self.admit(event.id, event.acl.as_ref(), event.path_hash, None) {
             self.outbox.push_frame(&event.frame);
             self.counts.bytes += event.frame.len();
         }
     }
 
     fn send_queued(&mut self, WatchEvent { id, path, acl }: WatchEvent<'_>, path_hash: u32) {
-        if self.admit(id, acl, path_hash) {
+        if self.admit(id, acl, path_hash, Some(path)) {
             self.counts.bytes += self.outbox.push_event(Some(id.zxid), id.kind, path);
         }
     }
 
     /// Returns whether the client may receive an event, and records the decision.
-    fn admit(&mut self, id: EventId, acl: Option<&ArcSlice<Acl>>, path_hash: u32) -> bool {
+    fn admit(
+        &mut self,
+        id: EventId,
+        acl: Option<&ArcSlice<Acl>>,
+        path_hash: u32,
+        path: Option<&str>,
+    ) -> bool {
         // The client takes the zxid of a reply as seen, and would not ask for this event again.
         debug_assert!(id.zxid > self.last_reply, "an event follows a reply that shows its change");
 
@@ -139,8 +145,16 @@ impl EventSender<'_> {
             return false;
         }
 
-        let is_missed = false;
-        self.traffic.event_encoded(id.zxid, id.kind, path_hash, is_missed);
+        let EventId { zxid, kind, .. } = id;
+        let is_unlisted = self.client.catch_up.unlisted.fire(kind, path_hash, path);
+        self.traffic.event_encoded(SentEvent {
+            time: 0,
+            zxid,
+            path_hash,
+            kind,
+            is_missed: false,
+            is_unlisted,
+        });
         self.client.watcher.record_sent(id);
         self.counts.sent += 1;
         true

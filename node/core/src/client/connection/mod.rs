@@ -398,6 +398,7 @@ impl<'a> Connection<'a> {
     fn publish_statistics(&mut self) {
         self.publish_pending_changes(self.client.watch_replicator.pending_changes());
         self.traffic.publish(self.pipeline.len());
+        self.traffic.set_listing(self.client.catch_up.listing);
         if self.client.catch_up.is_complete() && self.taken.is_empty() {
             self.traffic.set_caught_up();
         }

@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use node_telemetry::recorder::connections::Disconnect;
 use proto::limits::CLOSE_TIMEOUT;
 use tokio::time::Instant;
 
@@ -90,7 +91,13 @@ impl Connection<'_> {
     /// Records why the connection has ended, and gives back what other connections may wait for.
     pub(super) fn record_end(&mut self, end: &ConnectionEnd, has_unread_bytes: bool) {
         self.context.consensus.disconnected(self.client.session, self.session.attachment);
-        self.traffic.set_end(end.cause(), end.to_string(), has_unread_bytes);
+        self.traffic.set_end(Disconnect {
+            time: consensus::wall(),
+            cause: end.cause(),
+            reason: end.to_string(),
+            has_unread_bytes,
+            has_replicated_watches: self.client.watch_replicator.pending_changes() == 0,
+        });
 
         self.time_slice = TimeSlice::new(&self.context.budget.threads);
         self.log_share.clear();

@@ -17,7 +17,7 @@ use super::Connection;
 use crate::client::close::ConnectionEnd;
 use crate::session::mailbox::{CloseReason, MissedEvents, ReplayProgress};
 use node_telemetry::metrics::CatchUpCause;
-use node_telemetry::recorder::connections::{NoticeKind, path_hash};
+use node_telemetry::recorder::connections::{NoticeKind, SentEvent, path_hash};
 
 /// The first step of a replay does not wait for a time slice, and is a whole step divided by this.
 const FIRST_STEP_DIVISOR: usize = 8;
@@ -76,15 +76,22 @@ impl Connection<'_> {
             }
 
             let zxid = event.id.map_or(Zxid::ZERO, |id| id.zxid);
+            let path_hash = path_hash(event.path);
             if event.is_withheld {
                 client.catch_up.event_withheld();
-                client
-                    .recorder
-                    .notice(client.session, NoticeKind::Withheld { zxid, path_hash: path_hash(event.path) });
+                client.recorder.notice(client.session, NoticeKind::Withheld { zxid, path_hash });
             } else {
-                let is_missed = true;
-                sent_bytes += outbox.push_event(event.id.map(|id| id.zxid), event.kind, event.path);
-                traffic.event_encoded(zxid, event.kind, path_hash(event.path), is_missed);
+                let kind = event.kind;
+                let is_unlisted = client.catch_up.unlisted.fire(kind, path_hash, Some(event.path));
+                sent_bytes += outbox.push_event(event.id.map(|id| id.zxid), kind, event.path);
+                traffic.event_encoded(SentEvent {
+                    time: 0,
+                    zxid,
+                    path_hash,
+                    kind,
+                    is_missed: true,
+                    is_unlisted,
+                });
                 if let Some(id) = event.id {
                     client.watcher.record_sent(id);
                 }

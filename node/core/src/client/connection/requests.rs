@@ -178,6 +178,7 @@ impl Connection<'_> {
                     self.remove_watches(&removals);
                 }
                 Some(Step::CheckToken(token)) => self.check_token(token),
+                Some(Step::Explain(question)) => self.explain(question),
                 Some(Step::AnswerLocal) => return Ok(self.answer_local_requests(now)),
             }
         }
@@ -216,6 +217,7 @@ impl Connection<'_> {
         let Self { context, client, pipeline, mailbox, outbox, .. } = self;
         let Some(count) = pipeline.reads_before_write() else { return false };
         let watcher = client.watcher.id();
+        let session = client.session;
         let has_reconnected = client.catch_up.has_reconnected();
         let expected_bytes = pipeline.interleaved_reply_bytes();
         outbox.update_account(expected_bytes);
@@ -228,7 +230,7 @@ impl Connection<'_> {
             has_room && mailbox.leave_to_apply(WaitingReads { after, reads, watcher, has_reconnected })
         };
         context.consensus.read(|machine| {
-            pipeline.interleave(count, |read| machine.estimate_reply(read, client.session), hand_over)
+            pipeline.interleave(count, |read| machine.estimate_reply(read, session), hand_over)
         })
     }
 

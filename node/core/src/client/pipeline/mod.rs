@@ -50,6 +50,8 @@ pub(crate) enum Step {
     ReplicateRemovals(Vec<(Text, WatcherType)>),
     /// Check this SASL token, and call [`Pipeline::token_checked`] with the result.
     CheckToken(Bytes),
+    /// Answer this question of `corral explain`, and call [`Pipeline::question_answered`].
+    Explain(String),
     /// Take local requests with [`Pipeline::take_local_request`], and answer them.
     AnswerLocal,
 }
@@ -248,6 +250,7 @@ impl<N: Copy> Pipeline<N> {
             Ok(Request::Sync(path)) => RequestKind::Held(LocalRequest::Synced(path), u64::MAX),
             Ok(Request::Read(read)) => RequestKind::Local(LocalRequest::Read(read)),
             Ok(Request::Fact(data)) => RequestKind::Local(LocalRequest::Fact(data)),
+            Ok(Request::Question(question)) => RequestKind::Question(Some(question)),
             Ok(Request::Ping) => RequestKind::Local(LocalRequest::Ping),
             Ok(Request::Auth(auth)) => RequestKind::Local(LocalRequest::Auth(auth)),
             Ok(Request::Sasl(token)) => RequestKind::Token(Some(token)),
@@ -279,6 +282,7 @@ impl<N: Copy> Pipeline<N> {
             RequestKind::Write(..) if self.blocking_write.is_some() => None,
             RequestKind::Write(..) => self.start_write(),
             RequestKind::Token(token) => token.take().map(Step::CheckToken),
+            RequestKind::Question(question) => question.take().map(Step::Explain),
             RequestKind::Removal(_, _, Progress::Needed) => {
                 // An interleaved read may still set the watch. Before a write, apply removes it.
                 let must_wait = self.blocking_write.is_some()
@@ -332,7 +336,8 @@ impl<N: Copy> Pipeline<N> {
             RequestKind::Write(..)
             | RequestKind::Held(..)
             | RequestKind::Removal(..)
-            | RequestKind::Token(_) => false,
+            | RequestKind::Token(_)
+            | RequestKind::Question(_) => false,
         };
         if !is_answerable {
             return None;
@@ -398,6 +403,15 @@ impl<N: Copy> Pipeline<N> {
             && matches!(queued.kind, RequestKind::Token(None))
         {
             queued.kind = RequestKind::Local(LocalRequest::Sasl(Box::new(outcome)));
+        }
+    }
+
+    /// Records the result of [`Step::Explain`].
+    pub(crate) fn question_answered(&mut self, answer: Bytes) {
+        if let Some(queued) = self.queued.front_mut()
+            && matches!(queued.kind, RequestKind::Question(None))
+        {
+            queued.kind = RequestKind::Local(LocalRequest::Fact(answer));
         }
     }
 

@@ -32,6 +32,8 @@ pub(super) enum RequestKind {
     Removal(Text, WatcherType, Progress),
     /// A SASL token; `None` while it is checked.
     Token(Option<Bytes>),
+    /// A question of `corral explain`; `None` while it is being answered.
+    Question(Option<String>),
     /// A request that needs only this member's state.
     Local(LocalRequest),
 }
@@ -55,7 +57,7 @@ impl RequestKind {
         match self {
             Self::Local(request) => Some(request),
             Self::Removal(path, kind, _) => Some(LocalRequest::FindWatches { path, kind, remove: true }),
-            Self::Write(..) | Self::Token(_) | Self::Held(..) => None,
+            Self::Write(..) | Self::Token(_) | Self::Question(_) | Self::Held(..) => None,
         }
     }
 

@@ -74,7 +74,10 @@ fn may_be_throttled(kind: &RequestKind) -> bool {
             LocalRequest::Rejected(_) | LocalRequest::BeyondLimit(_) | LocalRequest::Forbidden(_)
         )
     );
-    let has_started = matches!(kind, RequestKind::Removal(_, _, Progress::InFlight | Progress::Done));
+    let has_started = matches!(
+        kind,
+        RequestKind::Removal(_, _, Progress::InFlight | Progress::Done) | RequestKind::Question(None)
+    );
 
     !(kind.is_login() || is_essential || is_rejected || has_started)
 }

@@ -87,6 +87,7 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
         while let Some(step) = pipeline.next_step().or_else(|| interleave(&mut pipeline, &mut steps)) {
             match step {
                 Step::CheckToken(_) => pipeline.token_checked(None),
+                Step::Explain(_) => unreachable!("these tests ask no question"),
                 Step::Propose { seq, op, .. } => steps.push(format!("propose {seq} {op:?}")),
                 Step::ReplicateRemovals(removals) => steps.push(format!("removals {}", removals.len())),
                 Step::AnswerLocal => {

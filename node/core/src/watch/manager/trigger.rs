@@ -3,12 +3,11 @@
 use std::cell::LazyCell;
 use std::sync::Arc;
 
-use machine::{AclCheckCache, Change, ChangeKind, EventId, WatchEvent, is_readable};
+use machine::{AclCheckCache, Change, ChangeKind, EventId, WatchEvent, WatchKind, is_readable};
 use proto::{Acl, ArcSlice, EventKind, Zxid};
 
 use super::{State, WatchManager};
 use crate::events::Event;
-use crate::watch::table::Kind;
 
 impl WatchManager {
     /// Fires the watches of these changes, in order. The caller holds the write lock on the
@@ -46,12 +45,12 @@ impl Trigger<'_> {
     /// change without watches is not counted.
     fn change(&mut self, id: EventId, change: &Change) {
         let summaries = &self.manager.metrics.summaries;
-        let (one_shot, summary): (&[Kind], _) = match change.kind {
-            ChangeKind::Created => (&[Kind::Data], &summaries.node_created_watch_count),
-            ChangeKind::DataChanged => (&[Kind::Data], &summaries.node_changed_watch_count),
-            ChangeKind::Deleted => (&[Kind::Data, Kind::Child], &summaries.node_deleted_watch_count),
+        let summary = match change.kind {
+            ChangeKind::Created => &summaries.node_created_watch_count,
+            ChangeKind::DataChanged => &summaries.node_changed_watch_count,
+            ChangeKind::Deleted => &summaries.node_deleted_watch_count,
         };
-        if let watches @ 1.. = self.fire(id, &change.path, &change.acl, one_shot) {
+        if let watches @ 1.. = self.fire(id, &change.path, &change.acl) {
             summary.record(watches);
         }
 
@@ -59,7 +58,7 @@ impl Trigger<'_> {
             && let Some(parent) = change.path.parent()
         {
             let id = EventId { kind: EventKind::ChildrenChanged, ..id };
-            if let watches @ 1.. = self.fire(id, parent, &change.parent_acl, &[Kind::Child]) {
+            if let watches @ 1.. = self.fire(id, parent, &change.parent_acl) {
                 summaries.node_children_watch_count.record(watches);
             }
         }
@@ -67,15 +66,15 @@ impl Trigger<'_> {
 
     /// Delivers one event, and returns the number of watches that it concerns. A connection may
     /// have several of them. It checks the ACL, and sends the event once.
-    fn fire(&mut self, id: EventId, path: &str, acl: &ArcSlice<Acl>, one_shot: &[Kind]) -> u64 {
+    fn fire(&mut self, id: EventId, path: &str, acl: &ArcSlice<Acl>) -> u64 {
         // Most znodes are readable by all clients, and then no identity is checked.
         let is_public = self.acl_checks.get_or_check(acl, (), || is_readable(acl));
         let acl = (!is_public).then_some(acl);
         let event = LazyCell::new(|| Arc::new(Event::new(id, path, acl.cloned())));
 
         let mut watches = 0;
-        for &kind in one_shot {
-            let fired = self.state.table.fire(path, kind);
+        for kind in [WatchKind::Data, WatchKind::Child].into_iter().filter(|kind| kind.reports(id.kind)) {
+            let fired = self.state.table.fire(path, kind.into());
             for watcher in fired.iter().filter_map(|id| self.state.watchers[id as usize].as_ref()) {
                 watcher.mailbox.push_event(Arc::clone(&event));
                 watches += 1;

@@ -6,8 +6,8 @@
 //!
 //! Each member reports the mean latency of its clients' writes, and the mean duration of each
 //! *stage*, such as an fsync or an apply. [`judge`] decides whether writes are slow on the slowest
-//! member. [`find_cause`] then tries these causes in order: that member alone, a disk, the network,
-//! apply, a lack of CPU, and an election. If none fits, the writes are queuing.
+//! member. [`find_cause`] then estimates how much of that latency each measured delay accounts for,
+//! and blames the largest only if it accounts for half. Otherwise the answer names no cause.
 
 mod wording;
 
@@ -18,7 +18,8 @@ use proto::limits::PAUSE_MIN;
 pub(super) use wording::{add_stages, describe};
 
 use super::findings::has_slow_disk;
-use super::{MemberState, Roster};
+use super::roster::Roster;
+use super::state::MemberState;
 
 /// Writes are slow if their mean latency exceeds this many microseconds.
 const SLOW_MICROS: f32 = 10_000.0;
@@ -33,12 +34,15 @@ const STARVED_MICROS: f32 = PAUSE_MIN.as_micros() as f32;
 /// Latency is unusual at this multiple of the last hour's median.
 const UNUSUAL: f32 = 3.0;
 
-/// The smallest fraction of the write latency for which a stage can be blamed. A write waits for
-/// the run of the stage that is in progress and then for its own run, possibly on two members.
-const STAGE_SHARE_MIN: f32 = 1.0 / 5.0;
+/// A write waits for a stage up to this many times: for the run that is in progress, and for its
+/// own.
+const RUNS_PER_WRITE: f32 = 2.0;
 
-/// The smallest fraction of the write latency for which a follower's own delay can be blamed.
-const FOLLOWER_SHARE_MIN: f32 = 1.0 / 8.0;
+/// About this many threads must get a CPU, one after the other, before a write is answered.
+const WAKE_UPS_PER_WRITE: f32 = 10.0;
+
+/// Writes are queuing if at least this many are in flight on average.
+const QUEUED_WRITES_MIN: f32 = 8.0;
 
 /// How writes are performing. The `Reporter` is the member with the highest write latency.
 #[derive(Clone, Copy, Debug)]
@@ -72,8 +76,10 @@ pub(super) enum Cause<'a> {
     Apply(Reporter<'a>),
     /// The second `Reporter` is starved of CPU.
     Starved(Reporter<'a>, Reporter<'a>),
-    /// No stage explains the latency, so writes wait behind each other or for a CPU.
+    /// No delay explains the latency, and many writes are in flight.
     Queue(Reporter<'a>),
+    /// Nothing that was measured explains the latency.
+    Unexplained(Reporter<'a>),
     /// Some writes have waited for a new leader.
     Election,
 }
@@ -90,6 +96,7 @@ impl WritesVerdict<'_> {
             Self::Slow(_, Cause::Apply(_)) => "slow_apply",
             Self::Slow(_, Cause::Starved(..)) => "starved",
             Self::Slow(_, Cause::Queue(_)) => "queued",
+            Self::Slow(_, Cause::Unexplained(_)) => "slow",
             Self::Slow(_, Cause::Election) => "election",
             Self::Stuck(..) => "stuck",
             Self::Rejected(_) => "rejected",
@@ -150,42 +157,47 @@ fn find_cause<'a>(
     (id, worst): Reporter<'a>,
 ) -> Cause<'a> {
     let latency = worst.recent.write_mean;
-    let apply = leader.stage(Apply);
-
-    // A member applies a committed entry without waiting for its own fsync.
-    let own_delay = worst.stage(Apply).max(worst.round_trip(leader_id).unwrap_or(0.0));
-    let is_slower_than_commit = own_delay > 2.0 * leader.stage(Commit);
-    let is_significant = own_delay > latency * FOLLOWER_SHARE_MIN;
-    if id != leader_id && is_slower_than_commit && is_significant {
-        return Cause::Follower;
-    }
-
     let needed = last_of_quorum(roster, leader_id, leader);
-    let fsync = needed.1.stage(Fsync);
-    let round_trip = needed.1.round_trip(leader_id).unwrap_or(0.0);
+    let involved = [(leader_id, leader), needed, (id, worst)];
+    let paused = [involved[0], involved[2]].into_iter().find(|(_, state)| was_paused(state));
+    let paused = paused.or_else(|| paused_in_quorum(roster));
+    let least_cpu =
+        involved.into_iter().max_by(|(_, a), (_, b)| a.recent.cpu_wait.total_cmp(&b.recent.cpu_wait));
+    let least_cpu = least_cpu.unwrap_or(needed);
 
-    let starved = [(leader_id, leader), (id, worst)].into_iter().find(|(_, state)| was_paused(state));
-    let starved = starved.or_else(|| paused_in_quorum(roster));
+    // The round trips of a paused member measure its pause, and not the network.
+    let round_trip = |(id, state): Reporter<'_>| {
+        leader.round_trip(id).filter(|_| !was_paused(leader) && !was_paused(state)).unwrap_or(0.0)
+    };
+    // A member applies a committed entry without waiting for its own fsync.
+    let own_delay = worst.stage(Apply).max(round_trip((id, worst)));
+    let is_slower_than_commit = id != leader_id && own_delay > 2.0 * leader.stage(Commit);
 
-    // If a member was paused, blame a stage only if that stage alone would make writes slow.
-    let explains =
-        |micros: f32| micros > latency * STAGE_SHARE_MIN && (starved.is_none() || 2.0 * micros > SLOW_MICROS);
-    // Blame a disk of ordinary speed only if it accounts for much of the latency.
-    let is_fsync_slow = 2.0 * fsync > SLOW_MICROS || 3.0 * fsync > latency;
+    // A lack of CPU lengthens every other delay too, but by less than it lengthens the write.
+    let shares = [
+        (WAKE_UPS_PER_WRITE * least_cpu.1.recent.cpu_wait, Cause::Starved(needed, least_cpu)),
+        (RUNS_PER_WRITE * leader.stage(Apply), Cause::Apply(needed)),
+        (RUNS_PER_WRITE * round_trip(needed), Cause::Network(needed)),
+        (RUNS_PER_WRITE * needed.1.stage(Fsync), Cause::Disk(needed)),
+        (if is_slower_than_commit { RUNS_PER_WRITE * own_delay } else { 0.0 }, Cause::Follower),
+    ];
+    let largest = shares.into_iter().max_by(|(a, _), (b, _)| a.total_cmp(b));
 
-    if explains(fsync) && is_fsync_slow && fsync >= round_trip.max(apply) {
-        Cause::Disk(needed)
-    } else if explains(round_trip) && round_trip >= apply {
-        Cause::Network(needed)
-    } else if explains(apply) {
-        Cause::Apply(needed)
-    } else if let Some(starved) = starved {
-        Cause::Starved(needed, starved)
-    } else if worst.has_new_leader {
-        Cause::Election
-    } else {
-        Cause::Queue(needed)
+    match (largest, paused) {
+        // If a member was paused, blame a delay only if that alone would make writes slow.
+        (Some((share, cause)), _) if 2.0 * share >= latency && (paused.is_none() || share > SLOW_MICROS) => {
+            cause
+        }
+        (_, Some(paused)) => Cause::Starved(needed, paused),
+        _ if worst.has_new_leader => Cause::Election,
+        _ if writes_in_flight(roster) >= QUEUED_WRITES_MIN => Cause::Queue(needed),
+        _ => Cause::Unexplained(needed),
     }
+}
+
+/// The mean number of writes in flight, which is their rate times their latency (Little's law).
+fn writes_in_flight(roster: &Roster) -> f32 {
+    roster.states.values().map(|state| state.recent.writes * state.recent.write_mean / 1e6).sum()
 }
 
 /// Judges writes that are still blocked. No latency has been measured yet, either for them or for
@@ -234,10 +246,10 @@ fn last_of_quorum<'a>(
     leader: &'a MemberState,
 ) -> (MemberId, &'a MemberState) {
     let voters = roster.voters();
-    let cost = |state: &MemberState| state.stage(Fsync) + state.round_trip(leader_id).unwrap_or(0.0);
+    let cost = |(id, state): &Reporter<'_>| state.stage(Fsync) + leader.round_trip(*id).unwrap_or(0.0);
     let mut answering: Vec<_> = voters.iter().filter_map(|id| Some((*id, roster.states.get(id)?))).collect();
     answering.retain(|(_, state)| state.stage(Fsync) > 0.0);
-    answering.sort_by(|(_, a), (_, b)| cost(a).total_cmp(&cost(b)));
+    answering.sort_by(|a, b| cost(a).total_cmp(&cost(b)));
 
     // The member that completes the majority, or the slowest one if too few have reported an fsync.
     answering.get(voters.len() / 2).or(answering.last()).copied().unwrap_or((leader_id, leader))

@@ -5,10 +5,10 @@
 use node_telemetry::recorder::series::WriteStage::{Apply, Batch, Commit, Connection, Fsync};
 use proto::MemberId;
 
-use super::{Cause, Reporter, WritesVerdict, hanging, was_paused};
+use super::{Cause, Reporter, WritesVerdict, hanging, was_paused, writes_in_flight};
 use crate::answer::{Answer, Cell, Conclusion, Evidence, Tone, format};
-use crate::ensemble::state::RECENT_SECONDS;
-use crate::ensemble::{MemberState, Roster};
+use crate::ensemble::roster::Roster;
+use crate::ensemble::state::{MemberState, RECENT_SECONDS};
 
 /// The sentence, the evidence and the advice for a verdict.
 pub(in crate::ensemble) fn describe(roster: &Roster, verdict: &WritesVerdict<'_>) -> Conclusion {
@@ -98,7 +98,7 @@ fn describe_cause(
     let blame = |(needed_id, needed), cause: String, advice: &str| {
         (
             format!("Writes take {took}, because {cause}."),
-            delays(needed_id, needed, leader_id),
+            delays(needed_id, needed, leader),
             advice.to_owned(),
         )
     };
@@ -109,7 +109,7 @@ fn describe_cause(
                 "Writes through member {id} take {took}, because that member is slow. \
                  The quorum does not need it, so only its own clients wait."
             );
-            let mut evidence = delays(id, slowest, leader_id);
+            let mut evidence = delays(id, slowest, leader);
             let commit = format!("A commit on the leader, member {leader_id},");
             evidence.push(duration_evidence(&commit, leader.stage(Commit), leader.usual.stage(Commit)));
             let advice = format!(
@@ -127,10 +127,15 @@ fn describe_cause(
             );
             blame(needed, cause, "Give `dataLogDir` a disk of its own, and check what else writes to it.")
         }
-        Cause::Network(needed @ (id, state)) => {
-            let round_trip = format::micros(state.round_trip(leader_id).unwrap_or(0.0));
-            let cause = format!("a round trip between the leader and member {id} takes {round_trip}");
-            blame(needed, cause, "Place a majority of the voters close to each other.")
+        Cause::Network(needed @ (id, _)) => {
+            let round_trip = format::micros(leader.round_trip(id).unwrap_or(0.0));
+            let cause =
+                format!("a round trip between the leader and member {id} takes {round_trip} on average");
+            blame(
+                needed,
+                cause,
+                "Check that link for congestion, and place a majority of the voters close to each other.",
+            )
         }
         Cause::Apply(needed) => blame(
             needed,
@@ -139,10 +144,16 @@ fn describe_cause(
         ),
         Cause::Starved(needed, (id, state)) => blame(
             needed,
-            format!(
-                "member {id} is starved of CPU: a timer was {} late",
-                format::micros(state.recent.timer_delay)
-            ),
+            match was_paused(state) {
+                true => format!(
+                    "member {id} is starved of CPU: a timer was {} late",
+                    format::micros(state.recent.timer_delay)
+                ),
+                false => format!(
+                    "member {id} is starved of CPU: a thread waits {} for one",
+                    format::micros(state.recent.cpu_wait)
+                ),
+            },
             "Check the CPU limit of its container, the load of its host, and swapping.",
         ),
         Cause::Election => (
@@ -153,15 +164,20 @@ fn describe_cause(
             Vec::new(),
             format!("`corral explain elections` lists it. Try again in {RECENT_SECONDS} seconds."),
         ),
-        Cause::Queue((id, state)) => {
+        Cause::Queue((id, state)) | Cause::Unexplained((id, state)) => {
             let rate = Cell::Rate(roster.states.values().map(|state| state.recent.writes).sum());
+            let in_flight = Cell::Rate(writes_in_flight(roster));
             let text = format!(
-                "Writes take {took} at {rate} a second. No disk or round trip explains that, \
-                 so they are queuing behind each other or waiting for a CPU."
+                "Writes take {took} at {rate} a second, with {in_flight} in flight. No disk, round trip or \
+                 wait for a CPU accounts for half of that time."
             );
-            let advice =
-                "`corral top --by writes` shows who writes. Fewer writes in flight shorten the wait of each.";
-            (text, delays(id, state, leader_id), advice.to_owned())
+            let advice = match cause {
+                Cause::Queue(_) => {
+                    "`corral top --by writes` shows who writes. Fewer writes in flight shorten the wait of each."
+                }
+                _ => "Compare the stages below with their usual durations. Several delays may add up.",
+            };
+            (text, delays(id, state, leader), advice.to_owned())
         }
     }
 }
@@ -231,14 +247,15 @@ fn latency((id, state): Reporter<'_>) -> Evidence {
 }
 
 /// The delays that one member adds to a write.
-fn delays(id: MemberId, state: &MemberState, leader: MemberId) -> Vec<Evidence> {
+fn delays(id: MemberId, state: &MemberState, leader: &MemberState) -> Vec<Evidence> {
     let stage = |name, stage| {
         duration_evidence(&format!("{name} on member {id}"), state.stage(stage), state.usual.stage(stage))
     };
-    let round_trip = state.round_trip(leader).map(|micros| {
+    let round_trip = leader.round_trip(id).map(|micros| {
         duration_evidence(&format!("A round trip from member {id} to the leader"), micros, 0.0)
     });
-    [stage("An fsync", Fsync), stage("An apply", Apply)].into_iter().chain(round_trip).collect()
+    let cpu = duration_evidence(&format!("The wait for a CPU on member {id}"), state.recent.cpu_wait, 0.0);
+    [stage("An fsync", Fsync), stage("An apply", Apply), cpu].into_iter().chain(round_trip).collect()
 }
 
 /// Evidence that compares a current duration with its usual value, if that is known.

@@ -13,10 +13,11 @@ use super::cycles::Waits;
 use super::queue::{Contender, Lock, Recipe, is_queued};
 use super::verdict::{Doubt, LockFacts, LockVerdict, judge};
 use super::{address_of, stuck_evidence};
+use crate::access::require_readable;
 use crate::answer::{Answer, Cell, Conclusion, Evidence, Link, Tone, format};
+use crate::inquiry::Inquiry;
+use crate::parameters::{Parameters, Rejection};
 use crate::session::OpenConnections;
-use crate::tree::require_readable;
-use crate::{Inquiry, Parameters, Rejection};
 
 /// The most ephemeral znodes that the search for locks reads.
 const EPHEMERALS_MAX: usize = 10 * LOCK_CHILDREN_MAX;
@@ -32,14 +33,13 @@ pub(super) struct LockList {
     pub(super) locks: Vec<Lock>,
     /// The number of locks that an ACL hides from the viewer.
     hidden: usize,
-    /// The number of ephemeral znodes that are in no queue, and that nobody waits for.
+    /// The number of ephemeral znodes that are in no queue, and that no other session watches.
     unwatched: usize,
 }
 
 /// Answers `corral locks`, with the longest wait first.
 pub(crate) fn locks(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result<Answer, Rejection> {
-    let includes_singles = true;
-    let mut listing = LockList::of(inquiry, includes_singles);
+    let mut listing = LockList::of(inquiry);
     let waits_since = |lock: &Lock| lock.waiters().next().and_then(|waiter| waiter.since);
     listing.locks.sort_by_key(|lock| waits_since(lock).unwrap_or(Millis::MAX));
 
@@ -71,23 +71,25 @@ pub(crate) fn locks(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Resul
             Cell::Session(first.session),
             address_of(inquiry, first.session).map(Cell::Address).into(),
             age(first.since),
-            Cell::count(lock.waiters().count()),
+            (lock.recipe != Recipe::Single).then(|| Cell::count(lock.waiters().count())).into(),
+            (lock.recipe == Recipe::Single).then(|| Cell::count(lock.waiters().count())).into(),
             age(waits_since(lock)),
             cycle.into(),
         ]
     });
-    let columns = ["path", "state", "holder", "address", "age_ms", "waiting", "longest_wait_ms", "hint"];
+    let columns =
+        ["path", "state", "holder", "address", "age_ms", "waiting", "watching", "longest_wait_ms", "hint"];
     answer.add_table("locks", &columns, rows.collect());
     Ok(answer)
 }
 
-/// Warnings about the stuck locks that have waiters.
-pub(crate) fn stuck_locks(inquiry: &mut Inquiry<'_>) -> Vec<Evidence> {
+/// Warnings about the stuck queues that have waiters, and about watched single znodes whose owner
+/// is disconnected.
+pub(crate) fn stuck_locks(inquiry: &mut Inquiry<'_>) -> [Vec<Evidence>; 2] {
     // These warnings are optional in the overview, so a truncated search must not mark it as
     // partial.
     let was_partial = inquiry.is_partial;
-    let includes_singles = true;
-    let mut locks = LockList::of(inquiry, includes_singles).locks;
+    let mut locks = LockList::of(inquiry).locks;
     inquiry.is_partial = was_partial;
 
     locks.retain(|lock| lock.recipe != Recipe::Unknown && lock.waiters().next().is_some());
@@ -96,20 +98,21 @@ pub(crate) fn stuck_locks(inquiry: &mut Inquiry<'_>) -> Vec<Evidence> {
     locks.sort_by_key(|lock| lock.recipe == Recipe::Single);
     locks.truncate(EXAMINED_LOCKS_MAX);
     if locks.is_empty() {
-        return Vec::new();
+        return Default::default();
     }
 
     let open = OpenConnections::gather(inquiry, locks.iter().flat_map(Lock::holders).collect(), None);
-    locks
-        .iter()
-        .flat_map(|lock| stuck_evidence(&lock.path, &judge(&LockFacts::of(inquiry, lock, &open)), &open))
-        .collect()
+    [Recipe::Queue, Recipe::Single].map(|recipe| {
+        let locks = locks.iter().filter(|lock| lock.recipe == recipe);
+        locks
+            .flat_map(|lock| stuck_evidence(&lock.path, &judge(&LockFacts::of(inquiry, lock, &open)), &open))
+            .collect()
+    })
 }
 
 impl LockList {
-    /// Finds all lock queues and, if `includes_singles` is set, the single ephemeral znodes that
-    /// other sessions watch. Every lock in the result has a holder.
-    pub(super) fn of(inquiry: &mut Inquiry<'_>, includes_singles: bool) -> Self {
+    /// Finds all lock queues and the single ephemeral znodes that other sessions watch.
+    pub(super) fn of(inquiry: &mut Inquiry<'_>) -> Self {
         let mut listing = Self::default();
         let mut paths = BTreeSet::new();
         let mut left = EPHEMERALS_MAX;
@@ -123,7 +126,7 @@ impl LockList {
             for path in owned {
                 if inquiry.read(|machine| is_queued(machine, &path)) {
                     paths.extend(path.parent().and_then(|parent| ZnodePath::parse(parent).ok()));
-                } else if includes_singles && Lock::is_watched_by_others(inquiry, &path, id) {
+                } else if Lock::is_watched_by_others(inquiry, &path, id) {
                     paths.insert(path);
                 } else {
                     listing.unwatched += 1;
@@ -147,20 +150,23 @@ impl LockList {
             return Conclusion::old_state();
         }
 
-        let known = self.locks.iter().filter(|lock| lock.recipe != Recipe::Unknown).count();
-        let mut text = format!("Sessions hold {} that you may read.", format::counted(known, "lock"));
-        if known < self.locks.len() {
-            text += &format!(
-                " The list also has {} of no known recipe.",
-                format::counted(self.locks.len() - known, "queue")
-            );
+        let count = |recipe| self.locks.iter().filter(|lock| lock.recipe == recipe).count();
+        let mut text =
+            format!("Sessions hold {} that you may read.", format::counted(count(Recipe::Queue), "lock"));
+        for (recipe, noun, rest) in [
+            (Recipe::Single, "ephemeral znode", "that other sessions watch, which may be locks too"),
+            (Recipe::Unknown, "queue", "of no known recipe"),
+        ] {
+            if count(recipe) > 0 {
+                text += &format!(" The list also has {} {rest}.", format::counted(count(recipe), noun));
+            }
         }
         if self.hidden > 0 {
             text += &format!(" ACLs hide {} more from you.", Cell::count(self.hidden));
         }
         if self.unwatched > 0 {
             let znodes = format::counted(self.unwatched, "single ephemeral znode");
-            text += &format!(" The list omits {znodes} that nobody watches.");
+            text += &format!(" The list omits {znodes} that no other session watches.");
         }
         Conclusion::new("listed", Tone::Neutral, text)
     }

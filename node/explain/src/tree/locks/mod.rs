@@ -6,7 +6,8 @@
 //!
 //! * Most locks are a queue of ephemeral sequential children. The first child holds the lock, and
 //!   each waiter watches an earlier child or the parent.
-//! * A single ephemeral znode is held by its owner, and the sessions that watch it are waiting.
+//! * A single ephemeral znode is held by its owner. The sessions that watch it may be waiting, or
+//!   may only want its data, so the answers call them watchers.
 //!
 //! A lock is *stuck* if its holder is disconnected, or if a waiter has no watch to wake it.
 //!
@@ -26,13 +27,14 @@ pub(crate) use list::{locks, stuck_locks};
 use proto::limits::ITEMS_PER_LOCK_MAX;
 use proto::request::Read;
 use proto::{Reply, SessionId, ZnodePath};
-pub(crate) use queue::sequence_number;
-use queue::{Contender, Lock, Recipe, is_lease, is_lock_name};
+use queue::{Contender, Lock, Recipe, is_lease, is_lock_name, is_queued};
 use verdict::{Doubt, LockFacts, LockVerdict, judge};
 
+use crate::access::require_readable;
 use crate::answer::{Answer, Cell, Conclusion, Evidence, Link, Tone, format};
+use crate::inquiry::Inquiry;
+use crate::parameters::{Parameters, Rejection};
 use crate::session::OpenConnections;
-use crate::{Inquiry, Parameters, Rejection};
 
 /// The number of bytes of a contender's data that the table shows.
 const DATA_PREVIEW_BYTES: usize = 60;
@@ -44,18 +46,30 @@ pub(crate) fn explain_lock(
     parameters: &Parameters,
 ) -> Result<Answer, Rejection> {
     let mut answer = Answer::new(format!("Lock {path}"), &["explain", "lock", path]);
-    super::require_readable(inquiry, path)?;
-    let path = &queue_path(inquiry, path);
-    super::require_readable(inquiry, path)?;
+    let asked = path;
+    require_readable(inquiry, asked)?;
+    let path = &queue_path(inquiry, asked);
+    require_readable(inquiry, path)?;
 
     // Read the queue, and ask the members which of its sessions are connected.
     let lock = Lock::read(inquiry, path, |_| false);
     let shown = &lock.contenders[..lock.contenders.len().min(parameters.limit()?)];
-    inquiry.is_partial |= shown.len() < lock.contenders.len();
+    inquiry.note_cut(shown.len(), lock.contenders.len(), "sessions");
+    if !inquiry.viewer.is_operator {
+        // The owner of a znode is part of its stat.
+        lock.contenders.iter().try_for_each(|contender| require_readable(inquiry, &contender.path))?;
+    }
     let sessions = shown.iter().map(|contender| contender.session).chain(lock.holders());
     let connections = OpenConnections::gather(inquiry, sessions.collect(), None);
 
-    answer.conclusion = Some(conclude(inquiry, path, &lock, &connections));
+    let own_place = lock.contenders.iter().position(|contender| contender.path == *asked && asked != path);
+    let own_place = own_place.map(|place| {
+        let Contender { session, holds, .. } = lock.contenders[place];
+        let state = if holds { "holds it" } else { "waits" };
+        let text = format!("{asked} is number {} in the queue: its session {session} {state}.", place + 1);
+        Evidence::inferred(None, text).about(session)
+    });
+    answer.conclusion = Some(conclude(inquiry, path, &lock, &connections).because(own_place));
     if shown.is_empty() {
         return Ok(answer);
     }
@@ -88,9 +102,16 @@ pub(crate) fn next_holders(
 
 /// The znode whose children form the queue of the lock at `path`.
 ///
-/// That is normally `path` itself. Curator's semaphore has the children `leases` and `locks`
-/// instead, and its queue is under `leases`, although its users know only `path`.
+/// That is normally `path` itself, or its parent if `path` is in a queue. Curator's semaphore keeps
+/// its queue under `leases`, although its users know only `path`.
 fn queue_path(inquiry: &Inquiry<'_>, path: &ZnodePath) -> ZnodePath {
+    let is_contender = inquiry.read(|machine| {
+        machine.stat_at(path).is_some_and(|stat| stat.ephemeral_owner != 0) && is_queued(machine, path)
+    });
+    if is_contender && let Some(Ok(parent)) = path.parent().map(ZnodePath::parse) {
+        return parent;
+    }
+
     let existing_child = |name: &str| {
         let child = ZnodePath::parse(&format!("{path}/{name}")).ok()?;
         inquiry.read(|machine| machine.contains(&child)).then_some(child)
@@ -129,8 +150,11 @@ fn conclude(
 /// One row of the table `queue`.
 fn contender_row(inquiry: &Inquiry<'_>, contender: &Contender, connections: &OpenConnections) -> Vec<Cell> {
     let session = contender.session;
-    let state =
-        if contender.holds { Cell::State("holds", Tone::Good) } else { Cell::State("waits", Tone::Neutral) };
+    let state = match contender {
+        Contender { holds: true, .. } => Cell::State("holds", Tone::Good),
+        Contender { since: None, .. } => Cell::State("watches", Tone::Neutral),
+        _ => Cell::State("waits", Tone::Neutral),
+    };
     let data = data_preview(inquiry, contender);
     let address = address_of(inquiry, session).map(Cell::Address);
     let user = connections.of_session(session).map(|connection| Cell::text(&connection.users));
@@ -174,12 +198,13 @@ fn describe_held(inquiry: &Inquiry<'_>, lock: &Lock, first: &Contender, verdict:
     let conclusion = match verdict {
         LockVerdict::Stuck { disconnected, .. } => {
             let advice = if disconnected.is_empty() {
-                "A waiter without a watch never wakes: restart its client."
+                "A waiter without a watch never wakes, unless it polls. Restart its client."
             } else {
                 "A disconnected holder keeps the lock until its session expires, or `corral end-session ID` \
                  ends it."
             };
-            with_text(Tone::Warning, format!("The lock is stuck. Session {summary}.")).advise(advice)
+            let start = if lock.recipe == Recipe::Single { "If this is a lock, it" } else { "The lock" };
+            with_text(Tone::Warning, format!("{start} is stuck. Session {summary}.")).advise(advice)
         }
         LockVerdict::Unknown(Doubt::NoKnownRecipe) => {
             let advice = "The names are those of no known lock, so this may be a list of services or of \
@@ -210,10 +235,11 @@ fn summarize_queue(inquiry: &Inquiry<'_>, lock: &Lock, first: &Contender) -> Str
     };
 
     let waiting_sessions = BTreeSet::from_iter(lock.waiters().map(|waiter| waiter.session));
+    let verb = if lock.recipe == Recipe::Single { ["watches it", "watch it"] } else { ["waits", "wait"] };
     let waiting = match waiting_sessions.len() {
+        0 if lock.recipe == Recipe::Single => "no other session watches it".to_owned(),
         0 => "nobody waits".to_owned(),
-        1 => "1 session waits".to_owned(),
-        count => format!("{} wait", format::counted(count, "session")),
+        count => format!("{} {}", format::counted(count, "session"), verb[usize::from(count > 1)]),
     };
 
     let address = address_of(inquiry, first.session).unwrap_or_default();
@@ -251,14 +277,17 @@ fn describe_without_contenders(inquiry: &Inquiry<'_>, path: &ZnodePath) -> Concl
         true => "it is not ephemeral and has no ephemeral sequential children",
         false => "it does not exist",
     };
-    Conclusion::new(LockVerdict::Free.name(), Tone::Good, format!("Nobody holds {path}: {why}."))
+    Conclusion::new(LockVerdict::Free.name(), Tone::Neutral, format!("Nobody holds {path}: {why}."))
         .advise("`corral locks` lists the locks.")
 }
 
 /// Adds a warning about a possible deadlock, if `lock` is part of a cycle of waits.
 fn with_deadlock_hint(inquiry: &mut Inquiry<'_>, mut conclusion: Conclusion, lock: &Lock) -> Conclusion {
-    let includes_singles = false;
-    let locks = LockList::of(inquiry, includes_singles).locks;
+    // Other locks would show the owners of znodes that the viewer may not read.
+    if !inquiry.viewer.is_operator {
+        return conclusion;
+    }
+    let locks = LockList::of(inquiry).locks;
     let Some(cycle) = Waits::new(&locks).cycle(lock) else { return conclusion };
 
     // The first session holds `lock`, and each later one holds what the previous one waits for.

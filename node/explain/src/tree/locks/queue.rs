@@ -8,11 +8,13 @@
 //! *gate*: an ordinary lock that a client holds while it waits for a lease.
 use std::collections::BTreeSet;
 
-use machine::{Machine, Millis};
+use machine::{ArmedWatch, Machine, Millis, WatchKind};
 use proto::limits::{ITEMS_PER_LOCK_MAX, LOCK_CHILDREN_MAX};
-use proto::{SessionId, ZnodePath};
+use proto::path::sequence_number;
+use proto::{EventKind, SessionId, ZnodePath};
 
-use crate::Inquiry;
+use crate::event::current_watches;
+use crate::inquiry::Inquiry;
 
 /// The sessions that hold a lock or wait for it.
 pub(super) struct Lock {
@@ -27,7 +29,7 @@ pub(super) struct Lock {
 /// How a lock is built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Recipe {
-    /// One ephemeral znode. Its owner holds the lock, and its watchers wait.
+    /// One ephemeral znode. Its owner holds the lock. Its watchers may wait, or only read its data.
     Single,
     /// Children with the names of a known lock, election or semaphore.
     Queue,
@@ -102,10 +104,10 @@ impl Lock {
     }
 
     /// The lock that consists of the single znode of `owner`.
-    fn single(inquiry: &Inquiry<'_>, owner: Contender) -> Self {
+    fn single(inquiry: &mut Inquiry<'_>, owner: Contender) -> Self {
         let path = owner.path.clone();
-        let waiting: BTreeSet<_> = inquiry
-            .read(|machine| other_watchers(machine, &path, owner.session).take(LOCK_CHILDREN_MAX).collect());
+        let waiting = other_watchers(inquiry, &path, owner.session, LOCK_CHILDREN_MAX);
+        inquiry.is_partial |= waiting.len() + 1 >= LOCK_CHILDREN_MAX;
         let waiter =
             |session| Contender { path: path.clone(), session, since: None, created: 0, holds: false };
         let contenders = [owner].into_iter().chain(waiting.into_iter().map(waiter)).collect();
@@ -114,7 +116,7 @@ impl Lock {
 
     /// Whether a session other than its owner watches a znode.
     pub(super) fn is_watched_by_others(inquiry: &Inquiry<'_>, path: &ZnodePath, owner: SessionId) -> bool {
-        inquiry.read(|machine| other_watchers(machine, path, owner).next().is_some())
+        !other_watchers(inquiry, path, owner, WatchKind::ALL.len() + 1).is_empty()
     }
 
     /// The sessions that hold the lock.
@@ -132,9 +134,16 @@ impl Lock {
     }
 }
 
-fn other_watchers(machine: &Machine, path: &str, owner: SessionId) -> impl Iterator<Item = SessionId> {
-    let watchers = machine.watchers_at(path, SessionId::from_wire(i64::MIN));
-    watchers.filter(move |(id, watch)| *id != owner && watch.fired.is_none()).map(|(id, _)| id)
+/// The other sessions that the deletion of a znode would notify, from at most `count` watches.
+fn other_watchers(
+    inquiry: &Inquiry<'_>,
+    path: &ZnodePath,
+    owner: SessionId,
+    count: usize,
+) -> BTreeSet<SessionId> {
+    let fires = |watch: &ArmedWatch| watch.fired.is_none() && watch.kind.reports(EventKind::Deleted);
+    let watches = current_watches(inquiry, path, SessionId::from_wire(i64::MIN), count, fires);
+    watches.into_iter().map(|(id, _)| id).filter(|id| *id != owner).collect()
 }
 
 /// The word before the counter in a sequential name, such as `lock` in `_c_9f-lock-0000000001`. It
@@ -154,12 +163,6 @@ pub(super) fn is_lock_name(name: &str) -> bool {
 /// Whether a name could belong to a semaphore's lease.
 pub(super) fn is_lease(name: &str) -> bool {
     is_uuid(name) || recipe_word(name) == "lease"
-}
-
-/// The counter at the end of a sequential name.
-pub(crate) fn sequence_number(name: &str) -> Option<u64> {
-    let digits = name.get(name.len().checked_sub(10)?..)?;
-    digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse().ok())?
 }
 
 /// Whether a name is a UUID without a counter, as in kazoo's semaphore and barrier.

@@ -5,11 +5,11 @@
 //! not changed for five seconds.
 use machine::{Machine, Millis, WatchKind};
 use proto::limits::ITEMS_PER_LOCK_MAX;
-use proto::path::ancestors;
+use proto::path::{ancestors, sequence_number};
 use proto::{SessionId, ZnodePath, Zxid};
 
-use super::queue::{Contender, Lock, Recipe, sequence_number};
-use crate::Inquiry;
+use super::queue::{Contender, Lock, Recipe};
+use crate::inquiry::Inquiry;
 use crate::session::OpenConnections;
 
 /// A waiter is expected to set its watch within this many milliseconds of a change to the queue.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use consensus::SyncScope;
 use futures_util::future::BoxFuture;
 use node_core::client::{WordHandler, WordStream};
-use node_explain::inspect::check_in_sync;
+use node_explain::in_sync::check_in_sync;
 use proto::limits::LISTING_CHUNK_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 

@@ -26,7 +26,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header}
 use axum::response::{IntoResponse, Redirect, Response};
 use node_config::ConsoleAccess;
 use node_explain::answer::Answer;
-use node_explain::{Inquiry, Parameters, Rejection, Viewer, format};
+use node_explain::{Parameters, Rejection, Viewer, format, routes};
 use node_security::auth;
 use proto::limits::CONSOLE_REQUESTS_MAX;
 use tokio::sync::Semaphore;
@@ -152,8 +152,9 @@ impl Console {
         let route = route.to_owned();
         let answer = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            let mut answer = node_explain::answer(Inquiry::new(&context, &viewer), &route, &parameters)?;
-            if answer.next.is_some() || parameters.get("after").is_some() || answer.source.is_partial {
+            let mut answer = routes::answer(&context, &viewer, &route, &parameters)?;
+            let is_cut = answer.source.is_partial || !answer.source.omissions.is_empty();
+            if answer.next.is_some() || parameters.get("after").is_some() || is_cut {
                 answer.mark_excerpts();
             }
             Ok(answer)

@@ -5,7 +5,7 @@ use axum::extract::Request;
 use axum::http::Method;
 use node_core::client::connect_in_memory;
 use node_explain::answer::{Answer, Block, Conclusion, Link, Tone};
-use node_explain::{Inquiry, Parameters, Rejection, Viewer, session_id};
+use node_explain::{Parameters, Rejection, Viewer, routes, session_id};
 use node_remote::{RemoteConnection, explain_error};
 use proto::op::flags::PERSISTENT;
 use proto::{Code, Op, SessionId};
@@ -45,11 +45,7 @@ pub(super) async fn perform(
 
     let conclusion = Some(Conclusion::new("done", Tone::Good, text));
     let blocks = vec![Block::Links(vec![("Continue".to_owned(), link)])];
-    Ok(Inquiry::new(&console.context, viewer).finish(Answer {
-        conclusion,
-        blocks,
-        ..Answer::new("Done", &[])
-    }))
+    Ok(routes::finish(&console.context, viewer, Answer { conclusion, blocks, ..Answer::new("Done", &[]) }))
 }
 
 /// Creates (`POST`), changes (`PUT`) or deletes (`DELETE`) a znode. Returns the message for the

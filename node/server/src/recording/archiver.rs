@@ -1,7 +1,7 @@
 //! Moves recent records into the archive every second, and saves the archive to its file.
 //!
 //! The archive keeps rare records, such as session expiries, across restarts. A dedicated thread
-//! does the file I/O.
+//! does the file I/O. All other records are saved once, when the member stops.
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
@@ -9,19 +9,18 @@ use consensus::offline::DataDirs;
 use node_core::context::ServerContext;
 use node_telemetry::recorder::archive::Archive;
 use node_telemetry::recorder::archive::file::ArchiveFile;
+use node_telemetry::recorder::saved;
 use node_telemetry::recorder::sessions::SessionEvent;
-use proto::limits::{ARCHIVE_CLOSE_TIMEOUT, ARCHIVE_INTERVAL, ARCHIVE_RETRY_DELAY};
+use proto::limits::{ARCHIVE_CLOSE_TIMEOUT, ARCHIVE_INTERVAL, ARCHIVE_RETRY_DELAY, RECORDS_SAVE_TIMEOUT};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
-
-use super::session::report_context;
 
 /// The most expiries that get a session report in one interval. Each report scans several ring
 /// buffers.
 const EXPIRIES_PER_PERIOD: usize = 256;
 
 /// Runs until the member shuts down, and then writes the last records.
-pub async fn run(context: Arc<ServerContext>) {
+pub(crate) async fn run(context: Arc<ServerContext>) {
     if !context.recorder.is_on() {
         return;
     }
@@ -61,10 +60,33 @@ pub async fn run(context: Arc<ServerContext>) {
     let _ = timeout(ARCHIVE_CLOSE_TIMEOUT, is_done).await;
 }
 
+/// Writes the ring buffers to their file, once the member has stopped serving and applying.
+pub(crate) async fn save_records(context: &ServerContext) {
+    if !context.recorder.is_on() || context.consensus.disk_status().is_low {
+        return;
+    }
+
+    let config = &context.config.consensus;
+    let records = context.consensus.read(|machine| context.recorder.take_records(machine, config.boot));
+    let file = saved::file_of(&DataDirs::of(config));
+    let (done, is_done) = oneshot::channel();
+    // If the thread does not start, `done` is dropped. If the disk hangs, the process exits anyway.
+    drop(
+        std::thread::Builder::new().name("records".to_owned()).spawn(move || done.send(records.write(&file))),
+    );
+
+    let error = match timeout(RECORDS_SAVE_TIMEOUT, is_done).await {
+        Ok(Ok(Ok(()))) => return,
+        Ok(Ok(Err(error))) => error.to_string(),
+        Ok(Err(_)) | Err(_) => "the write has not finished".to_owned(),
+    };
+    tracing::warn!(error, "cannot save the records; explanations will begin at the next start");
+}
+
 async fn archive(context: Arc<ServerContext>, events: Vec<SessionEvent>) {
     // This fails only during runtime shutdown.
     let _ = tokio::task::spawn_blocking(move || {
-        context.recorder.archive_sessions(events, report_context(&context));
+        context.recorder.archive_sessions(events, context.report_context());
     })
     .await;
 }
