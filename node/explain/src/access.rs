@@ -4,7 +4,7 @@
 //! watched or changed a znode that it may not read.
 use machine::{ChangeKind, Machine, permits};
 use proto::path::ancestors;
-use proto::{Permissions, Stat, ZnodePath};
+use proto::{Permissions, Stat, ZnodePath, Zxid};
 
 use crate::history::search_history;
 use crate::inquiry::{Inquiry, Viewer};
@@ -12,24 +12,34 @@ use crate::parameters::Rejection;
 
 /// Fails unless the viewer may read the znode, or could when it was deleted. The refusal is the
 /// same for a missing znode, so that it reveals nothing.
-pub(crate) fn require_own_path(inquiry: &Inquiry<'_>, path: &ZnodePath) -> Result<(), Rejection> {
+///
+/// Returns the zxid up to which the path may have had an earlier znode that the viewer could not
+/// read.
+pub(crate) fn require_own_path(inquiry: &Inquiry<'_>, path: &ZnodePath) -> Result<Zxid, Rejection> {
     let viewer = inquiry.viewer;
-    let (exists, mut is_allowed) =
-        inquiry.read(|machine| (machine.contains(path), readable_stat(machine, viewer, path).is_some()));
-    if !exists {
-        search_history(inquiry, path, None, |change| {
-            let could_read =
-                change.acl.is_none_or(|acl| permits(&acl, viewer.as_identities(), Permissions::READ));
-            is_allowed = change.path == *path && change.kind == ChangeKind::Deleted && could_read;
-            change.path != *path
-        });
-    }
+    let (exists, stat, pruned_to) = inquiry.read(|machine| {
+        (machine.contains(path), readable_stat(machine, viewer, path), machine.history_pruned_to())
+    });
+    let mut is_allowed = stat.is_some();
+    let mut hidden_until =
+        stat.map_or(pruned_to, |stat| pruned_to.min(Zxid::from_wire((stat.czxid - 1).max(0))));
+
+    search_history(inquiry, path, None, |change| {
+        if change.path != *path || change.kind != ChangeKind::Deleted {
+            return true;
+        }
+        let could_read =
+            change.acl.is_none_or(|acl| permits(&acl, viewer.as_identities(), Permissions::READ));
+        is_allowed |= could_read && !exists;
+        hidden_until = if could_read { hidden_until } else { change.zxid };
+        could_read
+    });
 
     let text = format!(
         "{path} does not exist, or its ACL does not let you read it. Log in as a user that it names, or ask \
          an administrator."
     );
-    is_allowed.then_some(()).ok_or_else(|| Rejection::new(403, text))
+    is_allowed.then_some(hidden_until).ok_or_else(|| Rejection::new(403, text))
 }
 
 /// Whether the viewer may learn who watches a path. A missing znode takes the ACL of the nearest

@@ -47,6 +47,8 @@ pub(super) struct Inquiry<'a> {
     pub(super) context: &'a ServerContext,
     pub(super) viewer: &'a Viewer,
     respond: Responder,
+    /// The viewer may see only what has happened at the path after this zxid.
+    pub(super) hidden_until: Zxid,
     /// When the inquiry began.
     pub(super) now: Millis,
     /// The members that have not answered.
@@ -78,6 +80,7 @@ impl<'a> Inquiry<'a> {
             context,
             viewer,
             respond,
+            hidden_until: Zxid::ZERO,
             omissions: Vec::new(),
             now: consensus::wall(),
             missing: BTreeMap::new(),
@@ -170,7 +173,8 @@ impl<'a> Inquiry<'a> {
         let zxid: Zxid = self.read(Machine::last_zxid);
         let old_state = self.old_state();
         let records = self.context.recorder.applied_records();
-        let records_since = records.complete_after(records.authors.cut_at()).map(|start| start.time);
+        let start = records.complete_after(records.authors.cut_at()).filter(|start| start.time > 0);
+        let records_since = start.or(records.authors.first_after(0)).map(|start| start.time);
 
         let source = Source {
             member: self.context.config.member,

@@ -2,12 +2,11 @@
 //!
 //! Questions and answers are JSON, which `consensus` carries as opaque bytes. A member that cannot
 //! decode one assumes that the peer runs another version. New fields must therefore have a default.
-use std::ops::RangeInclusive;
-
 use bytes::Bytes;
 use machine::Millis;
+pub(crate) use node_telemetry::recorder::ended::EndFilter;
 use node_telemetry::recorder::session_report::ReportRequest;
-use proto::{MemberId, SessionId, ZnodePath, Zxid};
+use proto::{SessionId, ZnodePath, Zxid};
 use serde::{Deserialize, Serialize};
 
 /// A request from one member to another. Each variant describes what the receiver returns.
@@ -37,23 +36,6 @@ pub(super) enum Question {
     Load { since: Millis, by: String, depth: usize },
     /// The reason why it considers some voter out of sync, if it does.
     InSync,
-}
-
-/// Selects the most recently ended sessions that match all of its fields.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct EndFilter {
-    /// The client's address.
-    pub(crate) address: Option<String>,
-    /// The member that had the session's last connection.
-    pub(crate) member: Option<MemberId>,
-    /// The session must have ended before this zxid.
-    pub(crate) before: Option<Zxid>,
-    /// The session must have ended within these times.
-    pub(crate) times: Option<RangeInclusive<Millis>>,
-    /// Whether to leave out the sessions that their clients have closed.
-    pub(crate) only_expiries: bool,
-    /// The most sessions to return.
-    pub(crate) count: usize,
 }
 
 impl Question {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use consensus::{InspectError, SyncScope};
 use futures_util::future::BoxFuture;
 use node_core::context::ServerContext;
+use node_telemetry::recorder::watchers::Candidates;
 use proto::limits::INSPECTIONS_MAX;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -24,8 +25,8 @@ pub(super) fn respond(context: &ServerContext, question: &Question) -> Bytes {
         }
         Question::Sessions(request) => encode(&session::report_sessions(context, request)),
         Question::ZxidAt(time) => encode(&event::zxid_at(context, *time)),
-        Question::Watchers(path) => encode(&event::Candidates::recorded(&context.recorder, path)),
-        Question::EndedSessions(filter) => encode(&session::ended::search(filter, &context.recorder)),
+        Question::Watchers(path) => encode(&Candidates::recorded(&context.recorder, path)),
+        Question::EndedSessions(filter) => encode(&filter.search(&context.recorder)),
         Question::StaleClients => encode(&session::still_stale(context)),
         Question::Elections { before, count } => encode(&ensemble::own_elections(context, *before, *count)),
         Question::Connections { sessions, user } => {

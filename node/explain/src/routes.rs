@@ -64,7 +64,7 @@ pub fn answer(
     let mut inquiry = Inquiry::new(context, viewer, respond);
     inquiry.confirm_state();
     if !viewer.is_operator && !is_overview(route) {
-        access::require_own_path(&inquiry, &parameters.path()?)?;
+        inquiry.hidden_until = access::require_own_path(&inquiry, &parameters.path()?)?;
     }
 
     match (route_to(&mut inquiry, route, parameters), inquiry.old_state()) {

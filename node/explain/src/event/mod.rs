@@ -22,17 +22,17 @@ mod watchers;
 mod watches;
 mod wording;
 
-use std::collections::{BTreeMap, BTreeSet};
-
-pub(super) use candidates::{Candidates, current_watches};
+pub(super) use candidates::current_watches;
 use facts::{Facts, PathChange, PathHistory};
 use machine::{Machine, Millis, WatchKind};
 use node_core::context::ServerContext;
 use node_telemetry::recorder::session_report::ReportRequest;
+use node_telemetry::recorder::watchers::Candidates;
 use proto::limits::{PAGE_ROWS, PAGE_ROWS_MAX, SESSIONS_PER_QUESTION_MAX, WATCHER_RECORDS_MAX};
 use proto::{EventKind, SessionId, ZnodePath, Zxid};
 use rules::EventVerdict;
 use watchers::Watcher;
+use watches::WatchSpan;
 
 use crate::answer::{Answer, Block, Cell, Conclusion, Evidence, Form, Link, watch_name};
 use crate::history::{KnownAuthors, describe_author};
@@ -66,8 +66,7 @@ pub(super) fn overview(
 ) -> Result<Answer, Rejection> {
     let until = last_zxid(inquiry, parameters)?;
     let (history, authors) = find_changes(inquiry, path, until);
-    let Candidates { watchers: ids, elsewhere } = Candidates::gather(inquiry, path);
-    let elsewhere = BTreeMap::from_iter(elsewhere);
+    let Candidates { watchers: ids, elsewhere } = candidates::gather(inquiry, path);
     let all = gather_facts(inquiry, &history, ids.into_iter().chain(elsewhere.keys().copied()).collect());
     let watchers = watchers::judge_all(&all, &elsewhere);
 
@@ -92,22 +91,23 @@ fn explain_client(
     let (history, authors) = find_changes(inquiry, path, until);
     let is_operator = inquiry.viewer.is_operator;
 
-    // Only an administrator may ask about a session that has not watched the path.
-    let (address, mut ids) = match session_id(client) {
-        Ok(id) if is_operator => (None, BTreeSet::from([id])),
-        Ok(id) => (None, &Candidates::gather(inquiry, path).watchers & &BTreeSet::from([id])),
-        Err(_) => (Some(client_address(client)?), Candidates::gather(inquiry, path).watchers),
+    let (id, address) = match session_id(client) {
+        Ok(id) => (Some(id), None),
+        Err(_) => (None, Some(client_address(client)?)),
     };
-    if let Some(address) = address.as_ref().filter(|_| is_operator) {
-        ids.extend(sessions_of(inquiry, address));
+    let Candidates { watchers: mut ids, elsewhere } = candidates::gather(inquiry, path);
+    ids.extend(elsewhere.keys());
+    // Only an administrator may ask about a session that has not watched the path.
+    if is_operator {
+        ids.extend(address.iter().flat_map(|address| sessions_of(inquiry, address)).chain(id));
     }
+    ids.retain(|other| id.is_none_or(|id| id == *other));
 
     let mut all = gather_facts(inquiry, &history, ids.into_iter().collect());
     all.retain(|facts| address.is_none() || facts.timeline.address() == address.as_deref());
-    let elsewhere = BTreeMap::new();
     let watchers = watchers::judge_all(&all, &elsewhere);
-    let Some(Watcher { facts, verdict, .. }) = watchers.first() else {
-        return Err(Rejection::not_found(format!("No session of {client} is known to have watched {path}.")));
+    let Some(first @ Watcher { facts, verdict, .. }) = watchers::of_one_client(&watchers) else {
+        return Err(Rejection::not_found(format!("{client} is not known to have watched {path}.")));
     };
 
     let id = facts.timeline.id;
@@ -119,8 +119,9 @@ fn explain_client(
     let mut conclusion =
         wording::describe(facts, verdict).because(change_evidence(inquiry, &history, &authors).chain(later));
 
+    conclusion.text.extend(first.other_path.map(|_| format!(" {}", wording::row(first).1)));
     if address.is_some() {
-        if watchers.get(1).is_some_and(|next| next.facts.has_watched()) {
+        if watchers.iter().any(|other| other.facts.timeline.id != id && other.facts.has_watched()) {
             conclusion.text +=
                 &format!(" That is session {id}; the address has others that watched the path.");
         }
@@ -158,11 +159,14 @@ fn gather_facts<'a>(
     let request = ReportRequest { sessions, path: Some(history.path.clone()), records_max };
     let all = Timeline::gather_all(inquiry, &request).into_iter().map(|timeline| {
         let mut facts = Facts::new(inquiry, history, timeline);
-        // The viewer may have no permission on the ancestors.
+        // The viewer may have no permission on the ancestors, or on an earlier znode at the path.
         facts.spans.retain(|span| inquiry.viewer.is_operator || span.kind.covers(&span.path, &history.path));
-        facts
+        let is_earlier = |span: &WatchSpan| span.set_at < inquiry.hidden_until && span.kind.is_one_shot();
+        let has_left = facts.timeline.end().is_some_and(|(at, _)| at.zxid <= inquiry.hidden_until);
+        let is_hidden = has_left || (!facts.spans.is_empty() && facts.spans.iter().all(is_earlier));
+        (!is_hidden).then_some(facts)
     });
-    all.collect()
+    all.flatten().collect()
 }
 
 /// The form that asks the question, filled in with the present parameters.
@@ -196,6 +200,8 @@ fn find_changes(
         history.add_deletion(at);
     }
 
+    history.changes.retain(|change| change.zxid > inquiry.hidden_until);
+    history.since = history.since.max(inquiry.hidden_until);
     for change in &mut history.changes {
         change.time = authors.get(change.zxid).map(|transaction| transaction.at.time).or(change.time);
     }

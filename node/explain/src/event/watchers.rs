@@ -14,6 +14,8 @@ pub(super) enum Delivery {
     Missed,
     /// The records do not say.
     Unknown,
+    /// The session had expired before the change. Its client may have opened another one.
+    Expired,
     /// The session watches a similar path, as it would with a wrong chroot.
     OtherPath,
     /// A member sent the event.
@@ -37,6 +39,7 @@ impl Delivery {
         match self {
             Self::Missed => "missed",
             Self::Unknown => "unknown",
+            Self::Expired => "session_ended",
             Self::OtherPath => "other_path",
             Self::Sent => "sent",
             Self::Unaffected => "no_watch",
@@ -56,7 +59,6 @@ pub(super) fn judge_all<'a>(
         Watcher { facts, verdict, delivery, other_path }
     });
     let mut watchers: Vec<_> = watchers.collect();
-    discount_replaced_sessions(&mut watchers);
 
     // A watch of another kind is often intended, and a live client is the likelier suspect.
     watchers.sort_by_key(|Watcher { facts, verdict, delivery, .. }| {
@@ -66,6 +68,20 @@ pub(super) fn judge_all<'a>(
         (*delivery, !facts.has_watched(), is_of_other_kind, ended, Reverse(facts.timeline.id.opening_order()))
     });
     watchers
+}
+
+/// The first of a client's sessions, except one that has expired before another with its login
+/// began to watch.
+pub(super) fn of_one_client<'a>(watchers: &'a [Watcher<'a>]) -> Option<&'a Watcher<'a>> {
+    let replaces = |new: &Facts<'_>, old: &Facts<'_>| {
+        let is_later =
+            old.timeline.end().is_some_and(|(at, _)| new.timeline.id.is_opened_after(at.zxid, at.time));
+        is_later && new.has_watched() && new.timeline.users() == old.timeline.users()
+    };
+    let served = Vec::from_iter(watchers.iter().filter(|new| new.delivery != Delivery::Unaffected));
+    watchers.iter().find(|old| {
+        old.delivery != Delivery::Expired || !served.iter().any(|new| replaces(new.facts, old.facts))
+    })
 }
 
 fn delivery_of(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Delivery {
@@ -85,32 +101,7 @@ fn delivery_of(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Delivery {
         _ if was_closed_before || is_forgotten || was_opened_later => Delivery::Unaffected,
         _ if !facts.has_watched() || facts.has_read_since() => Delivery::Unaffected,
         EventVerdict::Unknown(_) => Delivery::Unknown,
+        EventVerdict::SessionEnded(None) => Delivery::Expired,
         _ => Delivery::Missed,
-    }
-}
-
-/// A client replaces an expired session. So a session that expired before the change has missed
-/// nothing, if a later one with its address and login watched the path in time.
-fn discount_replaced_sessions<'a>(watchers: &mut [Watcher<'a>]) {
-    let client_of = |facts: &'a Facts<'a>| (facts.timeline.address(), facts.timeline.users());
-    let mut newest = BTreeMap::new();
-    for watcher in watchers
-        .iter()
-        .filter(|watcher| !matches!(watcher.delivery, Delivery::OtherPath | Delivery::Unaffected))
-    {
-        let id = watcher.facts.timeline.id;
-        let known = newest.entry(client_of(watcher.facts)).or_insert(id);
-        *known = std::cmp::max_by_key(*known, id, |id| id.opening_order());
-    }
-
-    for watcher in watchers {
-        if let (EventVerdict::SessionEnded(None), Some((ended, _))) =
-            (&watcher.verdict, watcher.facts.timeline.end())
-            && newest
-                .get(&client_of(watcher.facts))
-                .is_some_and(|id| id.is_opened_after(ended.zxid, ended.time))
-        {
-            watcher.delivery = Delivery::Unaffected;
-        }
     }
 }

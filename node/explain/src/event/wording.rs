@@ -33,9 +33,10 @@ pub(super) fn summarize(history: &PathHistory, watchers: &[Watcher<'_>]) -> Conc
     let parts = [
         (Delivery::Missed, "missed it"),
         (Delivery::Unknown, "may have missed it"),
+        (Delivery::Expired, "had expired before it"),
         (Delivery::OtherPath, "watched a similar path"),
         (Delivery::Sent, "got the event"),
-        (Delivery::Unaffected, "needed no event"),
+        (Delivery::Unaffected, "needed no event or read the znode later"),
     ];
     let parts = parts.into_iter().filter(|(delivery, _)| count(*delivery) > 0);
     let parts = Vec::from_iter(
@@ -79,7 +80,7 @@ pub(super) fn row(watcher: &Watcher<'_>) -> (&'static str, String) {
 /// The colour of a watcher's verdict.
 pub(super) const fn tone(delivery: Delivery) -> Tone {
     match delivery {
-        Delivery::Missed => Tone::Warning,
+        Delivery::Missed | Delivery::Expired => Tone::Warning,
         Delivery::Sent => Tone::Good,
         Delivery::Unknown | Delivery::OtherPath | Delivery::Unaffected => Tone::Neutral,
     }
@@ -167,11 +168,16 @@ fn describe_verdict(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclusion
             let why = match reason {
                 WaitReason::Disconnected => "the client is disconnected, and is sent it when it returns",
                 WaitReason::MemberFailed => "its member has failed, and the client gets it from the next one",
-                WaitReason::NoRequestYet => "the client has reconnected, and gets it with its first request",
+                WaitReason::NoRequestYet => {
+                    "the client has reconnected, but has listed no watch and sent no first request"
+                }
                 WaitReason::Queued => "it is queued, because the client reads slowly or its member lags",
             };
             let text = format!("The event for zxid {zxid} is pending: {why}.");
-            warning(text).because(describe_timeline(timeline)).because([span.evidence()])
+            warning(text)
+                .because(describe_timeline(timeline))
+                .because([span.evidence()])
+                .advise("Ask again later.")
         }
         EventVerdict::SessionEnded(span) => {
             let (how, time) = match timeline.end() {
@@ -250,8 +256,10 @@ fn describe_verdict(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclusion
             wrong_watch(verdict, span, &format!("{} at {}", change.kind.event(), change.path))
         }
         EventVerdict::OnlyDeeperChange(change) => {
-            let text =
-                format!("Only {} has changed, at zxid {}. Ask about that path.", change.path, change.zxid);
+            let text = format!(
+                "Only descendants have changed, last {} at zxid {}. Ask about them.",
+                change.path, change.zxid
+            );
             conclusion(Tone::Neutral, text)
         }
         EventVerdict::NoWatch => {
@@ -352,8 +360,8 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
         }
         Doubt::NewestWatches(fired) => {
             let unknown = Conclusion::unknown(format_args!(
-                "no watch for the change at zxid {zxid} is known, but the session left or lost \
-                 a member about then, whose newest watches may not have been replicated"
+                "no watch for the change at zxid {zxid} is known, but the record of one of the \
+                 session's connections is incomplete"
             ));
             let unknown = unknown.because(describe_timeline(timeline).into_iter().chain(watch_evidence));
             let Some(fired) = fired else { return with_causes_of_no_watch(unknown) };

@@ -97,6 +97,7 @@ fn find_changes(
         }
     }
 
+    rows.retain(|row| row.zxid > inquiry.hidden_until);
     rows.sort_by_key(|row| std::cmp::Reverse(row.zxid));
     if rows.len() > limit {
         let last = rows[limit - 1].zxid;

@@ -6,10 +6,9 @@
 //!
 //! Each kind of record has its own in-memory [`ring`] buffer, which knows from when on it is
 //! complete. A member that stops writes its rings to a file ([`saved`]). But a crash loses their
-//! newest content, and load evicts it within hours. Rare records
-//! therefore also go into the [`archive`], which keeps them on disk for a week. The rings and the
-//! archive grow on demand, and share the budget `corral.recorderMiB`. No record contains znode data
-//! or a password.
+//! newest content, and load evicts it within hours. Rare records therefore also go into the
+//! [`archive`], which keeps them on disk for a week. The rings and the archive grow on demand, and
+//! share the budget `corral.recorderMiB`. No record contains znode data or a password.
 //!
 //! | records | filled by | known to |
 //! |---|---|---|
@@ -20,12 +19,14 @@
 //! | [`series`]: one row of metrics per second, and events of the member | a timer | this member |
 //! | [`pauses`] of the process | a thread | this member |
 //!
-//! A [`session_report`] collects what all of these have about one session. [`Recorder::applied`]
-//! runs under the replica's write lock, so it only appends.
+//! A [`session_report`] collects what all of these have about one session, and [`watchers`] and
+//! [`ended`] search them. [`Recorder::applied`] runs under the replica's write lock, so it only
+//! appends.
 
 pub mod archive;
 pub mod authors;
 pub mod connections;
+pub mod ended;
 pub(crate) mod leadership;
 mod pauses;
 mod ring;
@@ -33,6 +34,7 @@ pub mod saved;
 pub mod series;
 pub mod session_report;
 pub mod sessions;
+pub mod watchers;
 
 use archive::Archive;
 use authors::Authors;

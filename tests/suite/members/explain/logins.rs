@@ -94,10 +94,27 @@ fn login_without_permission_learns_nothing() {
     // A readable path reveals neither other paths nor sessions that have nothing to do with it.
     for session in ["", &hers, &unrelated, "127.0.0.1"] {
         let answer = ask(&mut bob, &format!("explain/event?path=/open&session={session}&json=true"));
-        let text = answer.body.replace(&format!("No session of {session}"), "");
+        let text = answer.body.replace(&format!("{session} is not known"), "");
         assert!(["secret", "hidden", &unrelated].iter().all(|part| !text.contains(part)), "{text}");
     }
     assert!(!ask(&mut bob, "explain/znode?path=/open").body.contains("hidden"));
+}
+
+#[test]
+fn znode_reveals_nothing_of_a_protected_one_that_had_its_path() {
+    let ensemble = start(1, &[]);
+    let [(mut alice, hers), (mut bob, his)] = ["alice", "bob"].map(|user| log_in(&ensemble, user));
+    succeed(&mut alice, &[protected("/a"), Op::get_data("/a", true), set("/a")]);
+    let zxid = alice.call_with_events(&Op::delete("/a")).1.zxid;
+    succeed(&mut bob, &[create("/a"), Op::delete("/a"), create("/a")]);
+
+    for question in ["znode?path=/a", "event?path=/a", &format!("event?path=/a&zxid={zxid}")] {
+        let Explanation { status, body } = ask(&mut bob, &format!("explain/{question}"));
+        assert!(status == 200 && !body.contains("alice") && !body.contains(&hers), "{body}");
+    }
+    let own = ask(&mut bob, "explain/znode?path=/a").body;
+    assert!(own.lines().any(|line| line.contains("deleted") && line.contains(&his)), "{own}");
+    assert!(ask(&mut alice, "explain/znode?path=/a").body.contains(&hers));
 }
 
 #[test]

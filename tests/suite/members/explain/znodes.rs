@@ -187,3 +187,16 @@ fn top_divides_by_the_window_also_on_a_member_that_has_just_started() {
         (top["sessions"][0]["session"] == id && rates == [Some(0.2), Some(0.15)]).then_some(())
     });
 }
+
+#[test]
+fn stuck_read_lock_names_the_reader_that_is_disconnected() {
+    let ensemble = start(1, &[]);
+    let [(mut healthy, ..), (mut gone, id, _)] = [(); 2].map(|()| open(&ensemble, 1, TIMEOUT_MS));
+    let read_lock = || Op::create("/lock/__READ__", b"", EPHEMERAL_SEQUENTIAL);
+    succeed(&mut healthy, &[create("/lock"), read_lock()]);
+    succeed(&mut gone, &[read_lock()]);
+    gone.disconnect();
+
+    assert_says(&ensemble.wait_for_verdict(1, &["explain", "lock", "/lock"], "stuck"), &[&id]);
+    assert_eq!(ensemble.ask(1, &["locks"])["locks"][0]["holder"], id);
+}

@@ -11,7 +11,7 @@ use proto::limits::{ITEMS_PER_LOCK_MAX, LOCK_CHILDREN_MAX};
 
 use super::cycles::Waits;
 use super::queue::{Contender, Lock, Recipe, is_queued};
-use super::verdict::{Doubt, LockFacts, LockVerdict, judge};
+use super::verdict::{Doubt, LockFacts, LockVerdict, judge, named_holder};
 use super::{address_of, stuck_evidence};
 use crate::access::require_readable;
 use crate::answer::{Answer, Cell, Conclusion, Evidence, Link, Tone, format};
@@ -57,14 +57,15 @@ pub(crate) fn locks(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Resul
     let age = |since: Option<Millis>| since.map(|since| Cell::millis((inquiry.now - since).max(0))).into();
     let rows = shown.iter().map(|lock| {
         let cycle = waits.cycle(lock).map(|_| Cell::State("cycle of waits", Tone::Warning));
-        let state = match judge(&LockFacts::of(inquiry, lock, &open)) {
+        let verdict = judge(&LockFacts::of(inquiry, lock, &open));
+        let first = named_holder(lock, &verdict).unwrap_or(&lock.contenders[0]);
+        let state = match verdict {
             LockVerdict::Unknown(Doubt::NoKnownRecipe) => Cell::State("no known lock", Tone::Neutral),
             verdict @ LockVerdict::Stuck { .. } => Cell::State(verdict.name(), Tone::Warning),
             verdict @ LockVerdict::Held if cycle.is_none() => Cell::State(verdict.name(), Tone::Good),
             verdict => Cell::State(verdict.name(), Tone::Neutral),
         };
 
-        let first = &lock.contenders[0];
         vec![
             Cell::Link(lock.path.to_string(), Link::to("explain/lock").with("path", &lock.path)),
             state,

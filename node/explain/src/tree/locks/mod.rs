@@ -28,7 +28,7 @@ use proto::limits::ITEMS_PER_LOCK_MAX;
 use proto::request::Read;
 use proto::{Reply, SessionId, ZnodePath};
 use queue::{Contender, Lock, Recipe, is_lease, is_lock_name, is_queued};
-use verdict::{Doubt, LockFacts, LockVerdict, judge};
+use verdict::{Doubt, LockFacts, LockVerdict, judge, named_holder};
 
 use crate::access::require_readable;
 use crate::answer::{Answer, Cell, Conclusion, Evidence, Link, Tone, format};
@@ -131,7 +131,7 @@ fn conclude(
     connections: &OpenConnections,
 ) -> Conclusion {
     let verdict = judge(&LockFacts::of(inquiry, lock, connections));
-    let conclusion = match (&verdict, lock.contenders.first()) {
+    let conclusion = match (&verdict, named_holder(lock, &verdict)) {
         (LockVerdict::Unknown(Doubt::OldState), _) => Conclusion::old_state(),
         (LockVerdict::Unknown(Doubt::TooLong), _) => {
             Conclusion::unknown(format_args!("{path} has too many children"))
@@ -190,7 +190,7 @@ fn data_preview(inquiry: &Inquiry<'_>, contender: &Contender) -> String {
     }
 }
 
-/// The conclusion for a lock that has a holder. `first` is the head of the queue.
+/// The conclusion for a lock that has a holder. `first` is the holder to name.
 fn describe_held(inquiry: &Inquiry<'_>, lock: &Lock, first: &Contender, verdict: &LockVerdict) -> Conclusion {
     let summary = summarize_queue(inquiry, lock, first);
     let with_text = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
@@ -251,6 +251,7 @@ fn holder_evidence(inquiry: &Inquiry<'_>, lock: &Lock, first: &Contender) -> Evi
     let why = match lock.recipe {
         Recipe::Single => "is ephemeral",
         Recipe::Queue if is_lease(first.path.name()) => "is a lease",
+        _ if first.path != lock.contenders[0].path => "shares the lock",
         Recipe::Queue | Recipe::Unknown => "comes first",
     };
     let age = format::millis(inquiry.now - first.since.unwrap_or(inquiry.now));

@@ -72,6 +72,12 @@ impl LockVerdict {
     }
 }
 
+/// The holder that an answer names: one that is disconnected, or else the first.
+pub(super) fn named_holder<'a>(lock: &'a Lock, verdict: &LockVerdict) -> Option<&'a Contender> {
+    let is_at_fault = |holder: &&Contender| matches!(verdict, LockVerdict::Stuck { disconnected, .. } if disconnected.contains(&holder.session));
+    lock.contenders.iter().find(is_at_fault).or(lock.contenders.first())
+}
+
 /// Judges a lock.
 pub(crate) fn judge(facts: &LockFacts) -> LockVerdict {
     if !facts.is_current {
