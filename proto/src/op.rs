@@ -150,8 +150,8 @@ impl Op {
     }
 
     /// ClickHouse Keeper's `checkStat`, for a multi: the znode at `path` was created by the
-    /// transaction `czxid`.
-    pub fn check_creation(path: &str, czxid: i64) -> Self {
+    /// transaction `czxid`, and its ACL has the version `aversion` (-1 for any).
+    pub fn check_creation(path: &str, czxid: i64, aversion: i32) -> Self {
         // -1 matches any value.
         let stat = crate::Stat {
             czxid,
@@ -160,7 +160,7 @@ impl Op {
             mtime: -1,
             version: -1,
             cversion: -1,
-            aversion: -1,
+            aversion,
             ephemeral_owner: -1,
             data_length: -1,
             num_children: -1,

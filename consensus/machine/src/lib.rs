@@ -205,6 +205,11 @@ impl Machine {
         })
     }
 
+    /// The ACL of a znode, with the hashes of its passwords.
+    pub fn acl_at(&self, path: &str) -> Option<&[proto::Acl]> {
+        self.tree.get(path).map(|znode| &*znode.acl)
+    }
+
     /// A session's ephemeral znodes, ordered by path.
     pub fn ephemerals_of(&self, session: SessionId) -> impl Iterator<Item = &ZnodePath> {
         self.tree.ephemerals(session)

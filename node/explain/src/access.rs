@@ -4,7 +4,8 @@
 //! watched or changed a znode that it may not read.
 use machine::{ChangeKind, Machine, permits};
 use proto::path::ancestors;
-use proto::{Permissions, Stat, ZnodePath, Zxid};
+use proto::request::Read;
+use proto::{Permissions, Reply, SessionId, Stat, ZnodePath, Zxid};
 
 use crate::history::search_history;
 use crate::inquiry::{Inquiry, Viewer};
@@ -52,6 +53,15 @@ pub(crate) fn may_see_watchers(machine: &Machine, viewer: &Viewer, path: &str) -
 /// The stat of a znode that exists and that the viewer may read.
 pub(crate) fn readable_stat(machine: &Machine, viewer: &Viewer, path: &str) -> Option<Stat> {
     machine.stat_at(path).filter(|_| machine.permits_all(path, viewer.as_identities(), Permissions::READ))
+}
+
+/// The ACL of a znode, as the viewer may see it.
+pub(crate) fn acl_text(inquiry: &Inquiry<'_>, path: &ZnodePath) -> String {
+    let request = Read::GetAcl { path: path.as_str().into() };
+    match inquiry.read(|machine| machine.read(&request, SessionId::NONE, inquiry.viewer.as_identities())) {
+        Ok(Reply::Acl(acl, _)) => Vec::from_iter(acl.iter().map(ToString::to_string)).join(", "),
+        _ => String::new(),
+    }
 }
 
 /// Fails if the znode exists and the viewer may not read it.

@@ -19,7 +19,7 @@ use crate::session::find_stale_clients;
 const STALE_CLIENT_CHECK_SECONDS: u64 = 5;
 
 /// How often to copy the metrics of the other voters.
-const COPY_INTERVAL: Duration = Duration::from_secs(5);
+const COPY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A copy reaches back at most this many milliseconds, which keeps the reply small.
 const COPY_SPAN_MAX: Millis = 60_000;
@@ -28,26 +28,29 @@ const COPY_SPAN_MAX: Millis = 60_000;
 pub async fn copy_peer_seconds(context: &ServerContext) {
     loop {
         tokio::time::sleep(COPY_INTERVAL).await;
-        let status = context.consensus.status().borrow().clone();
-        let is_other_voter = |id: &MemberId| {
-            *id != context.config.member && status.members.get(id).is_some_and(|(_, votes)| *votes)
-        };
-        context.recorder.series().peers.retain(|id, _| is_other_voter(id));
-
-        let voters = status.members.keys().copied().filter(is_other_voter);
-        join_all(voters.map(|voter| copy_seconds_of(context, voter))).await;
+        let mut peers = context.consensus.status().borrow().members.clone();
+        peers.remove(&context.config.member);
+        {
+            let series = &mut *context.recorder.series();
+            series.peers.retain(|id, _| peers.get(id).is_some_and(|(_, votes)| *votes));
+            series.last_answers.retain(|id, _| peers.contains_key(id));
+        }
+        join_all(peers.iter().map(|(peer, (_, votes))| copy_seconds_of(context, *peer, *votes))).await;
     }
 }
 
-async fn copy_seconds_of(context: &ServerContext, peer: MemberId) -> Option<()> {
+/// Of an observer, this keeps only the time of its answer.
+async fn copy_seconds_of(context: &ServerContext, peer: MemberId, is_voter: bool) -> Option<()> {
     let newest = context.recorder.series().peers.get(&peer).and_then(|ring| Some(ring.iter().last()?.time));
     let earliest = consensus::wall() - COPY_SPAN_MAX;
-    let since = newest.map_or(earliest, |time| earliest.max(time + 1));
+    let since = if is_voter { newest.map_or(earliest, |time| earliest.max(time + 1)) } else { Millis::MAX };
 
-    let reply = context.consensus.inspect(peer, Question::Series { since, step: 1 }.encode()).await.ok()?;
-    let series: MemberSeries = serde_json::from_slice(&reply).ok()?;
-    context.recorder.series().add_peer_seconds(peer, series.steps);
-    Some(())
+    let question = Question::Series { since, step: 1, wants_copies: false };
+    let reply = context.consensus.inspect(peer, question.encode()).await.ok()?;
+    let copy: MemberSeries = serde_json::from_slice(&reply).ok()?;
+    let mut series = context.recorder.series();
+    series.last_answers.insert(peer, consensus::wall());
+    is_voter.then(|| series.add_peer_seconds(peer, copy.steps))
 }
 
 /// Checks each expiry once, [`STALE_CLIENT_DELAY`] after it, and archives the stale clients.

@@ -28,8 +28,7 @@ pub struct Viewer {
     pub identities: Vec<Id>,
     /// Whether they may see paths, sessions and client addresses.
     pub is_operator: bool,
-    /// Whether the overview includes more than the member table, which is all that a terminal
-    /// shows.
+    /// Whether answers about the members include the totals and tables that a terminal leaves out.
     pub wants_details: bool,
     /// Whether they may change znodes and end sessions.
     pub is_writer: bool,
@@ -172,12 +171,16 @@ impl<'a> Inquiry<'a> {
     pub(super) fn finish(self, answer: Answer) -> Answer {
         let zxid: Zxid = self.read(Machine::last_zxid);
         let old_state = self.old_state();
+        let (address, _) = self.members().remove(&self.context.config.member).unwrap_or_default();
+        let host = address.rsplit_once(':').map(|(host, _)| format!(" on {host}")).unwrap_or_default();
+        let ensemble = self.read(Machine::cluster).map(|id| format!("{id}{host}"));
         let records = self.context.recorder.applied_records();
         let start = records.complete_after(records.authors.cut_at()).filter(|start| start.time > 0);
         let records_since = start.or(records.authors.first_after(0)).map(|start| start.time);
 
         let source = Source {
             member: self.context.config.member,
+            ensemble,
             zxid,
             old_state,
             records_since: self.context.recorder.is_on().then(|| records_since.unwrap_or(self.now)),

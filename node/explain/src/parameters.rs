@@ -75,6 +75,19 @@ impl Parameters {
         )
     }
 
+    /// The child `name` of the parameter `parent`, or else the parameter `path`.
+    pub fn path_or_child(&self) -> Result<ZnodePath, Rejection> {
+        let Some(parent) = self.get("parent") else { return self.path() };
+        let name = self.get("name").filter(|name| !name.contains('/'));
+        let child =
+            name.and_then(|name| ZnodePath::parse(&format!("{}/{name}", parent.trim_end_matches('/'))).ok());
+        child.ok_or_else(|| {
+            Rejection::invalid(
+                "A name must not be empty, `.` or `..`, nor contain `/` or a control character.",
+            )
+        })
+    }
+
     /// A whole number within a range.
     pub fn number(&self, name: &str, range: RangeInclusive<i64>) -> Result<Option<i64>, Rejection> {
         let min = *range.start();
@@ -103,7 +116,7 @@ impl Parameters {
     }
 
     /// A zxid, in hexadecimal with `0x` or in decimal.
-    pub(super) fn zxid(&self, name: &str) -> Result<Option<Zxid>, Rejection> {
+    pub fn zxid(&self, name: &str) -> Result<Option<Zxid>, Rejection> {
         let parse = |text| parse_id(text).filter(|number| *number >= 0).map(Zxid::from_wire);
         let invalid = || Rejection::invalid(format!("`{name}` must be a zxid such as 0x1a2b."));
         self.get(name).map(|text| parse(text).ok_or_else(invalid)).transpose()

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use proto::limits::PAGE_ROWS;
 use proto::{EventKind, SessionId, ZnodePath};
 
-use crate::answer::{Answer, Block, Conclusion, Form, Link, Tone, format};
+use crate::answer::{Answer, Block, Cell, Conclusion, Form, Link, Tone, format};
 use crate::event::current_watches;
 use crate::inquiry::Inquiry;
 use crate::parameters::Rejection;
@@ -14,8 +14,24 @@ use crate::tree;
 pub(super) fn deletion(inquiry: &mut Inquiry<'_>, path: &ZnodePath) -> Result<Answer, Rejection> {
     let stat = inquiry.read(|machine| machine.stat_at(path));
     let stat = stat.ok_or_else(|| Rejection::not_found(format!("{path} does not exist.")))?;
-    let target = Link::to("znode").with("path", path).with("version", stat.version);
-    Ok(preview(inquiry, &format!("Delete {path}"), std::slice::from_ref(path), target))
+    if stat.num_children > 0 {
+        let text = format!("{path} has children, and the console deletes only a znode without any.");
+        let conclusion =
+            Conclusion::new("preview", Tone::Neutral, text).advise("`corral rm -r PATH` deletes a subtree.");
+        return Ok(Answer { conclusion: Some(conclusion), ..Answer::about(path, &[]) });
+    }
+
+    let mut answer =
+        preview(inquiry, &format!("Delete {path}"), std::slice::from_ref(path), tree::change_of(path, &stat));
+    let [created, written] = [stat.ctime, stat.mtime].map(Cell::Time);
+    answer.blocks.insert(
+        0,
+        Block::Fields {
+            name: "znode",
+            fields: vec![("ctime", created), ("mtime", written), ("version", Cell::count(stat.version))],
+        },
+    );
+    Ok(answer)
 }
 
 /// Previews the end of a session.

@@ -14,8 +14,14 @@ use serde::{Deserialize, Serialize};
 pub(super) enum Question {
     /// Its role, its health and its current metrics.
     State,
-    /// Its metrics from `since` on, summarized in steps of `step` milliseconds.
-    Series { since: Millis, step: Millis },
+    /// Its metrics from `since` on, summarized in steps of `step` milliseconds. On request, it
+    /// adds its copies of the other voters' metrics.
+    Series {
+        since: Millis,
+        step: Millis,
+        #[serde(default)]
+        wants_copies: bool,
+    },
     /// The authors of these transactions, and the deletions and ACL changes at and around the path.
     Authors { zxids: Vec<Zxid>, path: Option<ZnodePath> },
     /// Its records of each of these sessions.

@@ -19,7 +19,9 @@ use crate::{ensemble, event, session, top};
 pub(super) fn respond(context: &ServerContext, question: &Question) -> Bytes {
     match question {
         Question::State => encode(&ensemble::MemberState::of(context)),
-        Question::Series { since, step } => encode(&ensemble::MemberSeries::of(context, *since, *step)),
+        Question::Series { since, step, wants_copies } => {
+            encode(&ensemble::MemberSeries::of(context, *since, *step, *wants_copies))
+        }
         Question::Authors { zxids, path } => {
             encode(&KnownAuthors::of(&context.recorder, zxids, path.as_ref()))
         }

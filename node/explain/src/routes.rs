@@ -86,6 +86,7 @@ fn route_to(inquiry: &mut Inquiry<'_>, route: &str, parameters: &Parameters) -> 
         "explain/elections" => ensemble::elections(inquiry, parameters)?,
         "znode" => tree::znode(inquiry, &parameters.path()?, parameters)?,
         "tree" => tree::outline(inquiry, parameters)?,
+        "changes" if let Some(zxid) = parameters.zxid("zxid")? => tree::transaction(inquiry, zxid),
         "children" | "usage" | "watchers" | "changes" => {
             tree::part(inquiry, route, &parameters.path()?, parameters)?
         }
@@ -97,7 +98,7 @@ fn route_to(inquiry: &mut Inquiry<'_>, route: &str, parameters: &Parameters) -> 
         "top" => top::top(inquiry, parameters)?,
         "preview/deletion" => preview::deletion(inquiry, &parameters.path()?)?,
         "preview/end" => preview::session_end(inquiry, session_id(parameters.required("session")?)?)?,
-        "search" => search::search(inquiry, parameters.get("q").unwrap_or_default().trim())?,
+        "search" => search::search(inquiry, parameters.get("q").unwrap_or_default()),
         _ => match session_route {
             Some(id) => session::explain(inquiry, session_id(id)?),
             None => return Err(Rejection::not_found("There is no such route.")),

@@ -1,69 +1,44 @@
 //! Implements the console's search for a znode, session, transaction, client address or user.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use machine::Machine;
+use machine::{ChangeKind, Machine, Session};
 use proto::limits::PAGE_ROWS;
-use proto::{SessionId, ZnodePath, Zxid};
+use proto::path::ancestors;
+use proto::{ZnodePath, Zxid};
 
-use crate::answer::{Answer, Block, Cell, Conclusion, Link, Table, Tone, format};
+use crate::access::readable_stat;
+use crate::answer::{Answer, Block, Cell, Conclusion, Table, Tone, format};
+use crate::history::search_history;
 use crate::inquiry::Inquiry;
-use crate::parameters::{Parameters, Rejection, client_address, session_id};
+use crate::parameters::{Parameters, client_address, session_id};
+use crate::question::EndFilter;
 use crate::{session, tree};
-
-/// The length of the shortest session id. A shorter number could also be part of a name.
-const SESSION_ID_DIGITS_MIN: usize = 15;
 
 const ADVICE: &str = "Search for a path, a session id, a zxid such as `0x1a2b`, or for part of a znode's \
                       name, of a user or of a client address.";
 
-/// Answers the route `search`. An exact match leads to its own page. Otherwise the answer lists
-/// everything that contains the text.
-pub(super) fn search(inquiry: &mut Inquiry<'_>, text: &str) -> Result<Answer, Rejection> {
-    let as_path = Parameters::of(&[("path", text)]);
-    if let Ok(path) = as_path.path() {
-        return tree::znode(inquiry, &path, &as_path);
-    }
-    if client_address(text).is_ok() {
-        return session::list(inquiry, &Parameters::of(&[("address", text)]));
-    }
+/// Answers the route `search`. A name may look like an address or an id, so the answer lists the
+/// matches of every kind.
+pub(super) fn search(inquiry: &mut Inquiry<'_>, typed: &str) -> Answer {
+    let mut answer = Answer { is_costly: true, ..Answer::new("Search", &[]) };
+    let text = typed.trim();
+    if !text.is_empty() {
+        answer.add_table("znodes", &["path", "children", "data_bytes", "mtime"], znodes(inquiry, typed));
+        answer.add_table("deleted_znodes", &["path", "zxid"], deleted_znodes(inquiry, text));
+        add_sessions(inquiry, &mut answer, text);
+        answer.add_table("addresses", &["address", "sessions"], addresses(inquiry, text));
 
-    let number = session_id(text).ok();
-    let zxid = number.and_then(|number| inquiry.read(|machine| past_zxid(machine, number)));
-    let is_id = text.len() >= SESSION_ID_DIGITS_MIN || text.starts_with("0x") || text.starts_with("0X");
-    match (number, zxid) {
-        (_, Some(zxid)) if is_id => Ok(tree::transaction(inquiry, zxid)),
-        (Some(id), _) if is_id => Ok(session::explain(inquiry, id)),
-        _ => {
-            let mut answer = matches(inquiry, text)?;
-            let link = |zxid| (format!("Transaction {zxid}"), Link::to("search").with("q", zxid));
-            answer.controls.extend(zxid.map(|zxid| Block::Links(vec![link(zxid)])));
-            Ok(answer)
+        let zxid = session_id(text).ok().map(|number| Zxid::from_wire(number.to_wire().max(0)));
+        if let Some(zxid) = zxid.filter(|zxid| *zxid <= inquiry.read(Machine::last_zxid)) {
+            answer.blocks.extend(tree::transaction(inquiry, zxid).blocks);
         }
     }
-}
 
-/// Interprets a number as a past zxid, unless it is the id of a live session.
-fn past_zxid(machine: &Machine, number: SessionId) -> Option<Zxid> {
-    let zxid = Zxid::from_wire(number.to_wire());
-    (number.to_wire() > 0 && machine.session(number).is_none() && zxid <= machine.last_zxid()).then_some(zxid)
-}
-
-/// Lists the znodes, the sessions of users and the client addresses that contain the text.
-fn matches(inquiry: &mut Inquiry<'_>, text: &str) -> Result<Answer, Rejection> {
-    let mut answer = Answer { is_costly: true, ..Answer::new("Search", &[]) };
     let mut found = Vec::new();
-    if !text.is_empty() {
-        answer.add_table("znodes", &["path", "children", "data_bytes", "mtime"], znodes(inquiry, text));
-        let of_users = session::list(inquiry, &Parameters::of(&[("user", text)]))?;
-        inquiry.is_partial |= of_users.next.is_some();
-        answer.blocks.extend(of_users.blocks);
-        answer.add_table("addresses", &["address", "sessions"], addresses(inquiry, text));
-    }
-
     answer.blocks.retain(|block| match block {
         Block::Table(Table { name, rows, .. }) if !rows.is_empty() => {
             let noun = if *name == "addresses" { "address" } else { name.trim_end_matches('s') };
-            found.push(format::counted(rows.len(), noun));
+            found.push(format::counted(rows.len(), &noun.replace('_', " ")));
             true
         }
         _ => false,
@@ -76,25 +51,80 @@ fn matches(inquiry: &mut Inquiry<'_>, text: &str) -> Result<Answer, Rejection> {
     } else {
         Conclusion::new("found", Tone::Neutral, format!("\"{text}\" matches {}.", found.join(" and ")))
     });
-    Ok(answer)
+    answer
 }
 
-fn znodes(inquiry: &mut Inquiry<'_>, text: &str) -> Vec<Vec<Cell>> {
-    let wanted = text.trim_matches('/').to_lowercase();
-    let mut rows = Vec::new();
-    let names = wanted.split('/').count();
+/// The znodes whose names contain the text. One with exactly this path comes first.
+fn znodes(inquiry: &mut Inquiry<'_>, typed: &str) -> Vec<Vec<Cell>> {
+    let row =
+        |path: &ZnodePath, stat| [vec![Cell::Path(path.to_string())], tree::summary(stat).into()].concat();
+    let exact = Parameters::of(&[("path", typed)]).path().ok();
+    let stat =
+        exact.as_ref().and_then(|path| inquiry.read(|machine| readable_stat(machine, inquiry.viewer, path)));
+    let exact = exact.filter(|_| stat.is_some());
+    let mut rows = Vec::from_iter(exact.iter().map(|path| row(path, stat)));
 
+    let is_match = name_matcher(typed.trim());
     tree::walk(inquiry, &ZnodePath::root(), |path, stat| {
-        if !wanted.is_empty() && last_names(path, names).to_lowercase().contains(&wanted) {
-            rows.push([vec![Cell::Path(path.to_string())], tree::summary(stat).into()].concat());
-        }
+        rows.extend((is_match(path) && exact.as_ref() != Some(path)).then(|| row(path, stat)));
         rows.len() < PAGE_ROWS
     });
     rows
 }
 
-/// The last `count` components of a path. Matching the whole path would also find every descendant
-/// of a match.
+/// The matching znodes that the history has seen deleted, below an ancestor that the viewer may
+/// read.
+fn deleted_znodes(inquiry: &mut Inquiry<'_>, text: &str) -> Vec<Vec<Cell>> {
+    let is_match = name_matcher(text);
+    let mut found = BTreeMap::new();
+    search_history(inquiry, "/", None, |change| {
+        let is_visible = |machine: &Machine| {
+            let nearest = ancestors(&change.path).find(|up| machine.contains(up)).unwrap_or("/");
+            !machine.contains(&change.path) && readable_stat(machine, inquiry.viewer, nearest).is_some()
+        };
+        if change.kind == ChangeKind::Deleted && is_match(&change.path) && inquiry.read(is_visible) {
+            found.entry(change.path).or_insert(change.zxid);
+        }
+        found.len() < PAGE_ROWS
+    });
+    inquiry.is_partial |= found.len() == PAGE_ROWS;
+    found.into_iter().map(|(path, zxid)| vec![Cell::Path(path.to_string()), Cell::Zxid(zxid)]).collect()
+}
+
+/// Adds the live sessions with this id, address or user, and the ended ones with this id, address
+/// or ephemeral znode.
+fn add_sessions(inquiry: &mut Inquiry<'_>, answer: &mut Answer, text: &str) {
+    let (id, address) = (session_id(text).ok(), client_address(text).ok());
+    let is_named = |live: &Session| Some(live.id) == id || Some(&*live.address) == address.as_deref();
+
+    let of_user = session::OpenConnections::gather(inquiry, Vec::new(), Some(text));
+    let mut live = inquiry.read(|machine| {
+        let found = machine.sessions().filter(|live| is_named(live) || of_user.of_session(live.id).is_some());
+        Vec::from_iter(found.map(|live| live.id))
+    });
+    inquiry.note_cut(PAGE_ROWS, live.len(), "live sessions");
+    live.sort_unstable();
+    session::add_live_table(inquiry, answer, &live[..live.len().min(PAGE_ROWS)]);
+
+    let spellings = BTreeSet::from([Some(text.to_owned()), id.map(|id| id.to_string()), address.clone()]);
+    let filter = EndFilter { count: PAGE_ROWS + 1, ..EndFilter::default() };
+    let ends = spellings
+        .into_iter()
+        .flatten()
+        .flat_map(|text| session::ended::gather(inquiry, &EndFilter { text: Some(text), ..filter.clone() }));
+    let ends = filter.newest(ends.collect());
+    inquiry.is_partial |= ends.len() > PAGE_ROWS;
+    session::add_ended_table(inquiry, answer, "ended_sessions", &ends[..ends.len().min(PAGE_ROWS)]);
+}
+
+/// Matches the end of a path, in any case. The whole path would also match each descendant.
+fn name_matcher(text: &str) -> impl Fn(&str) -> bool + use<> {
+    let wanted = text.trim_matches('/').to_lowercase();
+    let names = wanted.split('/').count();
+    move |path| !wanted.is_empty() && last_names(path, names).to_lowercase().contains(&wanted)
+}
+
+/// The last `count` components of a path.
 fn last_names(path: &str, count: usize) -> &str {
     path.rmatch_indices('/').nth(count - 1).map_or(path, |(slash, _)| &path[slash + 1..])
 }

@@ -44,6 +44,8 @@ pub struct Answer {
 pub struct Source {
     /// The member that answered.
     pub member: MemberId,
+    /// The id of the ensemble, and the host of that member; `None` before it has joined one.
+    pub ensemble: Option<String>,
     /// Its last zxid.
     pub zxid: Zxid,
     /// `None` if the leader has confirmed that the member's state is current.
@@ -330,7 +332,7 @@ impl Cell {
     /// The page that the cell links to, if any.
     pub fn link(&self) -> Option<Link> {
         Some(match self {
-            Self::Zxid(zxid) => Link::to("search").with("q", zxid),
+            Self::Zxid(zxid) => Link::to("changes").with("zxid", zxid),
             Self::Session(id) => Link::to(format!("sessions/{id}")),
             Self::Path(path) => Link::to("znode").with("path", path),
             Self::Address(address) => Link::to("sessions").with("address", address),

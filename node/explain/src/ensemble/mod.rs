@@ -41,6 +41,9 @@ use crate::{session, top, tree};
 /// The most problems of one kind, such as stuck locks, that the overview lists.
 const TROUBLES_SHOWN: usize = 10;
 
+/// The overview mentions slow writes only from this mean latency on.
+const TROUBLING_WRITE_MICROS: f32 = 100_000.0;
+
 /// Answers `corral status`.
 pub(super) fn status(inquiry: &mut Inquiry<'_>) -> Answer {
     let roster = Roster::gather(inquiry);
@@ -73,9 +76,8 @@ pub(super) fn status(inquiry: &mut Inquiry<'_>) -> Answer {
         answer.blocks.push(totals::totals(inquiry, &roster));
     }
     answer.add_table("members", &columns, rows.collect());
-    if inquiry.viewer.wants_details {
-        add_details(&mut answer, &roster);
-    }
+    let links = [("Writes and processes", "explain/writes"), ("Elections", "explain/elections")];
+    answer.blocks.push(Block::Links(links.map(|(text, route)| (text.to_owned(), Link::to(route))).into()));
     answer
 }
 
@@ -100,7 +102,7 @@ fn find_troubles(inquiry: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
         }
         // The election is over, and the member table shows any lasting effect.
         WritesVerdict::Slow(_, writes::Cause::Election) => {}
-        WritesVerdict::Slow(..) => {
+        WritesVerdict::Slow((_, slowest), _) if slowest.recent.write_mean >= TROUBLING_WRITE_MICROS => {
             add("writes are slow", sentence, "`corral explain writes` shows the stages of a write.");
         }
         _ => {}
@@ -148,6 +150,11 @@ pub(super) fn writes(inquiry: &mut Inquiry<'_>) -> Answer {
     let conclusion = Some(writes::describe(&roster, &writes::judge(&roster)).because(busiest));
     let mut answer = Answer { conclusion, ..Answer::new("Writes", &["explain", "writes"]) };
     writes::add_stages(&mut answer, &roster);
+    if inquiry.viewer.wants_details {
+        add_round_trips(&mut answer, &roster);
+        add_processes(&mut answer, &roster);
+        add_member_events(&mut answer, &roster);
+    }
     answer
 }
 
@@ -183,15 +190,6 @@ fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
         Cell::Bytes(state.memory),
         state.disk_free.map(Cell::Bytes).into(),
     ]
-}
-
-/// Adds the tables of process statistics, write stages, round trips and member events.
-fn add_details(answer: &mut Answer, roster: &Roster) {
-    add_processes(answer, roster);
-    writes::add_stages(answer, roster);
-    answer.blocks.push(Block::Links(vec![("Why are writes slow?".to_owned(), Link::to("explain/writes"))]));
-    add_round_trips(answer, roster);
-    add_member_events(answer, roster);
 }
 
 /// Adds a table with the uptime, CPU time and memory of each member.

@@ -54,12 +54,17 @@ pub(crate) struct MemberSeries {
     pub(crate) steps: Vec<Second>,
     /// The times at which the member became the leader.
     elections: Vec<Millis>,
+    /// Its copies of the other voters' series.
+    #[serde(default)]
+    copies: Vec<(MemberId, Self)>,
 }
 
 impl MemberSeries {
     /// Summarizes this member's metrics from `since` on, in steps aligned to multiples of `step`.
-    pub(crate) fn of(context: &ServerContext, since: Millis, step: Millis) -> Self {
-        Self::of_member(context, context.config.member, since, step).unwrap_or_default()
+    pub(crate) fn of(context: &ServerContext, since: Millis, step: Millis, wants_copies: bool) -> Self {
+        let of = |member| Self::of_member(context, member, since, step).unwrap_or_default();
+        let peers = Vec::from_iter(context.recorder.series().peers.keys().copied().filter(|_| wants_copies));
+        Self { copies: peers.into_iter().map(|peer| (peer, of(peer))).collect(), ..of(context.config.member) }
     }
 
     /// Like [`Self::of`], but for any member. For a peer, it uses this member's copy of the
@@ -76,20 +81,29 @@ impl MemberSeries {
         drop(series);
 
         let steps = seconds.chunk_by(|one, other| one.time / step.max(1) == other.time / step.max(1));
-        Some(Self { steps: steps.map(Second::summary).collect(), elections })
+        Some(Self { steps: steps.map(Second::summary).collect(), elections, copies: Vec::new() })
     }
 }
 
-/// The metrics of all members. For an unreachable member, they come from this member's copy.
+/// The metrics of all members. The copies of the others fill the gap that a crash has left.
 pub(super) fn gather_series(
     inquiry: &mut Inquiry<'_>,
     since: Millis,
     step: Millis,
 ) -> BTreeMap<MemberId, MemberSeries> {
-    let mut members = inquiry.gather(&Question::Series { since, step });
+    let mut members = inquiry.gather::<MemberSeries>(&Question::Series { since, step, wants_copies: true });
 
-    let copy_of = |id: &MemberId| Some((*id, MemberSeries::of_member(inquiry.context, *id, since, step)?));
-    members.extend(inquiry.missing.keys().filter_map(copy_of));
+    let copies = Vec::from_iter(members.values_mut().flat_map(|series| std::mem::take(&mut series.copies)));
+    for (id, copy) in copies {
+        let own = members.entry(id).or_default();
+        // The sort is stable, so the member's own record of a step wins.
+        own.steps.extend(copy.steps);
+        own.steps.sort_by_key(|second| second.time / step);
+        own.steps.dedup_by_key(|second| second.time / step);
+        own.elections.extend(copy.elections);
+        own.elections.sort_unstable();
+        own.elections.dedup_by(|later, earlier| *later - *earlier < step);
+    }
     members
 }
 

@@ -43,6 +43,8 @@ pub(crate) struct MemberState {
     // Readiness.
     /// On the leader: the members that do not respond.
     pub(super) silent: Vec<MemberId>,
+    /// The milliseconds since each peer last answered the request for its metrics.
+    pub(super) answer_ages: BTreeMap<MemberId, Millis>,
     pub(super) serves_writes: bool,
     /// Whether the member has lacked a committed entry for longer than `syncLimit`.
     pub(super) is_lagging: bool,
@@ -148,6 +150,8 @@ impl MemberState {
         let has_new_leader =
             leaders.filter(|event| event.time >= started).skip(1).any(|event| event.time >= recently);
         let events = series.events.iter().rev().take(MEMBER_EVENTS_SHOWN).copied().collect();
+        let answer_ages =
+            series.last_answers.iter().map(|(id, time)| (*id, consensus::wall() - time)).collect();
         drop(series);
 
         let lines = consensus.lines();
@@ -180,6 +184,7 @@ impl MemberState {
             process_bytes: Some(process::resident_bytes()),
             process_cpu_seconds: Some(process::cpu_seconds()),
             silent: status.silent.iter().copied().collect(),
+            answer_ages,
             serves_writes: *context.serving.borrow() == Serving::ReadWrite && status.recovered,
             is_lagging: status.lagging,
             overdue: stuck_work::overdue(context)

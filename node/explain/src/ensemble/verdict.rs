@@ -70,6 +70,15 @@ pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Trou
             conclusion.advice.push(remedy);
         }
     }
+    for id in roster.missing.keys() {
+        let answers = roster.states.values().filter_map(|state| state.answer_ages.get(id));
+        conclusion.evidence.extend(answers.min().map(|age| {
+            Evidence::recorded(
+                None,
+                format!("Member {id} last answered another member {} ago.", format::millis(*age)),
+            )
+        }));
+    }
     conclusion.evidence.extend(troubles.evidence);
     for advice in troubles.advice {
         if !conclusion.advice.contains(&advice) {

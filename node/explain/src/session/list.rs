@@ -129,11 +129,12 @@ pub(crate) fn list(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result
         }
 
         let before = parameters.zxid("after")?;
-        let filter = EndFilter { address, member, before, only_expiries, count: limit + 1, times: None };
+        let filter =
+            EndFilter { address, member, before, only_expiries, count: limit + 1, ..EndFilter::default() };
         let ends = ended::gather(inquiry, &filter);
         answer.next = (ends.len() > limit).then(|| link.with("after", ends[limit - 1].at.zxid));
 
-        add_ended_table(inquiry, &mut answer, &ends[..ends.len().min(limit)]);
+        add_ended_table(inquiry, &mut answer, "sessions", &ends[..ends.len().min(limit)]);
         return Ok(answer);
     }
 
@@ -166,9 +167,11 @@ pub(crate) fn list(inquiry: &mut Inquiry<'_>, parameters: &Parameters) -> Result
 /// the present list.
 fn controls(parameters: &Parameters, is_ended: bool, only_expiries: bool) -> (Vec<Block>, Link) {
     let of_kind = |link: Link, ended: bool, expired: bool| {
+        // Ended sessions cannot be filtered by user.
+        let link = if ended { link } else { link.keeping(parameters, &["user"]) };
         if expired { link.with("expired", true) } else { link.with("ended", ended) }
     };
-    let filtered = Link::to("sessions").keeping(parameters, &["address", "member", "user"]);
+    let filtered = Link::to("sessions").keeping(parameters, &["address", "member"]);
     let kinds = [("Live", false, false), ("Ended", true, false), ("Expired", true, true)]
         .map(|(name, ended, expired)| (name.to_owned(), of_kind(filtered.clone(), ended, expired)));
     let link = of_kind(filtered, is_ended, only_expiries);
@@ -178,7 +181,7 @@ fn controls(parameters: &Parameters, is_ended: bool, only_expiries: bool) -> (Ve
     fields.extend((!is_ended).then(|| field("user", "User")));
     let filter = Form {
         method: "GET",
-        target: of_kind(Link::to("sessions"), is_ended, only_expiries),
+        target: Link::to("sessions").keeping(parameters, &["ended", "expired"]),
         fields,
         button: "Filter".to_owned(),
     };
@@ -186,7 +189,12 @@ fn controls(parameters: &Parameters, is_ended: bool, only_expiries: bool) -> (Ve
 }
 
 /// Adds the table of ended sessions.
-fn add_ended_table(inquiry: &mut Inquiry<'_>, answer: &mut Answer, ends: &[SessionEvent]) {
+pub(crate) fn add_ended_table(
+    inquiry: &mut Inquiry<'_>,
+    answer: &mut Answer,
+    name: &'static str,
+    ends: &[SessionEvent],
+) {
     let request = ReportRequest {
         records_max: 4,
         ..ReportRequest::new(ends.iter().map(|end| end.session).collect(), None)
@@ -228,11 +236,11 @@ fn add_ended_table(inquiry: &mut Inquiry<'_>, answer: &mut Answer, ends: &[Sessi
         "user",
         "ephemeral_path",
     ];
-    answer.add_table("sessions", &columns, rows.collect());
+    answer.add_table(name, &columns, rows.collect());
 }
 
 /// Adds the table of these live sessions.
-fn add_live_table(inquiry: &mut Inquiry<'_>, answer: &mut Answer, ids: &[SessionId]) {
+pub(crate) fn add_live_table(inquiry: &mut Inquiry<'_>, answer: &mut Answer, ids: &[SessionId]) {
     let open = OpenConnections::gather(inquiry, ids.to_vec(), None);
     let row = |machine: &Machine, live: &machine::Session| {
         let connection = open.of_session(live.id);

@@ -11,7 +11,7 @@ pub(super) mod timeline;
 pub(super) mod verdict;
 mod wording;
 
-pub(super) use list::{OpenConnections, list};
+pub(super) use list::{OpenConnections, add_ended_table, add_live_table, list};
 use machine::{ChangeKind, Millis};
 use node_telemetry::recorder::Moment;
 use node_telemetry::recorder::connections::{SentEvent, path_hash};

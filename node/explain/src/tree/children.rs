@@ -2,7 +2,7 @@
 use proto::{SessionId, Stat, ZnodePath};
 
 use super::walk::summary;
-use crate::access::{readable_stat, require_readable};
+use crate::access::{acl_text, readable_stat, require_readable};
 use crate::answer::{Answer, Block, Cell, Form, Link, Panel, Table};
 use crate::inquiry::Inquiry;
 use crate::parameters::{Parameters, Rejection};
@@ -50,7 +50,7 @@ pub(super) fn add_children(
         panel.controls.extend(controls(&page, parameters, order));
     }
     if inquiry.viewer.is_writer {
-        offer_new_child(&mut panel, path, parameters)?;
+        offer_new_child(inquiry, &mut panel, path, parameters)?;
     }
 
     // For a znode without children, the JSON omits the list.
@@ -108,18 +108,32 @@ fn controls(page: &Link, parameters: &Parameters, order: &str) -> [Block; 2] {
 }
 
 /// Adds the form for a new child if the parameter `create` asks for it, or else a link to it.
-fn offer_new_child(panel: &mut Panel, parent: &ZnodePath, parameters: &Parameters) -> Result<(), Rejection> {
+fn offer_new_child(
+    inquiry: &Inquiry<'_>,
+    panel: &mut Panel,
+    parent: &ZnodePath,
+    parameters: &Parameters,
+) -> Result<(), Rejection> {
     let page = Link::to("znode").with("path", parent);
     if !parameters.flag("create")? {
         panel.controls.push(Block::Links(vec![("New child…".to_owned(), page.with("create", true))]));
         return Ok(());
     }
 
-    let child = format!("{}/", parent.trim_end_matches('/'));
-    let fields = vec![("path", "Path of a new child", child), ("data", "Its data", String::new())];
-    let form = Form { method: "POST", target: Link::to("znode"), fields, button: "Create".to_owned() };
+    let stat = inquiry.read(|machine| machine.stat_at(parent)).unwrap_or_default();
+    let target =
+        Link::to("znode").with("parent", parent).with("czxid", stat.czxid).with("aversion", stat.aversion);
+    let fields = vec![
+        ("name", "Name of the new child", String::new()),
+        ("data", "Its data (line ends are saved as LF)", String::new()),
+    ];
+    let form = Form { method: "POST", target, fields, button: "Create".to_owned() };
+    let note = format!("The new child gets the ACL of its parent: {}", acl_text(inquiry, parent));
     panel.controls.push(Block::Links(vec![("Cancel".to_owned(), page)]));
-    panel.blocks.push(Block::Form(form));
+    panel.blocks.extend([
+        Block::Fields { name: "new_child", fields: vec![("acl", Cell::Text(note))] },
+        Block::Form(form),
+    ]);
     Ok(())
 }
 

@@ -10,24 +10,24 @@ use crate::parameters::{Parameters, Rejection};
 /// with the nesting.
 const INDENT_MAX: usize = 16;
 
-/// The panel with the data and links to its other formats. With the parameter `edit`, it has a form
-/// instead. `version` is the data version, or `None` if the viewer may not change znodes.
+/// The panel with the data and links to its other formats. With the parameter `edit`, it also has
+/// a form. `target` receives the new data, and is `None` if the viewer may not change znodes.
 pub(super) fn panel(
     stored: &[u8],
     page: &Link,
-    version: Option<i32>,
+    target: Option<Link>,
     parameters: &Parameters,
 ) -> Result<Option<Panel>, Rejection> {
     let mut panel = formatted(stored, page, parameters)?;
-    let Some(version) = version else { return Ok((!stored.is_empty()).then_some(panel)) };
+    let Some(target) = target else { return Ok((!stored.is_empty()).then_some(panel)) };
 
     match editable(stored) {
         Some(text) if parameters.flag("edit")? => {
-            let target = page.clone().with("version", version);
-            let fields = vec![("data", "New data", text)];
+            let fields = vec![("data", "New data (line ends are saved as LF)", text.clone())];
+            let form = Form { method: "PUT", target, fields, button: "Save".to_owned() };
             panel.controls = vec![Block::Links(vec![("Cancel".to_owned(), page.clone())])];
-            panel.blocks =
-                vec![Block::Form(Form { method: "PUT", target, fields, button: "Save".to_owned() })];
+            // The form keeps its text, so this shows what a save would replace.
+            panel.blocks = vec![Block::Code { name: "data", text }, Block::Form(form)];
         }
         Some(_) => {
             panel.controls.push(Block::Links(vec![("Edit".to_owned(), page.clone().with("edit", true))]));
@@ -53,15 +53,16 @@ fn formatted(stored: &[u8], link: &Link, parameters: &Parameters) -> Result<Pane
     let data = unpacked.as_deref().unwrap_or(stored);
     let shown = if is_whole { data } else { &data[..data.len().min(DATA_SHOWN_BYTES)] };
 
-    let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(data).is_ok();
+    // As text, all invalid bytes would look the same.
+    let is_text = str::from_utf8(data).is_ok();
+    let is_json = is_text && serde_json::from_slice::<serde::de::IgnoredAny>(data).is_ok();
     let (format, text) = match wanted {
         "auto" | "json" if is_json => ("json", indented(&String::from_utf8_lossy(shown))),
-        "hex" => ("hex", hex(shown)),
-        "auto" if str::from_utf8(data).is_err() || data.contains(&0) => ("hex", hex(shown)),
+        _ if wanted == "hex" || !is_text || (wanted == "auto" && data.contains(&0)) => ("hex", hex(shown)),
         _ => ("text", String::from_utf8_lossy(shown).into_owned()),
     };
 
-    let formats = ["text", "json", "hex"].into_iter().filter(|name| is_json || *name != "json");
+    let formats = [is_text.then_some("text"), is_json.then_some("json"), Some("hex")].into_iter().flatten();
     let formats = formats.map(|name| (name.to_owned(), link.clone().with("as", name))).collect();
     let name = if unpacked.is_some() { "unpacked_data" } else { "data" };
     let mut blocks = vec![Block::Code { name, text }];

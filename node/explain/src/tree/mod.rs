@@ -27,7 +27,7 @@ use proto::request::Read;
 use proto::{Code, Reply, SessionId, Stat, ZnodePath, Zxid};
 pub(super) use walk::{summary, walk};
 
-use crate::access::{not_readable, require_readable};
+use crate::access::{acl_text, not_readable, require_readable};
 use crate::answer::{Answer, Block, Cell, Conclusion, Link, Tone, format, watch_name};
 use crate::event::{self, current_watches};
 use crate::inquiry::Inquiry;
@@ -65,10 +65,6 @@ pub(super) fn znode(
             });
         }
     };
-    let acl = match read(Read::GetAcl { path: text() }) {
-        Ok(Reply::Acl(acl, _)) => acl.iter().map(ToString::to_string).collect::<Vec<_>>().join("  "),
-        _ => String::new(),
-    };
 
     let to = |route: &str| Link::to(route).with("path", path);
     links.extend([
@@ -83,13 +79,13 @@ pub(super) fn znode(
     answer.controls.push(Block::Links(links));
 
     let data = data.as_deref().unwrap_or_default();
-    let version = inquiry.viewer.is_writer.then_some(stat.version);
-    answer.blocks.extend(data::panel(data, &to("znode"), version, parameters)?.map(Block::Panel));
+    let target = inquiry.viewer.is_writer.then(|| change_of(path, &stat));
+    answer.blocks.extend(data::panel(data, &to("znode"), target, parameters)?.map(Block::Panel));
     if stat.num_children > 0 || (inquiry.viewer.is_writer && stat.ephemeral_owner == 0) {
         add_children(inquiry, &mut answer, path, parameters, "znode")?;
     }
 
-    answer.blocks.push(stat_block(inquiry, path, &stat, data.len(), &acl));
+    answer.blocks.push(stat_block(inquiry, path, &stat, data.len()));
 
     // The first few watchers and changes, with links to the full lists.
     let few = Parameters::of(&[("limit", SUMMARY_ROWS)]);
@@ -109,8 +105,13 @@ pub(super) fn znode(
     Ok(answer)
 }
 
+/// The target of a form that changes this znode, and no later one at its path.
+pub(super) fn change_of(path: &ZnodePath, stat: &Stat) -> Link {
+    Link::to("znode").with("path", path).with("version", stat.version).with("czxid", stat.czxid)
+}
+
 /// The fields of a znode's stat, with its ACL and the usage of its quota.
-fn stat_block(inquiry: &Inquiry<'_>, path: &ZnodePath, stat: &Stat, data_bytes: usize, acl: &str) -> Block {
+fn stat_block(inquiry: &Inquiry<'_>, path: &ZnodePath, stat: &Stat, data_bytes: usize) -> Block {
     let quota = inquiry.read(|machine| machine.quotas().find(|quota| quota.path == **path));
     let quota =
         quota.map(|quota| Cell::Text(format!("counts {} znodes and {} bytes", quota.count, quota.bytes)));
@@ -128,7 +129,7 @@ fn stat_block(inquiry: &Inquiry<'_>, path: &ZnodePath, stat: &Stat, data_bytes: 
         ("mzxid", zxid(stat.mzxid)),
         ("pzxid", zxid(stat.pzxid)),
         ("ephemeral_owner", owner.map(Cell::Session).into()),
-        ("acl", Cell::text(acl)),
+        ("acl", Cell::text(acl_text(inquiry, path))),
         ("quota", quota.into()),
     ];
     Block::Fields { name: "stat", fields }

@@ -15,6 +15,8 @@ use super::sessions::SessionEvent;
 pub struct EndFilter {
     /// The client's address.
     pub address: Option<String>,
+    /// The session's id in hexadecimal, its address, or a part of one of its first ephemeral paths.
+    pub text: Option<String>,
     /// The member that had the session's last connection.
     pub member: Option<MemberId>,
     /// The session must have ended before this zxid.
@@ -55,7 +57,13 @@ impl EndFilter {
 
     fn matches(&self, event: &SessionEvent) -> bool {
         event.end().is_some_and(|end| {
+            let has_text = |text: &String| {
+                *text == event.session.to_string()
+                    || *text == end.address
+                    || end.first_ephemerals.iter().any(|path| path.contains(text))
+            };
             (end.is_expiry || !self.only_expiries)
+                && self.text.as_ref().is_none_or(has_text)
                 && self.address.as_ref().is_none_or(|address| *address == end.address)
                 && self.member.is_none_or(|member| member == end.member)
                 && self.before.is_none_or(|before| event.at.zxid < before)

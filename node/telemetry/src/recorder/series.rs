@@ -161,6 +161,8 @@ pub struct Series {
     pub events: Ring<MemberEvent>,
     /// Copies of the other voters' metrics, so that a voter can still be plotted after it has died.
     pub peers: BTreeMap<MemberId, Ring<Second>>,
+    /// When each other member last answered the request for its metrics.
+    pub last_answers: BTreeMap<MemberId, Millis>,
     /// The size of each peer's ring.
     peer_bytes: usize,
 }
@@ -174,6 +176,7 @@ impl Series {
             seconds: Ring::new(hour_bytes.min(budget_bytes / 2)),
             events: Ring::new(budget_bytes / 32),
             peers: BTreeMap::new(),
+            last_answers: BTreeMap::new(),
             peer_bytes: hour_bytes.min(budget_bytes / 8),
         }
     }

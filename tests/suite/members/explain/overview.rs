@@ -42,7 +42,7 @@ fn plots_of_a_dead_member_remain_although_nobody_had_looked_at_them() {
         line.as_array().map_or(0, |values| values.iter().filter(|value| value.is_number()).count())
     };
 
-    // Each point covers two seconds, and the other members copy the points every five.
+    // Each point covers two seconds, and the other members copy the points as often.
     wait::until("member 3 had run for ten seconds", || (points(&ensemble, 3) >= 5).then_some(()));
     ensemble.kill(3);
     assert!(points(&ensemble, 1) > 0);

@@ -69,7 +69,9 @@ fn search_finds_names_users_and_addresses_and_never_fails() {
     assert_eq!(paths(IP, "app/conf"), ["/app/Config"]);
     assert_eq!(found(&search(&ensemble, IP, "alice"), "sessions", "address"), ["127.0.0.1"]);
     assert_eq!(found(&search(&ensemble, IP, "127.0."), "addresses", "address"), ["127.0.0.1"]);
-    let zxid = search(&ensemble, IP, "/app")["stat"]["czxid"].take();
+    let zxid = serde_json::from_str::<Value>(&call(&ensemble, "GET /api/v1/znode?path=/app", &[IP], "").1)
+        .unwrap()["stat"]["czxid"]
+        .take();
     assert_eq!(found(&search(&ensemble, IP, zxid.as_str().unwrap()), "changes", "path"), ["/app"]);
 
     for text in ["", "+", "nonsense", "///", "/a//b", "/..", "0x", "-5", "987654", "%00", "%FF", "%C4%B0"] {

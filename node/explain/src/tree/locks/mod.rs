@@ -184,7 +184,9 @@ fn data_preview(inquiry: &Inquiry<'_>, contender: &Contender) -> String {
     let has_own_znode = contender.since.is_some();
     match reply {
         Ok(Reply::Data(Some(data), _)) if has_own_znode => {
-            String::from_utf8_lossy(&data[..data.len().min(DATA_PREVIEW_BYTES)]).into_owned()
+            let text = str::from_utf8(&data).map_or_else(|_| data.escape_ascii().to_string(), str::to_owned);
+            let end = text.floor_char_boundary(DATA_PREVIEW_BYTES);
+            format!("{}{}", &text[..end], if end < text.len() { "…" } else { "" })
         }
         _ => String::new(),
     }

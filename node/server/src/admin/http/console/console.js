@@ -4,74 +4,93 @@
 // A view is one page of the console. Its route, such as `znode?path=/a`, is both the fragment of the URL
 // and the path below `/api/v1/` from which it is fetched. All HTML is rendered by the member.
 import { showCursor } from "./cursor.js";
+import { dropDraft, dropDrafts, restoreDrafts, showBeside } from "./drafts.js";
+import { learnFrom, logInByLink, pollHeader } from "./header.js";
 import { arrangeTables, fitTables, forgetLayouts, forgetOrders } from "./table.js";
 import { loadTree, selectInTree } from "./tree.js";
-import { request, setLogin, update } from "./view.js";
+import { request, update } from "./view.js";
+
+// A view that has not been refreshed for this many milliseconds is out of date.
+const AGE_MAX = 3000;
+// After a conflict, forms rest this long. Otherwise a double click would replace what nobody has seen.
+const CONFLICT_PAUSE = 1000;
 
 const main = /** @type {HTMLElement} */ (document.querySelector("main"));
 const notice = /** @type {HTMLElement} */ (document.getElementById("notice"));
-const login = /** @type {HTMLFormElement} */ (document.getElementById("login"));
 const pause = /** @type {HTMLElement} */ (document.getElementById("pause"));
-const user = /** @type {HTMLElement} */ (document.getElementById("user"));
 
-let loginName = "";
 // The selected entry of the navigation bar.
 let shownView = "";
 // Requests are numbered, so that the response to an older one can be ignored.
 let newestRequest = 0;
-let isLoading = false;
-// Whether the view may be refreshed. The result of a change and a preview must stay on screen.
-let isLive = true;
+let isLoading = false, conflictAt = 0;
+// When the content of the view was requested, and why the last request for it has failed.
+let shownAt = Date.now(), failure = "";
+// An expensive view is refreshed only on request. A refusal and the result of a change never age.
+/** @type {"live" | "costly" | "final"} */
+let mode = "live";
+/** @type {Map<string, number[]>} How far the page and its tables were scrolled, by URL. */
+const scrolled = new Map();
 
 const route = () => location.hash.slice(1) || "ensemble";
-
-// A refresh must not touch a form in use: it would lose its text and the version that it replaces.
-function isInUse() {
-  return main.querySelector("form[data-edited], form:focus-within") || !getSelection()?.isCollapsed;
-}
+const scrollers = () => [document.documentElement, ...main.querySelectorAll(".scroll")];
 
 /**
- * Fetches the current route and shows it. A refresh updates the page in place, and is dropped if the
- * member is busy (status 429) or the operator is using the page.
+ * Fetches the current route and shows it. A refresh updates the page in place.
  * @param {boolean} isRefresh
  */
 async function load(isRefresh) {
-  const number = ++newestRequest;
+  const [number, requestedAt] = [++newestRequest, Date.now()];
   isLoading = true;
-  try {
-    const [{ status, content }] = await Promise.all([request(route()), loadTree()]);
-    if (number !== newestRequest || (isRefresh && (status === 429 || isInUse()))) return;
+  const [answer] = await Promise.all([request(route()), loadTree()]);
+  if (number !== newestRequest) return;
+  isLoading = false;
 
-    if (!isRefresh) forgetLayouts();
-    arrangeTables(content);
-    if (isRefresh) update(main, content);
-    else main.replaceChildren(content);
-    fitTables();
-
-    // The footer says whether the view is too expensive to refresh, and names the caller's certificate.
-    const { costly, certificate } = main.querySelector("footer")?.dataset ?? {};
-    isLive = costly === undefined && !route().startsWith("preview") && ![400, 401, 403].includes(status);
-    user.textContent = loginName || certificate || "Log in";
-    notice.replaceChildren();
-    document.title = `${main.querySelector("h1")?.textContent ?? "Console"} · Corral`;
-    showCursor();
-  } catch (error) {
-    if (number === newestRequest) report("This member is not responding, so the page is out of date.", error);
-  } finally {
-    if (number === newestRequest) isLoading = false;
+  // Status 429 means that the member is busy. The view that it has sent before may still be of use.
+  failure = !answer.status || (isRefresh && answer.status === 429) ? answer.error : "";
+  if (!failure) {
+    const isCostly = answer.content.querySelector("footer[data-costly]");
+    mode = [400, 401, 403].includes(answer.status) ? "final" : isCostly ? "costly" : "live";
+    shownAt = requestedAt;
+    show(answer.content, isRefresh);
   }
+  learnFrom(route(), answer.status, failure ? null : main);
+  showAge();
 }
 
-/**
- * @param {string} consequence
- * @param {unknown} error
- */
-function report(consequence, error) {
-  notice.textContent = `${consequence} ${error instanceof Error ? error.message : error}`;
+function show(/** @type {DocumentFragment} */ content, /** @type {boolean} */ isRefresh) {
+  if (!isRefresh) forgetLayouts();
+  restoreDrafts(content);
+  arrangeTables(content);
+  if (isRefresh) update(main, content);
+  else main.replaceChildren(content);
+  fitTables();
+  showCursor();
+}
+
+// This is the only judge of whether the view is current. It goes by the age of the content, so it
+// needs to know of no cause.
+function showAge() {
+  const age = Date.now() - shownAt;
+  const isPaused = pause.ariaPressed === "true";
+  const isOld = !!failure || (mode !== "final" && (isPaused || age > AGE_MAX));
+  const cause = failure || (isPaused && "Updates are paused.") ||
+    (mode === "costly" ? "This view is too expensive to refresh by itself." : "The member is slow to answer.");
+  const shownAge = age < 120e3 ? `${Math.round(age / 1e3)} s` : `${Math.round(age / 60e3)} min`;
+
+  notice.hidden = !isOld;
+  main.classList.toggle("old", isOld);
+  if (!isOld) return;
+  const [sentence, timer] = notice.querySelectorAll("span");
+  if (sentence.textContent !== cause) sentence.textContent = cause;
+  timer.textContent = main.querySelector("h1") ? `What you see is ${shownAge} old.` : "";
+  main.querySelector(".conclusion .state")?.replaceChildren("out of date");
+  main.querySelector(".headline")?.replaceChildren("Out of date");
 }
 
 /** The navigation entry for each route that does not begin with the name of its entry. */
 const VIEW_OF = {
+  "explain/elections": "ensemble",
   "explain/lock": "locks",
   "explain/session": "sessions",
   "explain/writes": "ensemble",
@@ -82,31 +101,21 @@ const VIEW_OF = {
   watchers: "znode",
   "preview/deletion": "znode",
   "preview/end": "sessions",
-  "search?q=%2F": "znode",
-  "search?q=/": "znode",
 };
 
 /** Shows the current route, and selects it in the navigation bar and in the znode tree. */
 async function navigate() {
-  // `corral ensemble` prints such links. The token must not stay in the address bar.
-  if (route().startsWith("token=")) {
-    loginName = "Token";
-    setLogin("", route().slice("token=".length));
-    history.replaceState(null, "", "#ensemble");
-  }
-
+  await logInByLink();
   const view = (/** @type {string} */ target) => target.split(/[?/]/)[0];
   const current = Object.entries(VIEW_OF).find(([start]) => route().startsWith(start))?.[1] ?? view(route());
   for (const link of document.querySelectorAll("nav a")) {
     link.ariaCurrent = view(link.getAttribute("href") ?? "") === `#${current}` ? "page" : null;
   }
 
-  const parameters = new URLSearchParams(route().replace(/^[^?]*/, ""));
-  selectInTree(current === "znode" ? parameters.get("path") ?? parameters.get("q") : null);
-
+  selectInTree(current === "znode" ? new URLSearchParams(route().replace(/^[^?]*/, "")).get("path") : null);
   if (current !== shownView) forgetOrders();
   shownView = current;
-  isLive = true;
+  mode = "live";
   await load(false);
   recoverFocus();
 }
@@ -118,85 +127,82 @@ function recoverFocus() {
   const editor = main.querySelector("form:has(textarea) :is(input, textarea)");
   if (editor instanceof HTMLElement) editor.focus();
   else main.focus({ preventScroll: true });
-  // The path of a new child begins with that of its parent.
-  if (editor instanceof HTMLInputElement) editor.selectionStart = editor.value.length;
 }
 
 /**
- * Submits a form. A `GET` navigates to another view. Any other method is a change, whose result is shown.
+ * Submits a form. A `GET` navigates to another view. Any other method is a change, whose result is
+ * shown. After a failure, the form stays as it is, with the error beside it.
  * @param {HTMLFormElement} form
  */
 async function submit(form) {
-  const { method, target: formTarget = "" } = form.dataset;
+  if (form.ariaBusy || Date.now() - conflictAt < CONFLICT_PAUSE) return;
+  const { method = "GET", target: formTarget = "" } = form.dataset;
   const [path, query] = formTarget.split("?");
   const parameters = new URLSearchParams(query);
   for (const { name, value } of form.querySelectorAll("input")) if (value) parameters.set(name, value);
-  const target = `${path}?${parameters}`;
+  const [target, page] = [`${path}?${parameters}`, route()];
 
-  if (method === "GET") {
+  showBeside(form, "Waiting for the member…", "busy");
+  const { status, content, error } = await request(target, method, form.querySelector("textarea")?.value);
+  // A refresh may have replaced the form. If the operator has left, a change still gets its answer.
+  const present = form.isConnected || page !== route() ? form : main.querySelector(`[data-method=${method}]`);
+  if (!(present instanceof HTMLFormElement) || !present.isConnected) {
+    if (method !== "GET") alert(error || content.querySelector(".sentence")?.textContent);
+  } else if (status !== 200) {
+    const doubt = !status && method !== "GET" ? "It is unknown whether the change was made. " : "";
+    showBeside(present, doubt + error, status === 409 ? "conflict" : "error");
+    if (status !== 409) return;
+    conflictAt = Date.now();
+    load(true);
+  } else if (method === "GET") {
+    showBeside(present, "", "error");
+    dropDraft(method);
     if (route() === target) navigate();
     else location.hash = target;
-    return;
-  }
-
-  try {
-    const { status, content } = await request(target, method, form.querySelector("textarea")?.value);
+  } else {
+    [mode, failure, isLoading] = ["final", "", false];
     newestRequest++;
-    isLive = false;
-    isLoading = false;
-    // After a failure the form keeps what the operator has typed.
-    notice.replaceChildren(status === 200 ? "" : content);
-    if (status === 200) main.replaceChildren(content);
+    dropDrafts();
+    show(content, false);
     loadTree();
     recoverFocus();
-  } catch (error) {
-    report("It is unknown whether the change was made.", error);
+    scrollTo(0, 0);
   }
-  scrollTo(0, 0);
 }
 
-function logIn() {
-  const [name, password] = login.querySelectorAll("input");
-  loginName = name.value || (password.value && "Token");
-  setLogin(name.value, password.value);
-  password.value = "";
-
-  user.click();
-  user.focus();
-  navigate();
-}
-
-addEventListener("hashchange", () => {
+history.scrollRestoration = "manual";
+history.replaceState("visited", "");
+addEventListener("hashchange", async ({ oldURL, newURL }) => {
+  scrolled.set(oldURL, scrollers().map(({ scrollTop }) => scrollTop));
+  // Only an entry that Back or Forward has reached has a state.
+  const positions = history.state && scrolled.get(newURL);
+  history.replaceState("visited", "");
+  dropDrafts();
   scrollTo(0, 0);
-  navigate();
+  await navigate();
+  if (positions) scrollers().forEach((element, place) => element.scrollTop = positions[place]);
 });
 addEventListener("submit", (event) => {
   event.preventDefault();
-  if (event.target === login) logIn();
-  else if (event.target instanceof HTMLFormElement) submit(event.target);
+  if (event.target instanceof HTMLFormElement && event.target.dataset.target) submit(event.target);
 });
 // A link to the current route causes no `hashchange`, so reload the view here.
 addEventListener("click", ({ target, defaultPrevented }) => {
   if (defaultPrevented) return;
   if (target instanceof Element && target.closest("a")?.hash === `#${route()}`) navigate();
 });
-main.addEventListener("input", ({ target }) => {
-  if (target instanceof Element) target.closest("form")?.setAttribute("data-edited", "");
-});
+addEventListener("login", navigate);
+notice.querySelector("button")?.addEventListener("click", () => load(true));
 pause.addEventListener("click", () => {
   pause.ariaPressed = String(pause.ariaPressed !== "true");
+  tick();
 });
-user.addEventListener("click", () => {
-  if (!isSecureContext) {
-    notice.textContent =
-      "A password would cross the network in plain text. Use HTTPS, or a tunnel to localhost.";
-    return;
-  }
-  login.hidden = !login.hidden;
-  user.ariaExpanded = String(!login.hidden);
-  if (!login.hidden) login.querySelector("input")?.focus();
-});
-setInterval(() => {
-  if (isLive && !isLoading && !document.hidden && pause.ariaPressed !== "true" && !isInUse()) load(true);
-}, 1000);
+
+function tick() {
+  if (mode === "live" && !isLoading && !document.hidden && pause.ariaPressed !== "true") load(true);
+  pollHeader();
+  showAge();
+}
+setInterval(tick, 1000);
+document.addEventListener("visibilitychange", tick);
 navigate();

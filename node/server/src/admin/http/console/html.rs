@@ -5,21 +5,22 @@
 //! *blocks* such as tables, plots and forms. A [`Cell`] is one value with its unit.
 //!
 //! `maud` escapes all text, and nothing here bypasses that. In its templates, `p.caveat { … }` is
-//! an element with a class, and `(value)` inserts a value. [`visible`] also escapes the characters
+//! an element with a class, and `(value)` inserts a value. [`exact`] also marks the characters
 //! that could hide or reorder text.
 use maud::{Markup, html};
 use node_explain::Rejection;
-use node_explain::answer::{Answer, Block, Cell, Conclusion, Form, Link, Panel, Tile, Tone};
-use node_explain::format::{label, time, visible, visible_lines};
+use node_explain::answer::{Answer, Block, Cell, Conclusion, Evidence, Form, Link, Panel, Tile, Tone};
+use node_explain::format::{label, time, visible};
 use proto::ZnodePath;
 use proto::path::ancestors;
 
 use super::plot::{plots, sparkline};
 use super::table::table;
+use super::text::{exact, exact_lines, prose};
 use super::tree::tree;
 
-/// Renders an answer. `certificate` is the subject of the caller's certificate.
-pub(super) fn answer(answer: &Answer, certificate: Option<&str>) -> Markup {
+/// Renders an answer. `user` names the caller, if that is an administrator.
+pub(super) fn answer(answer: &Answer, user: Option<&str>) -> Markup {
     let source = &answer.source;
     let has_headline = answer.conclusion.as_ref().is_some_and(|found| found.headline.is_some());
     let command = shlex::try_join(answer.command.iter().map(String::as_str)).unwrap_or_default();
@@ -28,7 +29,7 @@ pub(super) fn answer(answer: &Answer, certificate: Option<&str>) -> Markup {
     html! {
         h1 { @match &answer.path {
             Some(path) => (breadcrumbs(path)),
-            None => (visible(&answer.title)),
+            None => (exact(&answer.title)),
         } }
         // Optional parts sit in permanent containers, so that a refresh keeps the focus.
         div {
@@ -43,14 +44,14 @@ pub(super) fn answer(answer: &Answer, certificate: Option<&str>) -> Markup {
             @if has_headline {
                 @if let Some(staleness) = source.old_state { p.caveat { (staleness) } }
             }
-            @for caveat in answer.caveats() { p.caveat { (visible(&caveat)) } }
+            @for caveat in answer.caveats() { p.caveat { (exact(&caveat)) } }
         }
         @for part in &answer.blocks { (block(part)) }
         @if let Some(next) = next_page {
             p.links { (link("Next page", next)) }
         }
-        footer data-costly[answer.is_costly] data-certificate=[certificate.map(visible)] {
-            @if !command.is_empty() { code { "corral " (visible(&command)) } }
+        footer data-costly[answer.is_costly] data-user=[user.map(visible)] data-ensemble=[&source.ensemble] {
+            @if !command.is_empty() { code { "corral " (exact(&command)) } }
             span {
                 "Member " (source.member) " at zxid " (source.zxid) ". "
                 @match source.records_since {
@@ -89,27 +90,30 @@ fn breadcrumbs(path: &ZnodePath) -> Markup {
             (link(parent.rsplit('/').next().unwrap_or_default(), &to(parent)))
             span { "/" }
         }
-        (visible(path.name()))
+        (exact(path.name()))
     } }
 }
 
 fn conclusion(Conclusion { verdict, tone, headline, text, evidence, advice }: &Conclusion) -> Markup {
-    // Drop the prefix that the headline or the label already shows.
+    // Drop the prefix that the headline or the label already shows, and facts that the text has.
     let text = text.strip_prefix(&format!("{}: ", headline.unwrap_or("Unknown"))).unwrap_or(text);
+    let is_new =
+        |fact: &&Evidence| !text.to_lowercase().contains(fact.text.to_lowercase().trim_end_matches('.'));
+    let evidence = Vec::from_iter(evidence.iter().filter(|fact| headline.is_none() || is_new(fact)));
     html! {
         section class={ "conclusion " (class(*tone)) } {
             @if let Some(headline) = headline {
                 p.headline role="status" { (headline) }
                 p.sentence { (prose(text)) }
             } @else {
-                p.sentence { span class={ "state " (class(*tone)) } { (label(verdict)) } " " (visible(text)) }
+                p.sentence { span class={ "state " (class(*tone)) } { (label(verdict)) } " " (prose(text)) }
             }
             @if !evidence.is_empty() {
                 ol.evidence { @for fact in evidence {
                     li {
-                        @if let Some(at) = fact.time { time { (Cell::Time(at)) } }
+                        @if let Some(at) = fact.time { time { (cell(&Cell::Time(at))) } }
                         span {
-                            (visible(&fact.text)) " " small { (fact.source()) }
+                            (prose(&fact.text)) @if fact.source() == "inferred" { " " small { "inferred" } }
                             @if let Some(session) = fact.session.and_then(|id| Cell::Session(id).link()) {
                                 " " (link("session", &session))
                             }
@@ -123,13 +127,6 @@ fn conclusion(Conclusion { verdict, tone, headline, text, evidence, advice }: &C
             }
         }
     }
-}
-
-/// Renders text, with the parts between backticks as code.
-fn prose(text: &str) -> Markup {
-    html! { @for (at, part) in visible(text).split('`').enumerate() {
-        @if at % 2 == 1 { code { (part) } } @else { (part) }
-    } }
 }
 
 fn block(block: &Block) -> Markup {
@@ -174,16 +171,17 @@ fn panel(Panel { name, controls, blocks }: &Panel) -> Markup {
 
 fn code(text: &str) -> Markup {
     // HTML parsers drop the first line feed of a `pre` element.
-    html! { pre tabindex="0" { "\n" (visible_lines(text)) } }
+    html! { pre tabindex="0" { "\n" (exact_lines(text)) } }
 }
 
 /// Renders a value, with its link or colour.
 pub(super) fn cell(cell: &Cell) -> Markup {
     html! { @match (cell, cell.link()) {
         (Cell::State(text, tone), _) => span class={ "state " (class(*tone)) } { (text) },
+        (Cell::Time(_), _) => { (cell) " " small { "UTC" } },
         (Cell::Empty, _) => span.none { (cell) },
         (_, Some(to)) => (link(&cell.to_string(), &to)),
-        (_, None) => (visible(&cell.to_string())),
+        (_, None) => (exact(&cell.to_string())),
     } }
 }
 
@@ -197,13 +195,14 @@ fn form(Form { method, target, fields, button }: &Form) -> Markup {
                     @else { input name=(name) value=(value) autocomplete="off" spellcheck="false"; }
                 }
             }
-            button.danger[*method == "DELETE"] { (visible(button)) }
+            button.danger[*method == "DELETE"] { (exact(button)) }
+            output {}
         }
     }
 }
 
 fn link(text: &str, to: &Link) -> Markup {
-    html! { a href={ "#" (to.url()) } { (visible(text)) } }
+    html! { a href={ "#" (to.url()) } { (exact(text)) } }
 }
 
 const fn class(tone: Tone) -> &'static str {

@@ -16,6 +16,7 @@ mod axis;
 mod html;
 mod plot;
 mod table;
+mod text;
 mod tree;
 mod write;
 
@@ -56,11 +57,13 @@ const STYLE: &str = concat!(
 );
 
 /// Path, type and content of each static file.
-const FILES: [(&str, &str, &str); 8] = [
+const FILES: [(&str, &str, &str); 10] = [
     ("/console/", "text/html; charset=utf-8", include_str!("index.html")),
     ("/console/console.css", "text/css; charset=utf-8", STYLE),
     ("/console/console.js", "text/javascript; charset=utf-8", include_str!("console.js")),
     ("/console/cursor.js", "text/javascript; charset=utf-8", include_str!("cursor.js")),
+    ("/console/drafts.js", "text/javascript; charset=utf-8", include_str!("drafts.js")),
+    ("/console/header.js", "text/javascript; charset=utf-8", include_str!("header.js")),
     ("/console/table.js", "text/javascript; charset=utf-8", include_str!("table.js")),
     ("/console/tree.js", "text/javascript; charset=utf-8", include_str!("tree.js")),
     ("/console/view.js", "text/javascript; charset=utf-8", include_str!("view.js")),
@@ -104,11 +107,16 @@ impl Console {
             _ => Format::Json,
         };
 
+        // The page shows no other name than this one.
+        let administrator = authorize(&self.context, request.headers(), &caller).ok();
+        let user = administrator.map(|known| known.user.unwrap_or_else(|| "Token".to_owned()));
+        let user = user.as_deref().map(|user| user.split_once(':').map_or(user, |(_, name)| name));
+
         let answer = match reachable {
             Ok(()) => self.answer(route, request, &caller, format).await,
             Err(rejection) => Err(rejection),
         };
-        respond(answer, format, caller.subject.as_deref())
+        respond(answer, format, user)
     }
 
     fn file(&self, path: &str, reachable: Result<(), Rejection>) -> Response {
@@ -258,7 +266,16 @@ fn ask_for_login(denial: Denial, headers: &HeaderMap, caller: &Caller, format: F
     let who = who.map(|user| format!(" `{user}` is not one.")).unwrap_or_default();
 
     let file = AdminToken::FILE_NAME;
+    let has_token = headers.get(AdminToken::HEADER).is_some_and(|token| !token.is_empty());
+    let has_password = claimed_user(headers, caller).is_some_and(|user| user.starts_with("digest:"));
     let text = match format {
+        Format::Html if has_password => {
+            "This login gives no rights here: the password is wrong, or the user is no administrator."
+                .to_owned()
+        }
+        Format::Html if has_token => {
+            "This is not the member's token, which changes at each start.".to_owned()
+        }
         Format::Html => format!(
             "Log in as an administrator.{who} You can also leave the user empty, and enter this member's \
              token as the password. It is in `dataDir/state/{file}`, and changes at each start. With \
@@ -271,7 +288,7 @@ fn ask_for_login(denial: Denial, headers: &HeaderMap, caller: &Caller, format: F
     Rejection::login_needed(if denial == Denial::Invalid { 401 } else { 403 }, text)
 }
 
-fn respond(answer: Result<Answer, Rejection>, format: Format, certificate: Option<&str>) -> Response {
+fn respond(answer: Result<Answer, Rejection>, format: Format, user: Option<&str>) -> Response {
     let (status, verdict) = match &answer {
         Ok(answer) => {
             (StatusCode::OK, answer.conclusion.as_ref().map_or("none", |conclusion| conclusion.verdict))
@@ -293,9 +310,7 @@ fn respond(answer: Result<Answer, Rejection>, format: Format, certificate: Optio
         (Format::Text, Err(rejection)) => {
             ("text/plain; charset=utf-8", format::visible(&rejection.text) + "\n")
         }
-        (Format::Html, Ok(answer)) => {
-            ("text/html; charset=utf-8", html::answer(&answer, certificate).into_string())
-        }
+        (Format::Html, Ok(answer)) => ("text/html; charset=utf-8", html::answer(&answer, user).into_string()),
         (Format::Html, Err(rejection)) => {
             ("text/html; charset=utf-8", html::rejection(&rejection).into_string())
         }

@@ -8,6 +8,8 @@ import { request, update } from "./view.js";
 
 // The member accepts this many open branches. Opening another one closes the oldest.
 const OPEN_MAX = 32;
+// So does a longer query than this, because a URL has at most 64 KiB.
+const QUERY_MAX = 60000;
 
 const aside = /** @type {HTMLElement} */ (document.querySelector("aside"));
 const drawer = /** @type {HTMLDetailsElement} */ (aside.querySelector("details"));
@@ -22,6 +24,7 @@ let isSelectionNew = false;
 // Requests are numbered, so that the response to an older one can be ignored.
 let newestRequest = 0;
 
+const query = () => String(new URLSearchParams({ path: selected, open: open.join("\n") }));
 const lines = () => [...frame.querySelectorAll("a")];
 const pathOf = (/** @type {HTMLAnchorElement} */ line) =>
   new URLSearchParams(line.hash.split("?")[1]).get("path") ?? "/";
@@ -34,6 +37,7 @@ const isWithin = (/** @type {string} */ path, /** @type {string} */ root) =>
  */
 function openBranch(path) {
   open = [...open.filter((other) => !isWithin(path, other)), path].slice(-OPEN_MAX);
+  while (open.length > 1 && query().length > QUERY_MAX) open.shift();
 }
 
 /**
@@ -56,19 +60,20 @@ export function selectInTree(path) {
   openBranch(selected);
 }
 
-/** Loads the tree if it is shown. On failure the old tree stays, and the page reports the cause. */
+/** Loads the tree if it is shown. On failure the old tree stays, below the cause. */
 export async function loadTree() {
   if (aside.hidden) return;
 
   const number = ++newestRequest;
-  const query = new URLSearchParams({ path: selected, open: open.join("\n") });
-  const answer = await request(`tree?${query}`).catch(() => null);
-  if (number !== newestRequest || !answer || answer.status === 429) return;
+  const { status, content, error } = await request(`tree?${query()}`);
+  if (number !== newestRequest) return;
   // A viewer who must log in first gets no tree.
-  if (answer.status !== 200) aside.hidden = true;
+  if ([401, 403].includes(status)) aside.hidden = true;
+  aside.querySelector("output")?.replaceChildren(error && `The tree is out of date. ${error}`);
+  if (error && !aside.hidden) return;
 
   const fresh = new DocumentFragment();
-  fresh.append(...answer.content.querySelectorAll("[role=tree], .caveat"));
+  fresh.append(...content.querySelectorAll("[role=tree], .caveat"));
   // Lines are updated by position, so the focus has to be moved along with its znode.
   const focused = lines().find((line) => line === document.activeElement)?.hash;
   update(frame, fresh);

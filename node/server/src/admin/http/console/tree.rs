@@ -3,6 +3,8 @@ use maud::{Markup, html};
 use node_explain::answer::{Cell, Link, TreeRow, TreeRowKind};
 use node_explain::format::visible;
 
+use super::text::exact;
+
 /// Indentation stops at this level, so that the names of deeper znodes stay visible.
 const INDENT_MAX: usize = 10;
 
@@ -20,11 +22,11 @@ fn line(TreeRow { path, level, kind }: &TreeRow) -> Markup {
     html! { @match *kind {
         // `children` is `None` if the viewer may not read the znode.
         TreeRowKind::Znode { children, is_open } => {
-            @let name = visible(if *level == 1 { "/" } else { path.name() });
+            @let name = if *level == 1 { "/" } else { path.name() };
             @let child_count = children.filter(|children| *children > 0);
-            a role="treeitem" href=(href("znode")) tabindex="-1" title=(name) aria-level=(level)
+            a role="treeitem" href=(href("znode")) tabindex="-1" title=(visible(name)) aria-level=(level)
                 aria-expanded=[(is_open || child_count.is_some()).then_some(is_open)] {
-                (indent) span.name { (name) }
+                (indent) span.name { (exact(name)) }
                 @if let Some(children) = child_count { small { (count(children)) } }
                 @if children.is_none() { small { "no access" } }
             }

@@ -7,40 +7,59 @@ const WITHOUT_PASSWORD = "ip x509";
 /** @type {Record<string, string>} */
 let credentials = { Authorization: WITHOUT_PASSWORD };
 
-/**
- * Sends this login with all further requests. Without a name, the password is the member's token.
- * @param {string} name
- * @param {string} password
- */
-export function setLogin(name, password) {
-  const bytes = new TextEncoder().encode(`${name}:${password}`);
-  credentials = name
-    ? { Authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` }
-    : { Authorization: WITHOUT_PASSWORD, "Corral-Token": password.replace(/[^!-~]/g, "") };
+/** Stops offering the browser's certificate, until the next login. */
+export function forgetCertificate() {
+  credentials = { Authorization: "ip" };
 }
 
 /**
+ * Sends this login with all further requests, if the member accepts it for an administrator. Without
+ * a name, the password is the member's token.
+ * @param {string} name
+ * @param {string} password
+ */
+export async function tryLogin(name, password) {
+  const bytes = new TextEncoder().encode(`${name}:${password}`);
+  /** @type {Record<string, string>} */
+  const offered = name
+    ? { Authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` }
+    : { Authorization: WITHOUT_PASSWORD, "Corral-Token": password.replace(/[^!-~]/g, "") };
+  const answer = await request("tree", "GET", undefined, offered);
+  if (answer.status === 200) credentials = offered;
+  return answer;
+}
+
+/**
+ * Never throws. The status is 0 if the console has not answered, and `error` is empty only for 200.
  * @param {string} target A route with its query.
  * @param {string} [body]
  */
-export async function request(target, method = "GET", body) {
+export async function request(target, method = "GET", body, login = credentials) {
+  const template = document.createElement("template");
+  const result = (/** @type {number} */ status, /** @type {string} */ error) =>
+    ({ status, error, content: template.content });
   const api = new URL("../api/v1/", location.href).href;
   const url = new URL(api + target);
   // A link could use `..` to reach another command of the AdminServer.
-  if (!url.href.startsWith(api)) throw new Error("There is no such view.");
+  if (!url.href.startsWith(api)) return result(0, "There is no such view.");
 
-  const headers = { Accept: "text/html", ...credentials };
-  const response = await fetch(url, { method, body, headers, signal: AbortSignal.timeout(15000) });
-  if (!response.headers.has("corral-verdict")) throw new Error(`Status ${response.status}.`);
+  try {
+    const headers = { Accept: "text/html", ...login };
+    const response = await fetch(url, { method, body, headers, signal: AbortSignal.timeout(15000) });
+    const { status, ok } = response;
+    if ([414, 431].includes(status)) return result(0, "The path is too long for the console.");
+    if (!response.headers.has("corral-verdict")) return result(0, `The request has the status ${status}.`);
 
-  const template = document.createElement("template");
-  template.innerHTML = await response.text();
-  return { status: response.status, content: template.content };
+    template.innerHTML = await response.text();
+    return result(status, ok ? "" : template.content.querySelector(".sentence")?.textContent ?? "Failed.");
+  } catch {
+    return result(0, "This member is not responding.");
+  }
 }
 
 /**
  * Updates the children of `old` to match those of `fresh`. Reuses nodes where it can, which
- * preserves the focus and scroll positions.
+ * preserves the focus, a selection and scroll positions.
  * @param {Element} old
  * @param {ParentNode} fresh
  */
@@ -50,8 +69,12 @@ export function update(old, fresh) {
     const present = old.childNodes[place];
     if (!present) old.append(node);
     else if (present.nodeName !== node.nodeName) present.replaceWith(node);
+    // Even an equal text would end a selection.
+    else if (present.isEqualNode(node)) return;
     else if (!(present instanceof Element && node instanceof Element)) present.nodeValue = node.nodeValue;
-    else if (!present.isEqualNode(node)) {
+    // What a field contains is no attribute, so another form must bring its own fields.
+    else if (present.getAttribute("data-method") !== node.getAttribute("data-method")) present.replaceWith(node);
+    else {
       const stale = present.getAttributeNames().filter((name) => !node.hasAttribute(name));
       for (const name of stale) present.removeAttribute(name);
       for (const { name, value } of node.attributes) present.setAttribute(name, value);

@@ -1,13 +1,16 @@
 //! Performs the console's writes: changing znodes and ending sessions.
 //!
-//! A change goes through a real session, so ACLs, quotas and the audit log apply to it.
+//! A change goes through a real session, so ACLs, quotas and the audit log apply to it. A form
+//! names the `czxid` of the znode that it showed, which the same transaction checks. The version
+//! alone would also match a znode that was deleted and created again.
 use axum::extract::Request;
 use axum::http::Method;
 use node_core::client::connect_in_memory;
 use node_explain::answer::{Answer, Block, Conclusion, Link, Tone};
 use node_explain::{Parameters, Rejection, Viewer, routes, session_id};
 use node_remote::{RemoteConnection, explain_error};
-use proto::op::flags::PERSISTENT;
+use proto::jute::reply::read_multi_failure;
+use proto::request::{CreateMode, Lifetime};
 use proto::{Code, Op, SessionId};
 use std::sync::Arc;
 
@@ -57,8 +60,15 @@ async fn change_znode(
     caller: &Caller,
     viewer: &Viewer,
 ) -> Result<(String, Link), Rejection> {
-    let path = parameters.path()?;
+    let path = parameters.path_or_child()?;
+    let parent = path.parent().unwrap_or("/");
     let method = request.method().clone();
+    let czxid = parameters.zxid("czxid")?;
+    let aversion = parameters.number("aversion", i32::MIN.into()..=i32::MAX.into())?.unwrap_or(-1) as i32;
+    let consensus = &console.context.consensus;
+    if czxid.is_some() && !consensus.read(|machine| machine.feature_level().has_keeper_writes()) {
+        return Err(Rejection::new(503, "This change needs feature level 2: run `corral level raise`."));
+    }
     let version = || {
         let version = parameters.number("version", i32::MIN.into()..=i32::MAX.into())?;
         version.map(|version| version as i32).ok_or_else(|| Rejection::invalid("`version` is missing."))
@@ -69,10 +79,10 @@ async fn change_znode(
     let data = axum::body::to_bytes(request.into_body(), bytes_max).await;
     let data = data.map_err(|_| Rejection::new(413, "The data is larger than `jute.maxbuffer` allows."))?;
 
-    let (write, done, next_page) = match method {
-        Method::POST => (Op::create(&path, &data, PERSISTENT), "created", path.as_str()),
-        Method::PUT => (Op::set_data(&path, &data, version()?), "saved", path.as_str()),
-        Method::DELETE => (Op::delete_version(&path, version()?), "deleted", path.parent().unwrap_or("/")),
+    let (write, done, checked, next_page) = match method {
+        Method::POST => (None, "created", parent, path.as_str()),
+        Method::PUT => (Some(Op::set_data(&path, &data, version()?)), "saved", path.as_str(), path.as_str()),
+        Method::DELETE => (Some(Op::delete_version(&path, version()?)), "deleted", path.as_str(), parent),
         _ => return Err(Rejection::new(405, "This route has no such method.")),
     };
 
@@ -81,16 +91,37 @@ async fn change_znode(
     let mut session = session
         .ok_or_else(|| Rejection::new(503, "This member does not serve clients, so nothing was changed."))?;
 
-    let result = session.call(&write).await;
+    // The session has just gone through the log, so this member knows the parent's present ACL.
+    let write = write.unwrap_or_else(|| {
+        let acl =
+            consensus.read(|machine| machine.acl_at(parent).map_or(vec![proto::Acl::open()], <[_]>::to_vec));
+        Op::create_znode(
+            &path,
+            Some(&data),
+            &acl,
+            CreateMode { lifetime: Lifetime::Persistent, sequential: false },
+        )
+    });
+    let check = czxid.map(|czxid| Op::check_creation(checked, czxid.to_wire(), aversion));
+    let result = match session.call(&check.map_or(write.clone(), |check| Op::multi(&[check, write]))).await {
+        Ok(Ok(body)) if czxid.is_some() => {
+            read_multi_failure(body).map(|failed| failed.map(|(_, code)| code)).map_err(Into::into)
+        }
+        reply => reply.map(Result::err),
+    };
     // If this fails, the session expires.
     let _ = session.call(&Op::close_session()).await;
 
+    let refusal = |status, cause| Rejection::new(status, format!("{path} was not {done}, because {cause}."));
     match result {
-        Ok(Ok(_)) => Ok((format!("{path} was {done}."), Link::to("znode").with("path", next_page))),
-        Ok(Err(code)) => Err(Rejection::new(
-            if code == Code::NoAuth.to_wire() { 403 } else { 409 },
-            format!("{path} was not {done}, because {}.", explain_error(code)),
+        Ok(None) => Ok((format!("{path} was {done}."), Link::to("znode").with("path", next_page))),
+        Ok(Some(code)) if code == Code::BadVersion.to_wire() => Err(refusal(
+            409,
+            format!("another client has changed or replaced {checked}. Look at it before you try again"),
         )),
+        Ok(Some(code)) => {
+            Err(refusal(if code == Code::NoAuth.to_wire() { 403 } else { 409 }, explain_error(code)))
+        }
         Err(error) => Err(Rejection::new(503, format!("It is unknown whether {path} was {done}: {error}."))),
     }
 }
