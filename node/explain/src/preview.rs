@@ -2,7 +2,7 @@
 use std::collections::BTreeSet;
 
 use proto::limits::PAGE_ROWS;
-use proto::{EventKind, SessionId, ZnodePath};
+use proto::{EventKind, Permissions, SessionId, ZnodePath};
 
 use crate::answer::{Answer, Block, Cell, Conclusion, Form, Link, Tone, format};
 use crate::event::current_watches;
@@ -14,6 +14,15 @@ use crate::tree;
 pub(super) fn deletion(inquiry: &mut Inquiry<'_>, path: &ZnodePath) -> Result<Answer, Rejection> {
     let stat = inquiry.read(|machine| machine.stat_at(path));
     let stat = stat.ok_or_else(|| Rejection::not_found(format!("{path} does not exist.")))?;
+    let identities = inquiry.viewer.as_identities();
+    let is_allowed =
+        |parent| inquiry.read(|machine| machine.permits_all(parent, identities, Permissions::DELETE));
+    if !path.parent().is_some_and(is_allowed) {
+        return Err(Rejection::login_needed(
+            403,
+            format!("The ACL of its parent does not let you delete {path}."),
+        ));
+    }
     if stat.num_children > 0 {
         let text = format!("{path} has children, and the console deletes only a znode without any.");
         let conclusion =
@@ -41,7 +50,14 @@ pub(super) fn session_end(inquiry: &mut Inquiry<'_>, id: SessionId) -> Result<An
     });
     let paths = paths.ok_or_else(|| Rejection::not_found(format!("Session {id} has ended.")))?;
     inquiry.is_partial |= paths.len() == PAGE_ROWS;
-    Ok(preview(inquiry, &format!("End session {id}"), &paths, Link::to(format!("sessions/{id}"))))
+    let mut answer =
+        preview(inquiry, &format!("End session {id}"), &paths, Link::to(format!("sessions/{id}")));
+    answer.add_table(
+        "ephemerals",
+        &["path"],
+        paths.iter().map(|path| vec![Cell::Path(path.to_string())]).collect(),
+    );
+    Ok(answer)
 }
 
 /// Says whom the deletion of these znodes would notify, and who would get their locks. The button

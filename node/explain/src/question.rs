@@ -15,7 +15,7 @@ pub(super) enum Question {
     /// Its role, its health and its current metrics.
     State,
     /// Its metrics from `since` on, summarized in steps of `step` milliseconds. On request, it
-    /// adds its copies of the other voters' metrics.
+    /// adds its elections, and its copies of the other voters' metrics.
     Series {
         since: Millis,
         step: Millis,

@@ -49,7 +49,7 @@ pub(super) fn search(inquiry: &mut Inquiry<'_>, typed: &str) -> Answer {
         Conclusion::new("no_match", Tone::Neutral, format!("Nothing matches \"{text}\", as far as {scope}."))
             .advise(ADVICE)
     } else {
-        Conclusion::new("found", Tone::Neutral, format!("\"{text}\" matches {}.", found.join(" and ")))
+        Conclusion::new("found", Tone::Neutral, format!("\"{text}\" matches {}.", found.join(", ")))
     });
     answer
 }
@@ -102,11 +102,20 @@ fn add_sessions(inquiry: &mut Inquiry<'_>, answer: &mut Answer, text: &str) {
         let found = machine.sessions().filter(|live| is_named(live) || of_user.of_session(live.id).is_some());
         Vec::from_iter(found.map(|live| live.id))
     });
+    let socket = text.parse::<std::net::SocketAddr>().ok();
+    if let Some(socket) = socket {
+        let open = session::OpenConnections::gather(inquiry, live.clone(), None);
+        live.retain(|id| open.of_session(*id).is_some_and(|record| record.peer.port() == socket.port()));
+    }
     inquiry.note_cut(PAGE_ROWS, live.len(), "live sessions");
     live.sort_unstable();
     session::add_live_table(inquiry, answer, &live[..live.len().min(PAGE_ROWS)]);
 
-    let spellings = BTreeSet::from([Some(text.to_owned()), id.map(|id| id.to_string()), address.clone()]);
+    let spellings = BTreeSet::from([
+        Some(text.to_owned()),
+        id.map(|id| id.to_string()),
+        address.filter(|_| socket.is_none()),
+    ]);
     let filter = EndFilter { count: PAGE_ROWS + 1, ..EndFilter::default() };
     let ends = spellings
         .into_iter()

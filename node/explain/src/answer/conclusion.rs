@@ -60,8 +60,7 @@ impl Conclusion {
     /// The conclusion when the question is about the present, but this member's state may be stale.
     pub(crate) fn old_state() -> Self {
         Self::unknown("the queried member has no current data").advise(
-            "List all members in `--server`, so that a healthy \
-             one can answer. `corral status` shows their health.",
+            "Ask a healthy member, or list all in a command's `--server`. `corral status` shows their health.",
         )
     }
 

@@ -7,7 +7,8 @@ use std::ops::Range;
 
 use machine::Millis;
 use node_core::context::ServerContext;
-use node_telemetry::recorder::series::{MemberEventKind, Second, WriteStage};
+use node_telemetry::recorder::archive::Record;
+use node_telemetry::recorder::series::{MemberEvent, MemberEventKind, Second, WriteStage};
 use proto::MemberId;
 use proto::limits::{PLOT_POINTS, SERIES_SECONDS_MAX};
 use serde::{Deserialize, Serialize};
@@ -63,8 +64,24 @@ impl MemberSeries {
     /// Summarizes this member's metrics from `since` on, in steps aligned to multiples of `step`.
     pub(crate) fn of(context: &ServerContext, since: Millis, step: Millis, wants_copies: bool) -> Self {
         let of = |member| Self::of_member(context, member, since, step).unwrap_or_default();
-        let peers = Vec::from_iter(context.recorder.series().peers.keys().copied().filter(|_| wants_copies));
-        Self { copies: peers.into_iter().map(|peer| (peer, of(peer))).collect(), ..of(context.config.member) }
+        if !wants_copies {
+            return of(context.config.member);
+        }
+        let peers = Vec::from_iter(context.recorder.series().peers.keys().copied());
+
+        // The archive outlasts a crash. A leader that was paused records its term again.
+        let own = context.config.member;
+        let mut won = BTreeMap::new();
+        context.recorder.archive.search(usize::MAX, |record| match record {
+            Record::Member(MemberEvent { time, kind: MemberEventKind::Leader { leader, term } })
+                if *leader == own =>
+            {
+                won.insert(*term, *time).map(drop)
+            }
+            _ => None,
+        });
+        let elections = won.into_values().filter(|time| *time >= since).collect();
+        Self { copies: peers.into_iter().map(|peer| (peer, of(peer))).collect(), elections, ..of(own) }
     }
 
     /// Like [`Self::of`], but for any member. For a peer, it uses this member's copy of the
@@ -75,13 +92,10 @@ impl MemberSeries {
             if member == context.config.member { &series.seconds } else { series.peers.get(&member)? };
         let seconds: Vec<Second> = ring.iter().filter(|second| second.time >= since).copied().collect();
 
-        let is_election = |kind| matches!(kind, MemberEventKind::Leader { leader, .. } if leader == member);
-        let elections = series.events.iter().filter(|event| event.time >= since && is_election(event.kind));
-        let elections = elections.map(|event| event.time).collect();
         drop(series);
 
         let steps = seconds.chunk_by(|one, other| one.time / step.max(1) == other.time / step.max(1));
-        Some(Self { steps: steps.map(Second::summary).collect(), elections, copies: Vec::new() })
+        Some(Self { steps: steps.map(Second::summary).collect(), ..Self::default() })
     }
 }
 
@@ -100,9 +114,6 @@ pub(super) fn gather_series(
         own.steps.extend(copy.steps);
         own.steps.sort_by_key(|second| second.time / step);
         own.steps.dedup_by_key(|second| second.time / step);
-        own.elections.extend(copy.elections);
-        own.elections.sort_unstable();
-        own.elections.dedup_by(|later, earlier| *later - *earlier < step);
     }
     members
 }

@@ -61,7 +61,7 @@ pub(super) fn summarize(history: &PathHistory, watchers: &[Watcher<'_>]) -> Conc
             )
         }
     };
-    conclusion.because(later_change_below(history)).advise("`--session ID` shows the evidence for one session.").advise(
+    conclusion.because(later_change_below(history)).advise("For the evidence about one session, ask again with its id (`--session ID`).").advise(
         "A client that is not listed set no watch here, or its records are gone. The server cannot see chroots or callbacks.",
     )
 }
@@ -222,7 +222,8 @@ fn describe_verdict(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclusion
                 Some(next) => format!("set again only at zxid {}", next.set_at),
                 None => "never set again".to_owned(),
             };
-            let mut text = format!("No event was due: the watch had fired by zxid {fired}, and was {since}.");
+            let mut text =
+                format!("No event was sent: the watch had fired by zxid {fired}, and was {since}.");
             match recorded_verdict(facts, fired) {
                 Some(EventVerdict::Discarded(_, connection, _)) => {
                     text +=
@@ -263,7 +264,7 @@ fn describe_verdict(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclusion
             conclusion(Tone::Neutral, text)
         }
         EventVerdict::NoWatch => {
-            let text = format!("No event was due: the session had set no watch at {path}.");
+            let text = format!("No event was sent: the session had set no watch at {path}.");
             with_causes_of_no_watch(warning(text))
         }
         EventVerdict::NothingChanged => {

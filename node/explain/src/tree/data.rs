@@ -33,7 +33,12 @@ pub(super) fn panel(
             panel.controls.push(Block::Links(vec![("Edit".to_owned(), page.clone().with("edit", true))]));
         }
         None => {
-            let how = "An editor would alter this data, or it is too large. Use: corral set PATH - < FILE";
+            let why = if stored.len() > DATA_SHOWN_BYTES {
+                "is too large"
+            } else {
+                "has bytes that would be altered"
+            };
+            let how = format!("For the editor, this data {why}. Use: corral set PATH - < FILE");
             panel.blocks.push(Block::Fields { name: "editing", fields: vec![("not_here", Cell::text(how))] });
         }
     }
@@ -127,9 +132,9 @@ fn hex(data: &[u8]) -> String {
         let digits: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         let letters: String =
             bytes.iter().map(|byte| if byte.is_ascii_graphic() { char::from(*byte) } else { '.' }).collect();
-        format!("{:06x}  {:47}  {letters}\n", number * 16, digits.join(" "))
+        format!("{:06x}  {:47}  {letters}", number * 16, digits.join(" "))
     };
-    data.chunks(16).enumerate().map(line).collect()
+    Vec::from_iter(data.chunks(16).enumerate().map(line)).join("\n")
 }
 
 #[cfg(test)]
@@ -158,7 +163,7 @@ mod tests {
             shown(br#"{"b":"\",{","a":[1e400]}"#).1,
             "{\n  \"b\": \"\\\",{\",\n  \"a\": [\n    1e400\n  ]\n}"
         );
-        assert_eq!(shown(b"a\0").1, format!("000000  {:47}  a.\n", "61 00"));
+        assert_eq!(shown(b"a\0").1, format!("000000  {:47}  a.", "61 00"));
         assert_eq!(shown(&gzip(b"packed")), ("unpacked_data", "packed".to_owned()));
         assert_eq!(shown(&gzip(&vec![b'a'; UNPACKED_BYTES_MAX + 1])).0, "data");
     }

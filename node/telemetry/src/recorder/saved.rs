@@ -16,7 +16,7 @@ use std::sync::Arc;
 use consensus::offline::DataDirs;
 use machine::Machine;
 use proto::limits::SESSION_REPORT_RECORDS_MAX;
-use proto::{ClusterId, Zxid};
+use proto::{ClusterId, MemberId, Zxid};
 use serde::{Deserialize, Serialize};
 
 use super::authors::{Author, Stamp};
@@ -58,6 +58,8 @@ pub struct SavedRecords {
     reads: SavedRing<SampledRead>,
     seconds: SavedRing<Second>,
     member_events: SavedRing<MemberEvent>,
+    #[serde(default)]
+    peer_seconds: Vec<(MemberId, SavedRing<Second>)>,
 }
 
 /// The file of a member's records.
@@ -94,6 +96,7 @@ impl Recorder {
             reads: connections.reads.take(),
             seconds: series.seconds.take(),
             member_events: series.events.take(),
+            peer_seconds: series.peers.iter_mut().map(|(peer, ring)| (*peer, ring.take())).collect(),
         }
     }
 
@@ -146,6 +149,9 @@ impl Recorder {
         let series = &mut *self.series.lock();
         series.seconds.restore(saved.seconds);
         series.events.restore(saved.member_events);
+        for (peer, seconds) in saved.peer_seconds {
+            series.add_peer_seconds(peer, seconds.records.into());
+        }
     }
 }
 

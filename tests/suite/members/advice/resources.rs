@@ -121,6 +121,9 @@ fn audit_log_continues_once_its_disk_responds() {
     server.set_disk_fault(1, None);
 
     assert_repaired(&server, &[1], &["kept"]);
-    let audit_log = std::fs::read_to_string(server.directory(1).join("data/zookeeper_audit.log")).unwrap();
-    assert!(audit_log.contains("/kept/audited"), "{audit_log}");
+    // The member is healthy once the blocked line is written, and the next one follows.
+    let file = server.directory(1).join("data/zookeeper_audit.log");
+    harness::wait::until("the line was written", || {
+        std::fs::read_to_string(&file).unwrap().contains("/kept/audited").then_some(())
+    });
 }

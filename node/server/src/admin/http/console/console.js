@@ -4,7 +4,7 @@
 // A view is one page of the console. Its route, such as `znode?path=/a`, is both the fragment of the URL
 // and the path below `/api/v1/` from which it is fetched. All HTML is rendered by the member.
 import { showCursor } from "./cursor.js";
-import { dropDraft, dropDrafts, restoreDrafts, showBeside } from "./drafts.js";
+import { dropDraft, leaveView, restoreDrafts, showBeside } from "./drafts.js";
 import { learnFrom, logInByLink, pollHeader } from "./header.js";
 import { arrangeTables, fitTables, forgetLayouts, forgetOrders } from "./table.js";
 import { loadTree, selectInTree } from "./tree.js";
@@ -35,11 +35,8 @@ const scrolled = new Map();
 const route = () => location.hash.slice(1) || "ensemble";
 const scrollers = () => [document.documentElement, ...main.querySelectorAll(".scroll")];
 
-/**
- * Fetches the current route and shows it. A refresh updates the page in place.
- * @param {boolean} isRefresh
- */
-async function load(isRefresh) {
+/** Fetches the current route and shows it. A refresh updates the page in place. */
+async function load(/** @type {boolean} */ isRefresh) {
   const [number, requestedAt] = [++newestRequest, Date.now()];
   isLoading = true;
   const [answer] = await Promise.all([request(route()), loadTree()]);
@@ -81,33 +78,29 @@ function showAge() {
   notice.hidden = !isOld;
   main.classList.toggle("old", isOld);
   if (!isOld) return;
+  if (route() === "ensemble" && !isPaused) learnFrom("", 0, null);
   const [sentence, timer] = notice.querySelectorAll("span");
   if (sentence.textContent !== cause) sentence.textContent = cause;
   timer.textContent = main.querySelector("h1") ? `What you see is ${shownAge} old.` : "";
   main.querySelector(".conclusion .state")?.replaceChildren("out of date");
   main.querySelector(".headline")?.replaceChildren("Out of date");
+  main.querySelector(".headline + .sentence")?.replaceChildren();
 }
 
-/** The navigation entry for each route that does not begin with the name of its entry. */
-const VIEW_OF = {
-  "explain/elections": "ensemble",
-  "explain/lock": "locks",
-  "explain/session": "sessions",
-  "explain/writes": "ensemble",
-  "explain/znode": "znode",
-  changes: "znode",
-  children: "znode",
-  usage: "znode",
-  watchers: "znode",
-  "preview/deletion": "znode",
-  "preview/end": "sessions",
-};
+/** For each navigation entry, its routes that do not begin with its name. */
+const VIEWS = Object.entries({
+  ensemble: /^explain\/(elections|writes)/,
+  locks: /^explain\/lock/,
+  sessions: /^(explain\/session|preview\/end)/,
+  znode: /^(explain\/znode|changes|children|usage|watchers|preview\/deletion)/,
+});
 
 /** Shows the current route, and selects it in the navigation bar and in the znode tree. */
 async function navigate() {
   await logInByLink();
+  document.querySelector("header output")?.replaceChildren();
   const view = (/** @type {string} */ target) => target.split(/[?/]/)[0];
-  const current = Object.entries(VIEW_OF).find(([start]) => route().startsWith(start))?.[1] ?? view(route());
+  const current = VIEWS.find(([, routes]) => routes.test(route()))?.[0] ?? view(route());
   for (const link of document.querySelectorAll("nav a")) {
     link.ariaCurrent = view(link.getAttribute("href") ?? "") === `#${current}` ? "page" : null;
   }
@@ -147,6 +140,8 @@ async function submit(form) {
   // A refresh may have replaced the form. If the operator has left, a change still gets its answer.
   const present = form.isConnected || page !== route() ? form : main.querySelector(`[data-method=${method}]`);
   if (!(present instanceof HTMLFormElement) || !present.isConnected) {
+    if (status === 200) dropDraft(form);
+    else showBeside(form, error, "error");
     if (method !== "GET") alert(error || content.querySelector(".sentence")?.textContent);
   } else if (status !== 200) {
     const doubt = !status && method !== "GET" ? "It is unknown whether the change was made. " : "";
@@ -156,13 +151,14 @@ async function submit(form) {
     load(true);
   } else if (method === "GET") {
     showBeside(present, "", "error");
-    dropDraft(method);
+    dropDraft(present);
     if (route() === target) navigate();
     else location.hash = target;
   } else {
     [mode, failure, isLoading] = ["final", "", false];
     newestRequest++;
-    dropDrafts();
+    dropDraft(present);
+    leaveView();
     show(content, false);
     loadTree();
     recoverFocus();
@@ -177,7 +173,7 @@ addEventListener("hashchange", async ({ oldURL, newURL }) => {
   // Only an entry that Back or Forward has reached has a state.
   const positions = history.state && scrolled.get(newURL);
   history.replaceState("visited", "");
-  dropDrafts();
+  leaveView();
   scrollTo(0, 0);
   await navigate();
   if (positions) scrollers().forEach((element, place) => element.scrollTop = positions[place]);
@@ -189,7 +185,9 @@ addEventListener("submit", (event) => {
 // A link to the current route causes no `hashchange`, so reload the view here.
 addEventListener("click", ({ target, defaultPrevented }) => {
   if (defaultPrevented) return;
-  if (target instanceof Element && target.closest("a")?.hash === `#${route()}`) navigate();
+  const link = target instanceof Element ? target.closest("a") : null;
+  if (link?.text === "Cancel") link.closest(".heading")?.parentNode?.querySelectorAll("form").forEach(dropDraft);
+  if (link?.hash === `#${route()}`) navigate();
 });
 addEventListener("login", navigate);
 notice.querySelector("button")?.addEventListener("click", () => load(true));

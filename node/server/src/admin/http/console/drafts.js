@@ -1,41 +1,39 @@
 // @ts-check
-// Carries the forms of a view through refreshes, refusals and logins.
+// Carries the forms of a view through refreshes, refusals, logins and visits to other views.
 //
 // A draft is a copy of a form, with its text, its error and its target. The target of a change
 // names the version that the operator has seen, so only a reported conflict may renew it.
 
-/** @type {Map<string, HTMLFormElement>} By method, because a view has one form for each at most. */
+/** @type {Map<string, HTMLFormElement>} By the method and the target up to its path. */
 const drafts = new Map();
 
 const copy = (/** @type {HTMLFormElement} */ form) => /** @type {HTMLFormElement} */ (form.cloneNode(true));
+const keyOf = (/** @type {HTMLFormElement} */ { dataset }) => dataset.method + `${dataset.target}`.split("&")[0];
 
-/** @param {HTMLFormElement | null} form */
-function keep(form) {
-  if (form?.closest("main")) drafts.set(form.dataset.method ?? "", copy(form));
+function keep(/** @type {HTMLFormElement} */ form) {
+  form.dataset.page = location.hash;
+  if (!form.closest("header, #login")) drafts.set(keyOf(form), copy(form));
 }
 
-/** @param {string} method */
-export const dropDraft = (method) => drafts.delete(method);
-export const dropDrafts = () => drafts.clear();
+export const dropDraft = (/** @type {HTMLFormElement} */ form) => drafts.delete(keyOf(form));
 
-/**
- * Puts the drafts in the place of their forms. One whose form is gone, such as with its znode, stays.
- * @param {DocumentFragment} view An answer that is not yet shown.
- */
-export function restoreDrafts(view) {
-  for (const [method, draft] of drafts) {
-    const form = view.querySelector(`form[data-method=${method}]`);
+/** Drops all drafts but those of changes into which the operator has typed. */
+export function leaveView() {
+  for (const draft of drafts.values()) if (!draft.matches("[data-edited]:has(textarea)")) dropDraft(draft);
+}
+
+/** Puts the drafts into an answer. One whose form is gone, such as with its znode, stays on its page. */
+export function restoreDrafts(/** @type {DocumentFragment} */ view) {
+  const forms = [...view.querySelectorAll("form")];
+  for (const [key, draft] of drafts) {
+    const form = forms.find((form) => keyOf(form) === key);
     if (draft.dataset.state === "conflict") {
-      draft.dataset.target = form?.getAttribute("data-target") ?? draft.dataset.target;
-      draft.dataset.state = "error";
+      Object.assign(draft.dataset, { state: "error", target: (form ?? draft).dataset.target });
     }
     if (form) form.replaceWith(copy(draft));
-    else view.querySelector("h1")?.after(copy(draft));
+    else if (draft.dataset.page === location.hash) view.querySelector("h1")?.after(copy(draft));
   }
-  for (const form of view.querySelectorAll("form")) {
-    const { method = "" } = form.dataset;
-    if (method !== "GET" && !drafts.has(method)) drafts.set(method, copy(form));
-  }
+  for (const form of forms) if (form.dataset.method !== "GET" && !drafts.has(keyOf(form))) keep(form);
 }
 
 /**
@@ -51,4 +49,8 @@ export function showBeside(form, text, state) {
   keep(form);
 }
 
-addEventListener("input", ({ target }) => keep(target instanceof Element ? target.closest("form") : null));
+addEventListener("input", ({ target }) => {
+  const form = target instanceof Element && target.closest("form");
+  if (form) form.dataset.edited = "";
+  if (form) keep(form);
+});

@@ -33,22 +33,18 @@ export function learnFrom(route, status, view) {
   }
 
   const headline = view?.querySelector(".headline");
-  if (headline) learntAt = Date.now();
-  if (headline) showHealth(headline.textContent ?? "", headline.parentElement?.classList[1]);
-  else if (!status) showHealth("No answer", "bad");
+  if (headline) {
+    learntAt = Date.now();
+    showHealth(headline.textContent ?? "", headline.parentElement?.classList[1]);
+  } else if (!status) showHealth("No answer", "bad");
   else if (isRefused) showHealth("");
-  showTitle();
-}
-
-/** @param {string} text */
-function showHealth(text, tone = "neutral") {
-  health.textContent = text;
-  health.className = `state ${tone}`;
-}
-
-function showTitle() {
   const parts = [health, document.querySelector("main h1"), ensemble].map((element) => element?.textContent);
   document.title = [...parts, "Corral"].filter(Boolean).join(" · ");
+}
+
+function showHealth(/** @type {string} */ text, tone = "neutral") {
+  health.textContent = text;
+  health.className = `state ${tone}`;
 }
 
 /** Asks for the overview, if no view has brought it recently. */
@@ -64,19 +60,14 @@ export async function pollHeader() {
   learnFrom("ensemble", status, content);
 }
 
-/** @param {boolean} isOpen */
-function showLogin(isOpen) {
+function showLogin(/** @type {boolean} */ isOpen) {
   login.hidden = !isOpen;
   user.ariaExpanded = String(isOpen);
   (isOpen ? login.querySelector("input") : user)?.focus();
 }
 
-/**
- * Returns whether the member has accepted the login. If not, the form says why.
- * @param {string} name
- * @param {string} password
- */
-async function logIn(name, password) {
+/** Returns whether the member has accepted the login. If not, the form says why. */
+async function logIn(/** @type {string} */ name, /** @type {string} */ password) {
   showBeside(login, "Waiting for the member…", "busy");
   const { error } = await tryLogin(name, password);
   showBeside(login, error, "error");

@@ -251,11 +251,18 @@ impl Console {
             }
             Err(_) if is_open => Ok(anonymous),
             Err(denial) => {
-                log_rejected_login(context, headers, caller);
+                // A browser that has not tried to log in must not silence the log for one that has.
+                if denial != Denial::Anonymous || format != Format::Html || has_token(headers) {
+                    log_rejected_login(context, headers, caller);
+                }
                 Err(ask_for_login(denial, headers, caller, format))
             }
         }
     }
+}
+
+fn has_token(headers: &HeaderMap) -> bool {
+    headers.get(AdminToken::HEADER).is_some_and(|token| !token.is_empty())
 }
 
 /// Tells a caller how to log in.
@@ -266,14 +273,13 @@ fn ask_for_login(denial: Denial, headers: &HeaderMap, caller: &Caller, format: F
     let who = who.map(|user| format!(" `{user}` is not one.")).unwrap_or_default();
 
     let file = AdminToken::FILE_NAME;
-    let has_token = headers.get(AdminToken::HEADER).is_some_and(|token| !token.is_empty());
     let has_password = claimed_user(headers, caller).is_some_and(|user| user.starts_with("digest:"));
     let text = match format {
         Format::Html if has_password => {
             "This login gives no rights here: the password is wrong, or the user is no administrator."
                 .to_owned()
         }
-        Format::Html if has_token => {
+        Format::Html if has_token(headers) => {
             "This is not the member's token, which changes at each start.".to_owned()
         }
         Format::Html => format!(

@@ -52,11 +52,8 @@ export function fitTables() {
   }
 }
 
-/**
- * Sorts the rows by the column that the user has chosen, or else restores the member's order.
- * @param {HTMLElement} table
- */
-function sort(table) {
+/** Sorts the rows by the column that the user has chosen, or else restores the member's order. */
+function sort(/** @type {HTMLElement} */ table) {
   const order = orders.get(table.dataset.name ?? "");
   const headers = [...table.querySelectorAll("th")];
   const header = headers.find(({ textContent }) => textContent === order?.column);

@@ -31,20 +31,14 @@ const pathOf = (/** @type {HTMLAnchorElement} */ line) =>
 const isWithin = (/** @type {string} */ path, /** @type {string} */ root) =>
   root === "/" || `${path}/`.startsWith(`${root}/`);
 
-/**
- * Expands a znode. Its ancestors leave the list, because they are implied.
- * @param {string} path
- */
-function openBranch(path) {
+/** Expands a znode. Its ancestors leave the list, because they are implied. */
+function openBranch(/** @type {string} */ path) {
   open = [...open.filter((other) => !isWithin(path, other)), path].slice(-OPEN_MAX);
   while (open.length > 1 && query().length > QUERY_MAX) open.shift();
 }
 
-/**
- * Collapses a znode with its subtree, and keeps its parent expanded.
- * @param {string} path
- */
-function closeBranch(path) {
+/** Collapses a znode with its subtree, and keeps its parent expanded. */
+function closeBranch(/** @type {string} */ path) {
   open = open.filter((other) => !isWithin(other, path));
   if (path !== "/") openBranch(path.slice(0, path.lastIndexOf("/")) || "/");
 }
@@ -89,8 +83,7 @@ export async function loadTree() {
   isSelectionNew = false;
 }
 
-/** @param {HTMLAnchorElement} line */
-function toggle(line) {
+function toggle(/** @type {HTMLAnchorElement} */ line) {
   if (line.ariaExpanded === "true") closeBranch(pathOf(line));
   else openBranch(pathOf(line));
   loadTree();

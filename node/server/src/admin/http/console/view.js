@@ -12,13 +12,8 @@ export function forgetCertificate() {
   credentials = { Authorization: "ip" };
 }
 
-/**
- * Sends this login with all further requests, if the member accepts it for an administrator. Without
- * a name, the password is the member's token.
- * @param {string} name
- * @param {string} password
- */
-export async function tryLogin(name, password) {
+/** Uses this login from now on, if the member accepts it. Without a name, the password is the token. */
+export async function tryLogin(/** @type {string} */ name, /** @type {string} */ password) {
   const bytes = new TextEncoder().encode(`${name}:${password}`);
   /** @type {Record<string, string>} */
   const offered = name

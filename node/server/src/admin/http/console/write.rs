@@ -92,16 +92,12 @@ async fn change_znode(
         .ok_or_else(|| Rejection::new(503, "This member does not serve clients, so nothing was changed."))?;
 
     // The session has just gone through the log, so this member knows the parent's present ACL.
-    let write = write.unwrap_or_else(|| {
-        let acl =
-            consensus.read(|machine| machine.acl_at(parent).map_or(vec![proto::Acl::open()], <[_]>::to_vec));
-        Op::create_znode(
-            &path,
-            Some(&data),
-            &acl,
-            CreateMode { lifetime: Lifetime::Persistent, sequential: false },
-        )
-    });
+    let acl = consensus.read(|machine| machine.acl_at(parent).map(<[_]>::to_vec));
+    let mode = CreateMode { lifetime: Lifetime::Persistent, sequential: false };
+    let Some(write) = write.or_else(|| Some(Op::create_znode(&path, Some(&data), &acl?, mode))) else {
+        let _ = session.call(&Op::close_session()).await;
+        return Err(Rejection::new(409, format!("{path} was not created, because {parent} does not exist.")));
+    };
     let check = czxid.map(|czxid| Op::check_creation(checked, czxid.to_wire(), aversion));
     let result = match session.call(&check.map_or(write.clone(), |check| Op::multi(&[check, write]))).await {
         Ok(Ok(body)) if czxid.is_some() => {
@@ -112,16 +108,13 @@ async fn change_znode(
     // If this fails, the session expires.
     let _ = session.call(&Op::close_session()).await;
 
+    let conflict = format!("another client has changed or replaced {checked}. Look at it, and try again");
     let refusal = |status, cause| Rejection::new(status, format!("{path} was not {done}, because {cause}."));
     match result {
         Ok(None) => Ok((format!("{path} was {done}."), Link::to("znode").with("path", next_page))),
-        Ok(Some(code)) if code == Code::BadVersion.to_wire() => Err(refusal(
-            409,
-            format!("another client has changed or replaced {checked}. Look at it before you try again"),
-        )),
-        Ok(Some(code)) => {
-            Err(refusal(if code == Code::NoAuth.to_wire() { 403 } else { 409 }, explain_error(code)))
-        }
+        Ok(Some(code)) if code == Code::BadVersion.to_wire() => Err(refusal(409, conflict)),
+        Ok(Some(code)) if code == Code::NoAuth.to_wire() => Err(refusal(403, explain_error(code))),
+        Ok(Some(code)) => Err(refusal(409, explain_error(code))),
         Err(error) => Err(Rejection::new(503, format!("It is unknown whether {path} was {done}: {error}."))),
     }
 }
