@@ -231,7 +231,7 @@ async fn offline_tools_describe_log_and_state() {
         offline::EntryContent::Blank => {}
         offline::EntryContent::Members(text) => members.push(text),
         offline::EntryContent::Commands(commands) => {
-            actions.extend(commands.into_iter().map(|command| command.action))
+            actions.extend(commands.into_iter().map(|command| command.action));
         }
     })
     .unwrap();

@@ -230,10 +230,9 @@ impl Recorder {
         self.scan(
             |records| &records.sessions.events,
             |event| {
-                reports
-                    .get_mut(&event.session)
-                    .into_iter()
-                    .for_each(|report| report.events.push(event.clone()))
+                if let Some(report) = reports.get_mut(&event.session) {
+                    report.events.push(event.clone());
+                }
             },
         );
         if let Some(path) = &request.path {

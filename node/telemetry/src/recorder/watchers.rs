@@ -32,9 +32,10 @@ impl Candidates {
             |request| found.add(path, request.session, &request.path, request.kind),
         );
         recorder.scan(|records| &records.sessions.events, |event| found.add_last_watches(path, event));
-        recorder.archive.search(usize::MAX, |record| match record {
-            Record::Expiry(expiry) => Some(found.add_last_watches(path, &expiry.end)),
-            _ => None,
+        recorder.archive.search(usize::MAX, |record| {
+            let Record::Expiry(expiry) = record else { return None };
+            found.add_last_watches(path, &expiry.end);
+            Some(())
         });
 
         for read in recorder.connections().failed_watches.iter().rev() {

@@ -72,7 +72,7 @@ function showAge() {
   const isPaused = pause.ariaPressed === "true";
   const isOld = !!failure || (mode !== "final" && (isPaused || age > AGE_MAX));
   const cause = failure || (isPaused && "Updates are paused.") ||
-    (mode === "costly" ? "This view is too expensive to refresh by itself." : "The member is slow to answer.");
+    (mode === "costly" ? "This view is too expensive to refresh." : "The member is slow to answer.");
   const shownAge = age < 120e3 ? `${Math.round(age / 1e3)} s` : `${Math.round(age / 60e3)} min`;
 
   notice.hidden = !isOld;
@@ -186,7 +186,9 @@ addEventListener("submit", (event) => {
 addEventListener("click", ({ target, defaultPrevented }) => {
   if (defaultPrevented) return;
   const link = target instanceof Element ? target.closest("a") : null;
-  if (link?.text === "Cancel") link.closest(".heading")?.parentNode?.querySelectorAll("form").forEach(dropDraft);
+  if (link?.text === "Cancel") {
+    link.closest(".heading")?.parentNode?.querySelectorAll("form").forEach(dropDraft);
+  }
   if (link?.hash === `#${route()}`) navigate();
 });
 addEventListener("login", navigate);

@@ -8,7 +8,8 @@
 const drafts = new Map();
 
 const copy = (/** @type {HTMLFormElement} */ form) => /** @type {HTMLFormElement} */ (form.cloneNode(true));
-const keyOf = (/** @type {HTMLFormElement} */ { dataset }) => dataset.method + `${dataset.target}`.split("&")[0];
+const keyOf = (/** @type {HTMLFormElement} */ { dataset }) =>
+  dataset.method + `${dataset.target}`.split("&")[0];
 
 function keep(/** @type {HTMLFormElement} */ form) {
   form.dataset.page = location.hash;

@@ -93,10 +93,10 @@ login.addEventListener("submit", async () => {
   dispatchEvent(new Event("login"));
 });
 user.addEventListener("click", () => {
-  showLogin(login.hidden);
+  showLogin(!!login.hidden);
   if (isSecureContext) return;
   for (const field of login.elements) field.setAttribute("disabled", "");
-  showBeside(login, "A password would cross the network in plain text. Use HTTPS, or a tunnel to localhost.", "error");
+  showBeside(login, "A password needs HTTPS, or a tunnel to localhost.", "error");
 });
 // Only a new document is sure to have forgotten everything. The old one is emptied first, because a
 // member may take long to send the new one.

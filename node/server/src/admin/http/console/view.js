@@ -30,9 +30,8 @@ export async function tryLogin(/** @type {string} */ name, /** @type {string} */
  * @param {string} [body]
  */
 export async function request(target, method = "GET", body, login = credentials) {
-  const template = document.createElement("template");
-  const result = (/** @type {number} */ status, /** @type {string} */ error) =>
-    ({ status, error, content: template.content });
+  const template = document.createElement("template"), { content } = template;
+  const result = (/** @type {number} */ status, /** @type {string} */ error) => ({ status, error, content });
   const api = new URL("../api/v1/", location.href).href;
   const url = new URL(api + target);
   // A link could use `..` to reach another command of the AdminServer.
@@ -46,7 +45,7 @@ export async function request(target, method = "GET", body, login = credentials)
     if (!response.headers.has("corral-verdict")) return result(0, `The request has the status ${status}.`);
 
     template.innerHTML = await response.text();
-    return result(status, ok ? "" : template.content.querySelector(".sentence")?.textContent ?? "Failed.");
+    return result(status, ok ? "" : content.querySelector(".sentence")?.textContent ?? "Failed.");
   } catch {
     return result(0, "This member is not responding.");
   }
@@ -68,8 +67,9 @@ export function update(old, fresh) {
     else if (present.isEqualNode(node)) return;
     else if (!(present instanceof Element && node instanceof Element)) present.nodeValue = node.nodeValue;
     // What a field contains is no attribute, so another form must bring its own fields.
-    else if (present.getAttribute("data-method") !== node.getAttribute("data-method")) present.replaceWith(node);
-    else {
+    else if (present.getAttribute("data-method") !== node.getAttribute("data-method")) {
+      present.replaceWith(node);
+    } else {
       const stale = present.getAttributeNames().filter((name) => !node.hasAttribute(name));
       for (const name of stale) present.removeAttribute(name);
       for (const { name, value } of node.attributes) present.setAttribute(name, value);
