@@ -2,7 +2,7 @@
 //!
 //! The watch checker runs watchers and writers under faults, and records every change and every
 //! received event. The test then asks about a sample of both. Unless a verdict is inconclusive, it
-//! must be `sent` exactly if the client has received the event.
+//! must say that the event was sent exactly if the client has received the event.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -64,7 +64,10 @@ fn no_verdict_contradicts_what_a_client_received_under_faults() {
             // An event that was sent on a connection that then broke may not have arrived.
             let is_inconclusive = matches!(verdict, "unknown" | "possibly_lost")
                 || answer.to_string().contains("may not have arrived");
-            if !is_inconclusive && (verdict == "sent") != received.contains(&(zxid, path)) {
+            // Unlike kazoo, the checker's clients keep the watches that they do not list.
+            let is_sent = verdict == "sent"
+                || (verdict == "probably_discarded" && log.reconnect_behavior == ReconnectBehavior::Nothing);
+            if !is_inconclusive && is_sent != received.contains(&(zxid, path)) {
                 contradictions.push(format!("{question:?}, {:?}: {answer:#}", log.reconnect_behavior));
             }
             *verdicts.entry(verdict.to_owned()).or_default() += 1;

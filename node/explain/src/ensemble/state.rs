@@ -65,8 +65,8 @@ pub(crate) struct MemberState {
     pub(super) is_draining: bool,
 
     // The configuration.
-    /// The keys that should be equal on all members.
-    pub(super) shared_keys: BTreeMap<String, String>,
+    /// The keys that should be equal on all members. The previous release does not report them.
+    pub(super) shared_keys: Option<BTreeMap<String, String>>,
     /// The keys that were edited in `zoo.cfg` since the start.
     pub(super) edited_keys: Vec<String>,
     /// Whether the server lines were edited, but not reloaded.
@@ -201,7 +201,7 @@ impl MemberState {
             foreign_caller: consensus.foreign_caller().filter(|id| !status.members.contains_key(id)),
             receives_snapshot: consensus.receives_snapshot(),
             is_draining: context.drain.is_on(),
-            shared_keys: config.shared_keys.clone(),
+            shared_keys: Some(config.shared_keys.clone()),
             edited_keys,
             needs_reload,
             kept_addresses: consensus.kept_addresses().into_iter().collect(),
