@@ -71,7 +71,7 @@ pub(super) fn judge_all<'a>(
 }
 
 /// The first of a client's sessions, except one that has expired before another with its login
-/// began to watch.
+/// began to watch. One that watches only a similar path may be another program, and comes last.
 pub(super) fn of_one_client<'a>(watchers: &'a [Watcher<'a>]) -> Option<&'a Watcher<'a>> {
     let replaces = |new: &Facts<'_>, old: &Facts<'_>| {
         let is_later =
@@ -79,9 +79,10 @@ pub(super) fn of_one_client<'a>(watchers: &'a [Watcher<'a>]) -> Option<&'a Watch
         is_later && new.has_watched() && new.timeline.users() == old.timeline.users()
     };
     let served = Vec::from_iter(watchers.iter().filter(|new| new.delivery != Delivery::Unaffected));
-    watchers.iter().find(|old| {
+    let is_current = |old: &&Watcher<'_>| {
         old.delivery != Delivery::Expired || !served.iter().any(|new| replaces(new.facts, old.facts))
-    })
+    };
+    watchers.iter().filter(is_current).min_by_key(|watcher| !watcher.facts.has_watched())
 }
 
 fn delivery_of(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Delivery {
