@@ -56,7 +56,7 @@ fn login_without_permission_learns_nothing() {
     let ensemble = start(1, &[]);
     let (mut alice, hers) = log_in(&ensemble, "alice");
     let (mut bob, _) = log_in(&ensemble, "bob");
-    let (mut stranger, unrelated) = log_in(&ensemble, "stranger");
+    let (mut carol, unrelated) = log_in(&ensemble, "carol");
     succeed(
         &mut alice,
         &[
@@ -73,7 +73,7 @@ fn login_without_permission_learns_nothing() {
             set("/open/child/hidden"),
         ],
     );
-    succeed(&mut stranger, &[set("/")]);
+    succeed(&mut carol, &[set("/")]);
 
     // A hidden, a deleted and a missing znode get the same refusal.
     for route in ["event", "lock", "znode"] {
