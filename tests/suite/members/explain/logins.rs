@@ -1,9 +1,11 @@
 //! Tests that a login which is no administrator may explain the paths that it may read, and
 //! nothing else.
 
+use harness::certificates::Certificates;
 use harness::op::flags::EPHEMERAL_SEQUENTIAL;
+use harness::ports::PortRange;
 use harness::watches::Watch;
-use harness::{Connection, Ensemble, Op, output_text, run_corral};
+use harness::{Connection, Ensemble, Op, corral_command, output_text, run_corral};
 use proto::request::{EXPLANATIONS, Explanation};
 
 use super::{TIMEOUT_MS, create, open, set, start, succeed};
@@ -48,6 +50,54 @@ fn command_without_the_token_explains_what_its_login_may_read() {
     ] {
         let (status, text) = run(line, user);
         assert!(status == code && text.contains(part), "{line} as {user}: {text}");
+    }
+}
+
+#[test]
+fn certificate_and_sasl_logins_explain_their_paths_on_a_hardened_member() {
+    let certificates = Certificates::new();
+    let store = certificates.file("server.pem");
+    let jaas = certificates.file("jaas.conf");
+    let users = r#"user_alice="secret" user_bob="secret""#;
+    std::fs::write(
+        &jaas,
+        format!("Server {{ org.apache.zookeeper.server.auth.DigestLoginModule required {users}; }};"),
+    )
+    .unwrap();
+
+    let mut ports = PortRange::reserve().unwrap();
+    let port = ports.take().unwrap();
+    let own = format!(
+        "secureClientPort={port}\nsecureClientPortAddress=127.0.0.1\nadmin.forceHttps=true\n\
+         admin.needClientAuth=true\ncorral.adminLoginRequired=true\njava.security.auth.login.config={}\n\
+         authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+        jaas.display()
+    );
+    let ensemble =
+        start(1, &[&own, &certificates.config_lines(&store).join("\n"), &certificates.quorum_lines(&store)]);
+    std::fs::remove_file(ensemble.directory(1).join("data/state/admin-token")).unwrap();
+
+    let [app, other] = ["app", "other"].map(|name| certificates.issue(name, &format!("/CN={name}")));
+    for (line, certificate, login, code, part) in [
+        ("create /x509 --acl x509:CN=app:cdrwa", &app, "x509", 0, "/x509"),
+        ("create /sasl --acl sasl:alice:cdrwa", &app, "sasl:alice:secret", 0, "/sasl"),
+        ("explain event /x509", &app, "x509", 0, "/x509 was created"),
+        ("explain event /x509", &other, "x509", 1, "does not let you read it"),
+        ("explain event /sasl", &other, "sasl:alice:secret", 0, "/sasl was created"),
+        ("explain event /sasl", &other, "sasl:bob:secret", 1, "does not let you read it"),
+    ] {
+        let output = corral_command(&Vec::from_iter(line.split(' ')))
+            .envs([
+                ("CORRAL_SERVER", &*format!("127.0.0.1:{port}")),
+                ("CORRAL_TLS", "true"),
+                ("CORRAL_AUTH", login),
+            ])
+            .env("CORRAL_TRUST_STORE", certificates.file("authority.pem"))
+            .env("CORRAL_KEY_STORE", certificate)
+            .output()
+            .unwrap();
+        let text = output_text(&output);
+        assert!(output.status.code() == Some(code) && text.contains(part), "{line} as {login}: {text}");
     }
 }
 
