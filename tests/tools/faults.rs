@@ -191,7 +191,6 @@ fn ensemble_options(members: usize, kinds: &[FaultKind], ensemble_number: u64) -
         .with_clock_shifts()
         .with_disk_faults();
     options = options.with_config_line("znode.container.checkIntervalMs=1000");
-    options = options.with_config_line(&format!("corral.overlapSyncs={}", ensemble_number % 3 == 1));
 
     // Keep enough log for the observer, even on a busy machine.
     let retention = if ensemble_number % 4 < 2 { [1_000, 2_000, 1_024] } else { [300, 1_000, 64] };

@@ -48,7 +48,6 @@ impl StoreBuilder<TypeConfig, LogStore, Applier, OpenLog> for StoreFactory {
             &dir.path().join("log"),
             MemberId::new(1),
             Duration::ZERO,
-            false,
             u64::MAX,
             Default::default(),
         )

@@ -30,16 +30,12 @@ impl PendingTransactions {
     /// Whether to propose an entry now, with `in_flight` transactions proposed and not yet applied.
     ///
     /// The cost of an entry hardly depends on its size, so a few large entries are faster than many
-    /// small ones. Transactions therefore wait until they make up `1 / entries` of all unapplied
-    /// ones, or until those in flight are applied. A lone transaction never waits. Under load, this
-    /// usually keeps `entries` entries of equal size in flight.
-    pub(super) fn should_propose(&self, in_flight: usize, entries: usize) -> bool {
+    /// small ones. Transactions therefore wait until they are as many as those in flight. A lone
+    /// transaction never waits. Under load, this usually keeps two entries of equal size in flight.
+    /// More would gain nothing, because each must wait for the previous fsync.
+    pub(super) fn should_propose(&self, in_flight: usize) -> bool {
         let waiting = self.transactions.len();
-        let unapplied = waiting + in_flight;
-        // For example, with 3 entries and 20 transactions in flight, 10 waiting ones are enough.
-        let has_equal_share = waiting * entries >= unapplied;
-
-        waiting > 0 && (has_equal_share || self.fills_entry())
+        waiting > 0 && (waiting >= in_flight || self.fills_entry())
     }
 
     /// The transactions of the next entry: as many as fit, but at least one if any is waiting.

@@ -22,8 +22,7 @@ use futures_util::stream::FuturesUnordered;
 use machine::{EntryFlags, Machine};
 use openraft::impls::OneshotResponder;
 use proto::limits::{
-    BATCH_HOLD_MAX, BATCHES_IN_FLIGHT_MAX, LARGE_TRANSACTION_BYTES, SEQUENCER_QUEUE_BYTES_MAX,
-    SEQUENCER_QUEUE_MAX,
+    BATCH_HOLD_MAX, LARGE_TRANSACTION_BYTES, SEQUENCER_QUEUE_BYTES_MAX, SEQUENCER_QUEUE_MAX,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::debug;
@@ -118,7 +117,6 @@ impl Sequencer {
         log: impl RaftLog,
         leadership: watch_channel::Receiver<Leadership>,
         flags: EntryFlags,
-        overlaps_syncs: bool,
         memory_limit: Arc<MemoryLimit>,
         disk_limit: Arc<DiskLimit>,
     ) -> Self {
@@ -129,7 +127,6 @@ impl Sequencer {
             generation_sender,
             queue: receiver,
             flags,
-            entries_under_load: if overlaps_syncs { BATCHES_IN_FLIGHT_MAX } else { 2 },
             memory_limit,
             disk_limit,
             generation: 0,
@@ -239,9 +236,6 @@ struct SequencerTask<L> {
     generation_sender: watch_channel::Sender<Option<u64>>,
     queue: mpsc::Receiver<QueuedTransaction>,
     flags: EntryFlags,
-    /// The target number of entries in flight. More than two gain nothing if each must wait for the
-    /// previous fsync.
-    entries_under_load: usize,
     memory_limit: Arc<MemoryLimit>,
     disk_limit: Arc<DiskLimit>,
     generation: u64,
@@ -298,7 +292,7 @@ impl<L: RaftLog> SequencerTask<L> {
         loop {
             while window.has_room(memory_limit.entries_in_flight_max()) {
                 self.drain_queue(&mut waiting);
-                if !waiting.should_propose(window.transactions_to_await(), self.entries_under_load) {
+                if !waiting.should_propose(window.transactions_to_await()) {
                     break;
                 }
 
@@ -517,8 +511,7 @@ mod tests {
         let (sender, receiver) = watch_channel::channel(leadership);
         let flags = EntryFlags::QUOTA_ENFORCED;
         let disk_limit = Arc::new(DiskLimit::new(Arc::default(), Duration::from_secs(1)));
-        let sequencer =
-            Sequencer::start(&tasks, log.clone(), receiver, flags, false, memory_limit, disk_limit);
+        let sequencer = Sequencer::start(&tasks, log.clone(), receiver, flags, memory_limit, disk_limit);
         (sequencer, log, sender, tasks)
     }
 
@@ -548,15 +541,14 @@ mod tests {
     #[test]
     fn transactions_wait_until_they_equal_those_in_flight() {
         let mut waiting = PendingTransactions::default();
-        assert!(!waiting.should_propose(0, 2), "nothing waits");
+        assert!(!waiting.should_propose(0), "nothing waits");
 
         waiting.push(Bytes::new());
-        assert!(waiting.should_propose(0, 2) && waiting.should_propose(1, 2));
-        assert!(!waiting.should_propose(2, 2));
-        assert!(waiting.should_propose(3, 4) && !waiting.should_propose(4, 4), "a third, for four entries");
+        assert!(waiting.should_propose(0) && waiting.should_propose(1));
+        assert!(!waiting.should_propose(2));
 
         waiting.push(vec![0; BATCH_BYTES_MAX].into());
-        assert!(waiting.should_propose(1_000, 2), "the entry is full, so waiting gains nothing");
+        assert!(waiting.should_propose(1_000), "the entry is full, so waiting gains nothing");
     }
 
     #[tokio::test(start_paused = true)]
@@ -566,7 +558,7 @@ mod tests {
 
         // Each entry is as large as all earlier ones together.
         let mut expected = vec![(3, vec![0]), (3, vec![1]), (3, vec![2, 3]), (3, vec![4, 5, 6, 7])];
-        assert_eq!(expected.len(), BATCHES_IN_FLIGHT_MAX);
+        assert_eq!(expected.len(), proto::limits::BATCHES_IN_FLIGHT_MAX);
 
         for n in 0..18 {
             sender.push(expiry_of(n)).await.unwrap();

@@ -77,7 +77,6 @@ impl LeaderDuties {
             MeteredRaft { node: node.clone(), clock, listener },
             node.leadership.clone(),
             config.entry_flags,
-            config.overlaps_syncs,
             memory_limit,
             disk_limit.clone(),
         );

@@ -104,16 +104,8 @@ pub(crate) fn open(
 
     let disk_space = Arc::new(DiskSpace::of(config, &dirs.log, &dirs.state));
     let log_bytes_max = disk_space.log_bytes_max(&config.retention);
-    let open_log = || {
-        Log::open(
-            &dirs.log,
-            config.member,
-            config.sync_delay,
-            config.overlaps_syncs,
-            log_bytes_max,
-            disk_space.log.clone(),
-        )
-    };
+    let open_log =
+        || Log::open(&dirs.log, config.member, config.sync_delay, log_bytes_max, disk_space.log.clone());
     let open_state = || StateStore::open_with(&dirs.state, disk_space.state.clone(), in_memory);
     let (log, state) = if has_state {
         // In parallel: each reads all its files, and neither needs the other.

@@ -15,16 +15,6 @@ pub(super) trait Disk: Send + 'static {
     /// Writes all changes of the batch or none. With `sync`, they are durable on return.
     fn write(&mut self, batch: LogBatch, sync: bool) -> Result<(), Fault>;
 
-    /// Writes a batch of entries, and calls `done` when it is durable or has failed. A disk whose
-    /// fsyncs overlap returns before that. It still finishes all writes in order, and a crash keeps
-    /// no batch without the batches before it.
-    fn append(&mut self, batch: LogBatch, done: impl Completion) -> Result<(), Fault> {
-        complete(self.write(batch, true), done)
-    }
-
-    /// Waits until [`append`](Self::append) can begin at once.
-    fn wait_until_ready(&self) {}
-
     /// Rewrites the files that another program deleted while they were open.
     fn restore_deleted_files(&mut self) -> Result<(), Fault> {
         Ok(())
@@ -32,17 +22,6 @@ pub(super) trait Disk: Send + 'static {
 
     /// Frees the disk space of purged entries.
     fn free(&mut self) -> Result<(), Fault>;
-}
-
-/// Receives the result of a write, on any thread.
-pub(super) trait Completion: FnOnce(&Result<(), Fault>) + Send + 'static {}
-
-impl<F: FnOnce(&Result<(), Fault>) + Send + 'static> Completion for F {}
-
-/// Passes the result of a finished write to `done`, and returns it.
-pub(super) fn complete(result: Result<(), Fault>, done: impl Completion) -> Result<(), Fault> {
-    done(&result);
-    result
 }
 
 /// Reads entries that are no longer in memory.

@@ -107,11 +107,6 @@ impl EntryCache {
         self.log_size.purge_target(bytes_max)
     }
 
-    /// Lets [`purge_target`](Self::purge_target) count this many more bytes for each entry.
-    pub(super) fn set_padding(&mut self, bytes: u64) {
-        self.log_size.set_padding(bytes);
-    }
-
     /// Adds entries, which follow the last one. They are on disk when `ticket` is saved. Returns
     /// whether the [`purge_target`](Self::purge_target) may have changed.
     pub(super) fn append(&mut self, entries: impl IntoIterator<Item = Entry>, ticket: Ticket) -> bool {

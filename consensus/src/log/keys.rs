@@ -47,7 +47,7 @@ pub(super) const CLUSTER_KEY: [u8; 1] = [7];
 /// u64be each; absent while all have the first one
 pub(super) const INCARNATIONS_KEY: [u8; 1] = [8];
 
-/// Never stored. A frame "deletes" a key with this tag to say that it overlaps earlier frames, see
+/// Never stored. A frame that overlaps earlier ones "deletes" a key with this tag, see
 /// `journal::frame`.
 pub(super) const OVERLAP_TAG: u8 = 9;
 

@@ -16,8 +16,7 @@
 //!    also covers its index ([`record`]). The commit index travels with the entries, and causes no
 //!    fsync of its own.
 //! 3. The [`journal`] writes the batch as one frame and fsyncs it. Only then does the thread tell
-//!    openraft, which may now count this member toward the quorum of the entry. With
-//!    `corral.overlapSyncs`, other threads fsync and report, while this one writes the next frame.
+//!    openraft, which may now count this member toward the quorum of the entry.
 //! 4. openraft reads the entry for each follower and to apply it, nearly always from the cache. An
 //!    older entry is read from the journal, on a thread for blocking work.
 //! 5. When the state on disk is durable beyond the entry, [`compaction`](crate::compaction) may

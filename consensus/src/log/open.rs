@@ -8,7 +8,6 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use proto::MemberId;
-use proto::limits::LOG_SYNCS_IN_FLIGHT_MAX;
 
 use super::disk::{Disk, LogLimits, initial_records};
 use super::journal::{self, Journal, JournalWriter};
@@ -38,7 +37,7 @@ impl Log {
     }
 
     /// Opens the log in `dir` or creates one, and reads all of it. The log keeps at most
-    /// `bytes_max` of entries. `sync_delay` and `overlaps_syncs` are those of [`crate::Config`].
+    /// `bytes_max` of entries. `sync_delay` is added to each fsync.
     ///
     /// # Errors
     /// A [`Fault`] if the log belongs to another member, is damaged or has a gap.
@@ -46,21 +45,12 @@ impl Log {
         dir: &Path,
         member: MemberId,
         sync_delay: Duration,
-        overlaps_syncs: bool,
         bytes_max: u64,
         guard: Arc<SpaceGuard>,
     ) -> Result<Self, Fault> {
-        let (mut writer, mut contents) =
+        let (mut writer, contents) =
             guard.retry(|| open_journal(dir, member, sync_delay, LogLimits::for_log(bytes_max)))?;
         writer.set_guard(guard);
-
-        if overlaps_syncs {
-            writer
-                .overlap_syncs()
-                .map_err(|error| Fault::Other(format!("start the sync threads: {error}")))?;
-            contents.cache.set_padding(journal::PAGE_BYTES as u64);
-            tracing::info!(in_flight_max = LOG_SYNCS_IN_FLIGHT_MAX, "syncs of the log overlap");
-        }
 
         // A killed process may have left its last frame unsynced, and Raft assumes that it is
         // durable. Any write with an fsync ensures that.

@@ -23,8 +23,6 @@ const GROUP_ENTRIES: u64 = 64;
 pub(super) struct LogSize {
     groups: VecDeque<EntryGroup>,
     bytes: u64,
-    /// Extra bytes that each entry may take on disk.
-    padding: u64,
 }
 
 #[derive(Debug)]
@@ -35,11 +33,6 @@ struct EntryGroup {
 }
 
 impl LogSize {
-    /// Counts this many more bytes for each entry, present or future.
-    pub(super) fn set_padding(&mut self, bytes: u64) {
-        self.padding = bytes;
-    }
-
     /// Adds the next entry. Returns whether it starts a new group.
     pub(super) fn add(&mut self, entry: &Entry) -> bool {
         let bytes = record::size(entry) as u64;
@@ -79,8 +72,7 @@ impl LogSize {
     /// The position up to which entries must be purged to keep at most half of `bytes_max`;
     /// `None` if all entries together have no more than `bytes_max`.
     pub(super) fn purge_target(&self, bytes_max: u64) -> Option<LogId> {
-        let padding = |first: u64, last: LogId| self.padding * (last.index() + 1 - first);
-        let mut left = self.bytes + padding(self.groups.front()?.first, self.groups.back()?.last);
+        let mut left = self.bytes;
         if left <= bytes_max {
             return None;
         }
@@ -90,7 +82,7 @@ impl LogSize {
             if left <= bytes_max / 2 {
                 break;
             }
-            left -= group.bytes + padding(group.first, group.last);
+            left -= group.bytes;
             target = Some(group.last);
         }
         target
@@ -129,16 +121,6 @@ mod tests {
         // Of 20 MiB and a little, 5 MiB may stay. The rest is 16 groups of two entries each.
         assert_eq!(size.purge_target(10 << 20), Some(id(1, 31)));
         assert_eq!(size.purge_target(0), Some(id(1, 39)));
-    }
-
-    #[test]
-    fn padding_counts_towards_the_limit() {
-        let mut size = log_size_of((0..640).map(|index| RaftEntry::new(id(1, index), EntryPayload::Blank)));
-        assert_eq!(size.purge_target(2 << 20), None);
-
-        size.set_padding(4_096);
-        // Three of the ten groups fit into 1 MiB.
-        assert_eq!(size.purge_target(2 << 20), Some(id(1, 7 * 64 - 1)));
     }
 
     #[test]

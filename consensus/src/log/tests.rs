@@ -38,7 +38,7 @@ fn entry(term: u64, index: u64) -> Entry {
 }
 
 fn open(dir: &Path) -> Result<Log, Fault> {
-    Log::open(dir, MEMBER, Duration::ZERO, false, u64::MAX, Default::default())
+    Log::open(dir, MEMBER, Duration::ZERO, u64::MAX, Default::default())
 }
 
 /// The error of a log that must not open.
@@ -310,8 +310,7 @@ fn log_of_another_member_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     create_log(dir.path());
 
-    let Err(fault) =
-        Log::open(dir.path(), MemberId::new(2), Duration::ZERO, false, u64::MAX, Default::default())
+    let Err(fault) = Log::open(dir.path(), MemberId::new(2), Duration::ZERO, u64::MAX, Default::default())
     else {
         panic!("it was opened")
     };

@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tracing::error;
 
-use super::disk::{Disk, complete};
+use super::disk::Disk;
 use super::entry_cache::Ticket;
 use super::keys;
 use super::record;
@@ -100,7 +100,7 @@ impl<F: Fn() -> (Option<LogId>, bool) + Send + 'static> CommitIndex for F {}
 pub(super) fn start<D: Disk>(
     disk: D,
     jobs: mpsc::Receiver<LogJob>,
-    progress: impl WriteProgress + Clone,
+    progress: impl WriteProgress,
     syncs: WorkClock,
     commit_index: impl CommitIndex,
 ) -> io::Result<JoinHandle<()>> {
@@ -132,8 +132,6 @@ pub(super) struct PendingWrite {
     waiters: Vec<Waiter>,
     /// The number of jobs.
     jobs: usize,
-    /// How many of them are appends.
-    appends: usize,
     /// The size of their entries.
     bytes: usize,
     /// The number of their entries.
@@ -153,11 +151,6 @@ pub(super) struct PendingWrite {
 }
 
 impl PendingWrite {
-    /// Whether the write contains only entries, so that its fsync may overlap with others.
-    pub(super) fn may_overlap(&self) -> bool {
-        self.appends == self.jobs
-    }
-
     fn set_vote(&mut self, vote: &Vote) {
         self.batch.put(&keys::VOTE_KEY, convert::encode_vote(vote).encode_to_vec());
     }
@@ -169,7 +162,7 @@ impl PendingWrite {
     }
 }
 
-impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
+impl<D: Disk, S: WriteProgress> LogWriter<D, S> {
     fn run(mut self, timer: &Runtime, commit_index: &impl CommitIndex) {
         if let Err(fault) = self.write_until_stopped(timer, commit_index) {
             error!(%fault, "the log cannot be written: stopping this member");
@@ -180,8 +173,6 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
     fn write_until_stopped(&mut self, timer: &Runtime, commit_index: &impl CommitIndex) -> Result<(), Fault> {
         let mut next = self.jobs.blocking_recv();
         while let Some(first) = next {
-            // Jobs that arrive during this wait share the write.
-            self.disk.wait_until_ready();
             let pending = self.collect(first);
             let stop = pending.stop;
             self.write(pending)?;
@@ -253,7 +244,6 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
                 if let Some(vote) = &won_vote {
                     pending.set_vote(vote);
                 }
-                pending.appends += 1;
                 pending.appended = Some(ticket);
                 pending.set_committed(committed);
                 pending.batch.put_entries(&entries);
@@ -306,33 +296,25 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
 
     /// Writes the jobs and notifies their callers.
     pub(super) fn write(&mut self, pending: PendingWrite) -> Result<(), Fault> {
-        let may_overlap = pending.may_overlap();
         let PendingWrite { batch, waiters, appended, sync, purged, restores_files, entries, running, .. } =
             pending;
         let started = Instant::now();
-        let progress = self.progress.clone();
-
-        let done = move |result: &Result<(), Fault>| {
-            drop(running);
-            if result.is_ok() {
-                if entries > 0 {
-                    progress.synced(started.elapsed(), entries);
-                }
-                if let Some(ticket) = appended {
-                    progress.saved(ticket);
-                }
-            }
-            for waiter in waiters {
-                waiter.notify(result.as_ref().copied().map_err(|fault| io::Error::other(fault.to_string())));
-            }
-        };
-
-        if may_overlap {
-            return self.disk.append(batch, done);
-        }
-
         let restored = if restores_files { self.disk.restore_deleted_files() } else { Ok(()) };
-        complete(restored.and_then(|()| self.disk.write(batch, sync)), done)?;
+        let result = restored.and_then(|()| self.disk.write(batch, sync));
+        drop(running);
+
+        if result.is_ok() {
+            if entries > 0 {
+                self.progress.synced(started.elapsed(), entries);
+            }
+            if let Some(ticket) = appended {
+                self.progress.saved(ticket);
+            }
+        }
+        for waiter in waiters {
+            waiter.notify(result.as_ref().copied().map_err(|fault| io::Error::other(fault.to_string())));
+        }
+        result?;
 
         // The purge point is durable now, so the files before it can go.
         if purged {

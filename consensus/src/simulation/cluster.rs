@@ -67,7 +67,6 @@ pub(crate) struct SimCluster {
     pub(super) tick: Duration,
     pub(super) sync_limit: Duration,
     pub(super) distances: Distances,
-    pub(super) overlaps_syncs: bool,
     /// Whether the members have small limits. See [`crate::runtime::tiny_stores`].
     pub(super) has_tiny_stores: bool,
     /// What another crate runs on top of the members.
@@ -149,7 +148,6 @@ impl SimCluster {
             tick: Duration::from_millis(500),
             sync_limit: SYNC_LIMIT,
             distances: Distances::default(),
-            overlaps_syncs: false,
             has_tiny_stores: false,
             workload,
             sim_members: Mutex::new(sim_members),
@@ -199,7 +197,7 @@ impl SimCluster {
                 let own = Arc::new(OnceLock::new());
                 let checksum_listener = state_check(member, own.clone(), checker.clone());
                 let log_disk = log;
-                let (mut log, mut close_log) = log_disk.open(&process, config.overlaps_syncs)?;
+                let (mut log, mut close_log) = log_disk.open(&process)?;
                 let (store, machine, progress) = state.open(&process, checksum_listener)?;
                 check_same_cluster(log.known_cluster_id(), &machine)?;
 
@@ -219,7 +217,7 @@ impl SimCluster {
                     } else {
                         log_disk.recover();
                     }
-                    (log, close_log) = log_disk.open(&process, config.overlaps_syncs)?;
+                    (log, close_log) = log_disk.open(&process)?;
                     check_same_cluster(log.known_cluster_id(), &machine)?;
                 }
 
@@ -320,7 +318,6 @@ impl SimCluster {
             sync_limit: self.sync_limit,
             retention: self.retention,
             sync_delay: Duration::ZERO,
-            overlaps_syncs: self.overlaps_syncs,
             feature_levels: self.builds.config(build, self.bug),
             entry_flags: EntryFlags::RECONFIG_ENABLED,
             container_cleanup: ContainerCleanup {

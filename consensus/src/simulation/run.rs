@@ -99,7 +99,6 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     let faults = FaultSchedule::new(&rng, with_reconfig).aimed_at(bug);
     let mut cluster = SimCluster::new(rng.clone(), checker.clone(), bug, with_reconfig, workload);
     let unstarted = Arc::get_mut(&mut cluster).expect("no task has the cluster yet");
-    unstarted.overlaps_syncs = rng.chance(250);
     unstarted.has_tiny_stores = has_tiny_stores(seed);
     unstarted.draw_configuration();
     if bug == Some(Bug::LagIgnored) {

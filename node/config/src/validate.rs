@@ -174,7 +174,6 @@ pub(super) fn validate(
             sync_limit: tick * sync_limit.unsigned_abs(),
             retention: retention(settings)?,
             sync_delay: settings.millis("corral.syncDelayMs", 10_000)?.unwrap_or_default(),
-            overlaps_syncs: settings.flag("corral.overlapSyncs")?.unwrap_or(false),
             entry_flags: entry_flags(settings)? | auth_flags,
             container_cleanup: container_cleanup(settings)?,
             state_bytes_max: memory::memory_limit(settings, host)?,

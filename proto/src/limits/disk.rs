@@ -21,10 +21,6 @@ pub const LOG_JOBS_PER_SYNC_MAX: usize = 4_096;
 /// At the limit: the rest waits for the next write.
 pub const LOG_BYTES_PER_SYNC_MAX: usize = 8 << 20;
 
-/// Syncs of the log that run at the same time with `corral.overlapSyncs`.
-/// At the limit: new entries wait, and share the next sync.
-pub const LOG_SYNCS_IN_FLIGHT_MAX: usize = 4;
-
 /// Time without a write after which the log writer adds a frame with the commit index. Only a
 /// frame that follows distinguishes a damaged frame from an interrupted write. The writer adds four
 /// times the duration of its last sync, so that the next write rarely waits for it on a slow disk.

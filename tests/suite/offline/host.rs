@@ -54,7 +54,6 @@ impl Host {
             sync_limit: Duration::from_secs(10),
             retention: LogRetention::default(),
             sync_delay: Duration::ZERO,
-            overlaps_syncs: false,
             entry_flags: EntryFlags::default(),
             container_cleanup: ContainerCleanup::default(),
             state_bytes_max: None,

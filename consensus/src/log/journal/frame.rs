@@ -13,11 +13,10 @@
 //! Both checksums start with the *salt*, a random number in the header of the file. So neither
 //! client data nor the old content of a recycled file can be mistaken for a frame.
 //!
-//! A frame is normally written after the fsync of the previous one, so it proves that all frames
-//! before it are durable. With `corral.overlapSyncs`, it may be written earlier, and then ends with
-//! an [`Overlap`], which says how many frames were not durable yet. That is encoded as the deletion
-//! of the key `OVERLAP_TAG unsynced:u8 padding`. No record has such a key, so builds that predate
-//! overlaps read the frame correctly.
+//! A frame is written after the fsync of the previous one, so it proves that all frames before it
+//! are durable. Earlier releases could also write it sooner. Such an *overlapping* frame ends with
+//! the deletion of the key `OVERLAP_TAG unsynced:u8 padding`, which says how many frames were not
+//! durable yet. No record has such a key.
 
 use std::ops::Range;
 
@@ -32,8 +31,6 @@ const CHECKED_HEADER: usize = 8 + 8;
 const HEADER: usize = CHECKED_HEADER + 4 + 4;
 /// Alignment of frames. After an invalid frame, the search for later ones tries only these offsets.
 const ALIGNMENT: usize = 8;
-/// A frame with an [`Overlap`] ends at a multiple of this offset.
-pub(in crate::log) const PAGE_BYTES: usize = 4_096;
 
 // The first byte of each kind of change.
 const PUT: u8 = 1;
@@ -69,15 +66,6 @@ impl Frame<'_> {
     }
 }
 
-/// Describes a frame whose fsync may overlap those of its neighbours.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Overlap {
-    /// The number of frames directly before it that are not durable yet.
-    pub(super) unsynced: u8,
-    /// Its offset in the segment.
-    pub(super) at: usize,
-}
-
 /// A decoded change. The variants are those of [`write_batch::LogChange`].
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum DecodedChange<'a> {
@@ -108,7 +96,6 @@ pub(super) fn encode<'a>(
     number: u64,
     metadata: impl IntoIterator<Item = (&'a Vec<u8>, &'a Vec<u8>)>,
     changes: &LogBatch,
-    overlap: Option<Overlap>,
     out: &mut Vec<u8>,
 ) -> Range<usize> {
     out.clear();
@@ -139,9 +126,6 @@ pub(super) fn encode<'a>(
             }
         }
     }
-    if let Some(overlap) = overlap {
-        put_overlap(overlap, out);
-    }
 
     // The header is filled in last, because it has the length and the checksum of the changes.
     let written = HEADER..out.len();
@@ -161,17 +145,6 @@ fn put(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
     out.put_u8(PUT);
     put_bytes(key, out);
     put_bytes(value, out);
-}
-
-/// Encodes an overlap as the deletion of a key, whose length pads the frame to the end of a page.
-fn put_overlap(Overlap { unsynced, at }: Overlap, out: &mut Vec<u8>) {
-    let key = [OVERLAP_TAG, unsynced];
-    out.put_u8(DELETE);
-    let key_start = out.len() + size_of::<u64>();
-    let end = (at + key_start + key.len()).next_multiple_of(PAGE_BYTES) - at;
-    out.put_u64_le((end - key_start) as u64);
-    out.extend_from_slice(&key);
-    out.resize(end, 0);
 }
 
 fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
@@ -276,7 +249,7 @@ mod tests {
         let key = keys::MEMBER_KEY.to_vec();
         let value = vec![9];
         let mut out = b"what was here before".to_vec();
-        let written = encode(SALT, number, [(&key, &value)], &batch, None, &mut out);
+        let written = encode(SALT, number, [(&key, &value)], &batch, &mut out);
         assert_eq!(read(SALT, &out).unwrap().changes, &out[written]);
         out
     }
@@ -334,18 +307,12 @@ mod tests {
     }
 
     #[test]
-    fn overlapping_frame_ends_with_its_page_and_names_the_unsynced_frames() {
+    fn overlapping_frame_names_the_unsynced_frames() {
         assert_eq!(read(SALT, &encoded(5)).unwrap().first_unsynced(), 5);
 
-        let mut out = Vec::new();
-        for at in (0..=PAGE_BYTES).step_by(ALIGNMENT) {
-            encode(SALT, 5, [], &LogBatch::default(), Some(Overlap { unsynced: 2, at }), &mut out);
-            let frame = read(SALT, &out).unwrap();
-            assert_eq!((frame.first_unsynced(), (at + frame.size()) % PAGE_BYTES), (3, 0), "offset {at}");
-        }
-
         // These bytes are permanent.
-        assert_eq!(out[HEADER..HEADER + 12], [2, 0xdf, 0x0f, 0, 0, 0, 0, 0, 0, 9, 2, 0]);
+        let changes = &[2, 3, 0, 0, 0, 0, 0, 0, 0, 9, 2, 0];
+        assert_eq!(Frame { number: 5, changes }.first_unsynced(), 3);
     }
 
     #[test]

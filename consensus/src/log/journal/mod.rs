@@ -5,21 +5,14 @@
 //! so the segments before it can be deleted. An [`index`] in memory maps each entry to its position
 //! in a file.
 //!
-//! With [`overlap`], frames of entries do not wait for the fsyncs before them. A power loss can
-//! then leave a torn frame before complete ones. None of them was acknowledged, because
-//! [`sync_queue`] reports in order. Each [`frame`] says which frames were durable when it was
-//! written, so the [`reader`] can tell such a hole from damage.
-//!
 //! External cleanup jobs may delete files that look old. A running member has its segments open,
 //! and rewrites the deleted ones. At startup, [`super::salvage`] deals with them.
 
 mod frame;
 mod index;
-mod overlap;
 mod reader;
 mod segment;
 mod segment_pool;
-mod sync_queue;
 mod writer;
 
 #[cfg(test)]
@@ -37,7 +30,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
-pub(super) use self::frame::PAGE_BYTES;
 use self::index::JournalIndex;
 use self::reader::{AtGap, ReadBuffer};
 use self::segment::{JournalDir, Segment};

@@ -1,4 +1,4 @@
-//! Tests what a power loss or damage leaves of frames whose fsyncs overlap.
+//! Tests what a power loss or damage leaves of the overlapping frames of earlier releases.
 //!
 //! A *frame* is one write to the log. If several fsyncs are in flight, a power loss can leave a
 //! *hole*: a torn frame that complete ones follow. Each frame records how many before it were not
@@ -7,22 +7,22 @@
 use std::fs;
 use std::path::Path;
 
-use super::frame::{self, Overlap, PAGE_BYTES};
+use super::Journal;
+use super::frame;
 use super::segment::{HEADER_SIZE, Segment};
 use super::tests::{entries, entry, files, open};
-use super::{Journal, JournalWriter};
 use crate::Fault;
 use crate::log::disk::Disk;
+use crate::log::keys::OVERLAP_TAG;
 use crate::log::write_batch::LogBatch;
+
+/// Overlapping frames were padded to the end of a page.
+const PAGE_BYTES: usize = 4_096;
 
 fn batch(index: usize, bytes: usize) -> LogBatch {
     let mut batch = LogBatch::default();
     batch.put_entries(&[entry(index as u64, bytes)]);
     batch
-}
-
-fn append(writer: &mut JournalWriter, batch: LogBatch) {
-    writer.append(batch, |result: &Result<(), Fault>| assert!(result.is_ok())).unwrap();
 }
 
 /// Creates a journal with a page and an entry for each frame. `unsynced` has the number of fsyncs
@@ -36,14 +36,14 @@ fn create(dir: &Path, unsynced: &[u8]) {
     let mut at = HEADER_SIZE;
     let mut out = Vec::new();
     for (index, &unsynced) in unsynced.iter().enumerate() {
-        frame::encode(
-            salt,
-            index as u64 + 1,
-            [],
-            &batch(index, 700),
-            Some(Overlap { unsynced, at }),
-            &mut out,
-        );
+        // The first pass finds the length of the padding.
+        let mut key = vec![OVERLAP_TAG, unsynced];
+        for _ in 0..2 {
+            let mut changes = batch(index, 700);
+            changes.delete(key.clone().leak());
+            let end = at + frame::encode(salt, index as u64 + 1, [], &changes, &mut out).end;
+            key.resize(key.len() + end.next_multiple_of(PAGE_BYTES) - end, 0);
+        }
         bytes[at..at + out.len()].copy_from_slice(&out);
         at += out.len();
     }
@@ -72,10 +72,9 @@ fn power_loss_keeps_the_frames_before_the_first_hole_and_no_others_ever() {
             let mut expected: Vec<_> = (0..kept as u64).map(|index| entry(index, 700)).collect();
             assert_eq!(entries(&Journal::open_to_read(dir.path()).unwrap()), expected, "torn {torn:04b}");
 
-            // The new frame fills the hole exactly.
+            // The new frame has the number of the hole, and must not revive the frames after it.
             let mut writer = open(dir.path()).unwrap();
-            writer.overlap_syncs().unwrap();
-            append(&mut writer, batch(kept, 30));
+            writer.write(batch(kept, 30), true).unwrap();
             drop(writer);
             expected.push(entry(kept as u64, 30));
             assert_eq!(entries(open(dir.path()).unwrap().journal()), expected, "torn {torn:04b}");
@@ -106,12 +105,8 @@ fn hole_is_damage_if_any_later_frame_knew_it_as_durable() {
 #[test]
 fn ordinary_write_proves_all_overlapping_frames_durable() {
     let dir = tempfile::tempdir().unwrap();
-    let mut writer = open(dir.path()).unwrap();
-    writer.overlap_syncs().unwrap();
-    (0..8).for_each(|index| append(&mut writer, batch(index, 700)));
-
-    writer.write(LogBatch::default(), true).unwrap();
-    drop(writer);
+    create(dir.path(), &[0, 1, 2, 3, 3, 3, 3, 3]);
+    open(dir.path()).unwrap().write(LogBatch::default(), true).unwrap();
 
     tear(dir.path(), 7);
     assert!(matches!(open(dir.path()), Err(Fault::Damaged(_))));

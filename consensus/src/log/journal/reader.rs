@@ -9,7 +9,7 @@
 //! | frames written before the hole's fsync ended | a torn write | these *orphans* are erased |
 //! | a frame written after that fsync | damage | the log does not open |
 //!
-//! Orphans occur only with `corral.overlapSyncs`. See `docs/internals/storage.md`.
+//! Orphans occur only among the overlapping [frames](super::frame) of earlier releases.
 
 use std::io;
 use std::os::unix::fs::FileExt;

@@ -117,11 +117,6 @@ impl Segment {
         Ok((salt.map(|salt| Self { salt, file, path: path.to_owned() }), bytes))
     }
 
-    /// Opens another handle to the file, for writing.
-    pub(super) fn reopen(&self) -> io::Result<File> {
-        File::options().write(true).open(&self.path)
-    }
-
     /// Whether the file has been recycled, because the member has deleted the segment.
     pub(super) fn is_recycled(&self) -> bool {
         let mut bytes = [0; HEADER_SIZE];

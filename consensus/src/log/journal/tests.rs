@@ -16,7 +16,7 @@ use crate::Fault;
 use crate::log::disk::{Disk, LogLimits};
 use crate::log::keys;
 use crate::log::recovery::LogReader;
-use crate::log::write_batch::{LogBatch, LogChange};
+use crate::log::write_batch::LogBatch;
 use crate::raft::types::{Batch, Entry, LogId};
 
 /// Bytes that a disk writes atomically.
@@ -153,7 +153,7 @@ fn frame_of_another_file_is_ignored() {
 
     // A valid frame of another file, with a high number, after the end.
     let mut frame = Vec::new();
-    super::frame::encode(77, 1 << 40, [], &LogBatch::default(), None, &mut frame);
+    super::frame::encode(77, 1 << 40, [], &LogBatch::default(), &mut frame);
     let mut forged = before.clone();
     let end = after.iter().rposition(|byte| *byte != 0).unwrap().next_multiple_of(8);
     forged[end..end + frame.len()].copy_from_slice(&frame);
@@ -237,9 +237,6 @@ fn journal_matches_a_model_across_restarts() {
             0 => {
                 drop(writer);
                 writer = open(dir.path()).unwrap();
-                if random.random() {
-                    writer.overlap_syncs().unwrap();
-                }
             }
             1 if !model.entries.is_empty() => {
                 let from = random.random_range(model.next.saturating_sub(5)..=model.next);
@@ -266,12 +263,8 @@ fn journal_matches_a_model_across_restarts() {
             }
         }
 
-        if matches!(batch.changes(), [LogChange::Entry { .. }, ..]) {
-            writer.append(batch, |result: &Result<(), Fault>| assert!(result.is_ok())).unwrap();
-        } else {
-            writer.write(batch, round % 3 > 0).unwrap();
-            writer.free().unwrap();
-        }
+        writer.write(batch, round % 3 > 0).unwrap();
+        writer.free().unwrap();
 
         let journal = writer.journal();
         assert!(entries(journal).iter().eq(model.entries.values()), "round {round}");

@@ -1,11 +1,6 @@
 //! Appends frames to the journal, and starts a new segment when the current one is full.
 //!
-//! A *frame* is one atomic write, and a *segment* is one file: see [`journal`](super). There are
-//! two ways to write a frame:
-//!
-//! * [`Disk::write`] waits for all earlier fsyncs, writes the frame and fsyncs it.
-//! * [`Disk::append`] does the same by default. With `corral.overlapSyncs`, it only writes the
-//!   frame, and leaves the fsync to another thread.
+//! A *frame* is one atomic write, and a *segment* is one file: see [`journal`](super).
 
 use std::io;
 use std::ops::Range;
@@ -17,21 +12,17 @@ use proto::limits::{DIRTY_BYTES_MAX, LOG_LARGE_FRAME_BYTES, LOG_SEGMENT_BYTES_MI
 use rustix::fs::{FallocateFlags, fallocate};
 
 use super::Journal;
-use super::frame::{self, Overlap};
-use super::overlap::OverlappingSyncs;
+use super::frame;
 use super::reader::JournalEnd;
 use super::segment::{HEADER_SIZE, JournalDir, Segment, SpareFile};
 use super::segment_pool::SegmentPool;
 use crate::Fault;
 use crate::disk_space::SpaceGuard;
-use crate::log::disk::{Completion, Disk, complete};
+use crate::log::disk::Disk;
 use crate::log::write_batch::LogBatch;
 
 /// The only writer of a journal.
 pub(in crate::log) struct JournalWriter {
-    /// `None` unless fsyncs overlap. Dropped first, so that no fsync outlives the lock of the
-    /// journal.
-    syncs: Option<OverlappingSyncs>,
     journal: Journal,
     /// The segment that is being written.
     segment: Arc<Segment>,
@@ -72,7 +63,6 @@ impl JournalWriter {
         segment.record_as_newest();
 
         Ok(Self {
-            syncs: None,
             journal,
             segment,
             end,
@@ -90,25 +80,19 @@ impl JournalWriter {
         self.guard = guard;
     }
 
-    /// Lets the fsyncs of [`Disk::append`] overlap. Call [`Self::set_guard`] first.
-    pub(in crate::log) fn overlap_syncs(&mut self) -> io::Result<()> {
-        self.syncs = Some(OverlappingSyncs::new(self.guard.clone(), self.sync_delay)?);
-        Ok(())
-    }
-
     /// A reader of the same journal.
     pub(in crate::log) fn journal(&self) -> &Journal {
         &self.journal
     }
 
     /// Encodes a batch as the next frame. Returns the range of its changes in the buffer.
-    fn encode(&mut self, batch: &LogBatch, overlap: Option<Overlap>) -> Range<usize> {
+    fn encode(&mut self, batch: &LogBatch) -> Range<usize> {
         let journal_index = self.journal.0.index.lock();
         // The first frame of a segment repeats the metadata records, because earlier segments can
         // be deleted.
         let is_first_frame = self.end.at == HEADER_SIZE;
         let metadata = is_first_frame.then(|| journal_index.metadata()).into_iter().flatten();
-        frame::encode(self.segment.salt, self.end.next, metadata, batch, overlap, &mut self.frame)
+        frame::encode(self.segment.salt, self.end.next, metadata, batch, &mut self.frame)
     }
 
     /// Prepares the file of the next segment in the background. So the log can continue for a while
@@ -119,10 +103,6 @@ impl JournalWriter {
 
     /// Starts the next segment.
     fn start_segment(&mut self) -> io::Result<()> {
-        if let Some(syncs) = &mut self.syncs {
-            syncs.close_segment();
-        }
-
         self.segment = loop {
             let prepared = self.segment_pool.take();
             let was_prepared = prepared.is_some();
@@ -150,13 +130,14 @@ impl JournalWriter {
     /// Writes and fsyncs the changes as the next frame. Returns their range in the buffer. After an
     /// error it can be called again, and then overwrites the incomplete frame.
     fn write_frame(&mut self, batch: &LogBatch) -> io::Result<Range<usize>> {
-        let mut changes = self.encode(batch, None);
+        let mut changes = self.encode(batch);
 
         // A segment has at least one frame, of any size.
         let is_first_frame = self.end.at <= HEADER_SIZE;
-        if !self.frame_fits() && !is_first_frame {
+        let fits = self.end.at + self.frame.len() <= self.end.capacity;
+        if !fits && !is_first_frame {
             self.start_segment()?;
-            changes = self.encode(batch, None);
+            changes = self.encode(batch);
         }
 
         self.segment.file.write_all_at(&self.frame, self.end.at as u64)?;
@@ -165,28 +146,6 @@ impl JournalWriter {
             std::thread::sleep(self.sync_delay);
         }
         Ok(changes)
-    }
-
-    /// Writes the changes as the next frame, without an fsync. Returns their range in the buffer.
-    /// Returns `None` if fsyncs do not overlap, at the end of a segment, and after any error:
-    /// [`Disk::write`] handles these cases.
-    fn write_overlapping_frame(&mut self, batch: &LogBatch) -> Option<Range<usize>> {
-        let syncs = self.syncs.as_mut()?;
-        let unsynced = syncs.wait_for_thread()?;
-        syncs.open_segment(&self.segment).ok()?;
-
-        let changes = self.encode(batch, Some(Overlap { unsynced, at: self.end.at }));
-        if !self.frame_fits() {
-            return None;
-        }
-        // This thread writes all frames in order, so a killed process leaves no hole.
-        self.segment.file.write_all_at(&self.frame, self.end.at as u64).ok()?;
-        Some(changes)
-    }
-
-    /// Whether the segment has room for the frame in the buffer.
-    fn frame_fits(&self) -> bool {
-        self.end.at + self.frame.len() <= self.end.capacity
     }
 
     /// Moves the end past the frame in the buffer, and adds its `changes` to the index.
@@ -218,10 +177,6 @@ fn continue_in(
 impl Disk for JournalWriter {
     /// Fsyncs every write: its frame proves that all frames before it are durable.
     fn write(&mut self, batch: LogBatch, _sync: bool) -> Result<(), Fault> {
-        if let Some(syncs) = &self.syncs {
-            syncs.wait_for_all()?;
-        }
-
         let guard = self.guard.clone();
         let mut attempts = 0;
         let changes = guard.retry(|| {
@@ -242,31 +197,7 @@ impl Disk for JournalWriter {
         self.advance(changes)
     }
 
-    fn append(&mut self, batch: LogBatch, done: impl Completion) -> Result<(), Fault> {
-        let Some(changes) = self.write_overlapping_frame(&batch) else {
-            return complete(self.write(batch, true), done);
-        };
-
-        let at = self.end.at;
-        if let Err(fault) = self.advance(changes) {
-            return complete(Err(fault), done);
-        }
-        let syncs = self.syncs.as_mut().expect("the frame overlaps");
-        syncs.start(self.frame.clone(), at, done);
-        Ok(())
-    }
-
-    fn wait_until_ready(&self) {
-        if let Some(syncs) = &self.syncs {
-            syncs.wait_for_thread();
-        }
-    }
-
     fn restore_deleted_files(&mut self) -> Result<(), Fault> {
-        if let Some(syncs) = &self.syncs {
-            syncs.wait_for_all()?;
-        }
-
         for segment in self.journal.deleted_segments() {
             let file = segment.path().display();
             let failed = |error| Fault::disk(format!("restore {file}, which was deleted"), error);

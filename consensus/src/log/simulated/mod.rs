@@ -15,12 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesOrdered;
-use futures_util::{FutureExt, StreamExt};
 use openraft::entry::RaftEntry;
 use parking_lot::Mutex;
 use prost::Message;
-use proto::limits::LOG_SYNCS_IN_FLIGHT_MAX;
 use proto::state;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -32,7 +29,7 @@ use super::recovery;
 use super::recovery::LogReader;
 use super::store::LogStore;
 use super::write_batch::{LogBatch, LogChange};
-use super::writer::{LogWriter, PendingWrite};
+use super::writer::LogWriter;
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId};
 use crate::runtime::injected_bugs::Bug;
@@ -191,7 +188,6 @@ impl SimLogDisk {
     pub(crate) fn open(
         &self,
         process: &Arc<SimProcess>,
-        overlaps_syncs: bool,
     ) -> Result<(LogStore, BoxFuture<'static, ()>), Fault> {
         let contents = {
             let mut disk = self.0.lock();
@@ -205,7 +201,7 @@ impl SimLogDisk {
         };
 
         let (store, jobs) = LogStore::new(contents, Arc::new(self.clone()));
-        let disk_writer = SimLogWriter { disk: self.clone(), process: process.clone(), writes_in_flight: 0 };
+        let disk_writer = SimLogWriter { disk: self.clone(), process: process.clone() };
         let writer = LogWriter {
             disk: disk_writer,
             jobs,
@@ -214,8 +210,7 @@ impl SimLogDisk {
         };
 
         let (ended, end) = oneshot::channel::<()>();
-        let syncs_max = if overlaps_syncs { LOG_SYNCS_IN_FLIGHT_MAX } else { 1 };
-        runtime::spawn(run(writer, syncs_max, process.rng.clone(), ended));
+        runtime::spawn(run(writer, process.rng.clone(), ended));
 
         let closing = store.clone();
         let close = Box::pin(async move {
@@ -227,42 +222,21 @@ impl SimLogDisk {
     }
 }
 
-/// Does the work of the log thread in simulated time. Up to `syncs_max` writes of entries run at
-/// once, and they end in order.
+/// Does the work of the log thread in simulated time.
 async fn run(
     mut writer: LogWriter<SimLogWriter, Arc<super::store::SharedEntryCache>>,
-    syncs_max: usize,
     rng: SimRng,
     ended: oneshot::Sender<()>,
 ) {
     let disk = writer.disk.disk.clone();
-    let mut syncs = FuturesOrdered::new();
-    let mut may_overlap = true;
-
-    loop {
-        let takes_jobs = syncs.is_empty() || (may_overlap && syncs.len() < syncs_max);
-
-        // Either the oldest write in flight ends, or a new one begins.
-        let pending: PendingWrite = tokio::select! {
-            biased;
-            Some(pending) = syncs.next() => pending,
-            Some(first) = writer.jobs.recv(), if takes_jobs => {
-                let pending = writer.collect(first);
-                may_overlap = pending.may_overlap();
-                disk.0.lock().cached.push(pending.batch.clone());
-                writer.disk.writes_in_flight += 1;
-                syncs.push_back(disk.sync(&rng).map(|()| pending));
-                continue;
-            }
-            else => break,
-        };
+    while let Some(first) = writer.jobs.recv().await {
+        // The changes enter the cache first, so that they may survive a crash during the write.
+        let pending = writer.collect(first);
+        disk.0.lock().cached.push(pending.batch.clone());
+        disk.sync(&rng).await;
 
         let stop = pending.stop;
         if let Err(fault) = writer.write(pending) {
-            // The writes in flight fail too, and so do all queued jobs.
-            while let Some(pending) = syncs.next().await {
-                let _ = writer.write(pending);
-            }
             writer.jobs.close();
             while let Some(job) = writer.jobs.recv().await {
                 job.fail(&fault);
@@ -280,22 +254,18 @@ async fn run(
 struct SimLogWriter {
     disk: SimLogDisk,
     process: Arc<SimProcess>,
-    /// The writes that have begun. Their changes are the last ones in the cache, so that they may
-    /// survive a crash during the write.
-    writes_in_flight: usize,
 }
 
 impl Disk for SimLogWriter {
-    /// Ends the oldest write in flight.
+    /// Ends the write whose changes are the last ones in the cache.
     fn write(&mut self, changes: LogBatch, sync: bool) -> Result<(), Fault> {
         let mut disk = self.disk.0.lock();
         let disk = &mut *disk;
-        self.writes_in_flight -= 1;
 
         if disk.health != LogDiskHealth::Healthy {
             disk.health = LogDiskHealth::Failed;
             if self.process.bug == Some(Bug::FailedWriteAcknowledged) {
-                disk.cached.remove(disk.cached.len() - 1 - self.writes_in_flight);
+                disk.cached.pop();
                 return Ok(());
             }
             // Part of the write may be on disk nevertheless.
@@ -305,14 +275,14 @@ impl Disk for SimLogWriter {
         disk.current.report_entries(self.process.member, &changes, &self.process.checker);
         disk.current.apply(&changes);
 
-        // The fsync makes the cache durable, except for the writes that are still in flight.
+        // The fsync makes the cache durable.
         let is_vote = |change: &LogChange| match change {
             LogChange::Put { key, .. } => *key == keys::VOTE_KEY.as_slice(),
             _ => false,
         };
         let skips_sync =
             self.process.bug == Some(Bug::VoteNotFlushed) && changes.changes().iter().all(is_vote);
-        let unsynced = self.writes_in_flight + if disk.ignores_sync { LOSABLE_WRITES } else { 0 };
+        let unsynced = if disk.ignores_sync { LOSABLE_WRITES } else { 0 };
         if sync && !skips_sync && disk.cached.len() > unsynced {
             let durable = disk.cached.len() - unsynced;
             for changes in disk.cached.drain(..durable) {

@@ -103,9 +103,6 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
     fact("connection throttle", &throttle.connections);
     fact("request throttle", &throttle.requests);
     fact("large requests", &throttle.large);
-    if consensus.overlaps_syncs {
-        fact("overlaps syncs", &true);
-    }
     if !consensus.sync_delay.is_zero() {
         fact("sync delay", &consensus.sync_delay);
     }
@@ -367,7 +364,6 @@ fn reads_admin_server_and_metrics_addresses() {
         "TLS needs `ssl.quorum.keyStore.location`, the file with this member's key and certificates",
     );
 
-    check("corral.overlapSyncs=true", "overlaps syncs: true");
     check("corral.linearizableReads=true", "linearizable reads: true");
     check("corral.inferDelivery=false", "infers delivery: false");
     check("corral.limitError=ThrottledOp", "limit error: ThrottledOp");

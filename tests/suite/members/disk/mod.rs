@@ -18,7 +18,6 @@ use harness::{
 mod data_formats;
 mod deleted_files;
 mod large_values;
-mod overlapping_syncs;
 
 /// Longer than any fault of these tests.
 const TIMEOUT_MS: i32 = 20_000;
@@ -300,7 +299,11 @@ fn failed_log_write_stops_the_member() {
 
 #[test]
 fn member_waits_while_its_disk_is_full_also_at_a_restart() {
-    for part_of_path in ["/data/log/", "/data/state/"] {
+    for fault in [
+        (DiskFault::NoSpace, "/data/log/"),
+        (DiskFault::NoSpaceAtSync, "/data/log/journal-"),
+        (DiskFault::NoSpace, "/data/state/"),
+    ] {
         let options =
             EnsembleOptions::members(3).with_disk_faults().with_config_line("corral.snapshotEvery=20");
         let (mut ensemble, _) = start_with_znodes(options, 30);
@@ -308,7 +311,7 @@ fn member_waits_while_its_disk_is_full_also_at_a_restart() {
         let full = ensemble.follower();
 
         for (numbers, is_stopped) in [(30..130, false), (130..230, true)] {
-            ensemble.set_disk_fault(full, Some((DiskFault::NoSpace, part_of_path)));
+            ensemble.set_disk_fault(full, Some(fault));
             create_znodes(&ensemble, leader, numbers.clone());
             wait::until("a rolling restart had to wait", || {
                 ensemble.four_letter(leader, "isyn").ok()?.contains("is waiting for disk space").then_some(())

@@ -160,12 +160,6 @@ pub(super) const STORAGE: Topic = Topic {
              limit](sizing.md#memory-limit)",
         ),
         row(
-            &["corral.overlapSyncs"],
-            "`false`",
-            "whether up to four fsyncs of the log run at the same time. For [network \
-             volumes](../repair/troubleshooting.md#slow-writes)",
-        ),
-        row(
             &["corral.syncDelayMs"],
             "0",
             "delay that is added to each fsync of the log, such as 0.5. For benchmarks only",
