@@ -4,7 +4,6 @@ use std::error::Error;
 use std::fmt::Display;
 use std::io;
 
-use proto::MemberId;
 use rustix::io::Errno;
 
 /// A local failure that stops this member. Invalid requests are not faults.
@@ -107,9 +106,6 @@ pub enum LeaderRequestError {
     /// The call to the leader failed, for this reason.
     #[error("the leader refused the request: {0}")]
     Refused(String),
-    /// The leader's build does not know the request.
-    #[error("the leader, member {0}, runs a version from before feature levels")]
-    NoFeatureLevels(MemberId),
     /// This member was the leader, and Raft rejected its entry for this reason.
     #[error("{0}")]
     NotAppended(String),

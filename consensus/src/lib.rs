@@ -412,8 +412,8 @@ impl Consensus {
         self.member.feature_level_query().run(false).await
     }
 
-    /// Raises the feature level by one, if all members support the next one. Members with older
-    /// builds cannot return afterwards.
+    /// Raises the feature level by one, if all members support the next one. Nobody can roll back
+    /// afterwards.
     ///
     /// # Errors
     /// The same as those of [`Self::feature_levels`]. If the level was not raised, the reply says

@@ -34,16 +34,16 @@ pub struct AppendRequest {
     /// Whether the leader has lost its quorum for too long. Followers that receive this must not treat
     /// it as their leader. Set in heartbeats only.
     #[prost(bool, tag = "6")]
-    pub alone: bool,
+    pub has_no_quorum: bool,
     /// Whether a majority does better without the receiver. Set in heartbeats only.
     #[prost(bool, tag = "7")]
-    pub spare: bool,
-    /// The entry `previous`, and a committed entry of the leader. Older builds send neither.
+    pub is_spare: bool,
+    /// The entry `previous`, and a committed entry of the leader.
     #[prost(message, optional, tag = "8")]
-    pub previous_landmark: ::core::option::Option<Landmark>,
+    pub hashed_previous: ::core::option::Option<HashedLogId>,
     #[prost(message, optional, tag = "9")]
-    pub committed_landmark: ::core::option::Option<Landmark>,
-    /// Whether the leader reads `abstains` in the reply. Older builds do not.
+    pub hashed_committed: ::core::option::Option<HashedLogId>,
+    /// Always true. Only the previous release reads it.
     #[prost(bool, tag = "10")]
     pub knows_abstention: bool,
     /// The number of a heartbeat, which the leader's process uses only once.
@@ -58,9 +58,9 @@ pub struct AppendRequest {
     #[prost(message, optional, tag = "13")]
     pub hint: ::core::option::Option<super::state::Position>,
 }
-/// A log entry, with evidence of the history to which it belongs.
+/// A log entry, with hashes that identify the log to which it belongs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Landmark {
+pub struct HashedLogId {
     #[prost(message, optional, tag = "1")]
     pub at: ::core::option::Option<super::state::Position>,
     /// The fingerprint of the entry; 0 if it is not known.
@@ -78,8 +78,8 @@ pub struct SetAsideRequest {
     /// The committed entry of the receiver that the leader lacks; absent if the receiver has found the
     /// difference itself.
     #[prost(message, optional, tag = "2")]
-    pub lacking: ::core::option::Option<Landmark>,
-    /// The leader, and the members that have followed it in this term. Older builds name none.
+    pub lacking: ::core::option::Option<HashedLogId>,
+    /// The leader, and the members that have followed it in this term.
     #[prost(uint64, repeated, tag = "3")]
     pub followers: ::prost::alloc::vec::Vec<u64>,
 }
@@ -106,26 +106,25 @@ pub mod entry {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendReply {
-    /// How long the follower's disks make it wait. Set for heartbeats only, and not by older builds.
+    /// How long the follower's disks make it wait. Set for heartbeats only.
     #[prost(uint32, tag = "4")]
     pub disk_wait_ms: u32,
     /// Whether the follower's calls to the leader get no answer. Set like `disk_wait_ms`.
     #[prost(bool, tag = "5")]
     pub cannot_call: bool,
-    /// The follower's last committed entry. Set for heartbeats and with `higher`, and not by older
-    /// builds.
+    /// The follower's last committed entry. Set for heartbeats and with `higher`.
     #[prost(message, optional, tag = "6")]
-    pub committed: ::core::option::Option<Landmark>,
+    pub committed: ::core::option::Option<HashedLogId>,
     /// Whether the follower has a new log, and must count for no quorum. Set for heartbeats only.
     #[prost(bool, tag = "7")]
     pub abstains: bool,
-    /// The number of the heartbeat that this reply answers. Older builds do not set it.
+    /// The number of the heartbeat that this reply answers.
     #[prost(uint64, tag = "8")]
     pub number: u64,
-    /// Whether the follower knows the call `Heartbeats`. Set for heartbeats only.
+    /// True for heartbeats. Only the previous release reads it.
     #[prost(bool, tag = "9")]
     pub accepts_stream: bool,
-    /// Whether the follower can use `durable`. Not set for heartbeats, and not by older builds.
+    /// Whether the follower can use `durable`. Not set for heartbeats.
     #[prost(bool, tag = "10")]
     pub commits_early: bool,
     /// Whether the follower applies what the leader commits. Set for heartbeats only.
@@ -173,13 +172,9 @@ pub struct VoteReply {
     pub granted: bool,
     #[prost(message, optional, tag = "3")]
     pub last: ::core::option::Option<super::state::Position>,
-    /// Time that an election must allow for this member, because of its disk. Only older builds read
-    /// it.
-    #[prost(uint64, tag = "4")]
-    pub needs_ms: u64,
-    /// The voter's last committed entry. Older builds do not report it.
+    /// The voter's last committed entry.
     #[prost(message, optional, tag = "5")]
-    pub committed: ::core::option::Option<Landmark>,
+    pub committed: ::core::option::Option<HashedLogId>,
 }
 /// One part of a snapshot: a head, then chunks, then a tail.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -233,7 +228,7 @@ pub struct TransferRequest {
     pub to: u64,
     #[prost(message, optional, tag = "3")]
     pub last: ::core::option::Option<super::state::Position>,
-    /// How long the other voters must leave the election to `to`. Older builds ignore it.
+    /// How long the other voters must leave the election to `to`.
     #[prost(uint32, tag = "4")]
     pub head_start_ms: u32,
 }
@@ -273,7 +268,7 @@ pub struct Proposals {
     pub transactions: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ForwardEnded {}
+pub struct ForwardReply {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Touches {
     #[prost(sfixed64, repeated, tag = "1")]
@@ -281,32 +276,32 @@ pub struct Touches {
     /// Milliseconds since the last activity of each session, in the same order.
     #[prost(uint32, repeated, tag = "2")]
     pub ago_ms: ::prost::alloc::vec::Vec<u32>,
-    /// Whether the sender has too little free disk space. Older builds do not report it.
+    /// Whether the sender has too little free disk space.
     #[prost(bool, tag = "3")]
     pub low_disk: bool,
-    /// The interval between two calls. Older builds do not report it, and call at least once a tick.
+    /// The interval between two calls.
     #[prost(uint32, tag = "4")]
     pub interval_ms: u32,
-    /// The leader's term. Older builds report neither this field nor the following ones.
-    #[prost(uint64, optional, tag = "5")]
-    pub term: ::core::option::Option<u64>,
+    /// The leader's term.
+    #[prost(uint64, tag = "5")]
+    pub term: u64,
     /// Identifies the sender's process, as in the ids of its connections.
-    #[prost(fixed64, optional, tag = "6")]
-    pub boot: ::core::option::Option<u64>,
+    #[prost(fixed64, tag = "6")]
+    pub boot: u64,
     /// The attachment of each session, in the same order; 0 if it is attached to another process.
     #[prost(uint64, repeated, tag = "7")]
     pub attachments: ::prost::alloc::vec::Vec<u64>,
-    /// The absences in the last answer that the sender has received from any leader.
+    /// The last-seen times in the last answer that the sender has received from any leader.
     #[prost(message, repeated, tag = "8")]
-    pub absences: ::prost::alloc::vec::Vec<Absence>,
+    pub last_seen: ::prost::alloc::vec::Vec<LastSeen>,
     /// Whether the connection of each session has ended, in the same order.
     #[prost(bool, repeated, tag = "9")]
     pub disconnected: ::prost::alloc::vec::Vec<bool>,
     /// The `clock_ms` of this leader's last answer, plus the time since it arrived. The report was not
-    /// taken before that. Absent before the first answer, and from older builds.
+    /// taken before that. Absent before the first answer.
     #[prost(uint64, optional, tag = "10")]
     pub clock_ms: ::core::option::Option<u64>,
-    /// The sessions whose clients wait for a connect response. Older builds ignore them.
+    /// The sessions whose clients wait for a connect response.
     #[prost(sfixed64, repeated, tag = "11")]
     pub reconnecting: ::prost::alloc::vec::Vec<i64>,
 }
@@ -326,7 +321,7 @@ pub struct Renewal {
 }
 /// A process whose sessions no leader has confirmed for some time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Absence {
+pub struct LastSeen {
     #[prost(uint64, tag = "1")]
     pub member: u64,
     #[prost(fixed64, tag = "2")]
@@ -338,23 +333,21 @@ pub struct Absence {
     pub connection: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TouchesNoted {
-    /// The age of the time up to which the sender's sessions are confirmed. Older builds do not report
-    /// it.
+pub struct TouchReply {
+    /// The age of the time up to which the sender's sessions are confirmed.
     #[prost(uint32, tag = "1")]
     pub confirmed_ago_ms: u32,
     /// The processes that have stopped reporting.
     #[prost(message, repeated, tag = "2")]
-    pub absences: ::prost::alloc::vec::Vec<Absence>,
+    pub last_seen: ::prost::alloc::vec::Vec<LastSeen>,
     /// The ages of the start and the end of each recent gap in the service, oldest first. The last age
-    /// is that of the last known service. Older builds report none.
+    /// is that of the last known service.
     #[prost(uint32, repeated, tag = "3")]
     pub gaps_ago_ms: ::prost::alloc::vec::Vec<u32>,
-    /// The leader's commit index. Older builds do not report it.
+    /// The leader's commit index.
     #[prost(uint64, tag = "4")]
     pub committed: u64,
-    /// The leader's term, and for how long it has led. Older builds report neither these fields nor
-    /// the next.
+    /// The leader's term, and for how long it has led.
     #[prost(uint64, tag = "5")]
     pub term: u64,
     #[prost(uint64, tag = "6")]
@@ -377,45 +370,26 @@ pub struct ReadIndexRequest {
 pub struct ReadIndexReply {
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// The number of the query that this reply answers. Older builds do not set it.
+    /// The number of the query that this reply answers. The previous release does not set it.
     #[prost(uint64, tag = "2")]
     pub number: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StandingRequest {}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct StandingReply {
-    /// Whether the ensemble has ever had a leader.
-    #[prost(bool, tag = "1")]
-    pub begun: bool,
-    /// Whether the replying member has been in contact with a leader recently.
-    #[prost(bool, tag = "2")]
-    pub led: bool,
-    /// The log entry of the newest membership that the replying member knows to be committed.
-    #[prost(message, optional, tag = "3")]
-    pub decided: ::core::option::Option<super::state::Position>,
-    /// Whether that membership contains the caller.
-    #[prost(bool, tag = "4")]
-    pub member: bool,
-    /// The voters in its log, or in its configuration file while the log is empty. Older builds do not
-    /// report them.
-    #[prost(uint64, repeated, tag = "5")]
-    pub voters: ::prost::alloc::vec::Vec<u64>,
-    /// Whether it still catches up or recovers its vote. Older builds do not report it.
+pub struct FitnessRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FitnessReply {
+    /// Whether the replying member still catches up or recovers its vote.
     #[prost(bool, tag = "6")]
     pub recovering: bool,
-    /// The latest membership in its log. Older builds do not report it.
-    #[prost(message, optional, tag = "7")]
-    pub membership: ::core::option::Option<super::state::StoredMembership>,
-    /// Its oldest work, if that has been unfinished for too long. Older builds do not report it.
+    /// Its oldest work, if that has been unfinished for too long.
     #[prost(message, optional, tag = "8")]
     pub overdue: ::core::option::Option<OverdueWork>,
-    /// The random id of its process. Older builds do not report it.
+    /// The random id of its process.
     #[prost(fixed64, tag = "9")]
     pub process: u64,
-    /// The peers in which it has found another history. Older builds do not report them.
+    /// The peers whose logs have diverged from its own.
     #[prost(uint64, repeated, tag = "10")]
-    pub other_history: ::prost::alloc::vec::Vec<u64>,
+    pub diverged_peers: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OverdueWork {
@@ -434,20 +408,20 @@ pub struct Announcement {
     #[prost(uint64, optional, tag = "2")]
     pub term: ::core::option::Option<u64>,
     /// The members whose line was edited after the log got theirs. One without a line is a member that
-    /// the caller has left behind when it moved. Older builds do not report them.
+    /// the caller has left behind when it moved.
     #[prost(uint64, repeated, tag = "3")]
     pub edited: ::prost::alloc::vec::Vec<u64>,
-    /// The latest membership in the caller's log. Older builds do not report it.
+    /// The latest membership in the caller's log. The previous release does not report it.
     #[prost(message, optional, tag = "4")]
     pub membership: ::core::option::Option<super::state::StoredMembership>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AnnouncementNoted {}
+pub struct AnnouncementReply {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LastCommitRequest {
     /// The caller's last committed entry.
     #[prost(message, optional, tag = "1")]
-    pub committed: ::core::option::Option<Landmark>,
+    pub committed: ::core::option::Option<HashedLogId>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LastCommitReply {
@@ -456,14 +430,14 @@ pub struct LastCommitReply {
     pub committed: ::core::option::Option<super::state::Position>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RecallRequest {
+pub struct LogStateRequest {
     /// The incarnation that the caller claims for its new log; 0 for none.
     #[prost(fixed64, tag = "1")]
     pub incarnation: u64,
     /// The cluster id of the ensemble in which it claims it.
     #[prost(fixed64, tag = "2")]
     pub cluster: u64,
-    /// Whether the caller has its vote. Older builds call only while they recover it.
+    /// Whether the caller has its vote.
     #[prost(bool, tag = "3")]
     pub is_intact: bool,
     /// Whether the caller only tries an address, and may go on using another one for the callee.
@@ -471,38 +445,35 @@ pub struct RecallRequest {
     pub is_probe: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RecallReply {
+pub struct LogStateReply {
     /// The current term of the replying member.
     #[prost(uint64, tag = "1")]
     pub term: u64,
     /// Its last log entry; absent if the log is empty.
     #[prost(message, optional, tag = "2")]
     pub last: ::core::option::Option<super::state::Position>,
-    /// Whether it knows that the ensemble has ever had a leader.
-    #[prost(bool, tag = "3")]
-    pub begun: bool,
     /// Whether its own log was created empty and has not caught up yet.
     #[prost(bool, tag = "4")]
-    pub new: bool,
+    pub is_new: bool,
     /// The latest membership in its log.
     #[prost(message, optional, tag = "5")]
     pub membership: ::core::option::Option<super::state::StoredMembership>,
     /// The incarnations on its disk, by member. It rejects lower ones.
     #[prost(btree_map = "uint64, fixed64", tag = "6")]
     pub incarnations: ::prost::alloc::collections::BTreeMap<u64, u64>,
-    /// Whether a new log must claim an incarnation.
+    /// Always true. Only the previous release reads it.
     #[prost(bool, tag = "7")]
     pub requires_incarnation: bool,
     /// Whether it is known to have lost a log with entries that it had acknowledged.
     #[prost(bool, tag = "8")]
     pub lost_entries: bool,
-    /// What its log may lack, if it is new. Older builds do not report it.
+    /// What its log may lack, if `is_new` is set.
     #[prost(enumeration = "NewLog", tag = "9")]
     pub new_log: i32,
     /// Whether a restore or an import has created its log, and it has seen no leader since.
     #[prost(bool, tag = "10")]
     pub is_origin: bool,
-    /// Its cluster id; 0 if it has none. Older builds report neither this field nor the next.
+    /// Its cluster id; 0 if it has none.
     #[prost(fixed64, tag = "11")]
     pub cluster: u64,
     /// The voters in its configuration file.
@@ -550,16 +521,16 @@ pub struct Inspection {
     pub payload: ::prost::bytes::Bytes,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MarkRequest {
+pub struct MarkerRequest {
     /// Random, never 0.
     #[prost(fixed64, tag = "1")]
-    pub mark: u64,
+    pub marker: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MarkReply {
+pub struct MarkerReply {
     /// Index of the marker's log entry.
-    #[prost(uint64, optional, tag = "1")]
-    pub index: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ComparisonReport {
@@ -568,14 +539,14 @@ pub struct ComparisonReport {
     pub differing: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ComparisonNoted {}
+pub struct ComparisonReply {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DigestRequest {
     #[prost(fixed64, tag = "1")]
-    pub mark: u64,
-    /// From the MarkReply. It tells a member that it has skipped the marker.
-    #[prost(uint64, optional, tag = "2")]
-    pub index: ::core::option::Option<u64>,
+    pub marker: u64,
+    /// From the MarkerReply. It tells a member that it has skipped the marker.
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DigestReply {
@@ -593,7 +564,7 @@ pub struct DigestReply {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Pace {
-    /// The follower has an older build.
+    /// The follower runs the previous release.
     Unknown = 0,
     CatchingUp = 1,
     InSync = 2,
@@ -784,8 +755,8 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("corral.peer.Raft", "Heartbeat"));
             self.inner.unary(req, path, codec).await
         }
-        /// Many heartbeats in one call, for a follower that has set `accepts_stream`. The replies can have
-        /// any order. If the call breaks, the follower expects the next heartbeat at once.
+        /// Many heartbeats in one call. The replies can have any order. If the call breaks, the follower
+        /// expects the next heartbeat at once.
         pub async fn heartbeats(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::AppendRequest>,
@@ -891,8 +862,8 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("corral.peer.Raft", "TransferLeader"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks a member with another history to move its data aside. Only a leader whose history a
-        /// majority shares asks that.
+        /// Asks a member with a diverged log to move its data aside. Only a leader whose log a majority
+        /// shares asks that.
         pub async fn set_aside(
             &mut self,
             request: impl tonic::IntoRequest<super::SetAsideRequest>,
@@ -953,8 +924,8 @@ pub mod raft_server {
             >
             + std::marker::Send
             + 'static;
-        /// Many heartbeats in one call, for a follower that has set `accepts_stream`. The replies can have
-        /// any order. If the call breaks, the follower expects the next heartbeat at once.
+        /// Many heartbeats in one call. The replies can have any order. If the call breaks, the follower
+        /// expects the next heartbeat at once.
         async fn heartbeats(
             &self,
             request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
@@ -978,8 +949,8 @@ pub mod raft_server {
             &self,
             request: tonic::Request<super::TransferRequest>,
         ) -> std::result::Result<tonic::Response<super::TransferReply>, tonic::Status>;
-        /// Asks a member with another history to move its data aside. Only a leader whose history a
-        /// majority shares asks that.
+        /// Asks a member with a diverged log to move its data aside. Only a leader whose log a majority
+        /// shares asks that.
         async fn set_aside(
             &self,
             request: tonic::Request<super::SetAsideRequest>,
@@ -1546,7 +1517,7 @@ pub mod ensemble_client {
         pub async fn forward(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::Proposals>,
-        ) -> std::result::Result<tonic::Response<super::ForwardEnded>, tonic::Status> {
+        ) -> std::result::Result<tonic::Response<super::ForwardReply>, tonic::Status> {
             self.inner
                 .ready()
                 .await
@@ -1568,7 +1539,7 @@ pub mod ensemble_client {
         pub async fn touch(
             &mut self,
             request: impl tonic::IntoRequest<super::Touches>,
-        ) -> std::result::Result<tonic::Response<super::TouchesNoted>, tonic::Status> {
+        ) -> std::result::Result<tonic::Response<super::TouchReply>, tonic::Status> {
             self.inner
                 .ready()
                 .await
@@ -1634,12 +1605,11 @@ pub mod ensemble_client {
                 .insert(GrpcMethod::new("corral.peer.Ensemble", "ReadIndexes"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Asks whether the ensemble still contains the caller. A member without a leader may have been
-        /// removed.
+        /// Asks whether a quorum can rely on a member. It also serves as a ping.
         pub async fn standing(
             &mut self,
-            request: impl tonic::IntoRequest<super::StandingRequest>,
-        ) -> std::result::Result<tonic::Response<super::StandingReply>, tonic::Status> {
+            request: impl tonic::IntoRequest<super::FitnessRequest>,
+        ) -> std::result::Result<tonic::Response<super::FitnessReply>, tonic::Status> {
             self.inner
                 .ready()
                 .await
@@ -1660,8 +1630,8 @@ pub mod ensemble_client {
         /// Asks the leader to append a digest marker. Every member computes the digest of its state there.
         pub async fn mark(
             &mut self,
-            request: impl tonic::IntoRequest<super::MarkRequest>,
-        ) -> std::result::Result<tonic::Response<super::MarkReply>, tonic::Status> {
+            request: impl tonic::IntoRequest<super::MarkerRequest>,
+        ) -> std::result::Result<tonic::Response<super::MarkerReply>, tonic::Status> {
             self.inner
                 .ready()
                 .await
@@ -1700,12 +1670,12 @@ pub mod ensemble_client {
                 .insert(GrpcMethod::new("corral.peer.Ensemble", "Digest"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks the leader to append the result of a comparison. Older builds do not know it.
+        /// Asks the leader to append the result of a comparison.
         pub async fn report_comparison(
             &mut self,
             request: impl tonic::IntoRequest<super::ComparisonReport>,
         ) -> std::result::Result<
-            tonic::Response<super::ComparisonNoted>,
+            tonic::Response<super::ComparisonReply>,
             tonic::Status,
         > {
             self.inner
@@ -1750,7 +1720,7 @@ pub mod ensemble_client {
                 .insert(GrpcMethod::new("corral.peer.Ensemble", "FeatureLevels"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks a member for its part of an answer to an operator. Older builds do not know it.
+        /// Asks a member for its part of an answer to an operator.
         pub async fn inspect(
             &mut self,
             request: impl tonic::IntoRequest<super::Inspection>,
@@ -1796,12 +1766,12 @@ pub mod ensemble_server {
         async fn forward(
             &self,
             request: tonic::Request<tonic::Streaming<super::Proposals>>,
-        ) -> std::result::Result<tonic::Response<super::ForwardEnded>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::ForwardReply>, tonic::Status>;
         /// Sends session heartbeats to the leader: the sessions that were active since the last call.
         async fn touch(
             &self,
             request: tonic::Request<super::Touches>,
-        ) -> std::result::Result<tonic::Response<super::TouchesNoted>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::TouchReply>, tonic::Status>;
         /// Asks the leader for its commit index, which it confirms with a quorum.
         async fn read_index(
             &self,
@@ -1822,27 +1792,26 @@ pub mod ensemble_server {
             tonic::Response<Self::ReadIndexesStream>,
             tonic::Status,
         >;
-        /// Asks whether the ensemble still contains the caller. A member without a leader may have been
-        /// removed.
+        /// Asks whether a quorum can rely on a member. It also serves as a ping.
         async fn standing(
             &self,
-            request: tonic::Request<super::StandingRequest>,
-        ) -> std::result::Result<tonic::Response<super::StandingReply>, tonic::Status>;
+            request: tonic::Request<super::FitnessRequest>,
+        ) -> std::result::Result<tonic::Response<super::FitnessReply>, tonic::Status>;
         /// Asks the leader to append a digest marker. Every member computes the digest of its state there.
         async fn mark(
             &self,
-            request: tonic::Request<super::MarkRequest>,
-        ) -> std::result::Result<tonic::Response<super::MarkReply>, tonic::Status>;
+            request: tonic::Request<super::MarkerRequest>,
+        ) -> std::result::Result<tonic::Response<super::MarkerReply>, tonic::Status>;
         /// Asks a member for its digest at a marker. The reply waits until the member has applied it.
         async fn digest(
             &self,
             request: tonic::Request<super::DigestRequest>,
         ) -> std::result::Result<tonic::Response<super::DigestReply>, tonic::Status>;
-        /// Asks the leader to append the result of a comparison. Older builds do not know it.
+        /// Asks the leader to append the result of a comparison.
         async fn report_comparison(
             &self,
             request: tonic::Request<super::ComparisonReport>,
-        ) -> std::result::Result<tonic::Response<super::ComparisonNoted>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::ComparisonReply>, tonic::Status>;
         /// Asks the leader for the feature levels of all members, or to raise the ensemble's level.
         async fn feature_levels(
             &self,
@@ -1851,7 +1820,7 @@ pub mod ensemble_server {
             tonic::Response<super::FeatureLevelsReply>,
             tonic::Status,
         >;
-        /// Asks a member for its part of an answer to an operator. Older builds do not know it.
+        /// Asks a member for its part of an answer to an operator.
         async fn inspect(
             &self,
             request: tonic::Request<super::Inspection>,
@@ -1941,7 +1910,7 @@ pub mod ensemble_server {
                         T: Ensemble,
                     > tonic::server::ClientStreamingService<super::Proposals>
                     for ForwardSvc<T> {
-                        type Response = super::ForwardEnded;
+                        type Response = super::ForwardReply;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -1984,7 +1953,7 @@ pub mod ensemble_server {
                     struct TouchSvc<T: Ensemble>(pub Arc<T>);
                     impl<T: Ensemble> tonic::server::UnaryService<super::Touches>
                     for TouchSvc<T> {
-                        type Response = super::TouchesNoted;
+                        type Response = super::TouchReply;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -2118,16 +2087,16 @@ pub mod ensemble_server {
                 "/corral.peer.Ensemble/Standing" => {
                     #[allow(non_camel_case_types)]
                     struct StandingSvc<T: Ensemble>(pub Arc<T>);
-                    impl<T: Ensemble> tonic::server::UnaryService<super::StandingRequest>
+                    impl<T: Ensemble> tonic::server::UnaryService<super::FitnessRequest>
                     for StandingSvc<T> {
-                        type Response = super::StandingReply;
+                        type Response = super::FitnessReply;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::StandingRequest>,
+                            request: tonic::Request<super::FitnessRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -2161,16 +2130,16 @@ pub mod ensemble_server {
                 "/corral.peer.Ensemble/Mark" => {
                     #[allow(non_camel_case_types)]
                     struct MarkSvc<T: Ensemble>(pub Arc<T>);
-                    impl<T: Ensemble> tonic::server::UnaryService<super::MarkRequest>
+                    impl<T: Ensemble> tonic::server::UnaryService<super::MarkerRequest>
                     for MarkSvc<T> {
-                        type Response = super::MarkReply;
+                        type Response = super::MarkerReply;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::MarkRequest>,
+                            request: tonic::Request<super::MarkerRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -2251,7 +2220,7 @@ pub mod ensemble_server {
                         T: Ensemble,
                     > tonic::server::UnaryService<super::ComparisonReport>
                     for ReportComparisonSvc<T> {
-                        type Response = super::ComparisonNoted;
+                        type Response = super::ComparisonReply;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -2499,12 +2468,12 @@ pub mod recollection_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Asks another member for its term and log. A member that lost its disk needs them before it
-        /// votes.
+        /// The log state query: asks another member for its term and log. A member that lost its disk
+        /// needs them before it votes.
         pub async fn recall(
             &mut self,
-            request: impl tonic::IntoRequest<super::RecallRequest>,
-        ) -> std::result::Result<tonic::Response<super::RecallReply>, tonic::Status> {
+            request: impl tonic::IntoRequest<super::LogStateRequest>,
+        ) -> std::result::Result<tonic::Response<super::LogStateReply>, tonic::Status> {
             self.inner
                 .ready()
                 .await
@@ -2528,7 +2497,7 @@ pub mod recollection_client {
             &mut self,
             request: impl tonic::IntoRequest<super::Announcement>,
         ) -> std::result::Result<
-            tonic::Response<super::AnnouncementNoted>,
+            tonic::Response<super::AnnouncementReply>,
             tonic::Status,
         > {
             self.inner
@@ -2548,8 +2517,8 @@ pub mod recollection_client {
                 .insert(GrpcMethod::new("corral.peer.Recollection", "Announce"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks a voter how far it has committed the caller's history. The caller has just started, and
-        /// may have an old copy of its disk. The reply waits for no disk. Older builds do not know it.
+        /// The commit probe: asks a voter how far it has committed the caller's log. The caller has just
+        /// started, and may have an old copy of its disk. The reply waits for no disk.
         pub async fn last_commit(
             &mut self,
             request: impl tonic::IntoRequest<super::LastCommitRequest>,
@@ -2590,23 +2559,23 @@ pub mod recollection_server {
     /// Generated trait containing gRPC methods that should be implemented for use with RecollectionServer.
     #[async_trait]
     pub trait Recollection: std::marker::Send + std::marker::Sync + 'static {
-        /// Asks another member for its term and log. A member that lost its disk needs them before it
-        /// votes.
+        /// The log state query: asks another member for its term and log. A member that lost its disk
+        /// needs them before it votes.
         async fn recall(
             &self,
-            request: tonic::Request<super::RecallRequest>,
-        ) -> std::result::Result<tonic::Response<super::RecallReply>, tonic::Status>;
+            request: tonic::Request<super::LogStateRequest>,
+        ) -> std::result::Result<tonic::Response<super::LogStateReply>, tonic::Status>;
         /// Sends the server lines of the caller. The leader changes the membership when a majority has
         /// the same ones.
         async fn announce(
             &self,
             request: tonic::Request<super::Announcement>,
         ) -> std::result::Result<
-            tonic::Response<super::AnnouncementNoted>,
+            tonic::Response<super::AnnouncementReply>,
             tonic::Status,
         >;
-        /// Asks a voter how far it has committed the caller's history. The caller has just started, and
-        /// may have an old copy of its disk. The reply waits for no disk. Older builds do not know it.
+        /// The commit probe: asks a voter how far it has committed the caller's log. The caller has just
+        /// started, and may have an old copy of its disk. The reply waits for no disk.
         async fn last_commit(
             &self,
             request: tonic::Request<super::LastCommitRequest>,
@@ -2694,16 +2663,16 @@ pub mod recollection_server {
                     struct RecallSvc<T: Recollection>(pub Arc<T>);
                     impl<
                         T: Recollection,
-                    > tonic::server::UnaryService<super::RecallRequest>
+                    > tonic::server::UnaryService<super::LogStateRequest>
                     for RecallSvc<T> {
-                        type Response = super::RecallReply;
+                        type Response = super::LogStateReply;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::RecallRequest>,
+                            request: tonic::Request<super::LogStateRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -2741,7 +2710,7 @@ pub mod recollection_server {
                         T: Recollection,
                     > tonic::server::UnaryService<super::Announcement>
                     for AnnounceSvc<T> {
-                        type Response = super::AnnouncementNoted;
+                        type Response = super::AnnouncementReply;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,

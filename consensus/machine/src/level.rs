@@ -22,6 +22,10 @@ impl FeatureLevel {
     /// The level of every new state. Builds from before feature levels support only this one.
     pub const FIRST: Self = Self(0);
 
+    /// The oldest level at which members serve clients. The levels before it only replay old logs,
+    /// and a leader leaves them at once.
+    pub const OLDEST_SERVED: Self = Self(3);
+
     /// The newest level that this build supports.
     pub const NEWEST: Self = Self(LEVELS.len() as u32 - 1);
 
@@ -38,26 +42,6 @@ impl FeatureLevel {
     /// The level after this one; `None` if only a later build supports it.
     pub fn next(self) -> Option<Self> {
         Self::from_number(self.0 + 1)
-    }
-
-    /// Whether the log may contain the writes of ClickHouse Keeper.
-    pub fn has_keeper_writes(self) -> bool {
-        self.features().has_keeper_writes
-    }
-
-    /// Whether session ids differ from those of an earlier ensemble with the same zxids.
-    pub fn has_time_in_session_ids(self) -> bool {
-        self.features().has_time_in_session_ids
-    }
-
-    /// Whether the log may contain [`Action::ConfirmEvents`](crate::Action::ConfirmEvents).
-    pub fn has_event_confirmations(self) -> bool {
-        self.features().has_event_confirmations
-    }
-
-    /// Whether the log may contain [`proto::OpCode::RaiseCounters`].
-    pub fn raises_counters(self) -> bool {
-        self.features().raises_counters
     }
 
     /// Whether the state may contain [`Record::Deletions`](crate::Record::Deletions). A watcher

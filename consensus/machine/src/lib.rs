@@ -136,12 +136,6 @@ impl Machine {
         query::answer(&self.tree, read, session, &acl::PermissionCheck::new(identities))
     }
 
-    /// Whether the member list can contain this id. Reconfigurations would remove a member that it
-    /// cannot contain.
-    pub fn supports_member(&self, id: u64) -> bool {
-        id >= self.features().member_id_min
-    }
-
     /// Whether the published member list consists of `lines`, which have the form of
     /// [`Action::SetMemberList`].
     pub fn has_member_list(&self, lines: &[Text]) -> bool {

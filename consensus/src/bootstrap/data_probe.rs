@@ -2,9 +2,6 @@
 //!
 //! These requests are sent before this member opens its own data, so they carry no cluster id, and
 //! the peers treat the sender as a foreign member.
-//!
-//! `Recollection` and `Recall` are the released gRPC names of the service and the method of the
-//! [`log_state_query`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,11 +9,9 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use machine::Machine;
 use proto::limits::PEER_REPLY_TIMEOUT;
-use proto::peer::ensemble_client::EnsembleClient;
+use proto::peer::LogStateRequest;
 use proto::peer::recollection_client::RecollectionClient;
-use proto::peer::{RecallRequest, StandingRequest};
 use proto::{ClusterId, MemberId};
-use tokio::time::timeout;
 
 use super::log_state_query;
 use crate::Config;
@@ -24,7 +19,7 @@ use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::FeatureLevels;
 use crate::membership::incarnations::{IncarnationTable, Incarnations};
 use crate::membership::processes::Processes;
-use crate::peer::identity::{CallIdentity, MemberIdentity, cluster_id_of};
+use crate::peer::identity::{CallIdentity, MemberIdentity};
 use crate::peer::{PeerHandshake, TcpTransport, Transport};
 use crate::recovery::Disk;
 
@@ -35,14 +30,9 @@ pub(crate) async fn ask_as_foreign_member(
 ) -> BTreeMap<MemberId, Disk> {
     let others = config.voters().into_iter().filter(|id| *id != config.member);
     let answers = others.map(|id| async move {
-        let mut disk = ask_disk(config, network, id).await?;
-
-        // An older build reveals its cluster id only when it rejects a request.
-        if disk.has_data() && disk.cluster.is_none() {
-            disk.cluster = Some(ask_cluster_id(config, network, id).await?);
-        }
-
-        Some((id, disk))
+        // A first leader may not have assigned the cluster id yet.
+        let disk = ask_disk(config, network, id).await?;
+        (disk.cluster.is_some() || !disk.has_data()).then_some((id, disk))
     });
 
     join_all(answers).await.into_iter().flatten().collect()
@@ -65,7 +55,7 @@ impl ClusterProbe {
     pub async fn ask(&self) -> BTreeMap<MemberId, ClusterId> {
         let others = self.config.voters().into_iter().filter(|id| *id != self.config.member);
         let answers = others
-            .map(|id| async move { Some((id, ask_cluster_id(&self.config, &self.network, id).await?)) });
+            .map(|id| async move { Some((id, ask_disk(&self.config, &self.network, id).await?.cluster?)) });
         join_all(answers).await.into_iter().flatten().collect()
     }
 
@@ -85,17 +75,9 @@ pub(super) async fn ask_disk(config: &Config, network: &TcpTransport, peer: Memb
     let channel = network.connect(peer, &config.servers.listed_address(peer)?)?;
     let client = RecollectionClient::with_interceptor(channel, foreign_identity(config, peer));
 
-    let reply = log_state_query::ask(client, RecallRequest::default(), PEER_REPLY_TIMEOUT).await?;
+    let reply = log_state_query::ask(client, LogStateRequest::default(), PEER_REPLY_TIMEOUT).await?;
     let (disk, _) = log_state_query::decode(reply);
     Some(disk)
-}
-
-/// Sends a request without a cluster id. Every build rejects it, and names its own id in the reply.
-async fn ask_cluster_id(config: &Config, network: &TcpTransport, peer: MemberId) -> Option<ClusterId> {
-    let channel = network.connect(peer, &config.servers.listed_address(peer)?)?;
-    let mut client = EnsembleClient::with_interceptor(channel, foreign_identity(config, peer));
-    let rejection = timeout(PEER_REPLY_TIMEOUT, client.standing(StandingRequest {})).await.ok()?.err()?;
-    cluster_id_of(rejection.metadata()).ok()?
 }
 
 /// The identity of a member without data.

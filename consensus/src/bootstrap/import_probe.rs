@@ -96,7 +96,7 @@ impl ClusterProbe {
 }
 
 fn routes(position: ImportPosition) -> Routes {
-    // Not `Unimplemented`, because a running member would mistake this one for an older build.
+    // Not `Unimplemented`, which would say that this member runs another version.
     let reject = || async { Status::unavailable("it waits to import ZooKeeper's files").into_http::<Body>() };
     Routes::new(ImportsServer::new(ImportService(position))).into_axum_router().fallback(reject).into()
 }

@@ -22,7 +22,7 @@ use machine::Machine;
 use openraft::BasicNode;
 use openraft::async_runtime::WatchReceiver;
 use proto::limits::LOG_STATE_QUERY_TIMEOUT;
-use proto::peer::RecallRequest;
+use proto::peer::LogStateRequest;
 use proto::{ClusterId, MemberId};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
@@ -191,7 +191,7 @@ impl JoinTask {
         // this the machine at the member's address.
         let mut calling_ensembles = own.callers.values().flatten();
         let calling = calling_ensembles.find(|calling| ensemble.is_none_or(|known| known == **calling));
-        let request = RecallRequest {
+        let request = LogStateRequest {
             incarnation: own.disk.incarnation(own.id).0,
             cluster: calling.map_or(0, |cluster| cluster.get()),
             is_intact: own.disk.log.new_log.is_none(),

@@ -9,7 +9,6 @@ use futures_util::future::join_all;
 use proto::MemberId;
 use proto::peer::LastCommitRequest;
 use tokio::time::{sleep, timeout};
-use tonic::Code;
 
 use crate::Status;
 use crate::peer::Peers;
@@ -47,14 +46,8 @@ pub(crate) async fn probe(peers: Peers, mut status: watch_channel::Receiver<Stat
 pub(crate) async fn ask(peers: &Peers, peer: MemberId) -> Option<()> {
     let mut client = peers.recovery_client(peer)?;
     let request = LastCommitRequest { committed: peers.divergence_check().committed() };
+    let reply = timeout(peers.timeouts().sync_limit(), client.last_commit(request)).await.ok()?.ok()?;
 
-    let committed = match timeout(peers.timeouts().sync_limit(), client.last_commit(request)).await {
-        Ok(Ok(reply)) => reply.into_inner().committed.map(convert::decode_log_id),
-        // An older build will never answer, so do not wait for it.
-        Ok(Err(status)) if status.code() == Code::Unimplemented => None,
-        _ => return None,
-    };
-
-    peers.election().commit_probe.record(peer, committed);
+    peers.election().commit_probe.record(peer, reply.into_inner().committed.map(convert::decode_log_id));
     Some(())
 }

@@ -4,22 +4,21 @@
 //! decide whether it may bootstrap an ensemble, join one, or vote again. `data_probe.rs` asks
 //! before the member has started, to learn whether the peers have data, and from which ensemble.
 //!
-//! `Recollection` and `Recall` are the released gRPC names of the service and the method, which
-//! `peer/server/recovery.rs` serves. [`ask`] returns the reply, and [`decode`] turns it into a
-//! [`Disk`]: the description of a member's data that the rules in `recovery` work with.
+//! [`ask`] returns the reply, and [`decode`] turns it into a [`Disk`]: the description of a
+//! member's data that the rules in `recovery` work with.
 
 use std::time::Duration;
 
 use prost::Message;
 use proto::peer::recollection_client::RecollectionClient;
-use proto::peer::{RecallReply, RecallRequest};
+use proto::peer::{LogStateReply, LogStateRequest};
 use proto::{ClusterId, MemberId};
 use tokio::time::timeout;
 
 use crate::membership::incarnations::Incarnation;
-use crate::peer::identity::{IdentifiedChannel, cluster_id_of};
+use crate::peer::identity::IdentifiedChannel;
 use crate::raft::convert;
-use crate::raft::types::{LogId, StoredMembership};
+use crate::raft::types::StoredMembership;
 use crate::recovery::{Disk, PeerLogState};
 
 /// Queries a peer, and waits at most `limit` for its reply.
@@ -27,37 +26,30 @@ use crate::recovery::{Disk, PeerLogState};
 /// A peer may reject the caller, for example because it belongs to another ensemble. The rejection
 /// still carries the encoded reply in its gRPC details, so it counts as an answer.
 ///
-/// Returns `None` if nothing was learned: the peer is unreachable or too slow, or its rejection has
-/// neither a valid reply nor a cluster id.
+/// Returns `None` if nothing was learned: the peer is unreachable or too slow.
 pub(crate) async fn ask(
     mut peer: RecollectionClient<IdentifiedChannel>,
-    request: RecallRequest,
+    request: LogStateRequest,
     limit: Duration,
-) -> Option<RecallReply> {
+) -> Option<LogStateReply> {
     match timeout(limit, peer.recall(request)).await.ok()? {
         Ok(reply) => Some(reply.into_inner()),
-        // An older build sends no details, only its cluster id in the metadata. The fake last entry
-        // (term 1, index 1) makes `Disk::has_data` true, because a bootstrap entry has term 0. An
-        // error without a cluster id, such as a failed connection, gives `None`.
-        Err(rejection) if rejection.details().is_empty() => Some(RecallReply {
-            cluster: cluster_id_of(rejection.metadata()).ok()??.get(),
-            last: Some(convert::encode_log_id(&LogId::new_term_index(1, 1))),
-            ..RecallReply::default()
-        }),
-        Err(rejection) => RecallReply::decode(rejection.details()).ok(),
+        // An error without details, such as a failed connection, would decode as an empty disk.
+        Err(error) if error.details().is_empty() => None,
+        Err(rejection) => LogStateReply::decode(rejection.details()).ok(),
     }
 }
 
 /// Turns a reply into a [`Disk`]. Also returns the peer's membership, which has the addresses of
 /// the members.
-pub(crate) fn decode(reply: RecallReply) -> (Disk, StoredMembership) {
+pub(crate) fn decode(reply: LogStateReply) -> (Disk, StoredMembership) {
     let log = PeerLogState {
         term: reply.term,
         last_log_id: reply.last.map(convert::decode_log_id),
         lost_entries: reply.lost_entries,
-        // `new` means that the peer's log was created empty and has not caught up yet. Only then
+        // `is_new` means that the peer's log was created empty and has not caught up yet. Only then
         // does `new_log`, which says what the log may lack, have a meaning.
-        new_log: reply.new.then(|| reply.new_log()),
+        new_log: reply.is_new.then(|| reply.new_log()),
         // A restore or an import has created the peer's log, and it has seen no leader since.
         is_origin: reply.is_origin,
     };
@@ -71,10 +63,8 @@ pub(crate) fn decode(reply: RecallReply) -> (Disk, StoredMembership) {
 
     // The voters come from the peer's log, which has two sets of them during a membership change.
     // If the log has no membership, fall back to `file_voters`, the voters in the peer's `zoo.cfg`.
-    // Older builds do not report those, so their voters stay unknown.
     let voters = match stored.log_id() {
         Some(_) => stored.membership().get_joint_config().clone(),
-        None if reply.file_voters.is_empty() => Vec::new(),
         None => vec![reply.file_voters.into_iter().map(MemberId::new).collect()],
     };
 
@@ -90,7 +80,6 @@ pub(crate) fn decode(reply: RecallReply) -> (Disk, StoredMembership) {
             .iter()
             .map(|(id, number)| (MemberId::new(*id), Incarnation(*number)))
             .collect(),
-        requires_incarnation: reply.requires_incarnation,
     };
     (disk, stored)
 }

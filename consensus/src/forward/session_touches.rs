@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use machine::{Applied, Command, Machine, Session};
 use parking_lot::Mutex;
-use proto::peer::{Touches, TouchesNoted};
+use proto::peer::{TouchReply, Touches};
 use proto::{Attachment, MemberId, SessionId, lease};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
@@ -279,9 +279,9 @@ impl TouchSender {
                 .collect(),
             low_disk: self.node.disk_space.is_low(),
             interval_ms: encode_millis(self.tracker.touch_interval()),
-            term: Some(leadership.term),
-            boot: Some(self.touches.boot),
-            absences: self.tracker.last_seen_claims(),
+            term: leadership.term,
+            boot: self.touches.boot,
+            last_seen: self.tracker.last_seen_claims(),
             clock_ms: self.tracker.leader_clock_ms(leadership.term, taken_at),
             reconnecting: renewals.sessions(),
         };
@@ -310,7 +310,7 @@ impl TouchSender {
     }
 
     /// Sends a report to another member, and records whether that leader can be reached.
-    async fn send(&self, leadership: Leadership, leader: MemberId, report: Touches) -> Option<TouchesNoted> {
+    async fn send(&self, leadership: Leadership, leader: MemberId, report: Touches) -> Option<TouchReply> {
         let contact = &self.peers.election().leader_contact;
         let period = self.tracker.touch_interval();
 
@@ -357,7 +357,7 @@ impl TouchSender {
 
     /// Keeps the answer in case this member is elected. It lists the recent *gaps*, the outages
     /// during which sessions do not age, and their ages are first increased by the answer's delay.
-    fn keep_answer(&self, mut answer: TouchesNoted, round_trip: Duration) -> TouchesNoted {
+    fn keep_answer(&self, mut answer: TouchReply, round_trip: Duration) -> TouchReply {
         let mut last = self.tracker.last_answer.lock();
 
         // A late answer may have been produced at any time during the call, so the previous one

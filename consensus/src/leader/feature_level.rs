@@ -1,9 +1,9 @@
 //! Raises the feature level when all members support the next one.
 //!
 //! The *feature level* is a replicated number that selects the rules of apply, like etcd's cluster
-//! version. It cannot be lowered, and older builds cannot read the data once it is raised. So a
-//! running ensemble keeps its level for a day, during which operators can roll back to the previous
-//! build.
+//! version. It cannot be lowered, and the previous release cannot read the data once it is raised.
+//! So a running ensemble keeps its level for a day, during which operators can roll back. A level
+//! at which no clients are served is left at once.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -60,17 +60,25 @@ impl Drop for WaitingRequest<'_> {
 }
 
 impl FeatureLevelRaise {
-    /// Gives a new ensemble its cluster id and its level in one entry, so that no leader change can
-    /// come between them. A new ensemble has no data that an older build could need. So a member
-    /// that has not connected yet is assumed to run this build, and is refused if it does not.
-    pub(super) async fn bootstrap(&self, term: u64, cluster: ClusterId) -> Result<(), AppendError> {
-        let (current, is_new) =
-            self.node.replica.read(|machine| (machine.feature_level(), machine.is_unwritten()));
+    /// Appends what the ensemble lacks to serve clients: this cluster id, and a level that is
+    /// served. They share one entry, so that no leader change can come between them.
+    ///
+    /// A new ensemble has no data to roll back, and takes the newest level that it may. A member
+    /// that has not connected yet is assumed to support that level, and is refused if it does not.
+    pub(super) async fn bootstrap(&self, term: u64, new_id: Option<ClusterId>) -> Result<(), AppendError> {
+        let (current, new_id, is_unwritten) = self.node.replica.read(|machine| {
+            (machine.feature_level(), new_id.filter(|_| machine.cluster().is_none()), machine.is_unwritten())
+        });
+        let allowed = if new_id.is_some() && is_unwritten { self.levels.allowed_by_callers() } else { 0 };
         let levels = std::iter::successors(current.next(), |level| level.next());
-        let raises = levels.take_while(|level| is_new && level.number() <= self.levels.allowed_by_callers());
+        let raises = levels.take_while(|to| *to <= FeatureLevel::OLDEST_SERVED || to.number() <= allowed);
 
-        let mut transactions = vec![entry::encode_cluster_id(cluster)];
+        let mut transactions = Vec::from_iter(new_id.map(entry::encode_cluster_id));
         transactions.extend(raises.map(entry::encode_feature_level));
+        if transactions.is_empty() {
+            return Ok(());
+        }
+
         let batch = entry::encode_batch(clock::wall(), EntryFlags::default(), transactions);
         // The first `await` queues the entry, and the second waits until it is applied.
         append(&self.node.raft, term, batch).await.await
@@ -164,8 +172,8 @@ impl FeatureLevelRaise {
         next.filter(|next| *next <= self.levels.newest())
     }
 
-    /// Why the level cannot be raised now. A member that is down blocks it, because an older build
-    /// may start there. With `is_automatic`, the configurations of the members may forbid it too.
+    /// Why the level cannot be raised now. A member that is down blocks it, because the previous
+    /// release may start there. With `is_automatic`, the configurations of the members may forbid it too.
     fn obstacles(&self, to: FeatureLevel, is_automatic: bool) -> Vec<String> {
         let membership = self.membership();
         let mut obstacles = Vec::new();

@@ -5,7 +5,7 @@
 //! carry that knowledge from one leader to the next:
 //!
 //! 1. In its answers to their reports, a leader lists the *overdue* processes, with the time at
-//!    which each last reported (the protobuf message `Absence`).
+//!    which each last reported.
 //! 2. Each member repeats that list in its own reports. These times are its *claims*.
 //! 3. A new leader believes what a quorum claims. If three of five voters claim that a process was
 //!    last seen 900, 800 and 700 ms ago, it assumes 700 ms.
@@ -17,9 +17,8 @@
 use proto::MemberId;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::ops::RangeInclusive;
 
-use proto::peer::Absence;
+use proto::peer::LastSeen;
 use tokio::time::Instant;
 
 use crate::raft::convert::{decode_age, encode_millis};
@@ -63,7 +62,7 @@ impl LastSeenTracker {
     pub(super) fn record_claims(
         &mut self,
         member: MemberId,
-        claims: &[Absence],
+        claims: &[LastSeen],
         taken_after: Instant,
         now: Instant,
     ) {
@@ -105,31 +104,30 @@ impl LastSeenTracker {
         }
     }
 
-    /// Records that a process has reported, and counts as seen `until` this time. `sender` is a
-    /// range of processes, because an older build names only its member.
-    pub(super) fn record_report(&mut self, sender: RangeInclusive<Process>, until: Instant) {
-        for (_, seen) in self.processes.range_mut(sender) {
+    /// Records that a process has reported, and counts as seen `until` this time.
+    pub(super) fn record_report(&mut self, sender: Process, until: Instant) {
+        if let Some(seen) = self.processes.get_mut(&sender) {
             seen.at = until;
         }
     }
 
-    /// The earliest time that a later leader can assume as the last-seen time of these processes.
+    /// The earliest time that a later leader can assume as the last-seen time of this process.
     /// `None` until a quorum has reported to this leader.
-    pub(super) fn present_until(&self, processes: &RangeInclusive<Process>, now: Instant) -> Option<Instant> {
+    pub(super) fn present_until(&self, process: Process, now: Instant) -> Option<Instant> {
         let earliest_claim = |voter| {
-            if voter == self.own {
-                // Each answer replaces what this member itself would repeat.
-                let seen = self.processes.range(processes.clone()).map(|(_, seen)| seen.at);
-                return Some(seen.fold(now, Instant::min));
-            }
-            let claimed = self.claims.get(&voter)?.range(processes.clone()).map(|(_, at)| *at);
-            Some(claimed.fold(now, Instant::min))
+            // Each answer replaces what this member itself would repeat.
+            let claim = if voter == self.own {
+                self.processes.get(&process).map(|seen| seen.at)
+            } else {
+                self.claims.get(&voter)?.get(&process).copied()
+            };
+            Some(claim.map_or(now, |at| at.min(now)))
         };
         self.voters.reached_by_quorum(earliest_claim)
     }
 
     /// Lists the processes that were last seen before `overdue`, for the answer to `member`.
-    pub(super) fn announce(&mut self, member: MemberId, overdue: Instant, now: Instant) -> Vec<Absence> {
+    pub(super) fn announce(&mut self, member: MemberId, overdue: Instant, now: Instant) -> Vec<LastSeen> {
         let claims = self.claims.entry(member).or_default();
         let mut announced = Vec::new();
         for (&process, seen) in self.processes.iter().filter(|(_, seen)| seen.at < overdue) {
@@ -139,7 +137,7 @@ impl LastSeenTracker {
 
             let (overdue_member, boot) = process;
             let ago_ms = encode_millis(now - seen.at);
-            announced.push(Absence {
+            announced.push(LastSeen {
                 member: overdue_member.get(),
                 boot,
                 connection: seen.connection,
@@ -173,7 +171,7 @@ mod tests {
 
         for (member, claim) in (1..).zip(claims) {
             let claim =
-                claim.map(|ago_ms| Absence { member: SILENT.0.get(), boot: SILENT.1, ago_ms, connection });
+                claim.map(|ago_ms| LastSeen { member: SILENT.0.get(), boot: SILENT.1, ago_ms, connection });
             tracker.record_claims(MemberId::new(member), claim.as_slice(), now, now);
         }
 
@@ -197,7 +195,7 @@ mod tests {
         tracker.record_claims(MemberId::new(2), &[], now, now);
         tracker.record_claims(
             MemberId::new(4),
-            &[Absence { member: 5, boot: 77, ago_ms: 900, connection: 7 }],
+            &[LastSeen { member: 5, boot: 77, ago_ms: 900, connection: 7 }],
             now,
             now,
         );
@@ -216,29 +214,25 @@ mod tests {
         let (mut tracker, elected_at) = elected(&[None; 5], 7);
         let now = elected_at + Duration::from_secs(5);
         assert!((1..=4).all(|member| tracker.announce(MemberId::new(member), now, now).len() == 1));
-        assert_eq!(
-            tracker.present_until(&((MemberId::new(5), 78)..=(MemberId::new(5), 78)), now),
-            Some(now),
-            "a new process"
-        );
+        assert_eq!(tracker.present_until((MemberId::new(5), 78), now), Some(now), "a new process");
 
-        tracker.record_report(SILENT..=SILENT, now);
+        tracker.record_report(SILENT, now);
         assert_eq!(tracker.announce(MemberId::new(2), now, now), []);
-        assert_eq!(tracker.present_until(&(SILENT..=SILENT), now), Some(elected_at), "a lost answer");
+        assert_eq!(tracker.present_until(SILENT, now), Some(elected_at), "a lost answer");
 
         tracker.record_claims(MemberId::new(2), &[], now, now);
-        assert_eq!(tracker.present_until(&(SILENT..=SILENT), now), Some(now));
+        assert_eq!(tracker.present_until(SILENT, now), Some(now));
     }
 
     #[test]
     fn late_report_does_not_make_its_claims_younger() {
         let (mut tracker, elected_at) = elected(&[None], 7);
         let [taken_at, now] = [1, 5].map(|seconds| elected_at + Duration::from_secs(seconds));
-        tracker.record_report(SILENT..=SILENT, now);
-        assert_eq!(tracker.present_until(&(SILENT..=SILENT), now), None, "no quorum has reported");
+        tracker.record_report(SILENT, now);
+        assert_eq!(tracker.present_until(SILENT, now), None, "no quorum has reported");
 
-        let claim = Absence { member: 5, boot: 77, ago_ms: 1_000, connection: 7 };
+        let claim = LastSeen { member: 5, boot: 77, ago_ms: 1_000, connection: 7 };
         (2..=3).for_each(|member| tracker.record_claims(MemberId::new(member), &[claim], taken_at, now));
-        assert_eq!(tracker.present_until(&(SILENT..=SILENT), now), Some(elected_at));
+        assert_eq!(tracker.present_until(SILENT, now), Some(elected_at));
     }
 }

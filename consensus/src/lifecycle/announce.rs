@@ -11,7 +11,6 @@ use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
 use proto::peer::Announcement;
 use tokio::time::{sleep, timeout};
-use tonic::Code;
 
 use crate::Status;
 use crate::node::RaftNode;
@@ -64,7 +63,7 @@ impl Announcer {
         }
     }
 
-    /// Returns whether the peer has received the lines, or runs a build that ignores them.
+    /// Returns whether the peer has received the lines.
     async fn send(&self, to: MemberId, term: Option<u64>) -> bool {
         let RaftNode { id, addresses, announcements, .. } = &*self.node;
         let announcement = Announcement {
@@ -80,6 +79,6 @@ impl Announcer {
 
         let Some(mut peer) = self.peers.recovery_client(to) else { return false };
         let reply = timeout(PEER_REPLY_TIMEOUT, peer.announce(announcement)).await;
-        reply.is_ok_and(|reply| reply.err().is_none_or(|status| status.code() == Code::Unimplemented))
+        reply.is_ok_and(|reply| reply.is_ok())
     }
 }

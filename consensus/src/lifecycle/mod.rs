@@ -327,6 +327,7 @@ fn status_reporter(
         oldest_proposal_age: Box::new(move || pending.oldest_age()),
         election: node.election.clone(),
         log: log.clone(),
+        feature_levels: peers.feature_levels().clone(),
         addresses: node.addresses.clone(),
         readiness: readiness.subscribe(),
         differences: peers.divergence_check().differences.clone(),

@@ -72,13 +72,15 @@ impl HashedLogId {
     }
 
     /// Encodes this id for a peer.
-    pub(crate) fn encode(self) -> peer::Landmark {
+    pub(crate) fn encode(self) -> peer::HashedLogId {
         let at = Some(convert::encode_log_id(&self.at));
-        peer::Landmark { at, fingerprint: self.fingerprint.0, leadership: self.leadership.0 }
+        peer::HashedLogId { at, fingerprint: self.fingerprint.0, leadership: self.leadership.0 }
     }
 
     /// Decodes the id that a peer has sent. `None` if it names no entry.
-    pub(crate) fn decode(peer::Landmark { at, fingerprint, leadership }: peer::Landmark) -> Option<Self> {
+    pub(crate) fn decode(
+        peer::HashedLogId { at, fingerprint, leadership }: peer::HashedLogId,
+    ) -> Option<Self> {
         Some(Self {
             at: convert::decode_log_id(at?),
             fingerprint: Fingerprint(fingerprint),

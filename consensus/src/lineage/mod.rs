@@ -14,7 +14,7 @@
 //! * [`applied`] travels with the state, on disk and in snapshots. It remembers where the latest
 //!   terms began, which is the evidence for entries that are purged.
 //! * A [`HashedLogId`] is a log id with this evidence. [`Lineage`] creates and checks them. Members
-//!   send them to each other as the protobuf message `Landmark`.
+//!   send them to each other as the protobuf message `HashedLogId`.
 //!
 //! # A member returns with a diverged log
 //!

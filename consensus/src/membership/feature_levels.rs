@@ -1,8 +1,12 @@
-//! Tracks which feature levels this member and its peers support.
+//! Tracks which feature levels this member and its peers support, and refuses builds that are too
+//! old.
 //!
 //! The *feature level* is a replicated number that selects the rules of apply, like etcd's cluster
-//! version. Each peer request carries the sender's levels. So the leader knows when all members
-//! support the next level, and a member refuses callers whose build is too old for the ensemble.
+//! version. Each peer request carries the sender's levels and its version. So the leader knows when
+//! all members support the next level.
+//!
+//! A member works only with the previous release and with later ones. [`FeatureLevels::record`]
+//! enforces that, so no other code needs a fallback for anything older.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,6 +20,10 @@ use tracing::info;
 
 use crate::config::FeatureLevelConfig;
 use crate::replica::ApplyHook;
+
+/// The previous release: its commit, and the commit time by which versions are ordered.
+const PREVIOUS_RELEASE: &str = "0fde538a";
+const PREVIOUS_RELEASE_TIME: u64 = 20270105095124;
 
 /// The levels of this member and those that its peers have reported. Clones share them.
 #[derive(Clone, Debug)]
@@ -39,8 +47,19 @@ pub(crate) struct ReportedLevels {
     pub(crate) supported: u32,
     /// The newest level that its configuration allows the leader to choose.
     pub(crate) allowed: u32,
-    /// The version of its build; empty if the build predates feature levels.
+    /// The version of its build, such as `0.1.0` or `0.1.0-dev.20270130120000.g1a2b3c4d`.
     pub(crate) release: String,
+}
+
+impl ReportedLevels {
+    /// Whether the build is older than the previous release. A build whose commit is unknown has
+    /// the time 0, and is judged by its levels alone.
+    fn predates_previous_release(&self) -> bool {
+        let time =
+            self.release.split_once("-dev.").and_then(|(_, rest)| rest.split('.').next()?.parse().ok());
+        self.supported < FeatureLevel::OLDEST_SERVED.number()
+            || time.is_some_and(|time| (1..PREVIOUS_RELEASE_TIME).contains(&time))
+    }
 }
 
 /// The last report of a peer.
@@ -62,9 +81,9 @@ impl FeatureLevels {
         self.0.applied.load(Ordering::Relaxed)
     }
 
-    /// Whether builds that predate feature levels can no longer take part.
-    pub(crate) fn excludes_first_preview(&self) -> bool {
-        self.applied() > FeatureLevel::FIRST.number()
+    /// Whether the replicated state has reached a level at which clients are served.
+    pub(crate) fn is_served(&self) -> bool {
+        self.applied() >= FeatureLevel::OLDEST_SERVED.number()
     }
 
     /// The newest level that this member supports.
@@ -87,7 +106,12 @@ impl FeatureLevels {
     pub(crate) fn record(&self, peer: MemberId, levels: ReportedLevels) -> Result<(), String> {
         let applied = self.applied();
         let newest = self.newest().number();
-        let result = if levels.supported < applied {
+        let result = if levels.predates_previous_release() {
+            Err(format!(
+                "member {peer} runs a version older than {PREVIOUS_RELEASE}: upgrade all members to \
+                 {PREVIOUS_RELEASE} first, or stop all of them and upgrade them together"
+            ))
+        } else if levels.supported < applied {
             Err(format!(
                 "this ensemble requires feature level {applied}, but member {peer} supports level {}: \
                  start a newer version there",
@@ -122,9 +146,10 @@ impl FeatureLevels {
 impl ApplyHook for FeatureLevels {
     fn applied(&self, machine: &Machine, _command: &Command, applied: &Applied) {
         if applied.outcome == Outcome::FeatureLevelRaised {
-            // A new ensemble passes through all levels at once.
+            // One entry can pass through several levels. Only those that it may end at are logged.
             let level = machine.feature_level();
-            if level.next().is_none() || !machine.is_unwritten() {
+            let is_upgrade = !machine.is_unwritten() && level >= FeatureLevel::OLDEST_SERVED;
+            if level.next().is_none() || is_upgrade {
                 info!(%level, "feature level raised; versions without this level can no longer join");
             }
             self.replaced(machine);
@@ -149,12 +174,34 @@ mod tests {
         };
         let newest = FeatureLevel::NEWEST.number();
 
-        assert_eq!(report(0, 0), Ok(()));
         assert_eq!(report(newest, newest + 1), Ok(()), "the peer has applied a raise earlier");
         assert!(report(newest + 1, newest + 1).is_err(), "this build is too old");
 
-        levels.0.applied.store(1, Ordering::Relaxed);
-        assert_eq!(report(0, 1), Ok(()), "the peer will apply the raise later");
-        assert!(report(0, 0).is_err(), "the build of the peer is too old");
+        assert_eq!(report(0, newest - 1), Ok(()));
+        levels.0.applied.store(newest, Ordering::Relaxed);
+        assert_eq!(report(0, newest), Ok(()), "the peer will apply the raise later");
+        assert!(report(0, newest - 1).is_err(), "the build of the peer is too old");
+    }
+
+    #[test]
+    fn builds_before_the_previous_release_are_refused_with_the_way_to_upgrade() {
+        let levels = FeatureLevels::new(FeatureLevelConfig::default(), &Machine::new());
+        for (supported, release, is_refused) in [
+            (0, "", true),
+            (1, "0.1.0", true),
+            (2, "0.1.0-dev.0.unknown", true),
+            (3, "0.1.0-dev.20270101115430.g162448b9", true),
+            (3, "0.1.0-dev.20270104122355.g941aa47d.dirty", true),
+            (3, "0.1.0-dev.20270105095124.g0fde538a", false),
+            (3, "0.1.0-dev.0.unknown", false),
+            (4, "0.1.0", false),
+            (5, "0.2.0-dev.20280101000000.g1a2b3c4d", false),
+        ] {
+            let report =
+                ReportedLevels { supported, release: release.to_owned(), ..ReportedLevels::default() };
+            let refusal = levels.record(MemberId::new(2), report).err();
+            let names_the_way = refusal.map(|text| text.contains("upgrade all members to 0fde538a first"));
+            assert_eq!(names_the_way, is_refused.then_some(true), "{release}");
+        }
     }
 }

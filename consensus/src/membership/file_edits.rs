@@ -152,7 +152,7 @@ mod tests {
         file(hosts).0.into_iter().map(|(id, line)| (id, line.to_string())).collect()
     }
 
-    /// Member 1 has run with the file `last`, or with an older build.
+    /// Member 1 has run with the file `last`, or has no record of its file.
     fn start(last: Option<&str>, now: &str, logged: &str) -> FileEdits {
         let last =
             last.map(|last| FileEdits::at_start(MemberId::new(1), file(last), None, &LoggedNodes::new()));

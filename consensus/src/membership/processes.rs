@@ -30,7 +30,7 @@ const UNCONFIRMED_MAX: usize = 8;
 /// A running member pings every other member at least this often, to measure the round trip.
 pub(crate) const CALL_INTERVAL_MAX: Duration = Duration::from_secs(8);
 
-/// The random id of one run of a member. Older builds have none.
+/// The random id of one run of a member.
 pub(crate) type ProcessId = NonZeroU64;
 
 /// The processes of this member and its peers. Clones share them.

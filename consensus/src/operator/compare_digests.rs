@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use proto::limits::DIGEST_TIMEOUT;
-use proto::peer::{ComparisonReport, DigestRequest, MarkRequest};
+use proto::peer::{ComparisonReport, DigestRequest, MarkerRequest};
 use proto::{MemberId, Zxid};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Code;
@@ -114,8 +114,7 @@ impl DigestComparison {
         Ok(digests)
     }
 
-    /// Records the result in the Raft log. If the leader runs an older build, only this member
-    /// knows the result.
+    /// Records the result in the Raft log.
     async fn report(&self, members: &BTreeSet<MemberId>) {
         let differing = Vec::from_iter(members.iter().copied());
         let Leadership { leader, is_self, .. } = *self.node.leadership.borrow();
@@ -135,12 +134,12 @@ impl DigestComparison {
         if is_self {
             let appended = leader::append_digest_marker(&self.node.raft, id).await;
             let index = appended.map_err(LeaderRequestError::NotAppended)?;
-            return Ok(Marker { id, index: Some(index) });
+            return Ok(Marker { id, index });
         }
 
         let leader = leader.ok_or(LeaderRequestError::NoLeader)?;
         let mut peer = self.peers.ensemble_client(leader).ok_or(LeaderRequestError::NoAddress)?;
-        let reply = timeout(DIGEST_TIMEOUT, peer.mark(MarkRequest { mark: id.get() })).await;
+        let reply = timeout(DIGEST_TIMEOUT, peer.mark(MarkerRequest { marker: id.get() })).await;
         let reply = reply.map_err(|_| LeaderRequestError::Timeout)?;
         let reply = reply.map_err(|status| LeaderRequestError::Refused(status.message().to_owned()))?;
         Ok(Marker { id, index: reply.into_inner().index })
@@ -148,7 +147,7 @@ impl DigestComparison {
 
     async fn request_digest(&self, member: MemberId, marker: Marker) -> DigestResult {
         let mut peer = self.peers.ensemble_client(member).ok_or("no usable address")?;
-        let request = DigestRequest { mark: marker.id.get(), index: marker.index };
+        let request = DigestRequest { marker: marker.id.get(), index: marker.index };
         let reply = timeout(DIGEST_TIMEOUT, peer.digest(request)).await;
         let reply = reply.map_err(|_| "timed out".to_owned())?;
         let reply = reply.map_err(|status| match status.code() {

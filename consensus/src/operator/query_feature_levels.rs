@@ -3,6 +3,7 @@
 use proto::limits::FEATURE_LEVEL_RAISE_TIMEOUT;
 use proto::peer::{FeatureLevelsReply, FeatureLevelsRequest};
 use tokio::time::timeout;
+use tonic::Response;
 
 use crate::LeaderRequestError;
 use crate::election::leadership::Leadership;
@@ -44,13 +45,8 @@ impl FeatureLevelQuery {
         // its reply, which says why a raise has failed, arrives before this timeout.
         let answer = timeout(2 * FEATURE_LEVEL_RAISE_TIMEOUT, answer).await;
         let answer = answer.map_err(|_| LeaderRequestError::Timeout)?;
-
-        match answer {
-            Ok(reply) => Ok(reply.into_inner()),
-            Err(status) if status.code() == tonic::Code::Unimplemented => {
-                Err(LeaderRequestError::NoFeatureLevels(leader))
-            }
-            Err(status) => Err(LeaderRequestError::Refused(status.message().to_owned())),
-        }
+        answer
+            .map(Response::into_inner)
+            .map_err(|status| LeaderRequestError::Refused(status.message().to_owned()))
     }
 }

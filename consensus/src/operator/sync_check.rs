@@ -12,13 +12,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use proto::MemberId;
-use proto::peer::{StandingReply, StandingRequest};
+use proto::peer::{FitnessReply, FitnessRequest};
 use tokio::time::timeout;
 use tonic::Code;
 
 use crate::forward::read_index::ask_leader;
 use crate::node::RaftNode;
 use crate::peer::{Peers, decode_overdue};
+use crate::status::OLD_LEVEL;
 use crate::{NotReadyReason, Status, Work};
 
 /// Longest wait for the leader, and then for the peers.
@@ -73,6 +74,9 @@ pub enum NotInSync {
          pass between the members"
     )]
     StuckProposal,
+    /// The ensemble has a feature level at which this member serves no clients.
+    #[error("{OLD_LEVEL}")]
+    OldLevel,
     /// This member lacks committed entries.
     #[error("this member is catching up")]
     Behind,
@@ -191,6 +195,9 @@ impl SyncCheck {
         if !status.vote_recovered {
             return Err(NotInSync::NoVote);
         }
+        if status.has_old_level {
+            return Err(NotInSync::OldLevel);
+        }
         if !status.recovered {
             return Err(NotInSync::Behind);
         }
@@ -212,14 +219,13 @@ impl SyncCheck {
 
     /// Asks another member whether it is fit. A silent member passes, unless it `must_answer`.
     pub(crate) async fn check_peer(&self, peer: MemberId, must_answer: bool) -> Result<(), NotInSync> {
-        let call = async { Some(self.peers.ensemble_client(peer)?.standing(StandingRequest {}).await) };
+        let call = async { Some(self.peers.ensemble_client(peer)?.standing(FitnessRequest {}).await) };
         let reply = timeout(ANSWER_WAIT_MAX, call).await.unwrap_or(None);
 
         let fit = Fitness::default();
         let fitness = match reply {
             Some(Ok(reply)) => {
-                let StandingReply { overdue, recovering, other_history: diverged_peers, .. } =
-                    reply.into_inner();
+                let FitnessReply { overdue, recovering, diverged_peers, .. } = reply.into_inner();
                 let is_voter = |id: &MemberId| self.node.status.borrow().is_voter(*id);
                 if let Some(other) = diverged_peers.into_iter().map(MemberId::new).find(is_voter) {
                     return Err(NotInSync::Diverged(peer, other));

@@ -3,7 +3,7 @@
 //! A message in a stream costs much less than a separate call, and a follower sees the stream of
 //! heartbeats break when its leader dies. But the stream is only a shortcut. It opens after the
 //! peer has answered a unary call, and ends on any error. So it is the unary calls that handle
-//! rejections, wrong addresses, changed identities and older builds.
+//! rejections, wrong addresses and changed identities.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

@@ -15,7 +15,7 @@ use proto::limits::{PEER_MESSAGE_BYTES_MAX, PEER_REPLY_TIMEOUT};
 use proto::peer::ensemble_client::EnsembleClient;
 use proto::peer::raft_client::RaftClient;
 use proto::peer::recollection_client::RecollectionClient;
-use proto::peer::{AppendRequest, ReadIndexRequest, RecallReply, RecallRequest};
+use proto::peer::{AppendRequest, LogStateReply, LogStateRequest, ReadIndexRequest};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -275,11 +275,11 @@ impl Peers {
 
     /// The log state of a member that answers at this `host:port`, unless it belongs to another
     /// ensemble.
-    pub(crate) async fn log_state_at(&self, peer: MemberId, address: &str) -> Option<RecallReply> {
+    pub(crate) async fn log_state_at(&self, peer: MemberId, address: &str) -> Option<LogStateReply> {
         let mut client =
             RecollectionClient::new(self.identify(peer, self.shared.network.connect(peer, address)?));
         let call =
-            client.recall(RecallRequest { is_intact: true, is_probe: true, ..RecallRequest::default() });
+            client.recall(LogStateRequest { is_intact: true, is_probe: true, ..LogStateRequest::default() });
         Some(timeout(PEER_REPLY_TIMEOUT, call).await.ok()?.ok()?.into_inner())
     }
 

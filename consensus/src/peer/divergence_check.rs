@@ -2,7 +2,7 @@
 //!
 //! Two logs have *diverged* if they contradict each other in committed entries, which can happen
 //! after a disk was restored from a copy ([`lineage`](crate::lineage)). To detect that, requests
-//! and replies carry [`HashedLogId`]s (the protobuf message `Landmark`): log ids with a hash that
+//! and replies carry [`HashedLogId`]s: log ids with a hash that
 //! identifies the entry. The receiver compares such an id with its own log, in one of two ways:
 //!
 //! * Its log *excludes* the entry if the two contradict each other, for example because it has
@@ -55,8 +55,8 @@ impl DivergenceCheck {
         let hashed_log_id = |position| self.lineage.hashed_log_id(convert::decode_log_id(position));
         let committed = request.committed.map(hashed_log_id).or_else(|| self.lineage.committed());
         peer::AppendRequest {
-            previous_landmark: request.previous.map(hashed_log_id).map(HashedLogId::encode),
-            committed_landmark: committed.map(HashedLogId::encode),
+            hashed_previous: request.previous.map(hashed_log_id).map(HashedLogId::encode),
+            hashed_committed: committed.map(HashedLogId::encode),
             ..request
         }
     }
@@ -97,7 +97,7 @@ impl DivergenceCheck {
     fn check_committed(
         &self,
         peer: MemberId,
-        committed: Option<peer::Landmark>,
+        committed: Option<peer::HashedLogId>,
         must_have: impl FnOnce(LogId) -> bool,
     ) -> Result<(), Status> {
         let Some(hashed_log_id) = committed.and_then(HashedLogId::decode) else { return Ok(()) };
@@ -122,7 +122,7 @@ impl DivergenceCheck {
 impl DivergenceCheck {
     /// The id of the last committed entry, for a reply. It must be taken before the term or the log
     /// is compared.
-    pub(crate) fn committed(&self) -> Option<peer::Landmark> {
+    pub(crate) fn committed(&self) -> Option<peer::HashedLogId> {
         self.lineage.committed().map(HashedLogId::encode)
     }
 
@@ -131,13 +131,9 @@ impl DivergenceCheck {
         &self,
         request: peer::AppendRequest,
     ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
-        let previous = request.previous_landmark.and_then(HashedLogId::decode);
-        let committed = request.committed_landmark.and_then(HashedLogId::decode);
+        let previous = request.hashed_previous.and_then(HashedLogId::decode);
+        let committed = request.hashed_committed.and_then(HashedLogId::decode);
         let request = message::decode_append(request)?;
-
-        // An older build sends no hashes, so only terms and indexes can be compared.
-        let previous = previous.or(request.prev_log_id.map(HashedLogId::bare));
-        let committed = committed.or(request.leader_commit.map(HashedLogId::bare));
 
         if let Some(own) = self.lineage.committed() {
             self.announced.forget_before(own.at);

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use proto::limits::PEER_KEEP_ALIVE_TIMEOUT;
-use proto::peer::StandingRequest;
+use proto::peer::FitnessRequest;
 use proto::peer::ensemble_client::EnsembleClient;
 use tokio::time::{sleep, timeout};
 
@@ -29,7 +29,7 @@ impl StreamKeepAlive {
             sleep(CALL_INTERVAL).await;
 
             // A rejection is an answer. If the connection breaks, the stream ends by itself.
-            if timeout(PEER_KEEP_ALIVE_TIMEOUT, self.0.standing(StandingRequest {})).await.is_err() {
+            if timeout(PEER_KEEP_ALIVE_TIMEOUT, self.0.standing(FitnessRequest {})).await.is_err() {
                 return;
             }
         }

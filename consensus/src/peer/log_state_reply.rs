@@ -9,7 +9,7 @@ use proto::MemberId;
 use std::collections::BTreeSet;
 
 use proto::ClusterId;
-use proto::peer::{LastCommitReply, LastCommitRequest, RecallReply};
+use proto::peer::{LastCommitReply, LastCommitRequest, LogStateReply};
 
 use super::Peers;
 use super::identity::MemberIdentity;
@@ -17,7 +17,6 @@ use crate::apply::Raft;
 use crate::lineage::HashedLogId;
 use crate::log::LogStore;
 use crate::raft::convert;
-use crate::recovery::had_leader;
 
 /// Answers a log state query. Returns `None` if Raft has stopped.
 pub(crate) async fn describe(
@@ -25,18 +24,16 @@ pub(crate) async fn describe(
     log: &LogStore,
     peers: &Peers,
     configured_voters: &BTreeSet<MemberId>,
-) -> Option<RecallReply> {
-    let MemberIdentity { member, cluster_id, feature_levels, incarnations, .. } = &**peers.identity();
+) -> Option<LogStateReply> {
+    let MemberIdentity { member, cluster_id, incarnations, .. } = &**peers.identity();
     let recovery = &peers.election().voter_recovery;
 
     // The caller may have claimed a new incarnation, which locks its old machine out. These claims
     // are read first, so that term and log include everything that the old machine has taken part
     // in. The caller asks again until its claim is durable here.
     let durable = incarnations.durable();
-    let state = raft.with_raft_state(|state| {
-        (*state.vote_ref(), state.cluster_committed().copied(), state.membership_state.effective().clone())
-    });
-    let (vote, committed, membership) = state.await.ok()?;
+    let state = raft.with_raft_state(|state| (*state.vote_ref(), state.membership_state.effective().clone()));
+    let (vote, membership) = state.await.ok()?;
 
     // A restore or an import leaves a log without entries, at a membership, with a vote for itself.
     let is_origin = log.last().is_some_and(|last| *membership.log_id() == Some(last))
@@ -44,19 +41,17 @@ pub(crate) async fn describe(
         && !vote.committed
         && vote.leader_id.voted_for == *member;
 
-    Some(RecallReply {
+    Some(LogStateReply {
         term: vote.leader_id.term,
         is_origin,
         // The end of the log, because it holds everything that this member may have sent to others.
         last: log.last().as_ref().map(convert::encode_log_id),
-        begun: had_leader(committed) || recovery.may_have_lost_votes(),
         lost_entries: log.may_have_lost_votes(),
-        new: recovery.is_recovering(),
+        is_new: recovery.is_recovering(),
         new_log: recovery.new_log(log).into(),
         membership: Some(convert::encode_stored_membership(&membership)),
         incarnations: durable.iter().map(|(member, newest)| (member.get(), newest.0)).collect(),
-        // The first preview build neither sends nor checks incarnations.
-        requires_incarnation: feature_levels.excludes_first_preview() || !durable.is_empty(),
+        requires_incarnation: true,
         cluster: cluster_id.get().map_or(0, ClusterId::get),
         file_voters: configured_voters.iter().map(|id| id.get()).collect(),
     })

@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use proto::MemberId;
-use proto::peer::RecallReply;
+use proto::peer::LogStateReply;
 use tracing::info;
 
 use crate::membership::incarnations::Incarnation;
@@ -22,11 +22,11 @@ async fn probe(peers: &Peers, peer: MemberId, old: String, new: String) {
     let Some(answer) = peers.log_state_at(peer, &new).await else { return };
 
     // A machine with an empty disk cannot vote, so it does not displace one that can.
-    let can_vote = |answer: RecallReply| {
+    let can_vote = |answer: LogStateReply| {
         let incarnation = Incarnation(answer.incarnations.get(&peer.get()).copied().unwrap_or_default());
-        !answer.new && incarnation >= peers.identity().incarnations.of(peer)
+        !answer.is_new && incarnation >= peers.identity().incarnations.of(peer)
     };
-    if !answer.new || !peers.log_state_at(peer, &old).await.is_some_and(can_vote) {
+    if !answer.is_new || !peers.log_state_at(peer, &old).await.is_some_and(can_vote) {
         info!(%peer, old, new, "peer answers at its new address");
         peers.addresses().confirm(peer, &new);
     }

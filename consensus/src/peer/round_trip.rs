@@ -11,7 +11,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
-use proto::peer::StandingRequest;
+use proto::peer::FitnessRequest;
 use tokio::time::{Instant, timeout};
 
 use crate::membership::processes::ProcessId;
@@ -54,7 +54,7 @@ pub(crate) async fn measure(peers: Peers) {
 async fn ask_for_process(peers: &Peers, member: MemberId) -> Option<()> {
     let mut peer = peers.ensemble_client(member)?;
     let asked_at = Instant::now();
-    let reply = timeout(PEER_REPLY_TIMEOUT, peer.standing(StandingRequest {})).await.ok()?.ok()?;
+    let reply = timeout(PEER_REPLY_TIMEOUT, peer.standing(FitnessRequest {})).await.ok()?.ok()?;
     peers.identity().processes.record_answer(member, ProcessId::new(reply.get_ref().process), asked_at);
     Some(())
 }

@@ -181,7 +181,7 @@ impl PeerConnection for Channel {
 
 #[cfg(test)]
 mod tests {
-    use proto::peer::StandingRequest;
+    use proto::peer::FitnessRequest;
     use proto::peer::ensemble_client::EnsembleClient;
     use tokio::net::TcpSocket;
 
@@ -205,7 +205,7 @@ mod tests {
 
         let channel = TcpTransport::new(None).connect(MemberId::new(2), &address.to_string()).unwrap();
         let call =
-            tokio::spawn(async move { EnsembleClient::new(channel).standing(StandingRequest {}).await });
+            tokio::spawn(async move { EnsembleClient::new(channel).standing(FitnessRequest {}).await });
         sleep(BUSY_TIME).await;
         assert!(!call.is_finished(), "the call failed before the request was repeated");
 

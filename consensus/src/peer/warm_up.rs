@@ -6,7 +6,7 @@
 
 use futures_util::future::join_all;
 use proto::limits::PEER_REPLY_TIMEOUT;
-use proto::peer::StandingRequest;
+use proto::peer::FitnessRequest;
 use proto::peer::ensemble_client::EnsembleClient;
 use tokio::time::timeout;
 
@@ -36,5 +36,5 @@ pub(crate) async fn run(peers: Peers) {
 
 /// Any call opens a connection, and this one changes nothing.
 async fn open(mut client: EnsembleClient<IdentifiedChannel>) {
-    drop(timeout(PEER_REPLY_TIMEOUT, client.standing(StandingRequest {})).await);
+    drop(timeout(PEER_REPLY_TIMEOUT, client.standing(FitnessRequest {})).await);
 }

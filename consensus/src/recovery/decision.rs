@@ -365,7 +365,7 @@ fn recover(situation: &Situation, newest: &Disk) -> Decision {
 
     // Claim an incarnation that is higher than any that the peers know for this member.
     let highest = situation.peers().map(|(_, disk)| disk.incarnation(id)).max().unwrap_or_default();
-    let is_required = situation.peers().any(|(_, disk)| disk.requires_incarnation && disk.has_data());
+    let is_required = situation.peers().any(|(_, disk)| disk.has_data());
 
     let must_claim = highest > own || (is_required && own == Incarnation::FIRST);
     // Without this wait, a machine with a wrong `myid` would lock out a healthy member.

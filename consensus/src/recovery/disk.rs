@@ -12,7 +12,7 @@ use crate::recovery::PeerLogState;
 /// What a member says about its disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
-    /// Its ensemble. Older builds reveal it only to a member of another ensemble.
+    /// Its ensemble, once it knows the cluster id.
     pub(crate) cluster: Option<ClusterId>,
     /// Its term, the end of its log, and whether that log is new.
     pub(crate) log: PeerLogState,
@@ -20,13 +20,10 @@ pub(crate) struct Disk {
     pub(crate) members_at: Option<LogId>,
     /// The voters and observers in that entry.
     pub(crate) members: BTreeSet<MemberId>,
-    /// The sets of voters in its log, or in its file while the log is empty. There is none if an
-    /// older build does not report them.
+    /// The sets of voters in its log, or in its file while the log is empty.
     pub(crate) voters: Vec<BTreeSet<MemberId>>,
     /// The newest incarnation that it knows of each member: the number that orders a member's logs.
     pub(crate) incarnations: IncarnationTable,
-    /// Whether a new log of its ensemble must claim an incarnation.
-    pub(crate) requires_incarnation: bool,
 }
 
 impl Disk {

@@ -44,4 +44,4 @@ pub(crate) use assessment::{PeerLogState, RecoveryAssessment, assess};
 pub(crate) use disk::Disk;
 pub use readiness::NotReadyReason;
 pub(crate) use readiness::Readiness;
-pub(crate) use voter_recovery::{VoterRecovery, had_leader};
+pub(crate) use voter_recovery::VoterRecovery;

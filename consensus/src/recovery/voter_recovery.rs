@@ -96,11 +96,6 @@ impl VoterRecovery {
         self.restrictions.lock().is_recovering
     }
 
-    /// Whether this member was part of an ensemble and has lost its data.
-    pub(crate) fn may_have_lost_votes(&self) -> bool {
-        self.may_have_lost_votes
-    }
-
     /// What this member's log may lack, if it is new: nothing (`Cleared`), only writes that other
     /// members have answered, because its state has survived (`BesideState`), or any entry
     /// (`Lost`).
@@ -249,11 +244,6 @@ impl VoterRecovery {
             }
         }
     }
-}
-
-/// Whether an ensemble with this commit index has ever had a leader.
-pub(crate) fn had_leader(committed: Option<LogId>) -> bool {
-    !is_bootstrap_log(committed)
 }
 
 /// Whether this member has applied everything that was committed when the leader was elected. A

@@ -96,7 +96,9 @@ impl ApplyListener for ApplyRecorder {
         }
 
         match outcome {
-            Outcome::FeatureLevelRaised => self.checker.record(LEVELS_RAISED, &[self.member]),
+            Outcome::FeatureLevelRaised if machine.feature_level() == machine::FeatureLevel::NEWEST => {
+                self.checker.record(LEVELS_RAISED, &[self.member]);
+            }
             Outcome::Opened { connection, .. }
             | Outcome::Attached { connection, .. }
             | Outcome::AttachRejected { connection, .. } => {

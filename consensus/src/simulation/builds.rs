@@ -1,6 +1,6 @@
 //! Simulates rolling upgrades by choosing the build that a member runs each time it starts.
 //!
-//! A member runs either the current build or one that predates feature levels.
+//! A member runs either the current build, or the previous one, which lacks the newest feature level.
 
 use std::time::Duration;
 
@@ -12,8 +12,11 @@ use crate::FeatureLevelConfig;
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::rng::SimRng;
 
-/// Name of the event that a member has applied a raise of the feature level.
+/// Name of the event that a member has applied a raise beyond the previous build.
 pub(super) const LEVELS_RAISED: &str = "feature levels raised";
+
+/// The newest level of the previous build.
+const PREVIOUS: FeatureLevel = FeatureLevel::OLDEST_SERVED;
 
 /// The build of a simulated member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,23 +30,23 @@ pub(super) struct MemberBuild {
 
 impl Default for MemberBuild {
     fn default() -> Self {
-        Self { newest: FeatureLevel::FIRST, is_downgrade: false }
+        Self { newest: PREVIOUS, is_downgrade: false }
     }
 }
 
-/// Decides when members run the older build. By default they never do and the feature level is
+/// Decides when members run the previous build. By default they never do and the feature level is
 /// never raised, so a scenario knows every entry in the log.
 #[derive(Debug, Default)]
 pub(super) struct BuildSchedule(Mutex<BuildMix>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct BuildMix {
-    /// How many of a thousand starts use the older build.
-    older_per_thousand: u64,
+    /// How many of a thousand starts use the previous build.
+    previous_per_thousand: u64,
     /// Whether voters use it too, and not only observers.
     among_voters: bool,
     /// The simulated time in milliseconds after which all starts use the current build.
-    older_until: u64,
+    previous_until: u64,
     raise_after: Duration,
     may_raise: bool,
 }
@@ -52,9 +55,9 @@ impl BuildSchedule {
     /// Draws the schedule of one seed.
     pub(super) fn draw(&self, rng: &SimRng) {
         *self.0.lock() = BuildMix {
-            older_per_thousand: rng.choose(&[0, 100, 400, 1_000]),
+            previous_per_thousand: rng.choose(&[0, 100, 400, 1_000]),
             among_voters: rng.chance(600),
-            older_until: rng.in_range(1..6_000),
+            previous_until: rng.in_range(1..6_000),
             raise_after: Duration::from_millis(rng.choose(&[0, 700, 3_000])),
             may_raise: true,
         };
@@ -65,10 +68,10 @@ impl BuildSchedule {
         *self.0.lock() = BuildMix { may_raise: true, ..BuildMix::default() };
     }
 
-    /// Makes each member use the older build for its first start only.
-    pub(super) fn begin_with_older(&self) {
+    /// Makes each member use the previous build for its first start only.
+    pub(super) fn begin_with_previous(&self) {
         let mut mix = self.0.lock();
-        *mix = BuildMix { older_per_thousand: 1_000, among_voters: true, older_until: 1, ..*mix };
+        *mix = BuildMix { previous_per_thousand: 1_000, among_voters: true, previous_until: 1, ..*mix };
     }
 
     /// Sets how long all members must have supported a feature level before it is raised. `None`
@@ -83,18 +86,15 @@ impl BuildSchedule {
     /// always the current build.
     pub(super) fn next_build(&self, cluster: &SimCluster, member: u64, last: MemberBuild) -> MemberBuild {
         let mix = *self.0.lock();
-        let is_older = mix.older_per_thousand > 0
+        let is_previous = mix.previous_per_thousand > 0
             && (mix.among_voters || member > cluster.voters)
-            && cluster.checker.now() < mix.older_until
-            && cluster.rng.chance(mix.older_per_thousand)
+            && cluster.checker.now() < mix.previous_until
+            && cluster.rng.chance(mix.previous_per_thousand)
             && !last.is_downgrade
             && !cluster.is_level_raised();
 
-        if is_older {
-            return MemberBuild {
-                newest: FeatureLevel::FIRST,
-                is_downgrade: last.newest > FeatureLevel::FIRST,
-            };
+        if is_previous {
+            return MemberBuild { newest: PREVIOUS, is_downgrade: last.newest > PREVIOUS };
         }
 
         MemberBuild { newest: FeatureLevel::NEWEST, is_downgrade: false }
@@ -103,10 +103,11 @@ impl BuildSchedule {
     /// The configuration of a member with this build.
     pub(super) fn config(&self, build: MemberBuild, bug: Option<Bug>) -> FeatureLevelConfig {
         let BuildMix { raise_after, may_raise, .. } = *self.0.lock();
-        let allowed = if may_raise { build.newest } else { FeatureLevel::FIRST };
+        let allowed =
+            if may_raise && bug != Some(Bug::OldDeletionsDropped) { build.newest } else { PREVIOUS };
         FeatureLevelConfig {
             newest: build.newest,
-            allowed: if bug == Some(Bug::OldDeletionsDropped) { 3 } else { allowed.number() },
+            allowed: allowed.number(),
             raise_after,
             release: "simulated",
         }
@@ -121,7 +122,7 @@ impl SimCluster {
     /// Whether the others refuse a member until it runs the newer build: it was downgraded just
     /// before the feature level was raised, or has been added since.
     pub(super) fn needs_upgrade(&self, member: u64) -> bool {
-        self.sim_members.lock()[&member].build.newest == FeatureLevel::FIRST && self.is_level_raised()
+        self.sim_members.lock()[&member].build.newest == PREVIOUS && self.is_level_raised()
     }
 
     /// Whether a member stopped because its build is too old. Either it was downgraded just before

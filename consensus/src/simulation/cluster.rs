@@ -73,7 +73,7 @@ pub(crate) struct SimCluster {
     pub(super) workload: Arc<dyn Workload>,
     /// The disks and the process of each machine, by its number.
     pub(super) sim_members: Mutex<BTreeMap<u64, SimMember>>,
-    /// Decides which members start with an older build.
+    /// Decides which members start with the previous build.
     pub(super) builds: BuildSchedule,
     /// The newest zxid that any client has received in an answer.
     acknowledged: Mutex<u64>,

@@ -160,10 +160,10 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     cluster.check_members();
 }
 
-/// Starts all members with the older build, and then upgrades only the voters. Random restarts
+/// Starts all members with the previous build, and then upgrades only the voters. Random restarts
 /// would rarely leave exactly the observers behind.
 fn upgrade_only_voters(cluster: Arc<SimCluster>) {
-    cluster.builds.begin_with_older();
+    cluster.builds.begin_with_previous();
     spawn_unowned(async move {
         sleep(Duration::from_secs(2)).await;
         for voter in 1..=cluster.voters {

@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use machine::{Digest, FeatureLevel, Record};
+use machine::{Digest, Record};
 use prost::Message;
 use proto::limits::SNAPSHOT_CHUNKS_AHEAD_MAX;
 use proto::state;
@@ -32,8 +32,7 @@ use crate::state::{ReadView, decode_record};
 /// The first bytes of every backup.
 pub(crate) const MAGIC: &[u8] = b"corral backup\n";
 
-/// The backup formats that this version reads. It writes format 2 only at feature levels above 0,
-/// which builds from before feature levels cannot restore.
+/// The backup formats that this version reads. It writes the last one. Format 1 has no feature level.
 pub(crate) const FORMATS: RangeInclusive<u32> = 1..=2;
 
 /// Whether to take a backup if no leader can confirm what is committed.
@@ -96,7 +95,7 @@ impl Backup {
         };
 
         let head = BackupHead {
-            format: if globals.feature_level == FeatureLevel::FIRST { 1 } else { 2 },
+            format: *FORMATS.end(),
             at: Some(convert::encode_log_id(at)),
             zxid: globals.last_zxid.get(),
             cluster: globals.cluster.map_or(0, ClusterId::get),

@@ -73,10 +73,9 @@ impl StateBatch {
 
 fn encode(changes: &[(RecordKey, Option<Record>)], batch: &mut WriteBatch) {
     for (key, record) in last_changes(changes) {
-        if let Some(Record::Globals(globals)) = record {
-            // Keep the format number current, because an older build cannot read a state with a
-            // newer feature level or with packed history.
-            batch.put(keys::FORMAT_KEY, keys::disk_format(globals.feature_level).to_be_bytes());
+        if let Some(Record::Globals(_)) = record {
+            // The state may have been opened in an earlier format.
+            batch.put(keys::FORMAT_KEY, keys::FORMAT.to_be_bytes());
         }
 
         if let RecordKey::WatchesOf(session) = key {

@@ -58,7 +58,7 @@ impl Database {
     pub(super) fn create(dir: &Path, guard: Arc<SpaceGuard>) -> Result<Self, Fault> {
         let database = Self::create_empty(dir, guard)?;
         let mut batch = WriteBatch::default();
-        batch.put(keys::FORMAT_KEY, keys::disk_format(FeatureLevel::FIRST).to_be_bytes());
+        batch.put(keys::FORMAT_KEY, keys::FORMAT.to_be_bytes());
         database.write_batch(batch)?;
         Ok(database)
     }
@@ -396,10 +396,9 @@ impl DatabaseView<'_> {
         read_position(&self.snapshot)
     }
 
-    /// All records as they are sent to other members: with the history unpacked, and with the
-    /// format number of a snapshot.
+    /// All records as they are sent to other members, with the history unpacked.
     pub(crate) fn records(&self) -> Result<impl Iterator<Item = Result<state::Record, Fault>>, Fault> {
-        let GlobalsRecord { pruned_to, feature_level, .. } = globals(&self.snapshot)?;
+        let GlobalsRecord { pruned_to, .. } = globals(&self.snapshot)?;
         let stored = scan(&self.snapshot, ..).flat_map(|batch| {
             let (records, fault) = match batch {
                 Ok(batch) => (Some(batch.records()), None),
@@ -415,10 +414,6 @@ impl DatabaseView<'_> {
             match item {
                 Ok((key, pack)) if keys::is_packed_history(&key) => {
                     unpacked = unpack_records(pack, pruned_to);
-                }
-                Ok((key, _)) if *key == keys::FORMAT_KEY => {
-                    let format = keys::snapshot_format(feature_level).to_be_bytes().to_vec();
-                    single = Some(Ok(snapshot_record(key, format)));
                 }
                 Ok((key, value)) => single = Some(Ok(snapshot_record(key, value))),
                 Err(fault) => single = Some(Err(fault)),

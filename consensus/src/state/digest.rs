@@ -46,8 +46,8 @@ pub(crate) type DigestResult = Result<StateDigest, String>;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Marker {
     pub(crate) id: NonZeroU64,
-    /// The index of the entry. Older builds do not report it.
-    pub(crate) index: Option<u64>,
+    /// The index of the entry.
+    pub(crate) index: u64,
 }
 
 /// The digests at the latest markers. Clones share them.
@@ -74,7 +74,7 @@ impl Results {
             return digest.clone();
         }
 
-        let is_skipped = marker.index.is_some_and(|index| index <= self.skipped_up_to);
+        let is_skipped = marker.index <= self.skipped_up_to;
         is_skipped.then(|| Err("the member has just started or received a snapshot: try again".to_owned()))
     }
 }
@@ -221,8 +221,8 @@ mod tests {
         NonZeroU64::new(id).unwrap()
     }
 
-    fn without_index(id: u64) -> Marker {
-        Marker { id: marker(id), index: None }
+    fn not_skipped(id: u64) -> Marker {
+        Marker { id: marker(id), index: u64::MAX }
     }
 
     #[tokio::test(flavor = "multi_thread")]
@@ -244,7 +244,7 @@ mod tests {
         // This change comes after the marker.
         state.create(&store, "/later", &Bytes::new()).await;
 
-        let found = digests.wait_for(without_index(1)).await;
+        let found = digests.wait_for(not_skipped(1)).await;
         assert_eq!(found, Ok(StateDigest { term: 1, index, zxid, digest, records }));
         assert_ne!(state.machine.digest(), digest);
         close(store).await;
@@ -261,7 +261,7 @@ mod tests {
         digests.stop();
         digests.marker_applied(marker(1), 7, &store).await.unwrap();
 
-        assert_eq!(digests.wait_for(without_index(1)).await, Err("the member is stopping".to_owned()));
+        assert_eq!(digests.wait_for(not_skipped(1)).await, Err("the member is stopping".to_owned()));
         close(store).await;
     }
 
@@ -278,7 +278,7 @@ mod tests {
 
         for id in 1..=DIGESTS_KEPT_MAX as u64 + 3 {
             digests.marker_applied(marker(id), 7 + id, &store).await.unwrap();
-            assert!(digests.wait_for(without_index(id)).await.is_ok());
+            assert!(digests.wait_for(not_skipped(id)).await.is_ok());
         }
 
         assert_eq!(digests.results.borrow().latest.len(), DIGESTS_KEPT_MAX);
@@ -289,7 +289,7 @@ mod tests {
     async fn only_the_wait_for_a_skipped_marker_ends_at_once() {
         let digests = MarkerDigests::new(5);
         let has_ended = |marker| digests.wait_for(marker).now_or_never().is_some();
-        let at = |index| Marker { id: marker(index), index: Some(index) };
+        let at = |index| Marker { id: marker(index), index };
         assert!(has_ended(at(5)));
         assert!(!has_ended(at(8)));
 
@@ -298,7 +298,6 @@ mod tests {
         assert!(has_ended(at(8)));
         assert!(!has_ended(at(7)), "its digest is being computed");
         assert!(!has_ended(at(9)));
-        assert!(!has_ended(without_index(9)));
     }
 
     #[test]

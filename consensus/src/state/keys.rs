@@ -6,22 +6,15 @@
 
 use std::ops::{Range, RangeInclusive};
 
-use machine::{DeletionScope, FeatureLevel, RecordKey, WatchKind};
+use machine::{DeletionScope, RecordKey, WatchKind};
 use proto::{SessionId, ZnodePath, Zxid};
 
 /// The formats that this version reads. Format 1 has no packed history, and format 3 has a feature
 /// level above 0.
 pub(super) const FORMATS: RangeInclusive<u64> = 1..=3;
 
-/// The format of a state on disk.
-pub(super) fn disk_format(level: FeatureLevel) -> u64 {
-    if level == FeatureLevel::FIRST { 2 } else { 3 }
-}
-
-/// The format of a snapshot. Builds from before feature levels read format 1.
-pub(super) fn snapshot_format(level: FeatureLevel) -> u64 {
-    if level == FeatureLevel::FIRST { 1 } else { 3 }
-}
+/// The format that this version writes, on disk and in snapshots.
+pub(super) const FORMAT: u64 = 3;
 
 /// The `format_version` of RocksDB's table files. Fixed, because a new RocksDB may write a newer
 /// one by default, which released builds cannot open.

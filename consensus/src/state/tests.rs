@@ -183,7 +183,7 @@ async fn deleted_history_is_deleted_from_disk() {
     }
     store.wait_until_written(state.progress.applied).await.unwrap();
 
-    // Older builds know only unpacked history.
+    // A snapshot carries the history unpacked.
     let sent = snapshot_records(&store).await;
     let transactions = sent.iter().filter(|record| matches!(record, Record::History(_)));
     assert_eq!(transactions.count(), limits.changes);

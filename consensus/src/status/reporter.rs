@@ -32,6 +32,7 @@ use crate::election::quorum_view::QuorumView;
 use crate::lineage::Differences;
 use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
+use crate::membership::feature_levels::FeatureLevels;
 use crate::membership::logged_nodes;
 use crate::raft::progress::Pace;
 use crate::raft::types::{LogId, StoredMembership, TypeConfig};
@@ -56,6 +57,7 @@ pub(crate) struct StatusReporter {
     pub(crate) oldest_proposal_age: Box<dyn Fn() -> Duration + Send + Sync>,
     pub(crate) election: Election,
     pub(crate) log: LogStore,
+    pub(crate) feature_levels: FeatureLevels,
     /// Receives the members' addresses.
     pub(crate) addresses: PeerAddresses,
     /// Whether this member is excluded from the ensemble, and why it is not ready.
@@ -122,8 +124,7 @@ impl StatusReporter {
             // The log position changes several times with each write. It is published at once only
             // while this member is recovering or does not know its cluster id; otherwise the next
             // tick is soon enough.
-            let is_settled =
-                observations.own_lag.pace() == Pace::InSync && self.log.known_cluster_id().get().is_some();
+            let is_settled = self.status.borrow().recovered && self.log.known_cluster_id().get().is_some();
             let is_open = tokio::select! {
                 biased;
                 _ = ticks.tick() => true,
@@ -207,6 +208,7 @@ impl StatusReporter {
             Some(_) => None,
             None => Some(published_since.unwrap_or_else(|| Instant::now().into_std())),
         };
+        let is_level_served = self.feature_levels.is_served();
         let is_member = |id: &MemberId| metrics.membership_config.membership().get_node(id).is_some();
 
         Status {
@@ -216,7 +218,8 @@ impl StatusReporter {
             term: metrics.current_term,
             purged: metrics.purged.as_ref().map_or(0, LogId::index),
             cluster_id: self.log.known_cluster_id().get(),
-            recovered: pace == Pace::InSync,
+            recovered: pace == Pace::InSync && is_level_served,
+            has_old_level: pace == Pace::InSync && !is_level_served,
             lagging: pace == Pace::Lagging,
             stall: self.election.stall(),
             vote_recovered: !self.log.is_recovering(),

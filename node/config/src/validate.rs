@@ -199,6 +199,7 @@ pub(super) fn validate(
 fn feature_levels(settings: &Settings) -> Result<FeatureLevelConfig, ConfigError> {
     let defaults = FeatureLevelConfig::default();
     let allowed = settings.number("corral.featureLevelMax", 0..=u32::MAX)?.unwrap_or(defaults.allowed);
+    let allowed = allowed.max(machine::FeatureLevel::OLDEST_SERVED.number());
     Ok(FeatureLevelConfig { allowed, release: version::corral(), ..defaults })
 }
 

@@ -137,7 +137,6 @@ impl ServerBuilder {
             failed_sasl_log: LogLimiter::default(),
             lost_lease_log: LogLimiter::default(),
             client_limit_log: LogLimiter::default(),
-            first_level_wait: std::sync::OnceLock::new(),
             shutdown: shutdown.clone(),
         });
 

@@ -5,11 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::{Consensus, watch_channel};
 use futures_util::future::BoxFuture;
-use machine::{FeatureLevel, Identities, Machine};
+use machine::Identities;
 use node_config::Config;
-use proto::limits::FIRST_LEVEL_TIMEOUT;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::overload::budget::ClientBudget;
@@ -28,9 +27,6 @@ use node_telemetry::recorder::session_report::ReportContext;
 use node_telemetry::recorder::{Moment, Recorder};
 use node_telemetry::stats::Stats;
 use node_telemetry::stats::leadership::LeadershipMetrics;
-
-/// How often a waiting connection looks at the feature level.
-const LEVEL_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Answers the questions of `corral explain` that arrive on a client port.
 pub trait Explainer: Send + Sync {
@@ -89,8 +85,6 @@ pub struct ServerContext {
     pub serving: watch_channel::Receiver<Serving>,
     /// When the member started, by the clock that simulations control.
     pub started: Instant,
-    /// When the first client began to wait for a feature level.
-    pub(crate) first_level_wait: OnceLock<Instant>,
     /// Cancelled when the member shuts down. No more connections are accepted then.
     pub shutdown: CancellationToken,
 }
@@ -105,17 +99,6 @@ impl ServerContext {
     pub fn report_context(&self) -> ReportContext {
         let applied = self.consensus.read(Moment::of);
         ReportContext { boot: self.config.consensus.boot, applied, now: consensus::wall() }
-    }
-
-    /// Gives a new ensemble a moment to reach a level with this feature. Returns whether it has.
-    pub(crate) async fn wait_for_feature(&self, feature: fn(FeatureLevel) -> bool) -> bool {
-        let is_reached = || feature(self.consensus.read(Machine::feature_level));
-        let allowed = FeatureLevel::from_number(self.config.consensus.feature_levels.allowed);
-        let deadline = *self.first_level_wait.get_or_init(Instant::now) + FIRST_LEVEL_TIMEOUT;
-        while !is_reached() && allowed.is_none_or(feature) && Instant::now() < deadline {
-            sleep(LEVEL_CHECK_INTERVAL).await;
-        }
-        is_reached()
     }
 
     /// Transfers leadership to a successor, and records why.

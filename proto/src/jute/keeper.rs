@@ -16,11 +16,10 @@ use crate::{OpCode, Version};
 const FEATURE_FLAGS: &str = "/keeper/feature_flags";
 const MAX_REQUEST_SIZE: &str = "/keeper/max_request_size";
 
-/// Flag n is bit n from the left: FILTERED_LIST (0), MULTI_READ (1), LIST_WITH_STAT_AND_DATA (10)
-/// and MAX_REQUEST_SIZE (14).
-const READ_FLAGS: u16 = 0b1100_0000_0010_0010;
-/// CHECK_NOT_EXISTS (2), CREATE_IF_NOT_EXISTS (3), REMOVE_RECURSIVE (4) and CHECK_STAT (6).
-const WRITE_FLAGS: u16 = 0b0011_1010_0000_0000;
+/// Flag n is bit n from the left: FILTERED_LIST (0), MULTI_READ (1), CHECK_NOT_EXISTS (2),
+/// CREATE_IF_NOT_EXISTS (3), REMOVE_RECURSIVE (4), CHECK_STAT (6), LIST_WITH_STAT_AND_DATA (10) and
+/// MAX_REQUEST_SIZE (14).
+const FLAGS: [u8; 2] = [0b1111_1010, 0b0010_0010];
 
 impl Dialect {
     /// As [`request::read_body`], in this dialect.
@@ -29,13 +28,13 @@ impl Dialect {
     /// [`Malformed`] if the body cannot be parsed.
     pub fn read_body(self, op: i32, body: Bytes) -> Result<Request, Malformed> {
         use OpCode::{CheckNotExists, CheckStat, CreateIfNotExists, RemoveRecursive};
-        let Self::Keeper { has_writes, request_bytes_max } = self else {
+        let Self::Keeper { request_bytes_max } = self else {
             return request::read_body(op, body);
         };
 
         Ok(match OpCode::from_any_dialect(op) {
-            Some(OpCode::Multi) if has_writes => Request::Write(OpCode::KeeperMulti, body),
-            Some(op @ (CheckNotExists | CreateIfNotExists | RemoveRecursive | CheckStat)) if has_writes => {
+            Some(OpCode::Multi) => Request::Write(OpCode::KeeperMulti, body),
+            Some(op @ (CheckNotExists | CreateIfNotExists | RemoveRecursive | CheckStat)) => {
                 Request::Write(op, body)
             }
             Some(op @ (OpCode::FilteredList | OpCode::ListWithDetails)) => {
@@ -46,8 +45,7 @@ impl Dialect {
             }
             _ => match request::read_body(op, body)? {
                 Request::Read(Read::GetData { path, .. }) if path == FEATURE_FLAGS => {
-                    let flags = if has_writes { READ_FLAGS | WRITE_FLAGS } else { READ_FLAGS };
-                    Request::Fact(Bytes::copy_from_slice(&flags.to_be_bytes()))
+                    Request::Fact(Bytes::from_static(&FLAGS))
                 }
                 Request::Read(Read::GetData { path, .. }) if path == MAX_REQUEST_SIZE => {
                     Request::Fact(request_bytes_max.to_string().into())

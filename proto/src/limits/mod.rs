@@ -135,10 +135,6 @@ pub const LISTED_CHILD_BYTES: usize = 128;
 /// At the limit: as for [`KEEPER_REPLY_BYTES_MAX`].
 pub const KEEPER_DATA_BYTES_MAX: usize = 1_536 << 20;
 
-/// Time for which the first clients wait for a feature level that a new ensemble is about to reach.
-/// On timeout: they are served by the rules of the present level.
-pub const FIRST_LEVEL_TIMEOUT: Duration = Duration::from_secs(2);
-
 // --- client connections: authentication ----------------------------------------------------------
 
 /// Identities that one connection can authenticate.

@@ -13,9 +13,6 @@ pub enum Dialect {
     ZooKeeper,
     /// ZooKeeper's protocol with Keeper's extensions.
     Keeper {
-        /// Whether the feature level allows a [`KeeperWrite`]. If not, none may enter the log,
-        /// because older members could not decode it.
-        has_writes: bool,
         /// The size of the largest request, which only a multiRead may have.
         request_bytes_max: usize,
     },

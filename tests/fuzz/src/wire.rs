@@ -100,23 +100,18 @@ pub fn multi(data: &[u8]) {
     });
 }
 
-/// Decodes a request in Keeper's dialect. Without the feature level, no write may reach the log
-/// that an older member cannot decode.
+/// Decodes a request in Keeper's dialect. An extension must not enter the log under an opcode of
+/// ZooKeeper, whose outcome is fixed.
 pub fn keeper_requests(data: &[u8]) {
     let frame = Bytes::copy_from_slice(data);
     assert_memory_limit(data.len(), || {
         let Ok((_, op, body)) = request::read_header(frame) else { return };
-        for has_writes in [false, true] {
-            let dialect = Dialect::Keeper { has_writes, request_bytes_max: FRAME_BYTES_MAX };
-            let Ok(Request::Write(op, body)) = dialect.read_body(op, body.clone()) else { continue };
-            let has_extension = request::read_write(op, body).is_ok_and(|write| match write {
-                Write::Multi(parts) => parts.iter().any(|part| matches!(part, Write::Keeper(_))),
-                write => matches!(write, Write::Keeper(_)),
-            });
-
-            let is_released = OpCode::from_wire(op.to_wire()).is_some();
-            assert!(has_writes || is_released, "{op:?} would stop an older member");
-            assert!(!(is_released && has_extension), "{op:?} has a different outcome on an older member");
-        }
+        let dialect = Dialect::Keeper { request_bytes_max: FRAME_BYTES_MAX };
+        let Ok(Request::Write(op, body)) = dialect.read_body(op, body) else { return };
+        let has_extension = request::read_write(op, body).is_ok_and(|write| match write {
+            Write::Multi(parts) => parts.iter().any(|part| matches!(part, Write::Keeper(_))),
+            write => matches!(write, Write::Keeper(_)),
+        });
+        assert!(!has_extension || OpCode::from_wire(op.to_wire()).is_none(), "{op:?} carries an extension");
     });
 }

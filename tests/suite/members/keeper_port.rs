@@ -12,7 +12,7 @@ use harness::codes::{
 use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, PERSISTENT, SEQUENTIAL};
 use harness::watches::Watch;
-use harness::{Connection, Ensemble, EnsembleOptions, Op, output_text, run_corral, wait};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
 use proto::jute::write::Writer;
 
 use crate::opcode;
@@ -22,7 +22,6 @@ const FLAGS: &str = "/keeper/feature_flags";
 
 /// The feature flags with all extensions, and before the feature level allows Keeper's writes.
 const ALL_FLAGS: [u8; 2] = [0xfa, 0x22];
-const FLAGS_WITHOUT_WRITES: [u8; 2] = [0xc0, 0x22];
 
 /// The error codes that `harness::codes` lacks.
 const RUNTIME_INCONSISTENCY: i32 = -2;
@@ -81,26 +80,6 @@ fn first_client_of_a_new_ensemble_finds_all_flags_and_they_are_no_znodes() {
     assert_eq!(keeper.call(&Op::get_data("/keeper/max_request_size", false)).data().0.unwrap(), "20000000");
     assert_eq!(keeper.call(&Op::get_children("/", false)).children(), ["zookeeper"]);
     assert_eq!(ensemble.open(1).call(&Op::get_data(FLAGS, false)).err, NO_NODE);
-}
-
-#[test]
-fn writes_are_announced_and_accepted_only_once_their_level_is_in_force() {
-    let ensemble = Ensemble::start(&options(1).with_config_line("corral.featureLevelMax=1"));
-    ensemble.wait_for_metric(1, "corral_feature_level", 1);
-
-    let mut early = open_keeper(&ensemble, 1);
-    let mut refused = open_keeper(&ensemble, 1);
-    assert_eq!(flags(&mut early), FLAGS_WITHOUT_WRITES);
-    assert_eq!(early.call(&Op::multi(&[create_if_not_exists("/a")])).err, MALFORMED);
-    assert_eq!(refused.call(&create_if_not_exists("/a")).err, UNIMPLEMENTED);
-    ensemble.wait_for_line(1, &["WARN", "corral level raise"]);
-
-    let raised = run_corral(&["level", "raise", "--server", &ensemble.connect_string()]);
-    assert!(raised.status.success(), "{}", output_text(&raised));
-    let mut late = open_keeper(&ensemble, 1);
-    assert_eq!(flags(&mut early), FLAGS_WITHOUT_WRITES);
-    assert_eq!(flags(&mut late), ALL_FLAGS);
-    assert_eq!(late.call(&create_if_not_exists("/a")).path(), "/a");
 }
 
 #[test]

@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, try_join};
+use futures_util::future::{BoxFuture, TryFutureExt, try_join};
 use machine::{Machine, Reconfiguration};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
@@ -98,7 +98,9 @@ impl Reconfigurer {
 
         // Run both concurrently, because the first clients of a new ensemble may read the member
         // list at once.
-        if try_join(self.bootstrap(term), self.reconcile_membership(term)).await.is_err() {
+        let bootstrap =
+            self.feature_level.bootstrap(term, self.new_cluster_id).map_err(|_| ReconfigError::NotLeader);
+        if try_join(bootstrap, self.reconcile_membership(term)).await.is_err() {
             return;
         }
 
@@ -128,16 +130,6 @@ impl Reconfigurer {
                 }
             }
         }
-    }
-
-    /// Gives the ensemble its cluster id and its feature level, unless it has an id already.
-    async fn bootstrap(&self, term: u64) -> Result<(), ReconfigError> {
-        let Some(id) = self.new_cluster_id else { return Ok(()) };
-        if self.node.replica.read(Machine::cluster).is_some() {
-            return Ok(());
-        }
-
-        self.feature_level.bootstrap(term, id).await.map_err(|_| ReconfigError::NotLeader)
     }
 
     /// Waits until this member has applied everything committed before it became leader. Otherwise
@@ -223,14 +215,6 @@ impl Reconfigurer {
         wanted: &BTreeMap<MemberId, ServerLine>,
     ) -> Result<(), ReconfigError> {
         let membership = self.membership();
-        let can_be_listed =
-            |id: &MemberId| self.node.replica.read(|machine| machine.supports_member(id.get()));
-        if !membership.nodes().all(|(id, _)| can_be_listed(id)) {
-            return Err(ReconfigError::Rejected(
-                "a member cannot be listed before the feature level is raised",
-            ));
-        }
-
         let new: BTreeMap<MemberId, BasicNode> = wanted
             .iter()
             .map(|(id, line)| (*id, logged_nodes::to_node(line)))

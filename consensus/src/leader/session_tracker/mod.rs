@@ -2,7 +2,7 @@
 //!
 //! 1. Each member periodically sends the leader a *report* (`Touches`) of the sessions that were
 //!    active. A session is reported by its *process*: the run of a member to which it is attached.
-//! 2. The leader moves their deadlines. Its answer (`TouchesNoted`) *confirms* to the member that
+//! 2. The leader moves their deadlines. Its answer (`TouchReply`) *confirms* to the member that
 //!    it may keep serving those clients.
 //! 3. `SessionClocks::has_expired` decides that a client has been silent for its whole timeout.
 //!    Time in a *gap*, an outage in which no client could be served, does not count.
@@ -15,12 +15,11 @@
 mod renewal;
 
 use std::collections::{BTreeMap, HashMap};
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use machine::{Applied, Command, Machine, Outcome, Session};
 use parking_lot::Mutex;
-use proto::peer::{Absence, Touches, TouchesNoted};
+use proto::peer::{LastSeen, TouchReply, Touches};
 use proto::{Attachment, MemberId, SessionId};
 use tokio::time::Instant;
 
@@ -57,7 +56,7 @@ pub(crate) struct SessionTracker {
 #[derive(Clone, Debug)]
 pub(crate) struct LastAnswer {
     pub(crate) received_at: Instant,
-    pub(crate) answer: TouchesNoted,
+    pub(crate) answer: TouchReply,
 }
 
 /// What the leader of one term knows about the sessions.
@@ -116,7 +115,7 @@ impl SessionTracker {
             clocks: Mutex::default(),
             last_answer: Mutex::new(LastAnswer {
                 received_at: Instant::now(),
-                answer: TouchesNoted::default(),
+                answer: TouchReply::default(),
             }),
         }
     }
@@ -131,10 +130,10 @@ impl SessionTracker {
     }
 
     /// Records a member's report, and answers it if this member leads and serves.
-    pub(crate) fn report(&self, member: MemberId, report: &Touches) -> Option<TouchesNoted> {
+    pub(crate) fn report(&self, member: MemberId, report: &Touches) -> Option<TouchReply> {
         let mut clocks = self.clocks.lock();
         let clocks = clocks.as_mut()?;
-        if report.term.is_some_and(|term| term != clocks.term) {
+        if report.term != clocks.term {
             return None;
         }
 
@@ -143,29 +142,29 @@ impl SessionTracker {
         let round_trip = self.election.timeouts.round_trips().get(member);
         clocks.record(member, report, round_trip.unwrap_or_default(), now);
 
-        let interval = if report.interval_ms == 0 { self.tick } else { millis(report.interval_ms) };
+        let interval = millis(report.interval_ms);
         clocks.reports_due.insert(member, now + interval);
 
         // A later leader counts a session's silence from its own election, which is after `led_at`,
         // or from a last-seen time that a quorum claims, which is at least `present_until`. So the
         // sessions are confirmed up to the earlier of the two.
         let led_at = self.service(clocks.term)?.confirmed_at()?;
-        let present_until = clocks.last_seen.present_until(&senders(member, report), now)?;
+        let present_until = clocks.last_seen.present_until((member, report.boot), now)?;
 
         let is_only_voter = self.election.is_only_voter();
         let reconnecting = report.reconnecting.iter().copied().map(SessionId::from_wire);
         let renewals = reconnecting.filter_map(|id| clocks.renew(id, is_only_voter, led_at, now)).collect();
 
-        let answer = TouchesNoted {
+        let answer = TouchReply {
             confirmed_ago_ms: encode_millis(now - led_at.min(present_until)),
-            absences: clocks.last_seen.announce(member, now - interval - self.delay_max(), now),
+            last_seen: clocks.last_seen.announce(member, now - interval - self.delay_max(), now),
             gaps_ago_ms: clocks.service.encode(now),
             term: clocks.term,
             clock_ms: (now - clocks.last_seen.elected_at).as_millis() as u64,
-            ..TouchesNoted::default()
+            ..TouchReply::default()
         };
         *self.last_answer.lock() = LastAnswer { received_at: now, answer: answer.clone() };
-        Some(TouchesNoted { renewals, ..answer })
+        Some(TouchReply { renewals, ..answer })
     }
 
     /// A lower bound on the clock of this term's leader at the time `at`.
@@ -175,11 +174,11 @@ impl SessionTracker {
     }
 
     /// The last-seen times from the last answer, with their ages brought up to date.
-    pub(crate) fn last_seen_claims(&self) -> Vec<Absence> {
+    pub(crate) fn last_seen_claims(&self) -> Vec<LastSeen> {
         let LastAnswer { received_at, answer } = &*self.last_answer.lock();
         let age = encode_millis(received_at.elapsed());
-        let aged = |claim: &Absence| Absence { ago_ms: claim.ago_ms.saturating_add(age), ..*claim };
-        answer.absences.iter().map(aged).collect()
+        let aged = |claim: &LastSeen| LastSeen { ago_ms: claim.ago_ms.saturating_add(age), ..*claim };
+        answer.last_seen.iter().map(aged).collect()
     }
 
     /// Returns the time until each session expires, or `None` if this member does not lead.
@@ -267,14 +266,14 @@ impl SessionClocks {
             }
         }
 
-        self.last_seen.record_claims(member, &report.absences, taken_after, now);
+        self.last_seen.record_claims(member, &report.last_seen, taken_after, now);
         // The next report waits for the answer, and the member keeps serving its clients meanwhile.
-        self.last_seen.record_report(senders(member, report), now + round_trip);
+        let sender = (member, report.boot);
+        self.last_seen.record_report(sender, now + round_trip);
 
-        // Without a timestamp, this leader has confirmed nothing yet, or the sender is an older
-        // build.
-        for (process, _) in self.last_seen.processes.range(senders(member, report)) {
-            self.reported_until.insert(*process, dated_at.unwrap_or(now));
+        // Without a timestamp, this leader has confirmed nothing yet.
+        if self.last_seen.processes.contains_key(&sender) {
+            self.reported_until.insert(sender, dated_at.unwrap_or(now));
         }
     }
 
@@ -402,11 +401,6 @@ pub(crate) fn changed_session(applied: &Applied) -> Option<SessionId> {
         Opened { session, .. } | Attached { session, .. } | Closed { session, .. } => Some(session),
         _ => None,
     }
-}
-
-/// The processes that may have sent a report. Older builds send no `boot`.
-fn senders(member: MemberId, report: &Touches) -> RangeInclusive<Process> {
-    (member, report.boot.unwrap_or(0))..=(member, report.boot.unwrap_or(u64::MAX))
 }
 
 fn millis(millis: u32) -> Duration {

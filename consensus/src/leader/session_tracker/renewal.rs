@@ -103,7 +103,7 @@ impl SessionClocks {
 
     /// The earliest time that a later leader can assume as the client's last sign of life.
     fn earliest_sign_of_life(&self, session: &SessionClock, now: Instant) -> Option<Instant> {
-        let present_until = self.last_seen.present_until(&(session.process..=session.process), now)?;
+        let present_until = self.last_seen.present_until(session.process, now)?;
         Some(session.heard_after?.min(present_until))
     }
 }

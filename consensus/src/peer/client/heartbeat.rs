@@ -1,8 +1,8 @@
 //! Sends one heartbeat to a follower, and records its answer.
 //!
 //! The heartbeat travels in the open stream to that follower if there is one, and otherwise in a
-//! call of its own. It also says whether the leader has lost its quorum (`alone`), and whether a
-//! quorum has much faster disks than this follower (`spare`).
+//! call of its own. It also says whether the leader has lost its quorum, and whether a
+//! quorum has much faster disks than this follower.
 
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use proto::peer::{AppendReply, AppendRequest};
@@ -32,8 +32,8 @@ impl PeerClient {
         let sent = election.heartbeat_acks.next_heartbeat();
         let request = AppendRequest {
             number: sent.number,
-            alone: election.leader_contact.reports_no_quorum(),
-            spare: election.quorum(term).is_spare(self.target),
+            has_no_quorum: election.leader_contact.reports_no_quorum(),
+            is_spare: election.quorum(term).is_spare(self.target),
             ..divergence_check
                 .with_hashed_log_ids(message::encode_append(rpc, self.peers.cluster_id().claimed()))
         };
@@ -73,13 +73,8 @@ impl PeerClient {
         let request = with_deadline(request, self.peers.timeouts().sync_limit());
         let reply = client.heartbeat(request).await?.into_inner();
 
-        if reply.accepts_stream {
-            let broke = self.peers.heartbeat_stream_broke().clone();
-            stream.open(
-                |requests| async move { client.heartbeats(requests).await },
-                move || broke.notify_one(),
-            );
-        }
+        let broke = self.peers.heartbeat_stream_broke().clone();
+        stream.open(|requests| async move { client.heartbeats(requests).await }, move || broke.notify_one());
         Ok(reply)
     }
 }

@@ -6,15 +6,14 @@
 //!
 //! | check | rejects |
 //! |---|---|
-//! | protocol version, member ids | a call for another member, or from this member's own id |
+//! | member ids | a call for another member, or from this member's own id |
 //! | cluster id | a member of another ensemble |
-//! | feature levels | a build that is too old for the ensemble's rules |
+//! | version and feature levels | a build that is too old for this one, or for the ensemble's rules |
 //! | incarnations, which order a member's logs | a machine whose log a newer one has replaced |
 //! | process id | a second process that runs on a copy of the caller's disk |
 
 use std::sync::Arc;
 
-use machine::FeatureLevel;
 use proto::{ClusterId, MemberId};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
@@ -33,18 +32,13 @@ use crate::runtime::log_limiter::LogLimiter;
 /// A connection that adds the caller's identity to each call.
 pub(crate) type IdentifiedChannel = InterceptedService<PeerChannel, CallIdentity>;
 
-/// Version of the peer protocol in an ensemble at feature level 0. Builds that predate feature
-/// levels reject callers with any other version.
-const FIRST_VERSION: u64 = 1;
+/// The previous release rejects calls that lack this key and value. This one does not read them.
+const PROTOCOL_KEY: &str = "corral-words";
+const PROTOCOL: u64 = 2;
 
-/// Version of the peer protocol at all later levels, so that older builds cannot take part.
-const LEVELS_VERSION: u64 = 2;
-
-const VERSION_KEY: &str = "corral-words";
 const FROM_KEY: &str = "corral-from";
 const TO_KEY: &str = "corral-to";
-/// The feature levels that the caller has applied, supports and allows, separated by commas. Absent
-/// from builds that support only level 0.
+/// The feature levels that the caller has applied, supports and allows, separated by commas.
 const LEVELS_KEY: &str = "corral-levels";
 const RELEASE_KEY: &str = "corral-release";
 /// Absent while the caller does not know its cluster id.
@@ -52,7 +46,7 @@ const CLUSTER_KEY: &str = "corral-cluster";
 /// The caller's incarnation, and the highest one that it knows of the callee. Absent for the first.
 const FROM_INCARNATION_KEY: &str = "corral-from-incarnation";
 const TO_INCARNATION_KEY: &str = "corral-to-incarnation";
-/// The random id of the caller's process. Absent from older builds.
+/// The random id of the caller's process.
 const PROCESS_KEY: &str = "corral-process";
 
 /// The facts about this member that calls carry, and against which they are checked.
@@ -78,14 +72,11 @@ impl Interceptor for CallIdentity {
         let ReportedLevels { applied, supported, allowed, release } = self.own.feature_levels.own();
         let metadata = request.metadata_mut();
 
-        metadata.insert(VERSION_KEY, if applied == 0 { FIRST_VERSION } else { LEVELS_VERSION }.into());
-        if supported > 0 {
-            let levels = format!("{applied},{supported},{allowed}");
-            let value =
-                |text: &str| MetadataValue::try_from(text).map_err(|_| Status::internal("invalid version"));
-            metadata.insert(LEVELS_KEY, value(&levels)?);
-            metadata.insert(RELEASE_KEY, value(&release)?);
-        }
+        let value =
+            |text: &str| MetadataValue::try_from(text).map_err(|_| Status::internal("invalid version"));
+        metadata.insert(PROTOCOL_KEY, PROTOCOL.into());
+        metadata.insert(LEVELS_KEY, value(&format!("{applied},{supported},{allowed}"))?);
+        metadata.insert(RELEASE_KEY, value(&release)?);
 
         metadata.insert(FROM_KEY, self.own.member.get().into());
         metadata.insert(TO_KEY, self.to.get().into());
@@ -204,21 +195,9 @@ impl IdentityCheck {
         Ok((from, cluster))
     }
 
-    /// Checks protocol version and member ids. Returns the caller's id and cluster id.
+    /// Checks the member ids. Returns the caller's id and cluster id.
     fn check_caller(&self, request: &Request<()>) -> Result<(MemberId, Option<ClusterId>), Status> {
         let metadata = request.metadata();
-        let version = read_number(metadata, VERSION_KEY)?;
-        let newest = if self.own.feature_levels.newest() > FeatureLevel::FIRST {
-            LEVELS_VERSION
-        } else {
-            FIRST_VERSION
-        };
-        if !(FIRST_VERSION..=newest).contains(&version) {
-            return Err(Status::unimplemented(format!(
-                "peer protocol version {version} is not supported; this member has version {newest}"
-            )));
-        }
-
         let from = read_number(metadata, FROM_KEY)?;
         let to = read_number(metadata, TO_KEY)?;
         let member = self.own.member.get();
@@ -240,7 +219,7 @@ impl IdentityCheck {
         Ok((MemberId::new(from), cluster_id_of(metadata)?))
     }
 
-    /// Rejects callers whose build does not support this ensemble's feature level. The status
+    /// Rejects callers whose build cannot work with this one. The status
     /// code matters: a member with an empty disk reads it as a sign that the ensemble exists, and
     /// does not bootstrap another one.
     fn check_feature_levels(&self, from: MemberId, metadata: &MetadataMap) -> Result<(), Status> {
@@ -331,6 +310,7 @@ fn read_incarnation(metadata: &MetadataMap, key: &'static str) -> Result<Incarna
     }
 }
 
+/// The levels of a caller. One that reports none supports only level 0.
 fn levels_of(metadata: &MetadataMap) -> Result<ReportedLevels, Status> {
     let Some(levels) = metadata.get(LEVELS_KEY) else { return Ok(ReportedLevels::default()) };
     let invalid = || Status::failed_precondition(format!("invalid metadata {LEVELS_KEY}"));

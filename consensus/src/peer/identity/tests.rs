@@ -46,13 +46,6 @@ fn call_without_identity_is_rejected() {
 }
 
 #[test]
-fn other_protocol_version_is_rejected() {
-    let mut request = call(&member(1, 0), 2);
-    request.metadata_mut().insert(VERSION_KEY, (LEVELS_VERSION + 1).into());
-    assert_eq!(rejection(request, &member(2, 0)), Some(Code::Unimplemented));
-}
-
-#[test]
 fn caller_from_another_cluster_is_rejected() {
     let between = |from, at| check_at(&member(2, at)).call(call(&member(1, from), 2)).err();
 
@@ -104,20 +97,10 @@ fn recovering_member_may_query_without_a_cluster_id() {
 }
 
 #[test]
-fn build_from_before_feature_levels_is_admitted_at_level_0_only() {
-    let mut machine = Machine::new();
-    let rejection_at = |machine: &Machine| {
-        let mut request = call(&member(1, 7), 2);
-        request.metadata_mut().remove(LEVELS_KEY);
-        let feature_levels = FeatureLevels::new(crate::FeatureLevelConfig::default(), machine);
-        rejection(request, &MemberIdentity { feature_levels, ..member(2, 7) })
-    };
-
-    assert_eq!(rejection_at(&machine), None);
-
-    let raise = machine::Action::RaiseFeatureLevel { to: FeatureLevel::FIRST.next().unwrap() };
-    machine.apply(&machine::Command { time: 0, flags: machine::EntryFlags::default(), action: raise });
-    assert_eq!(rejection_at(&machine), Some(Code::PermissionDenied));
+fn caller_without_feature_levels_is_rejected() {
+    let mut request = call(&member(1, 7), 2);
+    request.metadata_mut().remove(LEVELS_KEY);
+    assert_eq!(rejection(request, &member(2, 7)), Some(Code::PermissionDenied));
 }
 
 /// A "machine" is a host here, not the state machine. A new host with an empty disk replaces that

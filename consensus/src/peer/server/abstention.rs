@@ -25,11 +25,10 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 impl PeerService {
-    /// Rejects entries and heartbeats that this member may not accept. While it abstains, it
-    /// follows no leader of an older build, which would count its answers to heartbeats.
-    pub(super) fn check_may_follow(&self, leader_knows_abstention: bool) -> Result<(), Status> {
+    /// Rejects entries and heartbeats that this member may not accept.
+    pub(super) fn check_may_follow(&self) -> Result<(), Status> {
         let recovery = &self.parts.node.election.voter_recovery;
-        if !recovery.abstains() || (recovery.may_learn() && leader_knows_abstention) {
+        if !recovery.abstains() || recovery.may_learn() {
             return Ok(());
         }
         Err(Status::failed_precondition(

@@ -15,8 +15,6 @@ use super::{PeerService, raft_stopped};
 use crate::election::stall::UnfinishedWork;
 use crate::leader;
 use crate::peer::message;
-use crate::raft::convert;
-use crate::recovery::had_leader;
 use crate::state::digest::Marker;
 
 #[tonic::async_trait]
@@ -26,7 +24,7 @@ impl Ensemble for PeerService {
     async fn forward(
         &self,
         request: Request<Streaming<peer::Proposals>>,
-    ) -> Result<Response<peer::ForwardEnded>, Status> {
+    ) -> Result<Response<peer::ForwardReply>, Status> {
         // Followers connect to a new leader just as its first heartbeats are answered. A
         // refusal would make them pause. The wait is short, because proposals that their member
         // has withdrawn meanwhile must not enter the log much later.
@@ -42,7 +40,7 @@ impl Ensemble for PeerService {
                     sender.push(transaction).await.map_err(|ended| Status::aborted(ended.to_string()))?;
                 }
             }
-            Ok(Response::new(peer::ForwardEnded {}))
+            Ok(Response::new(peer::ForwardReply {}))
         };
 
         tokio::select! {
@@ -53,7 +51,7 @@ impl Ensemble for PeerService {
         }
     }
 
-    async fn touch(&self, request: Request<peer::Touches>) -> Result<Response<peer::TouchesNoted>, Status> {
+    async fn touch(&self, request: Request<peer::Touches>) -> Result<Response<peer::TouchReply>, Status> {
         let from = self.record_call(&request)?;
         let report = request.into_inner();
         debug!(sessions = report.sessions.len(), "session heartbeats received from a peer");
@@ -63,7 +61,7 @@ impl Ensemble for PeerService {
 
         let raft = &self.parts.node.raft;
         let committed = raft.metrics().borrow_watched().cluster_committed.map_or(0, |log_id| log_id.index());
-        Ok(Response::new(peer::TouchesNoted { committed, ..answer }))
+        Ok(Response::new(peer::TouchReply { committed, ..answer }))
     }
 
     async fn read_index(
@@ -84,59 +82,49 @@ impl Ensemble for PeerService {
     /// Reports this member's readiness. Peers also use this call as a ping.
     async fn standing(
         &self,
-        request: Request<peer::StandingRequest>,
-    ) -> Result<Response<peer::StandingReply>, Status> {
-        let from = self.record_call(&request)?;
+        request: Request<peer::FitnessRequest>,
+    ) -> Result<Response<peer::FitnessReply>, Status> {
+        self.record_call(&request)?;
         if self.parts.leader.disk_limit.is_own_disk_full() {
             return Err(Status::resource_exhausted("this member is waiting for disk space"));
         }
 
         // Read the metrics, because Raft may be waiting for the disk, and a silent member counts as
         // stopped.
-        let metrics = self.parts.node.raft.metrics().borrow_watched().clone();
-        metrics.running_state.map_err(raft_stopped)?;
-        let decided = metrics.committed_membership_config;
-        let latest = metrics.membership_config;
+        self.parts.node.raft.metrics().borrow_watched().running_state.clone().map_err(raft_stopped)?;
 
         let unfinished = UnfinishedWork {
             log_sync: self.parts.node.election.stall_detector.log_sync_age(),
             state_write: self.parts.node.store.unfinished_for(),
             ..UnfinishedWork::default()
         };
-        let mut voters: Vec<MemberId> = latest.voter_ids().collect();
-        if voters.is_empty() {
-            voters.extend(self.parts.node.addresses.lines().voters());
-        }
 
         let status = self.parts.node.status.borrow();
-        Ok(Response::new(peer::StandingReply {
-            begun: had_leader(metrics.cluster_committed),
-            led: status.leader.is_some(),
+        Ok(Response::new(peer::FitnessReply {
             recovering: status.is_recovering(),
-            decided: decided.log_id().as_ref().map(convert::encode_log_id),
-            member: decided.membership().get_node(&from).is_some(),
             overdue: unfinished.overdue().map(message::encode_overdue),
-            membership: Some(convert::encode_stored_membership(&latest)),
             process: self.parts.peers.identity().processes.own().map_or(0, NonZeroU64::get),
-            other_history: status.diverged_peers.iter().map(|member| member.get()).collect(),
-            voters: voters.into_iter().map(MemberId::get).collect(),
+            diverged_peers: status.diverged_peers.iter().map(|member| member.get()).collect(),
         }))
     }
 
-    async fn mark(&self, request: Request<peer::MarkRequest>) -> Result<Response<peer::MarkReply>, Status> {
-        let marker = parse_marker(request.into_inner().mark)?;
+    async fn mark(
+        &self,
+        request: Request<peer::MarkerRequest>,
+    ) -> Result<Response<peer::MarkerReply>, Status> {
+        let marker = parse_marker(request.into_inner().marker)?;
         let appended = leader::append_digest_marker(&self.parts.node.raft, marker).await;
         let index = appended.map_err(Status::failed_precondition)?;
-        Ok(Response::new(peer::MarkReply { index: Some(index) }))
+        Ok(Response::new(peer::MarkerReply { index }))
     }
 
     async fn report_comparison(
         &self,
         request: Request<peer::ComparisonReport>,
-    ) -> Result<Response<peer::ComparisonNoted>, Status> {
+    ) -> Result<Response<peer::ComparisonReply>, Status> {
         let differing = request.into_inner().differing.into_iter().map(MemberId::new).collect();
         let appended = leader::append_comparison(&self.parts.node.raft, differing).await;
-        appended.map(|()| Response::new(peer::ComparisonNoted {})).map_err(Status::failed_precondition)
+        appended.map(|()| Response::new(peer::ComparisonReply {})).map_err(Status::failed_precondition)
     }
 
     async fn feature_levels(
@@ -161,8 +149,8 @@ impl Ensemble for PeerService {
         &self,
         request: Request<peer::DigestRequest>,
     ) -> Result<Response<peer::DigestReply>, Status> {
-        let peer::DigestRequest { mark, index } = request.into_inner();
-        let marker = Marker { id: parse_marker(mark)?, index };
+        let peer::DigestRequest { marker, index } = request.into_inner();
+        let marker = Marker { id: parse_marker(marker)?, index };
 
         let digest = tokio::select! {
             biased;

@@ -51,9 +51,7 @@ impl PeerService {
         &self,
         request: Request<Streaming<AppendRequest>>,
     ) -> Result<BoxStream<'static, Result<AppendReply, Status>>, Status> {
-        // Only the requests show whether the leader supports abstention. Assume that it does
-        // (`true`), and check each request again.
-        self.check_may_follow(true)?;
+        self.check_may_follow()?;
         let abstains = self.parts.node.election.voter_recovery.abstains();
         let leader = caller_id(&request)?;
         let fence = self.identity_check.fence(&request)?;
@@ -88,12 +86,7 @@ impl PeerService {
     /// Whether this member's fsync and that of `leader` commit an entry.
     fn can_commit_early(&self, leader: MemberId) -> bool {
         let Election { early_commit, log, voter_recovery, .. } = &self.parts.node.election;
-        // Without incarnations, nothing would stop the announcements of a disk that is lost.
-        let has_incarnations = self.parts.peers.identity().feature_levels.excludes_first_preview();
-
-        has_incarnations
-            && !voter_recovery.abstains()
-            && early_commit.has_majority_with(leader, log.vote().leader_id.term)
+        !voter_recovery.abstains() && early_commit.has_majority_with(leader, log.vote().leader_id.term)
     }
 
     /// Decodes the requests and their announcements. The first error ends them, because skipping a
@@ -120,7 +113,7 @@ impl PeerService {
         request: AppendRequest,
     ) -> Result<(AppendEntriesRequest<TypeConfig>, AnnouncedEntries), Status> {
         if call.abstains {
-            self.check_may_follow(request.knows_abstention)?;
+            self.check_may_follow()?;
             call.term.get_or_init(|| request.vote.map_or(0, |vote| vote.term));
         }
 

@@ -22,8 +22,8 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 impl Recollection for PeerService {
     async fn recall(
         &self,
-        request: Request<peer::RecallRequest>,
-    ) -> Result<Response<peer::RecallReply>, Status> {
+        request: Request<peer::LogStateRequest>,
+    ) -> Result<Response<peer::LogStateReply>, Status> {
         let PeerServiceParts { node, log, peers, .. } = &*self.parts;
         let RaftNode { raft, addresses, .. } = &**node;
         let from = caller_id(&request)?;
@@ -64,18 +64,18 @@ impl Recollection for PeerService {
     async fn announce(
         &self,
         request: Request<peer::Announcement>,
-    ) -> Result<Response<peer::AnnouncementNoted>, Status> {
+    ) -> Result<Response<peer::AnnouncementReply>, Status> {
         self.identity_check.admit_ensemble(&request)?;
         let from = caller_id(&request)?;
         self.parts.node.announcements.record(from, request.into_inner());
-        Ok(Response::new(peer::AnnouncementNoted {}))
+        Ok(Response::new(peer::AnnouncementReply {}))
     }
 }
 
 impl PeerService {
     /// Records what an admitted caller says about its own log. If that log is new, the caller
     /// *claims* a higher incarnation, so that its earlier logs are rejected.
-    fn record_claim(&self, caller: MemberId, claim: &peer::RecallRequest) {
+    fn record_claim(&self, caller: MemberId, claim: &peer::LogStateRequest) {
         let peers = &self.parts.peers;
         let election = &self.parts.node.election;
         let identity = peers.identity();

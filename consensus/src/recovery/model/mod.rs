@@ -19,6 +19,7 @@ use std::{env, fs};
 
 use self::search::search;
 use self::state::{Member, ModelState, Volume};
+use super::Disk;
 use super::decision::{Decision, Situation, Step, decide};
 use crate::membership::incarnations::Incarnation;
 
@@ -110,7 +111,8 @@ fn search_finds_two_trees_if_a_single_voter_asks_nobody() {
 #[test]
 fn search_finds_a_standstill_if_an_incarnation_outlives_its_ensemble() {
     fn old_rules(situation: &Situation) -> Decision {
-        let is_required = situation.answers.values().any(|peer| peer.requires_incarnation);
+        let has_claims = |peer: &Disk| peer.incarnations.values().any(|known| *known > Incarnation::FIRST);
+        let is_required = situation.answers.values().any(|peer| peer.has_data() || has_claims(peer));
         if !is_required
             || situation.may_acknowledge
             || situation.disk.incarnation(situation.id) > Incarnation::FIRST

@@ -241,7 +241,6 @@ impl ModelState {
             incarnations: claimed
                 .map(|id| (member_id(id), Incarnation(member.incarnations[id].into())))
                 .collect(),
-            requires_incarnation: member.has_data() || member.incarnations != [0; MEMBERS_MAX],
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::distant_members::{ROUND_TRIP, distant_voters, start};
-use super::steps::{answer, connect, create, others, propose_create, start_voters};
+use super::steps::{answer, connect, create, others, propose_create};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
@@ -83,20 +83,13 @@ async fn messages_for_a_write(cluster: &SimCluster, leader: u64) -> u64 {
 /// Announcements replace commit notices. Only the follower whose acknowledgement comes second may
 /// receive both, because its disk could be slow.
 fn announcements_add_at_most_one_message() {
-    // At the first feature level, no follower commits early.
-    let with_notices = runtime().block_on(async {
-        let cluster = distant_voters(None, 3);
-        cluster.builds.set_raise_after(None);
-        messages_for_a_write(&cluster, start_voters(&cluster).await).await
-    });
-    let with_announcements = runtime().block_on(async {
+    let messages = runtime().block_on(async {
         let cluster = distant_voters(None, 3);
         messages_for_a_write(&cluster, start(&cluster).await).await
     });
 
     // For each follower there is an entry, an acknowledgement, and a notice or an announcement.
-    assert!((6..=7).contains(&with_announcements), "{with_announcements}");
-    assert!(with_notices >= 6, "{with_notices}");
+    assert!((6..=7).contains(&messages), "{messages}");
 }
 
 /// Whether a follower answers a write that is only on its own disk.

@@ -1,6 +1,6 @@
 //! Checks when the leader raises the feature level on its own.
 //!
-//! A raise rules out a return to the older build. So an upgraded ensemble waits before it raises
+//! A raise rules out a return to the previous build. So an upgraded ensemble waits before it raises
 //! the level, whereas a new ensemble starts at the newest level.
 
 use std::time::Duration;
@@ -16,10 +16,10 @@ scenarios![
     new_ensemble_has_the_newest_level_despite_a_late_observer_and_an_early_crash
 ];
 
-/// The time during which an operator can still return to the older build.
+/// The time during which an operator can still return to the previous build.
 const RAISE_AFTER: Duration = Duration::from_secs(60);
 
-/// An ensemble bootstraps at the first level, and its last member is upgraded later. The leader
+/// An ensemble bootstraps at the previous level, and its last member is upgraded later. The leader
 /// that bootstrapped it must wait for `RAISE_AFTER` like any other, and then raise the level.
 fn first_leader_leaves_time_to_go_back_after_a_late_upgrade() {
     runtime().block_on(async {
@@ -44,8 +44,9 @@ fn first_leader_leaves_time_to_go_back_after_a_late_upgrade() {
         start(&cluster, [3]);
 
         sleep(RAISE_AFTER - Duration::from_secs(1)).await;
-        assert_eq!((cluster.leader(), level()), (Some(first_leader), FeatureLevel::FIRST));
-        wait_for(&cluster, "the level is raised", || (level() > FeatureLevel::FIRST).then_some(())).await;
+        assert_eq!((cluster.leader(), level()), (Some(first_leader), FeatureLevel::OLDEST_SERVED));
+        wait_for(&cluster, "the level is raised", || (level() > FeatureLevel::OLDEST_SERVED).then_some(()))
+            .await;
     });
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::MemberId;
-use proto::peer::{NewLog, RecallRequest};
+use proto::peer::{LogStateRequest, NewLog};
 use tokio::time::sleep;
 
 use super::steps::{
@@ -111,11 +111,11 @@ fn learner_with_data_still_counts_as_a_lost_log_after_its_restart() {
         let current_leader = cluster.leader().unwrap();
         let peers = cluster.running(current_leader).unwrap().consensus.member.peers.clone();
         sleep(Duration::from_secs(1)).await;
-        let request = RecallRequest { is_intact: true, ..RecallRequest::default() };
+        let request = LogStateRequest { is_intact: true, ..LogStateRequest::default() };
         let response = peers.recovery_client(MemberId::new(learner)).unwrap().recall(request).await;
         let reply = response.unwrap().into_inner();
 
-        assert!(reply.new, "the learner has finished its recovery: {reply:?}");
+        assert!(reply.is_new, "the learner has finished its recovery: {reply:?}");
         assert!(reply.last.is_some(), "the learner has no data: {reply:?}");
         assert!(reply.new_log() == NewLog::Lost, "the log does not count as lost: {reply:?}");
     });

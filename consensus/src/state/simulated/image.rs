@@ -32,10 +32,7 @@ impl StateImage {
         let records = machine
             .records()
             .map(|record| (keys::encode(&record.key()).into(), record::encode(&record).into()));
-        let format = (
-            keys::FORMAT_KEY.into(),
-            keys::disk_format(machine.feature_level()).to_be_bytes().to_vec().into(),
-        );
+        let format = (keys::FORMAT_KEY.into(), keys::FORMAT.to_be_bytes().to_vec().into());
         Self(records.chain([format]).collect())
     }
 

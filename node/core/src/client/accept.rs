@@ -16,6 +16,7 @@ use bytes::BytesMut;
 use machine::Machine;
 use proto::SessionId;
 use proto::jute::connect;
+use proto::limits::KEEPER_REQUEST_BYTES_MAX;
 use proto::request::{ConnectRequest, Dialect};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
@@ -26,7 +27,6 @@ use super::close::{ConnectionEnd, close_socket};
 use super::connection::{self, ConnectedClient, Connection, Inbox, Next};
 use super::handshake;
 use super::incoming::IncomingConnection;
-use super::keeper_port::keeper_dialect;
 use super::stream::ClientStream;
 use crate::context::ServerContext;
 use crate::overload::throttle::limit_error;
@@ -40,8 +40,13 @@ pub(super) async fn serve_client(
     incoming: &IncomingConnection,
     mut inbox: Inbox,
 ) -> ConnectionEnd {
-    let dialect =
-        if incoming.is_keeper { Box::pin(keeper_dialect(context)).await } else { Dialect::ZooKeeper };
+    let dialect = if incoming.is_keeper {
+        Dialect::Keeper {
+            request_bytes_max: context.config.clients.frame_bytes.max(KEEPER_REQUEST_BYTES_MAX),
+        }
+    } else {
+        Dialect::ZooKeeper
+    };
 
     // Boxed, so that the handshake's memory is freed once the connection is established.
     let connected = Box::pin(connect(context, &mut stream, incoming, dialect, &mut inbox)).await;

@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use consensus::random::secret;
 use consensus::{Proposal, Unavailable};
-use machine::{ConnectionId, FeatureLevel, Machine, PASSWORD_BYTES};
+use machine::{ConnectionId, PASSWORD_BYTES};
 use node_config::{RolloutStage, SessionConfig};
 use proto::jute::connect;
 use proto::request::ConnectRequest;
@@ -155,12 +155,6 @@ impl Handshake<'_> {
     /// Opens a new session.
     async fn open(self) -> Result<Option<ConnectResponse>, ConnectError> {
         let Self { context, connection, timeout_ms, address, mailbox, taken, .. } = self;
-
-        // The first clients of a new ensemble may still know their session ids from the previous
-        // ensemble.
-        if context.consensus.read(Machine::last_zxid) == Zxid::ZERO {
-            context.wait_for_feature(FeatureLevel::has_time_in_session_ids).await;
-        }
 
         let open = Proposal::Open { connection, password: secret(), timeout_ms, address };
         propose(context, open, mailbox, taken).await

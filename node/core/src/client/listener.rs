@@ -327,7 +327,7 @@ pub(crate) async fn serve_stream(
 }
 
 /// Connects a client in this process, which has the address and the identities of an operator.
-/// It may use Keeper's writes, if the feature level has them.
+/// It may use Keeper's writes.
 pub fn connect_in_memory(
     context: Arc<ServerContext>,
     address: IpAddr,
@@ -336,8 +336,8 @@ pub fn connect_in_memory(
     let (near, far) = tokio::io::duplex(proto::limits::SOCKET_READ_BYTES_MAX);
     let peer = SocketAddr::new(address, 0);
     let connect_deadline = Instant::now() + CONNECT_TIMEOUT;
-    let is_keeper = context.consensus.read(|machine| machine.feature_level().has_keeper_writes());
-    let incoming = IncomingConnection { peer, uses_tls: false, is_keeper, identities, connect_deadline };
+    let incoming =
+        IncomingConnection { peer, uses_tls: false, is_keeper: true, identities, connect_deadline };
 
     // The client sees the end of the stream if the connection fails.
     tokio::spawn(async move { drop(dispatch(&context, far, incoming, None).await) });

@@ -67,7 +67,6 @@ mod connection;
 mod delivery_ack;
 mod handshake;
 mod incoming;
-mod keeper_port;
 mod listener;
 mod own_requests;
 mod pipeline;

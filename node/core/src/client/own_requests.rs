@@ -17,8 +17,7 @@ pub(super) fn read_body(
     op: i32,
     body: Bytes,
 ) -> Result<Request, Code> {
-    // A member of an older build would stop at this operation in the log.
-    if op == OpCode::RaiseCounters.to_wire() && facts(context).raises_counters {
+    if op == OpCode::RaiseCounters.to_wire() {
         return Ok(Request::Write(OpCode::RaiseCounters, body));
     }
     Ok(match dialect.read_body(op, body).or(Err(Code::MarshallingError))? {
@@ -35,7 +34,7 @@ pub(super) fn read_body(
 fn facts(context: &ServerContext) -> ServerFacts {
     let config = &context.config.consensus;
     context.consensus.read(|machine: &Machine| ServerFacts {
-        raises_counters: machine.feature_level().raises_counters(),
+        raises_counters: true,
         enforces_quotas: Some(config.entry_flags.contains(EntryFlags::QUOTA_ENFORCED)),
         memory_left: config.state_bytes_max.map(|max| max.saturating_sub(machine.state_bytes())),
     })

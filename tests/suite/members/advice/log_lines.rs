@@ -55,15 +55,15 @@ fn reload_takes_effect_once_a_misspelled_key_is_corrected() {
 #[test]
 fn feature_level_is_raised_by_the_suggested_command() {
     let mut server = start(&options(1).with_config_line("corral.featureLevelMax=2"));
-    server.wait_for_metric(1, "corral_feature_level", 2);
-    server.restart_with(1, "corral.featureLevelMax=3");
+    server.wait_for_metric(1, "corral_feature_level", 3);
+    server.restart_with(1, "corral.featureLevelMax=4");
     server.wait_for_line(1, &["all members support the next feature level", "corral level raise"]);
 
     wait::until("the command succeeded", || {
         run_corral(&["level", "raise", "--server", &server.connect_string()]).status.success().then_some(())
     });
 
-    server.wait_for_metric(1, "corral_feature_level", 3);
+    server.wait_for_metric(1, "corral_feature_level", 4);
     assert_repaired(&server, &[1], &["kept"]);
 }
 

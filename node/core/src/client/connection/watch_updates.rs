@@ -62,19 +62,12 @@ impl Connection<'_> {
         // A ping waits for no apply. The next one tries again.
         let session = self.client.session;
         let zxid = self.delivery_ack.last_reply();
-        // The feature level if a confirmation is due. The outer `None` means that apply has the
-        // lock.
-        let due_at_level = self.context.consensus.try_read(|machine| {
+        let is_due = self.context.consensus.try_read(|machine| {
             let due_at = machine.confirmation_due_at().min(zxid);
-            let is_due = machine.session(session).is_some_and(|session| session.received < due_at);
-            is_due.then(|| machine.feature_level())
+            machine.session(session).is_some_and(|session| session.received < due_at)
         });
-        let Some(level) = due_at_level.flatten() else { return };
-
-        if level.has_event_confirmations() {
+        if is_due == Some(true) {
             self.context.idle_watchers.add(session, zxid);
-        } else {
-            self.client.watch_replicator.events_received(zxid);
         }
     }
 

@@ -66,9 +66,6 @@ async fn change_znode(
     let czxid = parameters.zxid("czxid")?;
     let aversion = parameters.number("aversion", i32::MIN.into()..=i32::MAX.into())?.unwrap_or(-1) as i32;
     let consensus = &console.context.consensus;
-    if czxid.is_some() && !consensus.read(|machine| machine.feature_level().has_keeper_writes()) {
-        return Err(Rejection::new(503, "This change needs feature level 2: run `corral level raise`."));
-    }
     let version = || {
         let version = parameters.number("version", i32::MIN.into()..=i32::MAX.into())?;
         version.map(|version| version as i32).ok_or_else(|| Rejection::invalid("`version` is missing."))
