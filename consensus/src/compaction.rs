@@ -72,7 +72,7 @@ impl LogCompaction {
     }
 
     async fn enforce_limits(&self) -> Result<Infallible, Stopped> {
-        let metronome = self.peers.election().metronome;
+        let metronome = self.peers.election().metronome();
         // What openraft calls building a snapshot is a flush of the state.
         let mut flushes = self.node.raft.watch_snapshot_progress();
         let mut requested_end = 0;

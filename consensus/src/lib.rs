@@ -211,7 +211,7 @@ impl Consensus {
     pub fn barrier_for(&self, read: &Read, session: SessionId) -> Option<ReadBarrier> {
         let owns_znodes =
             |owner| self.try_read(|machine| machine.ephemerals_of(owner).next().is_some()).unwrap_or(true);
-        self.member.node.election.unapplied.barrier_for(read, session, owns_znodes)
+        self.member.node.election.unapplied().barrier_for(read, session, owns_znodes)
     }
 
     /// Checks that the members of this scope are in sync.
@@ -291,7 +291,7 @@ impl Consensus {
 
     /// How long the members wait for a disk or a peer: `syncLimit`.
     pub fn sync_limit(&self) -> Duration {
-        self.member.node.election.timeouts.sync_limit()
+        self.member.node.election.timeouts().sync_limit()
     }
 
     /// How long a client may stay connected without a confirmation from a leader, however long
@@ -328,7 +328,7 @@ impl Consensus {
     /// The age of this member's unfinished work, by the caller's clock. The age of a client's write
     /// counts from the first call that has seen it.
     pub fn unfinished_work(&self) -> UnfinishedWork {
-        let detector = &self.member.node.election.stall_detector;
+        let detector = self.member.node.election.stall_detector();
         UnfinishedWork {
             log_sync: detector.log_sync_age(),
             state_write: self.member.node.store.unfinished_for(),
@@ -360,13 +360,13 @@ impl Consensus {
 
     /// The shortest recent round trip to each other member that has answered.
     pub fn round_trips(&self) -> BTreeMap<MemberId, Duration> {
-        self.member.node.election.timeouts.round_trips().all()
+        self.member.node.election.timeouts().round_trips().all()
     }
 
     /// The mean of the recent round trips to each other member. Unlike the shortest, it includes
     /// the wait on a congested link, and for a CPU.
     pub fn mean_round_trips(&self) -> BTreeMap<MemberId, Duration> {
-        self.member.node.election.timeouts.round_trips().means()
+        self.member.node.election.timeouts().round_trips().means()
     }
 
     /// Watches this member's view of the ensemble.
@@ -474,7 +474,7 @@ impl Consensus {
     /// Whether this member would accept a transfer: its log is complete, it was not removed, and it
     /// has not just handed over.
     pub fn may_stand_for_election(&self) -> bool {
-        self.member.node.election.eligibility.may_stand()
+        self.member.node.election.may_stand()
     }
 
     /// Stops this member: waits a short time until its proposals are applied, transfers leadership

@@ -168,14 +168,14 @@ impl JoinTask {
         Some(Situation {
             id,
             is_single,
-            voter_ahead: election.commit_probe.voter_ahead_of(log.last()),
+            voter_ahead: election.commit_probe().voter_ahead_of(log.last()),
             is_written: !(disk.is_alone(id) && is_applied() && replica.read(Machine::is_unwritten)),
             answers: BTreeMap::new(),
             callers: peers.identity().processes.recent_callers(),
             has_leader: self.node.status.borrow().leader.is_some(),
             is_excluded: self.readiness.borrow().excluded,
-            may_acknowledge: election.voter_recovery.may_acknowledge(),
-            old_votes_expired: election.voter_recovery.old_votes_expired(),
+            may_acknowledge: election.voter_recovery().may_acknowledge(),
+            old_votes_expired: election.voter_recovery().old_votes_expired(),
             configured_voters,
             disk,
         })
@@ -275,8 +275,8 @@ impl JoinTask {
             Step::Claim(highest) => {
                 log.incarnations().raise(*member, highest.successor(clock::wall(), self.boot));
             }
-            Step::Learn => election.voter_recovery.allow_learning(log).await.ok()?,
-            Step::Join(assessment) => election.voter_recovery.join(raft, log, assessment).await?,
+            Step::Learn => election.voter_recovery().allow_learning(log).await.ok()?,
+            Step::Join(assessment) => election.voter_recovery().join(raft, log, assessment).await?,
             Step::Wait | Step::Refuse => {}
             // Both need a restart, which `publish` has requested.
             Step::BeginEmpty | Step::Refill => return None,
@@ -300,7 +300,7 @@ impl JoinTask {
             restart,
         });
         if before.excluded != excluded {
-            self.node.election.eligibility.set_excluded(excluded);
+            self.node.election.set_excluded(excluded);
         }
     }
 }

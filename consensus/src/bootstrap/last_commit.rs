@@ -30,7 +30,7 @@ pub(crate) async fn probe(peers: Peers, mut status: watch_channel::Receiver<Stat
     };
 
     let mut address_changes = peers.addresses().changes();
-    let probe = &peers.election().commit_probe;
+    let probe = peers.election().commit_probe();
     while probe.is_open() {
         let others = peers.addresses().other_members();
         tokio::select! {
@@ -48,6 +48,6 @@ pub(crate) async fn ask(peers: &Peers, peer: MemberId) -> Option<()> {
     let request = LastCommitRequest { committed: peers.divergence_check().committed() };
     let reply = timeout(peers.timeouts().sync_limit(), client.last_commit(request)).await.ok()?.ok()?;
 
-    peers.election().commit_probe.record(peer, reply.into_inner().committed.map(convert::decode_log_id));
+    peers.election().commit_probe().record(peer, reply.into_inner().committed.map(convert::decode_log_id));
     Some(())
 }

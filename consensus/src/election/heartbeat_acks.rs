@@ -43,7 +43,7 @@ impl Ack {
 
 /// The heartbeats that this member has sent as a leader, and their answers. Clones share them.
 #[derive(Clone, Debug)]
-pub(crate) struct HeartbeatAcks {
+pub(super) struct HeartbeatAcks {
     last_sent: Arc<AtomicU64>,
     acks: watch_channel::Sender<BTreeMap<MemberId, Ack>>,
     /// Notified when a read index needs new heartbeats.
@@ -62,7 +62,7 @@ impl Default for HeartbeatAcks {
 
 impl HeartbeatAcks {
     /// Assigns a number and a timestamp to a heartbeat. Call this before sending it.
-    pub(crate) fn next_heartbeat(&self) -> SentHeartbeat {
+    pub(super) fn next_heartbeat(&self) -> SentHeartbeat {
         SentHeartbeat { number: self.last_sent.fetch_add(1, Ordering::SeqCst) + 1, at: Instant::now() }
     }
 
@@ -75,13 +75,13 @@ impl HeartbeatAcks {
     }
 
     /// Waits for [`Self::request_heartbeats`]. Only one task may wait.
-    pub(crate) async fn wait_for_request(&self) {
+    pub(super) async fn wait_for_request(&self) {
         self.requested.notified().await;
     }
 
     /// Records that `member` had not voted in a later term than `term` when it received this
     /// heartbeat.
-    pub(crate) fn record(&self, member: MemberId, term: u64, sent: SentHeartbeat, health: MemberHealth) {
+    pub(super) fn record(&self, member: MemberId, term: u64, sent: SentHeartbeat, health: MemberHealth) {
         let answer = Answer::new(sent.at, health);
         let ack = Ack { term, number: sent.number, answer };
 
@@ -96,7 +96,7 @@ impl HeartbeatAcks {
 
     /// Records that the stream of entries to `member` has broken. That says nothing new if the
     /// member has not answered a heartbeat within `lease` either.
-    pub(crate) fn record_broken_stream(&self, member: MemberId, lease: Duration) {
+    pub(super) fn record_broken_stream(&self, member: MemberId, lease: Duration) {
         self.acks.send_modify(|acks| {
             if let Some(ack) = acks.get_mut(&member).filter(|ack| ack.answer.received_at.elapsed() < lease) {
                 ack.answer.stream_broke_at = Some(Instant::now());
@@ -105,7 +105,7 @@ impl HeartbeatAcks {
     }
 
     /// Whether a member follows, but does not count toward a quorum.
-    pub(crate) fn abstains(&self, member: MemberId) -> bool {
+    pub(super) fn abstains(&self, member: MemberId) -> bool {
         self.acks.borrow().get(&member).is_some_and(|ack| ack.answer.health.abstains)
     }
 
@@ -124,7 +124,7 @@ impl HeartbeatAcks {
     }
 
     /// Returns when `member` has answered a heartbeat within the last `period`.
-    pub(crate) async fn wait_for_answer(&self, member: MemberId, period: Duration) {
+    pub(super) async fn wait_for_answer(&self, member: MemberId, period: Duration) {
         let is_recent = |ack: &Ack| ack.answer.received_at.elapsed() < period;
         // This cannot fail, because `self` holds the sender.
         drop(self.acks.subscribe().wait_for(|acks| acks.get(&member).is_some_and(is_recent)).await);

@@ -20,13 +20,13 @@ use crate::timeouts::AdaptiveTimeouts;
 
 /// The lease of this member when it leads. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct LeaderLease {
+pub(super) struct LeaderLease {
     timeouts: AdaptiveTimeouts,
     heartbeats_paused: Arc<AtomicBool>,
 }
 
 impl LeaderLease {
-    pub(crate) fn new(timeouts: AdaptiveTimeouts) -> Self {
+    pub(super) fn new(timeouts: AdaptiveTimeouts) -> Self {
         Self { timeouts, heartbeats_paused: Arc::default() }
     }
 
@@ -40,7 +40,7 @@ impl LeaderLease {
     ///
     /// In an ensemble of five, a partial partition can leave a leader that reaches one follower,
     /// and a quorum without the leader that is connected only through that follower.
-    pub(crate) fn may_send_heartbeat(&self, quorum: &QuorumView, leads_since: Instant) -> bool {
+    pub(super) fn may_send_heartbeat(&self, quorum: &QuorumView, leads_since: Instant) -> bool {
         let silence = quorum.heard_at().unwrap_or(leads_since).elapsed();
         let may_send = !is_pause(silence, self.timeouts.quorum_silence_max());
         self.heartbeats_paused.store(!may_send, Ordering::Relaxed);
@@ -50,7 +50,7 @@ impl LeaderLease {
     /// The options with which a request for openraft's read index sends heartbeats and waits for a
     /// quorum. Its result shows only that the quorum is likely there;
     /// [`Election::confirm_leadership`](super::Election::confirm_leadership) proves it.
-    pub(crate) fn read_index_options(&self) -> LinearizerOption {
+    pub(super) fn read_index_options(&self) -> LinearizerOption {
         // During a pause, no heartbeat may keep a follower from electing another leader.
         let sends_heartbeat = !self.heartbeats_paused.load(Ordering::Relaxed);
         LinearizerOption::new(Some(Duration::ZERO), sends_heartbeat)

@@ -43,28 +43,29 @@
 //!
 //! The lease only prevents needless elections, so a follower may end it at any time. No guarantee
 //! adds its length to anything: even sessions count from the moment at which a heartbeat was sent
-//! ([`QuorumView::confirmed_at`]).
+//! ([`quorum_view::QuorumView::confirmed_at`]).
 //!
 //! [`openraft_overrides`] lists each place where this module steers openraft against its defaults.
 
 mod ballot;
 pub(crate) mod early_commit;
-pub(crate) mod eligibility;
-pub(crate) mod heartbeat_acks;
+mod eligibility;
+mod heartbeat_acks;
 pub(crate) mod leader_contact;
-pub(crate) mod leader_lease;
+mod leader_lease;
 pub(crate) mod leadership;
-pub(crate) mod openraft_overrides;
-pub(crate) mod pre_vote_tiebreak;
+mod leading;
+mod openraft_overrides;
+mod pre_vote_tiebreak;
 pub(crate) mod quorum_view;
 mod read_index;
 pub(crate) mod stall;
 mod timer;
-pub(crate) mod vote_rules;
+mod vote_rules;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
@@ -81,14 +82,13 @@ use self::heartbeat_acks::HeartbeatAcks;
 use self::leader_contact::{LeaderContact, ReceivedHeartbeat};
 use self::leader_lease::LeaderLease;
 use self::leadership::Leadership;
-use self::pre_vote_tiebreak::PreVoteTiebreak;
-use self::quorum_view::{Answer, MemberHealth, QuorumView};
+use self::pre_vote_tiebreak::{PendingPreVote, PreVoteTiebreak};
+use self::quorum_view::MemberHealth;
 use self::stall::{StallDetector, Work};
 use self::timer::ElectionTimer;
 use self::vote_rules::{Verdict, Voter};
 use crate::apply::Raft;
 use crate::log::{LogStore, LogView};
-use crate::raft::progress::{Pace, is_responding, pace_of_log};
 use crate::raft::quorum::VoterSets;
 use crate::raft::types::{LogId, TypeConfig, Vote};
 use crate::recovery::commit_probe::CommitProbe;
@@ -106,20 +106,20 @@ use crate::unapplied::UnappliedEntries;
 /// Everything that this member knows and decides about elections. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Election {
-    pub(crate) timeouts: AdaptiveTimeouts,
-    pub(crate) eligibility: Eligibility,
-    pub(crate) voter_recovery: VoterRecovery,
-    pub(crate) commit_probe: CommitProbe,
-    pub(crate) early_commit: EarlyCommit,
-    pub(crate) unapplied: UnappliedEntries,
-    pub(crate) recovering_peers: RecoveringPeers,
-    pub(crate) tiebreak: PreVoteTiebreak,
-    pub(crate) leader_lease: LeaderLease,
-    pub(crate) leader_contact: LeaderContact,
-    pub(crate) heartbeat_acks: HeartbeatAcks,
-    pub(crate) stall_detector: StallDetector,
-    pub(crate) log: LogView,
-    pub(crate) metronome: Metronome,
+    timeouts: AdaptiveTimeouts,
+    eligibility: Eligibility,
+    voter_recovery: VoterRecovery,
+    commit_probe: CommitProbe,
+    early_commit: EarlyCommit,
+    unapplied: UnappliedEntries,
+    recovering_peers: RecoveringPeers,
+    tiebreak: PreVoteTiebreak,
+    leader_lease: LeaderLease,
+    leader_contact: LeaderContact,
+    heartbeat_acks: HeartbeatAcks,
+    stall_detector: StallDetector,
+    log: LogView,
+    metronome: Metronome,
     own: MemberId,
     voters: Arc<Mutex<VoterSets>>,
     ballot: Ballot,
@@ -188,6 +188,96 @@ impl Election {
         (leadership, role_changes)
     }
 
+    /// The election timeouts and the round trips.
+    pub(crate) fn timeouts(&self) -> &AdaptiveTimeouts {
+        &self.timeouts
+    }
+
+    /// The log's vote and end, which can be read while Raft waits for the disk.
+    pub(crate) fn log(&self) -> &LogView {
+        &self.log
+    }
+
+    /// The age of this member's unfinished work.
+    pub(crate) fn stall_detector(&self) -> &StallDetector {
+        &self.stall_detector
+    }
+
+    /// The leader's contact with its quorum and with this member.
+    pub(crate) fn leader_contact(&self) -> &LeaderContact {
+        &self.leader_contact
+    }
+
+    /// What this member may do with a new log.
+    pub(crate) fn voter_recovery(&self) -> &VoterRecovery {
+        &self.voter_recovery
+    }
+
+    /// What the peers had committed when this member started.
+    pub(crate) fn commit_probe(&self) -> &CommitProbe {
+        &self.commit_probe
+    }
+
+    /// The peers that have a new log.
+    pub(crate) fn recovering_peers(&self) -> &RecoveringPeers {
+        &self.recovering_peers
+    }
+
+    /// This member's part in early commits.
+    pub(crate) fn early_commit(&self) -> &EarlyCommit {
+        &self.early_commit
+    }
+
+    /// The entries that another member may have answered already.
+    pub(crate) fn unapplied(&self) -> &UnappliedEntries {
+        &self.unapplied
+    }
+
+    /// The beat that this member's periodic tasks share.
+    pub(crate) fn metronome(&self) -> Metronome {
+        self.metronome
+    }
+
+    /// Whether this member may stand for election.
+    pub(crate) fn may_stand(&self) -> bool {
+        self.eligibility.may_stand()
+    }
+
+    /// Whether a request for a vote or a pre-vote may leave this member.
+    pub(crate) fn may_request_votes(&self) -> bool {
+        self.eligibility.may_request_votes()
+    }
+
+    /// Records whether this member stays out of the ensemble.
+    pub(crate) fn set_excluded(&self, excluded: bool) {
+        self.eligibility.set_excluded(excluded);
+    }
+
+    /// Records whether this member has just handed its leadership over.
+    pub(crate) fn set_handed_over(&self, has_handed_over: bool) {
+        self.eligibility.set_handed_over(has_handed_over);
+    }
+
+    /// Leaves the election to another member for this time.
+    pub(crate) fn give_head_start(&self, time: Duration) {
+        self.eligibility.give_head_start(time);
+    }
+
+    /// The remainder of the head start.
+    pub(crate) fn head_start(&self) -> Duration {
+        self.eligibility.head_start()
+    }
+
+    /// Whether the leader of `term` has begun to transfer its leadership.
+    pub(crate) fn is_transferred(&self, term: u64) -> bool {
+        self.leader_contact.is_transferred(term)
+    }
+
+    /// Records a pre-vote request to `voter` for a log with this end, until the result is dropped.
+    pub(crate) fn pre_vote_requested(&self, voter: MemberId, log_end: Option<LogId>) -> PendingPreVote {
+        self.tiebreak.request_started(voter, log_end)
+    }
+
     /// The vote in a peer's reply, as this member's Raft may see it.
     pub(crate) fn vote_for_raft(&self, replied: Vote) -> Vote {
         openraft_overrides::disown_forgotten_vote(replied, self.own, self.log.vote().leader_id.term)
@@ -207,38 +297,6 @@ impl Election {
     /// start, it may not if that would lose what another voter has committed (see `commit_probe`).
     pub(crate) fn keeps_commits(&self, peer: MemberId, log_end: Option<LogId>) -> bool {
         self.commit_probe.allows(&self.voters(), peer, log_end)
-    }
-
-    /// What this member knows about its quorum, as the leader of `term`.
-    pub(crate) fn quorum(&self, term: u64) -> QuorumView {
-        let voters = self.voters();
-        let mut answers = self.heartbeat_acks.answers(term);
-
-        // The leader counts for its own quorum, unless it has left the term or its log hangs.
-        let is_in_term = self.log.vote().leader_id.term == term;
-        if is_in_term && (self.is_only_voter() || !self.stall_detector.log_hangs()) {
-            let health =
-                MemberHealth { disk_wait: self.stall_detector.disk_wait(), ..MemberHealth::default() };
-            answers.insert(self.own, Answer::new(Instant::now(), health));
-        }
-
-        QuorumView { leader: self.own, voters, answers, silence_max: self.timeouts.quorum_silence_max() }
-    }
-
-    /// The pace that a follower has last reported to this leader. `None` if it is not responding.
-    pub(crate) fn pace_of(&self, metrics: &RaftMetrics<TypeConfig>, follower: MemberId) -> Option<Pace> {
-        let health = self.heartbeat_acks.health(follower, metrics.current_term);
-        let pace = match health {
-            None => Pace::CatchingUp,
-            Some(health) if health.abstains => Pace::CatchingUp,
-            Some(health) => health.pace.unwrap_or_else(|| pace_of_log(metrics, follower)),
-        };
-        is_responding(metrics, follower, self.timeouts.silence_max(follower)).then_some(pace)
-    }
-
-    /// Whether this leader and its quorum can rely on a member.
-    pub(crate) fn is_in_sync(&self, metrics: &RaftMetrics<TypeConfig>, member: MemberId) -> bool {
-        member == self.own || self.pace_of(metrics, member) == Some(Pace::InSync)
     }
 
     /// The work that keeps this member from serving. A single voter never gives up, because its
@@ -378,8 +436,7 @@ impl Election {
     /// Whether the lease of a leader, which may be this member, holds this candidate back.
     fn lease_holds_back(&self, candidate: MemberId, candidate_term: u64) -> bool {
         if let Some(term) = self.led_term() {
-            return !self.leader_contact.is_transferred(term)
-                && self.leader_lease.is_valid(&self.quorum(term));
+            return !self.is_transferred(term) && self.leader_lease.is_valid(&self.quorum(term));
         }
         let Some(heartbeat) = self.active_leader() else { return false };
 

@@ -16,7 +16,7 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 /// The pre-vote requests in flight, by number. Several to one member are in flight if the member is
 /// distant. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct PreVoteTiebreak(Arc<Mutex<Requests>>);
+pub(super) struct PreVoteTiebreak(Arc<Mutex<Requests>>);
 
 #[derive(Debug, Default)]
 struct Requests {
@@ -27,7 +27,7 @@ struct Requests {
 
 impl PreVoteTiebreak {
     /// Records a request to `member`, until the result is dropped.
-    pub(crate) fn request_started(&self, member: MemberId, last: Option<LogId>) -> PendingPreVote {
+    pub(super) fn request_started(&self, member: MemberId, last: Option<LogId>) -> PendingPreVote {
         let mut requests = self.0.lock();
         requests.last_number += 1;
         let number = requests.last_number;
@@ -38,7 +38,7 @@ impl PreVoteTiebreak {
     /// Whether `own`, this member, takes precedence over `other`, which requests a pre-vote with a
     /// log that ends at `last`. It does if a request to `other` is in flight, both logs are equally
     /// long and its id is higher. If they are not, Raft itself rejects the shorter one.
-    pub(crate) fn takes_precedence(&self, own: MemberId, other: MemberId, last: Option<LogId>) -> bool {
+    pub(super) fn takes_precedence(&self, own: MemberId, other: MemberId, last: Option<LogId>) -> bool {
         #[cfg(any(test, feature = "simulation"))]
         if is_injected(Bug::NoPreVoteTiebreak) {
             return false;

@@ -242,7 +242,7 @@ impl TouchSender {
         let mut leadership = self.node.leadership.clone();
         let mut status = self.node.status.clone();
 
-        let mut ticks = self.peers.election().metronome.ticks(self.tracker.touch_interval());
+        let mut ticks = self.peers.election().metronome().ticks(self.tracker.touch_interval());
         let mut own_disk = self.node.disk_space.watch_low();
         loop {
             // Report even without sessions, because the answer renews the right to serve. The
@@ -311,7 +311,7 @@ impl TouchSender {
 
     /// Sends a report to another member, and records whether that leader can be reached.
     async fn send(&self, leadership: Leadership, leader: MemberId, report: Touches) -> Option<TouchReply> {
-        let contact = &self.peers.election().leader_contact;
+        let contact = self.peers.election().leader_contact();
         let period = self.tracker.touch_interval();
 
         let call = async {

@@ -81,7 +81,7 @@ impl<L: Fn() -> bool> Handover<L> {
                 warn!(term, cause, "this leader cannot make progress; transferring leadership");
                 self.hand_over(term).await;
             }
-            self.election.metronome.next_beat(self.election.timeouts.near().election_max).await;
+            self.election.metronome().next_beat(self.election.timeouts().near().election_max).await;
         })
         .await;
     }
@@ -128,8 +128,8 @@ impl<L: Fn() -> bool> Handover<L> {
         let Self { raft, election, .. } = self;
         // This stops the heartbeats, so an election follows even if Raft is blocked and none of the
         // following steps completes.
-        election.leader_contact.record_transfer(term);
-        election.eligibility.set_handed_over(true);
+        election.leader_contact().record_transfer(term);
+        election.set_handed_over(true);
         transfer_leadership(raft, election).await;
 
         // The transfer may not have started. End the term anyway, since its heartbeats have
@@ -139,7 +139,7 @@ impl<L: Fn() -> bool> Handover<L> {
         }
 
         sleep(HANDOVER_PAUSE).await;
-        election.eligibility.set_handed_over(false);
+        election.set_handed_over(false);
     }
 }
 

@@ -90,7 +90,7 @@ impl NamedSuccessor<'_> {
 
         // Another transfer may have begun meanwhile.
         let term = self.check()?;
-        self.election.eligibility.give_head_start(STEPS_OF_SUCCESSOR * tested_at.elapsed());
+        self.election.give_head_start(STEPS_OF_SUCCESSOR * tested_at.elapsed());
         transfer_to(self.raft, self.election, term, self.successor).await;
         Ok(())
     }
@@ -102,9 +102,9 @@ impl NamedSuccessor<'_> {
         let metrics = raft.metrics().borrow_watched().clone();
         let term = metrics.current_term;
         let membership = metrics.membership_config.membership();
-        let silence_max = election.timeouts.silence_max(successor);
+        let silence_max = election.timeouts().silence_max(successor);
 
-        if metrics.state != ServerState::Leader || election.leader_contact.is_transferred(term) {
+        if metrics.state != ServerState::Leader || election.is_transferred(term) {
             return Err(TransferRefusal::NotLeader);
         }
         if membership.get_joint_config().len() > 1 {

@@ -378,7 +378,7 @@ impl RaftLog for MeteredRaft {
     }
 
     async fn confirm_leadership(&self) -> Result<(), AppendError> {
-        match self.node.raft.get_read_linearizer(self.node.election.leader_lease.read_index_options()).await {
+        match self.node.raft.get_read_linearizer(self.node.election.read_index_options()).await {
             Ok(_) => Ok(()),
             Err(error) => Err(AppendError(error.to_string())),
         }

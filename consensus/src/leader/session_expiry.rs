@@ -60,7 +60,7 @@ impl SessionExpiry {
         let mut backlog = Backlog::default();
         let mut served_at = None;
         loop {
-            tracker.election.metronome.next_beat(tracker.touch_interval()).await;
+            tracker.election.metronome().next_beat(tracker.touch_interval()).await;
             // Members answer no pings during a long apply, so it must delay this check too.
             self.node.replica.read(|_| ());
 
@@ -110,7 +110,7 @@ impl SessionExpiry {
     fn served_at(&self, term: u64) -> Option<Instant> {
         let election = &self.tracker.election;
         let quorum = self.tracker.service(term)?;
-        let served_at = Instant::now().min(quorum.heard_at()? + election.timeouts.near().heartbeat);
+        let served_at = Instant::now().min(quorum.heard_at()? + election.timeouts().near().heartbeat);
 
         // A leader to which no quorum can connect hands over. But its followers take a while to
         // detect that, and their clients' sessions must not age in the meantime. So while a

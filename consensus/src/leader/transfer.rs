@@ -31,7 +31,7 @@ pub(super) async fn transfer_leadership_to(
     election: &Election,
     may_lead: impl Fn(MemberId) -> bool + Sync,
 ) {
-    let silence_max = election.timeouts.quorum_silence_max();
+    let silence_max = election.timeouts().quorum_silence_max();
     // Without a quorum no member can take over. When all members stop, the last ones must not wait.
     // Slow round trips can make `silence_max` longer than a whole shutdown may take.
     let wait = silence_max.min(LEADER_TRANSFER_TIMEOUT);
@@ -45,7 +45,7 @@ pub(super) async fn transfer_leadership_to(
 
     // A member that is catching up would serve nobody until it has finished. One that is still in
     // voter recovery refuses leadership, but may have recovered since its last request.
-    let has_vote = |id| may_lead(id) && !election.recovering_peers.contains(id);
+    let has_vote = |id| may_lead(id) && !election.recovering_peers().contains(id);
     let is_ready = |id| has_vote(id) && election.is_in_sync(&metrics, id);
     let choices: [&(dyn Fn(MemberId) -> bool + Sync); 3] = [&is_ready, &has_vote, &may_lead];
     let successor = choices.into_iter().find_map(|accepts| successor(&metrics, silence_max, accepts));
@@ -57,7 +57,7 @@ pub(super) async fn transfer_leadership_to(
 /// Ends this member's `term` in favour of `successor`. Returns when another member leads, or when
 /// the transfer has timed out and any voter may stand for election.
 pub(super) async fn transfer_to(raft: &Raft, election: &Election, term: u64, successor: MemberId) {
-    election.leader_contact.record_transfer(term);
+    election.leader_contact().record_transfer(term);
     // An error means that Raft has stopped and no longer leads.
     if raft.trigger().transfer_leader(successor).await.is_err() {
         return;
@@ -66,7 +66,7 @@ pub(super) async fn transfer_to(raft: &Raft, election: &Election, term: u64, suc
     let own = *raft.node_id();
     let other_leads =
         |metrics: &RaftMetrics<TypeConfig>| metrics.current_leader.is_some_and(|leader| leader != own);
-    let wait = raft.wait(Some(LEADER_TRANSFER_TIMEOUT + election.eligibility.head_start()));
+    let wait = raft.wait(Some(LEADER_TRANSFER_TIMEOUT + election.head_start()));
     if let Ok(now) = wait.metrics(other_leads, "leadership transferred").await {
         // The status may not report the new leader any more if this member stops.
         info!(
@@ -78,7 +78,7 @@ pub(super) async fn transfer_to(raft: &Raft, election: &Election, term: u64, suc
     }
 
     // Raft may be waiting for the disk, in which case its metrics do not show the successor.
-    if election.leader_contact.last_heartbeat(term + 1).is_some() {
+    if election.leader_contact().last_heartbeat(term + 1).is_some() {
         info!(leader = successor.get(), term = term + 1, "transferred leadership");
         return;
     }

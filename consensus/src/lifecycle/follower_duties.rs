@@ -42,7 +42,7 @@ pub(super) fn start(
         let read_index = confirm_read_index.clone();
         async move { read_index.wait().await.is_ok() }
     };
-    let voter_recovery = node.election.voter_recovery.clone();
+    let voter_recovery = node.election.voter_recovery().clone();
     tasks.spawn("recover the vote", voter_recovery.run(raft.clone(), log.clone(), confirm_caught_up));
 
     tasks.spawn("send session heartbeats", touch_sender.run());

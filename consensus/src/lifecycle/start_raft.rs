@@ -62,7 +62,7 @@ impl StartedRaft {
         listener.loaded(&machine);
         let replica = Arc::new(Replica::new(machine, hooks, listener));
         let digests = MarkerDigests::new(log.last().map_or(0, |last| last.index()));
-        let unapplied = election.unapplied.clone();
+        let unapplied = election.unapplied().clone();
         let applier = Applier::new(
             log.clone(),
             replica.clone(),
@@ -71,7 +71,7 @@ impl StartedRaft {
             digests.clone(),
             config.feature_levels.newest,
         )
-        .with_store_waits(election.stall_detector.store_waits.clone())
+        .with_store_waits(election.stall_detector().store_waits.clone())
         .notifying(move |applied| unapplied.applied(applied))
         .reporting_to(log.lineage().clone(), peers.divergence_check().differences.clone());
         let durable = applier.durable().clone();
@@ -91,7 +91,7 @@ impl StartedRaft {
         edited_addresses::report(&addresses);
 
         // The member must not stand for election before the join task allows it.
-        election.eligibility.set_excluded(Readiness::AT_START.excluded);
+        election.set_excluded(Readiness::AT_START.excluded);
         let (leadership, role_changes) = election.start(tasks, &raft);
 
         let node = Arc::new(RaftNode {
@@ -136,7 +136,7 @@ impl StartedRaft {
         if node.disk_space.has_disks() {
             let guard =
                 CleanupGuard { dirs: DataDirs::of(config), log: log.clone(), node: node.clone(), apply_lock };
-            tasks.spawn("guard the files", guard.run(node.election.metronome));
+            tasks.spawn("guard the files", guard.run(node.election.metronome()));
         }
     }
 }

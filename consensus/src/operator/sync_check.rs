@@ -129,7 +129,7 @@ impl SyncCheck {
 
         // A slow disk forbids a restart, but its member stays ready unless the disk hangs. With a
         // blocked thread, the status may be out of date.
-        let sync_limit = self.node.election.timeouts.sync_limit();
+        let sync_limit = self.node.election.timeouts().sync_limit();
         if let Some((work, age)) = overdue.filter(|(work, age)| match scope {
             SyncScope::Differences => false,
             SyncScope::Own => *work == Work::Raft || status.stall.is_some() || *age > sync_limit,
@@ -236,7 +236,7 @@ impl SyncCheck {
                 Fitness { is_disk_full: true, ..fit }
             }
             // A peer with a new log may reject the call, but it sends recovery requests.
-            _ if self.peers.election().recovering_peers.contains(peer) => {
+            _ if self.peers.election().recovering_peers().contains(peer) => {
                 Fitness { is_recovering: true, ..fit }
             }
             _ if self.peers.one_way_links().contains_key(&peer) => return Err(NotInSync::OneWayLink(peer)),

@@ -151,7 +151,7 @@ impl Peers {
 
     /// The election timeouts and the round trips.
     pub(crate) fn timeouts(&self) -> &AdaptiveTimeouts {
-        &self.shared.election.timeouts
+        self.shared.election.timeouts()
     }
 
     /// Why the last call to this member failed. `None` if it has answered since.

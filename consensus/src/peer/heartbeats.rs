@@ -65,7 +65,7 @@ struct Calls {
 async fn send_in_term(raft: &Raft, peers: &Peers, term: u64) {
     let election = peers.election();
     let vote = Vote::new_committed(term, *raft.node_id());
-    let period = election.timeouts.near().heartbeat;
+    let period = election.timeouts().near().heartbeat;
     let leads_since = Instant::now();
 
     let mut ticks = interval(period);
@@ -92,17 +92,15 @@ async fn send_in_term(raft: &Raft, peers: &Peers, term: u64) {
                 Round::Urgent
             }
             _ = ticks.tick() => if urgent_rounds > 0 { Round::Urgent } else { Round::Regular },
-            () = election.heartbeat_acks.wait_for_request() => Round::ReadIndex,
+            () = election.wait_for_heartbeat_request() => Round::ReadIndex,
         };
 
         if round == Round::Urgent {
             urgent_rounds -= 1;
-            ticks.reset_after(period.min(election.timeouts.near().reconnect() / URGENT_ROUNDS));
+            ticks.reset_after(period.min(election.timeouts().near().reconnect() / URGENT_ROUNDS));
         }
 
-        // openraft's metrics still name this member while openraft saves the vote of a later term.
-        let has_left = election.log.vote() != vote || election.leader_contact.is_transferred(term);
-        if has_left || !election.leader_lease.may_send_heartbeat(&election.quorum(term), leads_since) {
+        if !election.may_send_heartbeats(term, leads_since) {
             continue;
         }
 

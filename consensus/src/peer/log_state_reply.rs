@@ -26,7 +26,7 @@ pub(crate) async fn describe(
     configured_voters: &BTreeSet<MemberId>,
 ) -> Option<LogStateReply> {
     let MemberIdentity { member, cluster_id, incarnations, .. } = &**peers.identity();
-    let recovery = &peers.election().voter_recovery;
+    let recovery = peers.election().voter_recovery();
 
     // The caller may have claimed a new incarnation, which locks its old machine out. These claims
     // are read first, so that term and log include everything that the old machine has taken part

@@ -14,7 +14,7 @@ pub(crate) async fn follow(peers: Peers) {
     let mut changes = addresses.changes();
     while changes.wait_for(|_| !addresses.moves().is_empty()).await.is_ok() {
         join_all(addresses.moves().into_iter().map(|(peer, old, new)| probe(&peers, peer, old, new))).await;
-        peers.election().metronome.next_beat(peers.timeouts().near().election_max).await;
+        peers.election().metronome().next_beat(peers.timeouts().near().election_max).await;
     }
 }
 

@@ -24,7 +24,7 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// leader fails. Also pings each member that an unknown process has claimed to be.
 pub(crate) async fn measure(peers: Peers) {
     let processes = &peers.identity().processes;
-    let mut ticks = peers.election().metronome.ticks(MEASURE_INTERVAL);
+    let mut ticks = peers.election().metronome().ticks(MEASURE_INTERVAL);
 
     // Each member has at most one call in flight, and a silent one delays no other.
     let mut calls = FuturesUnordered::new();

@@ -80,5 +80,5 @@ pub(super) async fn check_serving_members_are_current(cluster: Arc<SimCluster>) 
 /// leader has no quorum, and within twice `syncLimit` that it lacks entries. A third
 /// `quorum_silence_max` allows for message delays.
 fn staleness_max(cluster: &SimCluster, running: &RunningMember) -> Duration {
-    3 * running.consensus.member.node.election.timeouts.quorum_silence_max() + 2 * cluster.sync_limit
+    3 * running.consensus.member.node.election.timeouts().quorum_silence_max() + 2 * cluster.sync_limit
 }

@@ -96,7 +96,7 @@ impl StatusReporter {
             in_sync_since: Instant::now(),
             followers: BTreeMap::new(),
             reported_at: Instant::now(),
-            leader_log: LeaderLog::new(self.election.leader_contact.clone()),
+            leader_log: LeaderLog::new(self.election.leader_contact().clone()),
             membership: None,
         };
 
@@ -118,7 +118,7 @@ impl StatusReporter {
         let mut metrics = self.raft.metrics();
         let mut role_changes = self.role_changes.clone();
         let mut readiness = self.readiness.clone();
-        let mut ticks = self.election.metronome.ticks(self.period);
+        let mut ticks = self.election.metronome().ticks(self.period);
 
         loop {
             // The log position changes several times with each write. It is published at once only
@@ -153,8 +153,8 @@ impl StatusReporter {
     /// How long the leader may be silent, or the quorum if this member leads.
     fn silence_max(&self, metrics: &Metrics) -> Duration {
         match metrics.current_leader {
-            Some(leader) if leader != metrics.id => self.election.timeouts.silence_max(leader),
-            _ => self.election.timeouts.quorum_silence_max(),
+            Some(leader) if leader != metrics.id => self.election.timeouts().silence_max(leader),
+            _ => self.election.timeouts().quorum_silence_max(),
         }
     }
 
@@ -163,7 +163,7 @@ impl StatusReporter {
             (metrics.state == ServerState::Leader).then(|| self.election.quorum(metrics.current_term));
         let view = self.find_leader(metrics, quorum.as_ref());
         let has_no_quorum = view == Err(NoLeader::NoQuorum);
-        self.election.leader_contact.set_no_quorum(has_no_quorum, self.silence_max(metrics));
+        self.election.leader_contact().set_no_quorum(has_no_quorum, self.silence_max(metrics));
 
         // Reports come several times within `silence_max`, unless this member itself was paused.
         let was_paused = observations.reported_at.elapsed() > self.silence_max(metrics);
@@ -271,7 +271,7 @@ impl StatusReporter {
         let leader = metrics.current_leader.ok_or(NoLeader::Election)?;
         let term = metrics.vote.leader_id.term;
         // At its start, Raft names the leader that it has followed before. Only heartbeats count.
-        let heartbeat = self.election.leader_contact.last_heartbeat(term);
+        let heartbeat = self.election.leader_contact().last_heartbeat(term);
         let heartbeat = heartbeat.filter(|last| last.at.elapsed() <= self.silence_max(metrics));
 
         if metrics.state == ServerState::Leader {
@@ -315,7 +315,7 @@ impl StatusReporter {
 
         // After a partition, Raft still has the old index until a heartbeat brings a new one.
         let committed =
-            committed.max(self.election.leader_contact.answered_commit_index(metrics.current_term));
+            committed.max(self.election.leader_contact().answered_commit_index(metrics.current_term));
         // Everything that this member has acknowledged may be committed.
         let due = committed.max(observations.last_index_at_open.unwrap_or(0));
         observations.own_lag.update(metrics.last_applied.as_ref().map(LogId::index), due, self.sync_limit);
@@ -329,8 +329,8 @@ impl StatusReporter {
         metrics: &Metrics,
     ) {
         // Followers do not answer a leader that has handed over leadership.
-        let leads = metrics.state == ServerState::Leader
-            && !self.election.leader_contact.is_transferred(metrics.current_term);
+        let leads =
+            metrics.state == ServerState::Leader && !self.election.is_transferred(metrics.current_term);
         let matched = match &metrics.replication {
             Some(matched) if leads => matched,
             _ => {

@@ -89,7 +89,7 @@ impl Reconfigurer {
             tokio::select! {
                 biased;
                 () = announcements.received.notified() => {}
-                () = election.metronome.next_beat(PLAN_INTERVAL) => {}
+                () = election.metronome().next_beat(PLAN_INTERVAL) => {}
             }
         }
     }
@@ -153,7 +153,7 @@ impl Reconfigurer {
         let metrics = self.metrics();
         let membership = metrics.membership_config.membership();
         let members = || membership.nodes().map(|(id, _)| *id);
-        let sync_limit = self.node.election.timeouts.sync_limit();
+        let sync_limit = self.node.election.timeouts().sync_limit();
         let is_gone =
             |id: &MemberId| leads_since.elapsed() > sync_limit && !is_responding(&metrics, *id, sync_limit);
         let edited = |file: &Announcement| file.edited.iter().copied().map(MemberId::new).collect();

@@ -144,7 +144,7 @@ impl Reconfigurer {
         let committed = self
             .node
             .raft
-            .get_read_linearizer(self.node.election.leader_lease.read_index_options())
+            .get_read_linearizer(self.node.election.read_index_options())
             .await
             .map_err(|_| ReconfigError::NotLeader)?;
         committed.await_ready(&self.node.raft).await.map(drop).map_err(|_| ReconfigError::NotLeader)
@@ -292,7 +292,7 @@ impl Reconfigurer {
     }
 
     fn silence_max(&self, member: MemberId) -> Duration {
-        self.node.election.timeouts.silence_max(member)
+        self.node.election.timeouts().silence_max(member)
     }
 
     /// Lets removed members receive the result if they still respond, because they must answer and
@@ -327,7 +327,7 @@ impl Reconfigurer {
         if !removed.is_empty() {
             // The heartbeat carries the commit index to them.
             let _ = self.node.raft.trigger().heartbeat().await;
-            sleep(self.node.election.timeouts.quorum_silence_max() / 4).await;
+            sleep(self.node.election.timeouts().quorum_silence_max() / 4).await;
         }
     }
 

@@ -45,7 +45,7 @@ impl Reconfigurer {
             let metrics = self.metrics();
             let responds = |id: &&MemberId| {
                 is_responding(&metrics, **id, self.silence_max(**id))
-                    && !self.node.election.heartbeat_acks.abstains(**id)
+                    && !self.node.election.is_abstaining(**id)
             };
             let mut answering = voters.iter().filter(stays).filter(responds).count();
 

@@ -125,7 +125,7 @@ impl SessionTracker {
     /// they age.
     pub(super) fn service(&self, term: u64) -> Option<QuorumView> {
         let serves = |status: &Status| status.term == term && status.obstacle().is_none();
-        let is_serving = serves(&self.status.borrow()) && !self.election.leader_contact.is_transferred(term);
+        let is_serving = serves(&self.status.borrow()) && !self.election.is_transferred(term);
         is_serving.then(|| self.election.quorum(term))
     }
 
@@ -139,7 +139,7 @@ impl SessionTracker {
 
         let now = Instant::now();
         clocks.last_seen.voters = self.election.voters();
-        let round_trip = self.election.timeouts.round_trips().get(member);
+        let round_trip = self.election.timeouts().round_trips().get(member);
         clocks.record(member, report, round_trip.unwrap_or_default(), now);
 
         let interval = millis(report.interval_ms);
@@ -202,13 +202,13 @@ impl SessionTracker {
     /// when a fault begins. With distant members or long election timeouts, that must not cut an
     /// ordinary failover short.
     pub(crate) fn confirmation_timeout(&self) -> Duration {
-        let timeouts = &self.election.timeouts;
+        let timeouts = self.election.timeouts();
         timeouts.sync_limit().saturating_sub(self.tick / 2).max(2 * timeouts.quorum_silence_max())
     }
 
     /// How late a report may be. Unlike the election timeouts, it must not grow when gaps recur.
     pub(crate) fn delay_max(&self) -> Duration {
-        self.tick / 2 + self.touch_interval() + self.election.timeouts.round_trips().to_farthest_voter()
+        self.tick / 2 + self.touch_interval() + self.election.timeouts().round_trips().to_farthest_voter()
     }
 
     /// Begins a term. The caller holds the replica's lock, so no session opens or ends meanwhile.

@@ -58,12 +58,12 @@ pub(super) struct Announcer {
 impl Announcer {
     pub(super) fn new(election: &Election, fence: IncarnationFence, progress: ReplicationProgress) -> Self {
         Self {
-            early_commit: election.early_commit.clone(),
-            unapplied: election.unapplied.clone(),
+            early_commit: election.early_commit().clone(),
+            unapplied: election.unapplied().clone(),
             fence,
             progress,
-            durable: election.log.watch_durable(),
-            announced_to_any: election.early_commit.watch_announced(),
+            durable: election.log().watch_durable(),
+            announced_to_any: election.early_commit().watch_announced(),
             vote: None,
             sent: None,
             committed: None,

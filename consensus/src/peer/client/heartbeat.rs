@@ -25,20 +25,17 @@ impl PeerClient {
         let fence = self.peers.fence(self.target);
         let stream = self.peers.heartbeat_stream(self.target).ok_or_else(|| self.no_address())?;
 
-        // Read indexes must include each commit index that has left this member.
-        election.unapplied.announce(rpc.leader_commit);
-
         let term = rpc.vote.leader_id.term;
-        let sent = election.heartbeat_acks.next_heartbeat();
+        let sent = election.next_heartbeat(rpc.leader_commit);
         let request = AppendRequest {
             number: sent.number,
-            has_no_quorum: election.leader_contact.reports_no_quorum(),
+            has_no_quorum: election.leader_contact().reports_no_quorum(),
             is_spare: election.quorum(term).is_spare(self.target),
             ..divergence_check
                 .with_hashed_log_ids(message::encode_append(rpc, self.peers.cluster_id().claimed()))
         };
 
-        let limit = election.timeouts.sync_limit();
+        let limit = election.timeouts().sync_limit();
         let reply = timeout(limit, self.exchange_heartbeat(&stream, request)).await.unwrap_or_else(|_| {
             stream.close();
             Err(Status::deadline_exceeded(format!("no answer within {limit:?}")))
@@ -52,7 +49,7 @@ impl PeerClient {
         // A conflict counts too: the follower lacks entries, but it has accepted the term.
         if !matches!(response, Err(AppendError::HigherVote(_))) && fence.check().is_ok() {
             divergence_check.differences.clear(self.target);
-            election.heartbeat_acks.record(self.target, term, sent, health);
+            election.heartbeat_answered(self.target, term, sent, health);
         }
         Ok(self.result_for_raft(response))
     }

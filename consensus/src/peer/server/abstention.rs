@@ -27,7 +27,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 impl PeerService {
     /// Rejects entries and heartbeats that this member may not accept.
     pub(super) fn check_may_follow(&self) -> Result<(), Status> {
-        let recovery = &self.parts.node.election.voter_recovery;
+        let recovery = self.parts.node.election.voter_recovery();
         if !recovery.abstains() || recovery.may_learn() {
             return Ok(());
         }
@@ -44,13 +44,13 @@ impl PeerService {
 
         loop {
             let committed = metrics.borrow_watched().cluster_committed.map(|log_id| log_id.index());
-            let is_harmless = committed >= Some(upto.index) || !election.voter_recovery.abstains();
+            let is_harmless = committed >= Some(upto.index) || !election.voter_recovery().abstains();
             #[cfg(any(test, feature = "simulation"))]
             let is_harmless = is_harmless || is_injected(Bug::LearnerCompletesQuorum);
 
             // The term is read last, because a member leaves the old terms before it ends its
             // abstention.
-            if election.log.vote().leader_id.term > term {
+            if election.log().vote().leader_id.term > term {
                 return Err(Status::aborted("the term has ended"));
             }
             if is_harmless {

@@ -48,10 +48,10 @@ pub(super) struct EarlyCommitter {
 impl EarlyCommitter {
     pub(super) fn new(election: &Election, fence: IncarnationFence) -> Self {
         Self {
-            early_commit: election.early_commit.clone(),
-            unapplied: election.unapplied.clone(),
+            early_commit: election.early_commit().clone(),
+            unapplied: election.unapplied().clone(),
             fence,
-            durable: election.log.watch_durable(),
+            durable: election.log().watch_durable(),
             vote: None,
             received: None,
             announced: None,

@@ -28,7 +28,7 @@ impl Ensemble for PeerService {
         // Followers connect to a new leader just as its first heartbeats are answered. A
         // refusal would make them pause. The wait is short, because proposals that their member
         // has withdrawn meanwhile must not enter the log much later.
-        let wait = self.parts.node.election.timeouts.near().heartbeat;
+        let wait = self.parts.node.election.timeouts().near().heartbeat;
         let Ok(Ok(sender)) = timeout(wait, self.parts.leader.sequencer.sender()).await else {
             return Err(Status::failed_precondition("not the leader"));
         };
@@ -94,7 +94,7 @@ impl Ensemble for PeerService {
         self.parts.node.raft.metrics().borrow_watched().running_state.clone().map_err(raft_stopped)?;
 
         let unfinished = UnfinishedWork {
-            log_sync: self.parts.node.election.stall_detector.log_sync_age(),
+            log_sync: self.parts.node.election.stall_detector().log_sync_age(),
             state_write: self.parts.node.store.unfinished_for(),
             ..UnfinishedWork::default()
         };

@@ -23,7 +23,6 @@ use tonic::{Request, Status, Streaming};
 
 use super::early_committer::EarlyCommitter;
 use super::{PeerService, raft_stopped};
-use crate::election::Election;
 use crate::peer::append_pipeline::append_all;
 use crate::peer::coalesce::{coalesce, skip_repeated};
 use crate::peer::divergence_check::DivergenceCheck;
@@ -52,7 +51,7 @@ impl PeerService {
         request: Request<Streaming<AppendRequest>>,
     ) -> Result<BoxStream<'static, Result<AppendReply, Status>>, Status> {
         self.check_may_follow()?;
-        let abstains = self.parts.node.election.voter_recovery.abstains();
+        let abstains = self.parts.node.election.voter_recovery().abstains();
         let leader = caller_id(&request)?;
         let fence = self.identity_check.fence(&request)?;
         let call = Arc::new(AppendCall { leader, abstains, term: OnceLock::new(), error: Mutex::new(None) });
@@ -85,8 +84,9 @@ impl PeerService {
 
     /// Whether this member's fsync and that of `leader` commit an entry.
     fn can_commit_early(&self, leader: MemberId) -> bool {
-        let Election { early_commit, log, voter_recovery, .. } = &self.parts.node.election;
-        !voter_recovery.abstains() && early_commit.has_majority_with(leader, log.vote().leader_id.term)
+        let election = &self.parts.node.election;
+        !election.voter_recovery().abstains()
+            && election.early_commit().has_majority_with(leader, election.log().vote().leader_id.term)
     }
 
     /// Decodes the requests and their announcements. The first error ends them, because skipping a

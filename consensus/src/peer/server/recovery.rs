@@ -84,7 +84,7 @@ impl PeerService {
             return;
         }
 
-        election.recovering_peers.record_request(caller);
+        election.recovering_peers().record_request(caller);
         let is_for_this_ensemble = identity.cluster_id.get().is_none_or(|own| own.get() == claim.cluster);
         if is_for_this_ensemble && identity.incarnations.raise(caller, Incarnation(claim.incarnation)) {
             info!(

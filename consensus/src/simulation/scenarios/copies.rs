@@ -244,7 +244,7 @@ async fn clone_forms_a_quorum(bug: Option<Bug>) -> bool {
     cluster.partition(&BTreeSet::from([follower, SPARE]));
 
     // Keep the follower from campaigning, so that the clone campaigns again and again.
-    cluster.running(follower).unwrap().consensus.member.node.election.eligibility.set_excluded(true);
+    cluster.running(follower).unwrap().consensus.member.node.election.set_excluded(true);
     start(&cluster, [SPARE]);
     sleep(Duration::from_millis(100)).await;
     commits_within(&cluster, &[SPARE], OBSERVATION_TIME).await

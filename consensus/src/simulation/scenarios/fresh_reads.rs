@@ -73,7 +73,7 @@ fn read_waits_for_an_election_timeout_once_if_the_write_is_stuck() {
         let leader = start(&cluster).await;
         let mut writer = connect(&cluster, leader).await;
         let reader = connect(&cluster, leader).await;
-        let timeout = reader.running.consensus.member.node.election.timeouts.for_quorum().election_max;
+        let timeout = reader.running.consensus.member.node.election.timeouts().for_quorum().election_max;
 
         <[u64; 2]>::from(others(leader)).into_iter().for_each(|member| cluster.log(member).set_hangs(true));
         propose_create(&mut writer, "/stuck");

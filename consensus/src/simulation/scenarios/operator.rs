@@ -42,7 +42,7 @@ fn leader_repairs_first_entries_that_differ() {
                 .node
                 .clone();
             // A leader with three voters would add the others, and hide the difference.
-            node.election.eligibility.set_handed_over(voters == 3);
+            node.election.set_handed_over(voters == 3);
             let nodes = (1..=voters).map(|id| (MemberId::new(id), BasicNode::new(format!("member{id}:1"))));
             node.raft.initialize(BTreeMap::from_iter(nodes)).await.unwrap();
         }

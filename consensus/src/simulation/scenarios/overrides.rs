@@ -25,7 +25,7 @@ const FAILOVER_MAX: Duration = Duration::from_millis(2_500);
 /// Keeps a member from campaigning. It still votes.
 fn forbid_to_campaign(cluster: &SimCluster, member: u64) {
     let member = cluster.running(member).unwrap().consensus.member;
-    member.node.election.eligibility.set_excluded(true);
+    member.node.election.set_excluded(true);
 }
 
 /// Crashes the leader. Returns whether the others commit within `FAILOVER_MAX`.

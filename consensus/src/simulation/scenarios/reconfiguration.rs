@@ -130,7 +130,7 @@ fn reconfiguration_is_finished_once_its_joint_entry_is_in_the_log() {
 
         // Only `next` may campaign. Wait until it has applied the joint entry.
         for id in [third, 4, 5] {
-            member(id).node.election.eligibility.set_handed_over(true);
+            member(id).node.election.set_handed_over(true);
         }
         let raft = member(next).raft().unwrap();
         raft.wait(Some(TIMEOUT)).applied_index_at_least(committed, "the joint entry").await.unwrap();
