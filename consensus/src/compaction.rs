@@ -30,12 +30,12 @@ use proto::limits::{DISK_CHECK_INTERVAL, REPLAY_BYTES_MIN};
 use tokio::time::sleep;
 use tracing::warn;
 
-use crate::LogRetention;
-use crate::log::LogStore;
 use crate::node::RaftNode;
 use crate::peer::Peers;
-use crate::raft::types::{LogId, TypeConfig};
-use crate::state::durable::DurablePosition;
+use runtime::LogRetention;
+use storage::log::LogStore;
+use storage::raft::types::{LogId, TypeConfig};
+use storage::state::durable::DurablePosition;
 
 /// Upper limit for [`LogCompaction::purge_threshold`], however rarely the state is flushed.
 const PURGE_THRESHOLD_MAX: u64 = 10_000;

@@ -1,48 +1,36 @@
 //! Replicates the state machine among the members of an ensemble, using Raft.
 //!
 //! The server uses [`Consensus`]: it proposes writes, reads the local replica, and waits for read
-//! indexes. An [`ApplyListener`] receives what was applied. openraft, RocksDB and tonic are private
-//! to this crate.
+//! indexes. An [`ApplyListener`] receives what was applied. The log and the state on disk are in
+//! [`storage`], and time, tasks and faults in [`runtime`].
 //!
 //! | subject | modules |
 //! |---|---|
-//! | the path of a write | [`forward`], [`leader`], [`entry`], [`apply`], [`replica`] |
+//! | the path of a write | [`forward`], [`leader`], [`apply`] |
 //! | fresh reads | [`unapplied`]; the read index is in [`forward`] and [`election`] |
 //! | who leads and serves | [`election`], [`timeouts`], [`status`] |
-//! | disks | [`log`], [`state`], [`snapshot`], [`compaction`], [`disk_space`] |
-//! | other members | [`peer`], [`membership`], [`server_list`], [`lineage`] |
+//! | other members | [`peer`], [`membership`] |
 //! | an empty or copied disk | [`recovery`] has the rules, [`bootstrap`] asks the other members |
 //! | start and stop | [`lifecycle`]; [`node`] has the handles that its tasks share |
-//! | admin commands | [`operator`] for a running member, [`offline`] for a stopped one |
-//! | foundations | [`raft`] (openraft's types), [`runtime`] (time, tasks and files) |
+//! | upkeep | [`compaction`] purges the log, [`operator`] runs the admin commands |
+//! | what Corral assumes about openraft | [`raft`] |
 
 mod apply;
 mod bootstrap;
 mod compaction;
-mod config;
-mod disk_space;
 mod election;
-mod entry;
 mod error;
 mod forward;
 mod leader;
 mod lifecycle;
-mod lineage;
-mod log;
 mod membership;
 mod node;
-pub mod offline;
 mod operator;
 mod peer;
 mod raft;
 mod recovery;
-mod replica;
-mod runtime;
-mod server_list;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulation;
-mod snapshot;
-mod state;
 mod status;
 mod timeouts;
 mod unapplied;
@@ -59,56 +47,32 @@ use operator::sync_check::Fitness;
 use proto::peer::FeatureLevelsReply;
 use proto::request::Read;
 use proto::server_line::ServerLine;
+use proto::server_list::ServerList;
 use proto::{Attachment, MemberId, SessionId};
+use runtime::read_barrier::ReadBarrier;
+use runtime::{Config, Fault, watch_channel};
+use storage::entry;
 use tokio::time::Instant;
 
 pub use bootstrap::data_probe::ClusterProbe;
 pub use bootstrap::import_probe::ImportPeer;
-pub use config::{Config, ContainerCleanup, ElectionTimeouts, FeatureLevelConfig, LogRetention};
-pub use disk_space::DiskStatus;
 pub use election::stall::{UnfinishedWork, Work};
-pub use entry::Proposal;
-pub use error::{Fault, LeaderRequestError, Restart, Unavailable};
+pub use error::{LeaderRequestError, Unavailable};
 pub use forward::renewals::{Renewal, answer_time};
 pub use leader::TransferRefusal;
-#[doc(hidden)]
-pub use log::BenchLog;
 pub use membership::change_obstacle::ChangeObstacle;
 pub use operator::compare_digests::MemberDigest;
 pub use operator::sync_check::{NotInSync, SyncScope};
 pub use peer::connection_failure::ConnectionFailure;
 pub use peer::inspect::{InspectError, Inspector};
-pub use peer::{AcceptedPeer, HostNames, PeerHandshake, PeerStream};
+pub use peer::{AcceptedPeer, PeerHandshake, PeerStream};
 pub use recovery::NotReadyReason;
-pub use replica::{ApplyListener, Measurement};
-pub use runtime::clock::wall;
-pub use runtime::durable;
-pub use runtime::log_limiter::LogLimiter;
-pub use runtime::random;
-pub use runtime::read_barrier::ReadBarrier;
-pub use runtime::socket::{ListeningSockets, listen};
-pub use runtime::watch_channel;
-pub use runtime::work_clock::{RunningWork, WorkClock};
-pub use server_list::ServerList;
-pub use snapshot::backup::{Backup, BackupError, StaleBackup};
-pub use state::digest::StateDigest;
 pub use status::{Role, Status};
-
-/// Counts the transactions in a log entry, and verifies that each can be decoded. For fuzz tests.
-///
-/// # Errors
-/// A [`Fault`] if the entry or one of its transactions cannot be decoded.
-#[doc(hidden)]
-pub fn count_transactions(entry: &bytes::Bytes) -> Result<usize, Fault> {
-    entry::decode(entry).map(|commands| commands.len())
-}
-
-/// Encodes `proposals` as one log entry. For benchmarks.
-#[doc(hidden)]
-pub fn encode_transactions(proposals: Vec<Proposal>) -> bytes::Bytes {
-    let transactions = proposals.into_iter().map(entry::encode).collect();
-    entry::encode_batch(0, machine::EntryFlags::default(), transactions)
-}
+pub use storage::disk_space::DiskStatus;
+pub use storage::entry::Proposal;
+pub use storage::replica::{ApplyListener, Measurement};
+pub use storage::snapshot::backup::{Backup, BackupError, StaleBackup};
+pub use storage::state::digest::StateDigest;
 
 /// A running member of the ensemble. Clones share it.
 ///
@@ -122,8 +86,8 @@ impl Consensus {
     /// Opens the log and the state on disk, connects to the peers and takes part in elections.
     /// Returns before this member has caught up; [`Status::recovered`] tells when it has.
     /// Without a `handshake`, members neither authenticate each other nor encrypt their traffic.
-    /// `in_memory` is the state that an [`offline::NewMember`] has just written, which then need
-    /// not be read back.
+    /// `in_memory` is the state that an [`storage::offline::NewMember`] has just written, which
+    /// then need not be read back.
     ///
     /// # Errors
     /// A [`Fault`] if the data on disk is damaged, or the peer address cannot be bound.

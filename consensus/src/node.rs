@@ -6,15 +6,15 @@ use proto::MemberId;
 
 use crate::Status;
 use crate::apply::Raft;
-use crate::disk_space::DiskSpace;
 use crate::election::Election;
 use crate::election::leadership::Leadership;
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::announcements::Announcements;
-use crate::replica::Replica;
-use crate::runtime::watch_channel;
-use crate::state::StateStore;
-use crate::state::digest::MarkerDigests;
+use runtime::watch_channel;
+use storage::disk_space::DiskSpace;
+use storage::replica::Replica;
+use storage::state::StateStore;
+use storage::state::digest::MarkerDigests;
 
 /// Raft and the parts that work with it, whether this member leads or not. The tasks of a member
 /// share it in an [`Arc`].

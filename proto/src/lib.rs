@@ -36,6 +36,7 @@ pub mod path;
 pub mod reply;
 pub mod request;
 pub mod server_line;
+pub mod server_list;
 pub mod stat;
 
 pub use acl::{Acl, Id, Permissions};

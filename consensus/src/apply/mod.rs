@@ -22,20 +22,22 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use proto::{MemberId, limits};
 
-use crate::entry::DecodedBatch;
-use crate::lineage::{Differences, Lineage};
-use crate::log::LogStore;
-use crate::raft::invariants;
-use crate::raft::types::{Batch, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::replica::Replica;
-use crate::runtime::clock;
-use crate::runtime::work_clock::WorkClock;
-use crate::runtime::{blocking, run_low_priority};
-use crate::snapshot::{Snapshot, SnapshotHandle, SnapshotReceiver};
-use crate::state::digest::MarkerDigests;
-use crate::state::durable::DurablePosition;
-use crate::state::{AppliedPosition, ReceivedSnapshot, StateStore};
-use crate::{Fault, Measurement, entry};
+use crate::Measurement;
+use runtime::Fault;
+use runtime::clock;
+use runtime::work_clock::WorkClock;
+use runtime::{blocking, run_low_priority};
+use storage::entry;
+use storage::entry::DecodedBatch;
+use storage::lineage::{Differences, Lineage};
+use storage::log::LogStore;
+use storage::raft::invariants;
+use storage::raft::types::{Batch, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use storage::replica::Replica;
+use storage::snapshot::{Snapshot, SnapshotHandle, SnapshotReceiver};
+use storage::state::digest::MarkerDigests;
+use storage::state::durable::DurablePosition;
+use storage::state::{AppliedPosition, ReceivedSnapshot, StateStore};
 
 /// openraft, with this crate's state machine.
 pub(crate) type Raft = openraft::Raft<TypeConfig, Applier>;
@@ -59,7 +61,7 @@ pub(crate) struct Applier {
     lock: ApplyLock,
     /// Times the waits for the state store, so that a stalled apply can be detected.
     store_waits: WorkClock,
-    /// The evidence by which members detect diverged logs. See [`crate::lineage`].
+    /// The evidence by which members detect diverged logs. See [`storage::lineage`].
     lineage: Lineage,
     /// Told which members had a different digest at the last comparison.
     differences: Differences,
@@ -406,7 +408,7 @@ async fn copy_own_snapshot(
     let meta = data.meta().clone();
 
     let handle = run_low_priority(move || {
-        let mut checksum = crate::snapshot::Checksum::default();
+        let mut checksum = storage::snapshot::Checksum::default();
         let mut receiver = SnapshotReceiver::new(&store, meta)?;
         while let Some(chunk) = chunks.blocking_recv() {
             let chunk = chunk?;

@@ -12,8 +12,8 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::ApplyListener;
-use crate::log::{CheckedLog, Log, LogStore};
-use crate::raft::types::Vote;
+use storage::log::{CheckedLog, Log, LogStore};
+use storage::raft::types::Vote;
 
 struct NoListener;
 
@@ -53,7 +53,7 @@ impl StoreBuilder<TypeConfig, LogStore, Applier, OpenLog> for StoreFactory {
         )
         .unwrap();
         let (store, machine, progress) =
-            StateStore::open(&dir.path().join("state"), Default::default()).unwrap();
+            StateStore::open_with(&dir.path().join("state"), Default::default(), None).unwrap();
 
         let replica = Arc::new(Replica::new(machine, Vec::new(), Arc::new(NoListener)));
         let log_store = log.store();

@@ -14,14 +14,14 @@ use proto::peer::recollection_client::RecollectionClient;
 use proto::{ClusterId, MemberId};
 
 use super::log_state_query;
-use crate::Config;
-use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::FeatureLevels;
-use crate::membership::incarnations::{IncarnationTable, Incarnations};
 use crate::membership::processes::Processes;
 use crate::peer::identity::{CallIdentity, MemberIdentity};
 use crate::peer::{PeerHandshake, TcpTransport, Transport};
 use crate::recovery::Disk;
+use runtime::Config;
+use storage::cluster_id::KnownClusterId;
+use storage::incarnations::{IncarnationTable, Incarnations};
 
 /// Returns the disk state of each other voter that responds.
 pub(crate) async fn ask_as_foreign_member(

@@ -1,7 +1,7 @@
 //! Asks members with diverged logs to move their data aside, while this member leads.
 //!
 //! A log *diverges* when a disk is restored from a copy, so that two members have committed
-//! different entries ([`lineage`](crate::lineage)). The majority's log wins. The leader first
+//! different entries ([`lineage`](storage::lineage)). The majority's log wins. The leader first
 //! proves that a majority follows it, and then *outvotes* the other member: that member moves its
 //! data aside, restarts empty, and receives the leader's data.
 
@@ -15,9 +15,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::election::leadership::Leadership;
 use crate::forward::read_index::ReadIndex;
-use crate::lineage::HashedLogId;
 use crate::peer::Peers;
-use crate::runtime::watch_channel;
+use runtime::watch_channel;
+use storage::lineage::HashedLogId;
 
 /// Pause between two requests to a member whose log still diverges.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -15,9 +15,9 @@ use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status};
 
 use super::data_probe::{ClusterProbe, ask_disk};
-use crate::Fault;
 use crate::peer::Transport;
-use crate::runtime::tasks::Tasks;
+use runtime::Fault;
+use runtime::tasks::Tasks;
 
 /// What a member that waits to import learns about a voter.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -28,19 +28,20 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::{last_commit, log_state_query};
-use crate::log::LogStore;
-use crate::membership::incarnations::Incarnation;
+use crate::NotReadyReason;
 use crate::membership::logged_nodes::has_server_lines;
 use crate::node::RaftNode;
 use crate::peer::Peers;
 use crate::peer::log_state_reply::describe;
-use crate::raft::types::StoredMembership;
 use crate::recovery::Disk;
 use crate::recovery::Readiness;
 use crate::recovery::decision::{Decision, Situation, Step, decide};
-use crate::runtime::log_limiter::LogLimiter;
-use crate::runtime::{clock, watch_channel};
-use crate::{NotReadyReason, Restart};
+use runtime::log_limiter::LogLimiter;
+use runtime::{clock, watch_channel};
+use storage::incarnations::Incarnation;
+use storage::log::LogStore;
+use storage::offline::Restart;
+use storage::raft::types::StoredMembership;
 
 /// Pause between rounds while this member counts toward no quorum, or is a quorum by itself.
 const URGENT_PAUSE: Duration = Duration::from_millis(50);

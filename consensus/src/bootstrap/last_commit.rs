@@ -12,8 +12,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::Status;
 use crate::peer::Peers;
-use crate::raft::convert;
-use crate::runtime::watch_channel;
+use runtime::watch_channel;
+use storage::raft::convert;
 
 /// Pause after an unanswered request. It is shorter than an election timeout.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -15,11 +15,11 @@ use proto::peer::{LogStateReply, LogStateRequest};
 use proto::{ClusterId, MemberId};
 use tokio::time::timeout;
 
-use crate::membership::incarnations::Incarnation;
 use crate::peer::identity::IdentifiedChannel;
-use crate::raft::convert;
-use crate::raft::types::StoredMembership;
 use crate::recovery::{Disk, PeerLogState};
+use storage::incarnations::Incarnation;
+use storage::raft::convert;
+use storage::raft::types::StoredMembership;
 
 /// Queries a peer, and waits at most `limit` for its reply.
 ///

@@ -21,7 +21,7 @@ use proto::limits::VOTE_TIMEOUT_MAX;
 use tokio::time::{Instant, timeout_at};
 
 use crate::raft::quorum::VoterSets;
-use crate::runtime::watch_channel;
+use runtime::watch_channel;
 
 /// The newest granted vote of each voter.
 type Grants = BTreeMap<MemberId, GrantedVote>;

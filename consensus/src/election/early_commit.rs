@@ -17,11 +17,11 @@ use std::sync::{Arc, OnceLock};
 use openraft::RaftMetrics;
 
 use crate::apply::Raft;
-use crate::log::LogView;
-use crate::raft::types::{LogId, TypeConfig, term_of};
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::watch_channel;
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::watch_channel;
+use storage::log::LogView;
+use storage::raft::types::{LogId, TypeConfig, term_of};
 
 /// This member's part in early commits. Clones share it.
 #[derive(Clone)]
@@ -109,7 +109,7 @@ fn is_majority(voter_sets: &[BTreeSet<MemberId>], pair: [MemberId; 2]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::types::member_ids;
+    use storage::raft::types::member_ids;
 
     #[test]
     fn only_two_of_at_most_three_voters_commit_early() {

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::election::quorum_view::{Answer, MemberHealth};
 use crate::raft::quorum::VoterSets;
-use crate::runtime::watch_channel;
+use runtime::watch_channel;
 
 /// A heartbeat that this process has sent.
 #[derive(Clone, Copy, Debug)]

@@ -9,9 +9,9 @@ use proto::MemberId;
 
 use crate::apply::Raft;
 use crate::raft::quorum::VoterSets;
-use crate::raft::types::TypeConfig;
-use crate::runtime::tasks::Tasks;
-use crate::runtime::watch_channel;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use storage::raft::types::TypeConfig;
 
 /// The current leader and term, as this member knows them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

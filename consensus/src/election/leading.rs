@@ -9,7 +9,7 @@ use super::Election;
 use super::heartbeat_acks::SentHeartbeat;
 use super::quorum_view::{Answer, MemberHealth, QuorumView};
 use crate::raft::progress::{Pace, is_responding, pace_of_log};
-use crate::raft::types::{LogId, TypeConfig};
+use storage::raft::types::{LogId, TypeConfig};
 
 impl Election {
     /// Whether the leader of `term`, elected at `leads_since`, sends heartbeats now.

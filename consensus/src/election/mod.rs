@@ -88,20 +88,20 @@ use self::stall::{StallDetector, Work};
 use self::timer::ElectionTimer;
 use self::vote_rules::{Verdict, Voter};
 use crate::apply::Raft;
-use crate::log::{LogStore, LogView};
 use crate::raft::quorum::VoterSets;
-use crate::raft::types::{LogId, TypeConfig, Vote};
 use crate::recovery::commit_probe::CommitProbe;
 use crate::recovery::recovering_peers::RecoveringPeers;
 use crate::recovery::voter_recovery::VoterRecovery;
-#[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::metronome::Metronome;
-use crate::runtime::tasks::Tasks;
-use crate::runtime::watch_channel;
-use crate::runtime::work_clock::WorkClock;
 use crate::timeouts::AdaptiveTimeouts;
 use crate::unapplied::UnappliedEntries;
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::metronome::Metronome;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use runtime::work_clock::WorkClock;
+use storage::log::{LogStore, LogView};
+use storage::raft::types::{LogId, TypeConfig, Vote};
 
 /// Everything that this member knows and decides about elections. Clones share it.
 #[derive(Clone, Debug)]

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use proto::MemberId;
 
-use crate::raft::types::LogId;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::raft::types::LogId;
 
 /// The pre-vote requests in flight, by number. Several to one member are in flight if the member is
 /// distant. Clones share them.

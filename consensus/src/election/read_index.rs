@@ -12,9 +12,9 @@ use tokio::time::timeout;
 use super::Election;
 use crate::apply::Raft;
 use crate::raft::quorum::VoterSets;
-use crate::raft::types::{LogId, term_of};
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::raft::types::{LogId, term_of};
 
 /// This member could not prove that it leads.
 #[derive(Debug, thiserror::Error)]

@@ -14,9 +14,9 @@ use proto::limits::{OVERDUE_AFTER, STALL_TIMEOUT};
 use tokio::time::Instant;
 
 use crate::apply::Raft;
-use crate::log::LogView;
-use crate::runtime::metronome::Metronome;
-use crate::runtime::work_clock::WorkClock;
+use runtime::metronome::Metronome;
+use runtime::work_clock::WorkClock;
+use storage::log::LogView;
 
 /// How often Raft is probed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);

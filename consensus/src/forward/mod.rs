@@ -39,8 +39,8 @@ pub(crate) use pending::PendingProposals;
 use crate::election::leadership::Leadership;
 use crate::leader::Sequencer;
 use crate::peer::Peers;
-use crate::runtime::tasks::Tasks;
-use crate::runtime::watch_channel;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
 
 /// Starts the task that forwards pending proposals to the current leader.
 pub(crate) fn start(

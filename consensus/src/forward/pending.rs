@@ -18,8 +18,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::error;
 
-use crate::entry::{self, Proposal};
-use crate::replica::ApplyHook;
+use storage::entry::{self, Proposal};
+use storage::replica::ApplyHook;
 
 /// The proposals of this member's clients that it has not seen applied. Each reader has a position
 /// of its own, and starts again at the oldest proposal after the stream to the leader has ended.

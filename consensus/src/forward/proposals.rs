@@ -14,7 +14,7 @@ use crate::election::leadership::Leadership;
 use crate::forward::pending::{PendingProposals, Position, ReadLimit};
 use crate::leader::{GenerationEnded, ProposalSender, Sequencer};
 use crate::peer::Peers;
-use crate::runtime::watch_channel;
+use runtime::watch_channel;
 
 /// Range of the pause after a failed attempt. It starts short, because a new leader is ready within
 /// one round trip, and doubles with each failure.

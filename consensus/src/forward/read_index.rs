@@ -24,10 +24,10 @@ use crate::apply::Raft;
 use crate::election::leadership::Leadership;
 use crate::peer::Peers;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::read_barrier::ReadBarrier;
-use crate::runtime::tasks::Tasks;
-use crate::runtime::watch_channel;
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::read_barrier::ReadBarrier;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
 
 /// Pause before the leader is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);

@@ -13,9 +13,9 @@ use proto::{Attachment, SessionId, lease, peer};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::raft::convert::decode_age;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::raft::convert::decode_age;
 
 /// The promise that no leader ends a session before `at + timeout`.
 #[derive(Clone, Copy, Debug)]

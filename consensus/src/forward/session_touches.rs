@@ -29,10 +29,10 @@ use crate::election::leadership::Leadership;
 use crate::leader::{LastAnswer, SessionTracker, changed_session};
 use crate::node::RaftNode;
 use crate::peer::Peers;
-use crate::raft::convert::encode_millis;
-use crate::replica::ApplyHook;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::raft::convert::encode_millis;
+use storage::replica::ApplyHook;
 
 /// Every packet of every client is recorded here, from many threads. With this many shards they
 /// rarely contend for a lock.

@@ -3,7 +3,7 @@
 use openraft::RaftMetrics;
 use tokio::time::Instant;
 
-use crate::raft::types::{LogId, TypeConfig};
+use storage::raft::types::{LogId, TypeConfig};
 
 /// The commit index, and the time since which later entries have been waiting.
 #[derive(Debug, Default)]

@@ -7,9 +7,9 @@ use proto::MemberId;
 use std::num::NonZeroU64;
 
 use crate::apply::Raft;
-use crate::entry;
-use crate::raft::types::Batch;
-use crate::runtime::clock;
+use runtime::clock;
+use storage::entry;
+use storage::raft::types::Batch;
 
 /// Appends an entry with this marker and no transactions. Returns its index once it is applied.
 ///

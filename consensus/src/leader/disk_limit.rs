@@ -20,10 +20,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{info, warn};
 
-use crate::disk_space::DiskSpace;
 use crate::election::leadership::while_leading;
 use crate::leader::transfer::transfer_leadership_to;
 use crate::node::RaftNode;
+use storage::disk_space::DiskSpace;
 
 /// The voters' disk reports, and the verdict that this member derives from them while it leads.
 #[derive(Debug)]
@@ -214,7 +214,7 @@ fn log(verdict: &Verdict) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::types::member_ids;
+    use storage::raft::types::member_ids;
 
     const LEADER: MemberId = MemberId::new(1);
     const TICK: Duration = Duration::from_secs(2);

@@ -18,14 +18,14 @@ use proto::peer::{FeatureLevelsReply, MemberFeatureLevel};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
-use crate::entry;
 use crate::leader::sequencer::{AppendError, append};
 use crate::membership::feature_levels::FeatureLevels;
 use crate::node::RaftNode;
-use crate::raft::types::Membership;
-use crate::runtime::clock;
+use runtime::clock;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::entry;
+use storage::raft::types::Membership;
 
 /// How often the leader checks whether the level can be raised.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -173,7 +173,8 @@ impl FeatureLevelRaise {
     }
 
     /// Why the level cannot be raised now. A member that is down blocks it, because the previous
-    /// release may start there. With `is_automatic`, the configurations of the members may forbid it too.
+    /// release may start there. With `is_automatic`, the configurations of the members may forbid
+    /// it too.
     fn obstacles(&self, to: FeatureLevel, is_automatic: bool) -> Vec<String> {
         let membership = self.membership();
         let mut obstacles = Vec::new();

@@ -23,8 +23,8 @@ use crate::leader::backlog::Backlog;
 use crate::leader::transfer_leadership;
 use crate::recovery::close_terms::close_terms;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::watch_channel;
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::watch_channel;
 
 /// The longest pause between two handovers caused by the network. The backoff resets after twice
 /// this time without a handover.

@@ -21,8 +21,8 @@ use std::collections::btree_map::Entry;
 use proto::peer::LastSeen;
 use tokio::time::Instant;
 
-use crate::raft::convert::{decode_age, encode_millis};
 use crate::raft::quorum::VoterSets;
+use storage::raft::convert::{decode_age, encode_millis};
 
 /// One run of a member: its id, and the random number (`boot`) that it chose at its start.
 pub(super) type Process = (MemberId, u64);

@@ -16,8 +16,8 @@ use proto::limits::CLOCK_AHEAD_MAX;
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::entry;
-use crate::replica::ApplyHook;
+use storage::entry;
+use storage::replica::ApplyHook;
 
 /// The time after which a correction is repeated if the clock is still ahead.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);

@@ -25,8 +25,8 @@ use proto::limits::{BATCH_BYTES_MAX, BATCHES_IN_FLIGHT_MAX};
 use tracing::{info, warn};
 
 use super::reserve::{Charge, Reserve, may_add_data};
-use crate::entry::decode_action;
-use crate::replica::ApplyHook;
+use storage::entry::decode_action;
+use storage::replica::ApplyHook;
 
 /// Upper bound on the ratio between the memory that a request takes once it is applied and its size
 /// in the log. The worst case is a create inside a multi: some fifty bytes become up to six

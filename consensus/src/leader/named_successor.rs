@@ -17,12 +17,12 @@ use tokio::time::{Instant, timeout};
 
 use crate::apply::Raft;
 use crate::election::Election;
-use crate::entry;
 use crate::leader::DiskLimit;
 use crate::leader::transfer::transfer_to;
 use crate::raft::progress::is_responding;
-use crate::raft::types::{Batch, TypeConfig};
-use crate::runtime::clock;
+use runtime::clock;
+use storage::entry;
+use storage::raft::types::{Batch, TypeConfig};
 
 /// Timeout for the test entry. A successor that needs longer would not win its election in time.
 const TEST_ENTRY_TIMEOUT: Duration = LEADER_TRANSFER_TIMEOUT.checked_div(2).unwrap();

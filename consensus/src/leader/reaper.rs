@@ -12,13 +12,13 @@ use proto::limits::REAPER_ZNODES_PER_LOCK_MAX;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info};
 
-use crate::config::ContainerCleanup;
 use crate::election::leadership::while_leading;
-use crate::entry;
 use crate::leader::Sequencer;
 use crate::node::RaftNode;
-use crate::runtime::tasks::Tasks;
-use crate::runtime::{blocking, clock};
+use runtime::ContainerCleanup;
+use runtime::tasks::Tasks;
+use runtime::{blocking, clock};
+use storage::entry;
 
 /// The largest delay that the reaper makes up for by skipping pauses between deletions.
 const LATENESS_MADE_UP: Duration = Duration::from_millis(5);
@@ -92,13 +92,6 @@ impl Reaper {
             }
             after = last;
         }
-    }
-}
-
-impl ContainerCleanup {
-    /// The pause between two deletions. It keeps a burst of them from delaying clients' writes.
-    fn deletion_interval(&self) -> Duration {
-        Duration::from_secs(60) / self.per_minute_max.max(1)
     }
 }
 

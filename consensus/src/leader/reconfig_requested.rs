@@ -3,7 +3,7 @@
 use machine::{Applied, Command, Machine, Outcome};
 use tokio::sync::Notify;
 
-use crate::replica::ApplyHook;
+use storage::replica::ApplyHook;
 
 /// Signals that a `reconfig` request was accepted.
 #[derive(Debug, Default)]

@@ -29,18 +29,18 @@ use tracing::debug;
 
 use crate::apply::Raft;
 use crate::election::leadership::{LeaderTerm, Leadership, while_leading};
-use crate::entry;
 use crate::leader::disk_limit::DiskLimit;
 use crate::leader::log_clock::LogClock;
 use crate::leader::memory_limit::{Admitted, MemoryLimit};
 use crate::leader::pending_transactions::PendingTransactions;
 use crate::leader::window::{EntrySize, Window};
 use crate::node::RaftNode;
-use crate::raft::types::Batch;
-use crate::replica::{ApplyListener, Measurement, Replica};
-use crate::runtime::clock;
-use crate::runtime::tasks::Tasks;
-use crate::runtime::watch_channel;
+use runtime::clock;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use storage::entry;
+use storage::raft::types::Batch;
+use storage::replica::{ApplyListener, Measurement, Replica};
 
 /// Pause after a rejected entry. A new leader's entries are usually rejected because no quorum has
 /// responded yet, which takes one round trip.

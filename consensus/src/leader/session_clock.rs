@@ -9,7 +9,7 @@ use std::time::Duration;
 use proto::lease;
 use tokio::time::Instant;
 
-use crate::raft::convert::{decode_age, encode_millis};
+use storage::raft::convert::{decode_age, encode_millis};
 
 /// Returns when a session expires if its client was last heard from at `heard_at`.
 ///

@@ -25,11 +25,11 @@ use super::backlog::Backlog;
 use super::sequencer::{ProposalSender, Sequencer};
 use super::session_tracker::SessionTracker;
 use crate::election::leadership::{Leadership, while_leading};
-use crate::entry;
 use crate::node::RaftNode;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::watch_channel;
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::watch_channel;
+use storage::entry;
 
 const EXPIRING: &str = "expiring session: no member has heard from its client within the timeout";
 

@@ -10,10 +10,10 @@ use tracing::{info, warn};
 
 use crate::apply::Raft;
 use crate::election::Election;
-use crate::raft::types::{LogId, TypeConfig};
 use crate::recovery::close_terms::close_terms;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::raft::types::{LogId, TypeConfig};
 
 /// Transfers leadership, if this member leads and a voter has answered recently. The successor is
 /// the voter in sync with the most complete log. Returns when another member leads, or after
@@ -128,8 +128,8 @@ mod tests {
     use openraft::type_config::TypeConfigExt;
 
     use super::*;
-    use crate::raft::types::member_ids;
-    use crate::raft::types::{Membership, StoredMembership};
+    use storage::raft::types::member_ids;
+    use storage::raft::types::{Membership, StoredMembership};
 
     const SILENCE_MAX: Duration = Duration::from_secs(60);
 

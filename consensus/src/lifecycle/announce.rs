@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use crate::Status;
 use crate::node::RaftNode;
 use crate::peer::Peers;
-use crate::raft::convert;
+use storage::raft::convert;
 
 /// Pause after an announcement that no leader has received.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);

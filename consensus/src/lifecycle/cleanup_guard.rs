@@ -14,13 +14,12 @@ use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, utimensat};
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use crate::Fault;
 use crate::apply::ApplyLock;
-use crate::log::LogStore;
 use crate::node::RaftNode;
-use crate::offline::DataDirs;
-use crate::runtime;
-use crate::runtime::metronome::Metronome;
+use runtime::Fault;
+use runtime::metronome::Metronome;
+use storage::log::LogStore;
+use storage::offline::DataDirs;
 
 /// Pause between two refreshes of the timestamps. Cleanup jobs count in days.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(6 * 3_600);

@@ -6,8 +6,8 @@
 
 use tracing::warn;
 
-use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
+use storage::log::LogStore;
 
 /// Logs the members that a moved member has left behind.
 pub(super) fn report(addresses: &PeerAddresses) {

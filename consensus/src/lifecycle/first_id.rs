@@ -18,13 +18,13 @@ use tracing::info;
 use super::resources::{self, Resources};
 use crate::bootstrap::data_probe;
 use crate::bootstrap::join::report;
-use crate::offline::UnnumberedServer;
 use crate::peer::TcpTransport;
 use crate::recovery::decision::{Situation, Step, decide};
 use crate::recovery::{Disk, PeerLogState};
-use crate::runtime::blocking;
-use crate::runtime::log_limiter::LogLimiter;
-use crate::{Config, Fault};
+use runtime::blocking;
+use runtime::log_limiter::LogLimiter;
+use runtime::{Config, Fault};
+use storage::offline::UnnumberedServer;
 
 /// Pause between two requests to a voter that does not answer.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -13,7 +13,7 @@ use crate::leader::Sequencer;
 use crate::lifecycle::start_raft::StartedRaft;
 use crate::node::RaftNode;
 use crate::peer::warm_up;
-use crate::runtime::tasks::Tasks;
+use runtime::tasks::Tasks;
 
 /// Starts forwarding proposals, requesting read indexes and reporting session heartbeats. Also
 /// starts voter recovery, which needs a read index.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use machine::Machine;
 use proto::ClusterId;
 
-use crate::disk_space::DiskSpace;
 use crate::election::Election;
 use crate::leader::disk_limit::{DiskLimit, DiskLimitTask};
 use crate::leader::log_clock::LogClock;
@@ -15,10 +14,12 @@ use crate::leader::{
     SessionExpiry, SessionTracker,
 };
 use crate::lifecycle::start_raft::StartedRaft;
-use crate::replica::ApplyHook;
-use crate::runtime::tasks::Tasks;
-use crate::runtime::watch_channel;
-use crate::{ApplyListener, Config, Status};
+use crate::{ApplyListener, Status};
+use runtime::Config;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use storage::disk_space::DiskSpace;
+use storage::replica::ApplyHook;
 
 /// Members contact their leader at least once per tick. One that has missed this many ticks may
 /// have been stopped, and may come back with another build.

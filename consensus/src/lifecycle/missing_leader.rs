@@ -11,7 +11,7 @@ use tracing::{field, info, warn};
 use crate::Status;
 use crate::node::RaftNode;
 use crate::peer::Peers;
-use crate::runtime::watch_channel;
+use runtime::watch_channel;
 
 /// Time without a leader before the first report. Most elections take less.
 const FIRST_REPORT_AFTER: Duration = Duration::from_secs(5);

@@ -78,13 +78,14 @@ use crate::peer::Peers;
 use crate::peer::inspect::Inspections;
 use crate::peer::{PeerServiceParts, TcpTransport};
 use crate::recovery::Readiness;
-use crate::replica::ApplyHook;
-use crate::runtime::dedicated::DedicatedRuntime;
-use crate::runtime::tasks::Tasks;
-use crate::runtime::watch_channel;
 use crate::status::StatusReporter;
 use crate::timeouts::AdaptiveTimeouts;
-use crate::{ApplyListener, Config, Fault, Measurement, Status, TransferRefusal, runtime};
+use crate::{ApplyListener, Measurement, Status, TransferRefusal};
+use runtime::dedicated::DedicatedRuntime;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use runtime::{Config, Fault};
+use storage::replica::ApplyHook;
 
 /// A running member. Clients use its public parts until the last reference is dropped; `engine`
 /// ends at shutdown.

@@ -8,13 +8,14 @@ use proto::server_line::{is_wildcard, with_brackets};
 use tonic::service::Routes;
 use tracing::{info, warn};
 
+use crate::Status;
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::logged_nodes::host_of;
 use crate::node::RaftNode;
 use crate::peer::{self, PeerServiceParts, Transport};
-use crate::runtime::tasks::Tasks;
-use crate::runtime::watch_channel;
-use crate::{Config, Fault, Status};
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use runtime::{Config, Fault};
 
 /// Serves the peers. A standalone server must not have any peers in its log.
 pub(super) async fn listen(

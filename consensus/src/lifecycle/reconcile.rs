@@ -14,15 +14,15 @@ use std::io;
 
 use openraft::storage::RaftLogStorage;
 
-use crate::Fault;
-use crate::lineage::Lineage;
-use crate::log::LogStore;
-use crate::raft::invariants::lowest_term;
-use crate::raft::types::LogId;
-use crate::raft::types::vote_for_nobody;
+use runtime::Fault;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::state::AppliedPosition;
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::lineage::Lineage;
+use storage::log::LogStore;
+use storage::raft::invariants::lowest_term;
+use storage::raft::types::LogId;
+use storage::raft::types::vote_for_nobody;
+use storage::state::AppliedPosition;
 
 /// Brings the log in line with the state at `position`, and finds the cluster id.
 ///

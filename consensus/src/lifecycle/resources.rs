@@ -15,14 +15,14 @@ use futures_util::future::{BoxFuture, Shared};
 use machine::Machine;
 use tracing::warn;
 
-use crate::disk_space::{DiskSpace, StateSize};
 use crate::lifecycle::reconcile::is_log_old;
-use crate::log::{Log, LogStore};
-use crate::membership::cluster_id::check_same_cluster;
-use crate::offline::{DataDirs, log_link};
 use crate::peer::{TcpTransport, Transport};
-use crate::state::{self, AppliedPosition, StateStore};
-use crate::{Config, Fault, durable, runtime};
+use runtime::{Config, Fault, durable};
+use storage::cluster_id::check_same_cluster;
+use storage::disk_space::{DiskSpace, StateSize};
+use storage::log::{Log, LogStore};
+use storage::offline::{DataDirs, log_link};
+use storage::state::{self, AppliedPosition, StateStore};
 
 /// The opened resources of a member.
 pub(crate) struct Resources {

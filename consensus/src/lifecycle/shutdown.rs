@@ -14,11 +14,11 @@ use crate::forward::PendingProposals;
 use crate::forward::session_touches::TouchSender;
 use crate::leader;
 use crate::lifecycle::resources::CloseFuture;
-use crate::log::LogStore;
 use crate::node::RaftNode;
-use crate::runtime::dedicated::DedicatedRuntime;
-use crate::runtime::tasks::Tasks;
-use crate::runtime::watch_channel;
+use runtime::dedicated::DedicatedRuntime;
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use storage::log::LogStore;
 
 /// The parts that end at shutdown: Raft, the log and the background tasks.
 pub(super) struct Engine {

@@ -5,29 +5,30 @@ use std::sync::Arc;
 
 use crate::apply::{Applier, ApplyFailure, ApplyLock, Raft};
 use crate::compaction::LogCompaction;
-use crate::disk_space::StateSize;
 use crate::election::Election;
 use crate::election::leadership::RoleChanges;
 use crate::lifecycle::cleanup_guard::CleanupGuard;
 use crate::lifecycle::edited_addresses;
 use crate::lifecycle::resources::Resources;
-use crate::log::{CheckedLog, LogStore};
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::announcements::Announcements;
 use crate::membership::feature_levels::FeatureLevels;
 use crate::node::RaftNode;
-use crate::offline::DataDirs;
 use crate::peer::{self, Peers};
 use crate::recovery::Readiness;
-use crate::replica::{ApplyHook, Replica};
+use crate::{ApplyListener, Status};
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::tasks::Tasks;
-use crate::runtime::watch_channel;
-use crate::state::digest::MarkerDigests;
-use crate::state::durable::DurablePosition;
-use crate::state::{collect_garbage, reclaim_space};
-use crate::{ApplyListener, Config, Fault, Status};
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::tasks::Tasks;
+use runtime::watch_channel;
+use runtime::{Config, Fault};
+use storage::disk_space::StateSize;
+use storage::log::{CheckedLog, LogStore};
+use storage::offline::DataDirs;
+use storage::replica::{ApplyHook, Replica};
+use storage::state::digest::MarkerDigests;
+use storage::state::durable::DurablePosition;
+use storage::state::{collect_garbage, reclaim_space};
 
 /// The result of starting Raft, from which the later steps of a start take their handles.
 pub(super) struct StartedRaft {
@@ -167,7 +168,7 @@ fn mismatch_fault(error: impl Display) -> Fault {
 }
 
 fn raft_config(config: &Config) -> Result<openraft::Config, Fault> {
-    let raft_config = config.raft()?;
+    let raft_config = crate::raft::config::raft_config(config)?;
     #[cfg(any(test, feature = "simulation"))]
     let raft_config =
         openraft::Config { allow_log_reversion: Some(!is_injected(Bug::ReversionForbidden)), ..raft_config };

@@ -23,11 +23,11 @@ use proto::{MemberId, log};
 
 use super::file_edits::FileEdits;
 use super::logged_nodes::{LoggedNodes, has_server_lines, host_of, logged_address, nodes_of, parse_node};
-use crate::raft::types::StoredMembership;
+use proto::server_list::ServerList;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::watch_channel;
-use crate::server_list::ServerList;
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::watch_channel;
+use storage::raft::types::StoredMembership;
 
 /// The peer addresses of all members. Clones share them.
 #[derive(Clone, Debug)]
@@ -333,8 +333,8 @@ mod tests {
 
     use super::*;
     use crate::membership::logged_nodes::to_node;
-    use crate::raft::types::{LogId, Membership};
-    use crate::server_list::parse_member_line;
+    use proto::server_list::parse_member_line;
+    use storage::raft::types::{LogId, Membership};
 
     const OTHER: MemberId = MemberId::new(2);
 

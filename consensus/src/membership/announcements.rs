@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::change_obstacle::ChangeObstacle;
-use crate::server_list::ServerList;
+use proto::server_list::ServerList;
 
 /// What the members have announced to this one.
 #[derive(Debug, Default)]

@@ -18,8 +18,8 @@ use proto::MemberId;
 use tokio::time::Instant;
 use tracing::info;
 
-use crate::config::FeatureLevelConfig;
-use crate::replica::ApplyHook;
+use runtime::FeatureLevelConfig;
+use storage::replica::ApplyHook;
 
 /// The previous release: its commit, and the commit time by which versions are ordered.
 const PREVIOUS_RELEASE: &str = "0fde538a";

@@ -22,7 +22,7 @@ use proto::log;
 use proto::server_line::ServerLine;
 
 use super::logged_nodes::{LoggedNodes, logged_address, parse_node};
-use crate::server_list::ServerList;
+use proto::server_list::ServerList;
 
 /// The lines of the file, and the members for which they override the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use openraft::BasicNode;
 use proto::server_line::{ServerLine, is_wildcard};
 
-use crate::raft::types::{Membership, StoredMembership};
+use storage::raft::types::{Membership, StoredMembership};
 
 /// What the log has for each member: a server line, or only `host:port`.
 pub(crate) type LoggedNodes = BTreeMap<MemberId, String>;

@@ -6,8 +6,8 @@
 //!
 //! | question | file | source of the answer |
 //! |---|---|---|
-//! | Is the caller in this ensemble? | [`cluster_id`] | an entry of the first leader |
-//! | Is it the newest machine with its id? | [`incarnations`] | claims of members with a new log |
+//! | Is the caller in this ensemble? | [`storage::cluster_id`] | an entry of the first leader |
+//! | Is it the newest machine with its id? | [`storage::incarnations`] | claims of new logs |
 //! | Is it the original, not a copy? | [`processes`] | the process that answers at its address |
 //! | Is its build new enough? | [`feature_levels`] | the metadata of its requests |
 //! | Where is a member? | [`addresses`] | the log ([`logged_nodes`]), and [`file_edits`] |
@@ -17,9 +17,7 @@
 pub(crate) mod addresses;
 pub(crate) mod announcements;
 pub(crate) mod change_obstacle;
-pub(crate) mod cluster_id;
 pub(crate) mod feature_levels;
 pub(crate) mod file_edits;
-pub(crate) mod incarnations;
 pub(crate) mod logged_nodes;
 pub(crate) mod processes;

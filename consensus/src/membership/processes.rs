@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
 
 /// How many unconfirmed processes are remembered per member. Beyond that, the oldest is dropped.
 const UNCONFIRMED_MAX: usize = 8;

@@ -22,8 +22,8 @@ use crate::election::leadership::Leadership;
 use crate::leader;
 use crate::node::RaftNode;
 use crate::peer::Peers;
-use crate::state::digest::{DigestResult, Marker, StateDigest};
 use crate::{LeaderRequestError, Role};
+use storage::state::digest::{DigestResult, Marker, StateDigest};
 
 /// How often the leader compares the members. Each comparison makes every member read its whole
 /// state.

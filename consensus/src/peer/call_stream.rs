@@ -19,8 +19,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOwned};
 use tonic::{Response, Status, Streaming};
 
-use crate::runtime;
-
 /// A request whose reply repeats its number.
 pub(super) trait Numbered: Clone + Send + 'static {
     type Reply: Debug + Send + 'static;

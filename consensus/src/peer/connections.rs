@@ -21,13 +21,9 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use tonic::service::interceptor::InterceptedService;
 
-use crate::Config;
 use crate::election::Election;
-use crate::log::{LogStart, LogStore};
 use crate::membership::addresses::PeerAddresses;
-use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::FeatureLevels;
-use crate::membership::incarnations::Incarnation;
 use crate::membership::processes::Processes;
 use crate::peer::call_stream::CallStream;
 use crate::peer::divergence_check::DivergenceCheck;
@@ -41,9 +37,13 @@ use crate::peer::measured_connection::MeasuredConnection;
 use crate::peer::receive_snapshot::SnapshotSlot;
 use crate::peer::reopen::ReopeningConnection;
 use crate::peer::transport::{PeerChannel, Transport};
-use crate::runtime::log_limiter::LogLimiter;
-use crate::runtime::watch_channel;
 use crate::timeouts::AdaptiveTimeouts;
+use runtime::Config;
+use runtime::log_limiter::LogLimiter;
+use runtime::watch_channel;
+use storage::cluster_id::KnownClusterId;
+use storage::incarnations::Incarnation;
+use storage::log::{LogStart, LogStore};
 
 /// The other members and the connections to them. Clones share them.
 #[derive(Clone, Debug)]

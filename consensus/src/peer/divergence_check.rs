@@ -1,7 +1,7 @@
 //! Keeps members with diverged logs from replicating to, or voting for, each other.
 //!
 //! Two logs have *diverged* if they contradict each other in committed entries, which can happen
-//! after a disk was restored from a copy ([`lineage`](crate::lineage)). To detect that, requests
+//! after a disk was restored from a copy ([`lineage`](storage::lineage)). To detect that, requests
 //! and replies carry [`HashedLogId`]s: log ids with a hash that
 //! identifies the entry. The receiver compares such an id with its own log, in one of two ways:
 //!
@@ -20,13 +20,13 @@ use tonic::{Code, Status};
 use tracing::error;
 
 use super::message;
-use crate::lineage::{AnnouncedCommit, Differences, HashedLogId, Lineage};
-use crate::log::{LogStore, LogView};
-use crate::raft::convert;
-use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, has_any, is_injected};
-use crate::state::AppliedPosition;
+use runtime::injected_bugs::{Bug, has_any, is_injected};
+use storage::lineage::{AnnouncedCommit, Differences, HashedLogId, Lineage};
+use storage::log::{LogStore, LogView};
+use storage::raft::convert;
+use storage::raft::types::{Entry, LogId, TypeConfig, Vote};
+use storage::state::AppliedPosition;
 
 /// Compares this member's lineage with those of its peers. Clones share what it has found.
 #[derive(Clone, Debug)]

@@ -7,9 +7,9 @@
 use proto::MemberId;
 use tonic::Status;
 
-use crate::membership::incarnations::{Incarnation, Incarnations};
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::incarnations::{Incarnation, Incarnations};
 
 /// The incarnation of the peer at the beginning of a call.
 ///

@@ -23,10 +23,10 @@ use crate::apply::Raft;
 use crate::election::leadership::Leadership;
 use crate::peer::Peers;
 use crate::peer::client::PeerClient;
-use crate::raft::types::Vote;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::watch_channel;
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::watch_channel;
+use storage::raft::types::Vote;
 
 /// Rounds of heartbeats after a broken stream. The first can still hit the closed connection, or a
 /// proxy that is restarting.

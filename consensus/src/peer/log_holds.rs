@@ -13,7 +13,7 @@ use proto::MemberId;
 use tokio::time::Instant;
 
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
 
 /// How long the entries are kept after a snapshot has ended, if no replication follows. By then
 /// openraft has started another snapshot, or this member no longer leads.

@@ -14,9 +14,9 @@ use proto::peer::{LastCommitReply, LastCommitRequest, LogStateReply};
 use super::Peers;
 use super::identity::MemberIdentity;
 use crate::apply::Raft;
-use crate::lineage::HashedLogId;
-use crate::log::LogStore;
-use crate::raft::convert;
+use storage::lineage::HashedLogId;
+use storage::log::LogStore;
+use storage::raft::convert;
 
 /// Answers a log state query. Returns `None` if Raft has stopped.
 pub(crate) async fn describe(

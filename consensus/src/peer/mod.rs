@@ -81,7 +81,7 @@ mod transport;
 pub(crate) mod warm_up;
 
 pub(crate) use connections::Peers;
-pub use handshake::{AcceptedPeer, HostNames, PeerHandshake, PeerStream};
+pub use handshake::{AcceptedPeer, PeerHandshake, PeerStream};
 pub(crate) use heartbeats::send as send_heartbeats;
 pub(crate) use message::decode_overdue;
 pub(crate) use moves::follow as follow_moves;

@@ -5,8 +5,8 @@ use proto::MemberId;
 use proto::peer::LogStateReply;
 use tracing::info;
 
-use crate::membership::incarnations::Incarnation;
 use crate::peer::connections::Peers;
+use storage::incarnations::Incarnation;
 
 /// Runs until this member stops.
 pub(crate) async fn follow(peers: Peers) {

@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 
 use crate::peer::transport::{PeerChannel, PeerConnection, Request, Response};
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
 
 /// The age below which a connection is kept. The right member rejects calls too, for example those
 /// of a member with an empty disk, and each new connection costs a lookup and a handshake.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::raft::types::LogId;
-use crate::runtime::watch_channel;
+use runtime::watch_channel;
+use storage::raft::types::LogId;
 
 /// What the follower's replies in one stream have shown. Clones share it.
 #[derive(Clone, Debug)]

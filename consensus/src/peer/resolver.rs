@@ -14,10 +14,9 @@ use proto::limits::{NAME_LOOKUP_WAIT, NAME_LOOKUP_WAIT_AT_RECONNECT};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::warn;
 
-use crate::runtime;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::log_limiter::LogLimiter;
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::log_limiter::LogLimiter;
 
 /// The addresses of a host, or why there are none.
 type LookupResult = Result<Vec<SocketAddr>, String>;

@@ -18,13 +18,13 @@ use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint, Server};
 use tracing::error;
 
-use crate::Fault;
 use crate::peer::handshake::{Connector, PeerHandshake, accept_all};
 use crate::peer::resolver::Resolver;
 use crate::peer::tcp_connector::TcpConnector;
-use crate::runtime::log_limiter::LogLimiter;
-use crate::runtime::socket;
-use crate::runtime::tasks::Tasks;
+use runtime::Fault;
+use runtime::log_limiter::LogLimiter;
+use runtime::socket;
+use runtime::tasks::Tasks;
 
 /// Interval of the keep-alive requests on an outgoing connection. A member that has lost power
 /// sends no reset, and the operating system notices that only while it has bytes to deliver.

@@ -1,4 +1,4 @@
-//! Adapts openraft: its type configuration, conversions to protobuf, and the followers' progress.
+//! Adapts openraft: its configuration, quorums, and the followers' progress.
 //!
 //! # What to check when openraft is upgraded
 //!
@@ -13,11 +13,9 @@
 //! * Its task may wait for the disk, so heartbeats bypass it: `peer/server/heartbeat.rs`.
 //! * Its server metrics change with each append: `election/leadership.rs`.
 //! * It reads ahead of apply without a limit on bytes, and uses `entries_stream` for nothing else:
-//!   `log/store/read_ahead.rs`.
+//!   `log/store/read_ahead.rs` of [`storage`].
 //! * Only a change of the voters ends a joint membership: `leader/reconfigure/mod.rs`.
 
-pub(crate) mod convert;
-pub(crate) mod invariants;
+pub(crate) mod config;
 pub(crate) mod progress;
 pub(crate) mod quorum;
-pub(crate) mod types;

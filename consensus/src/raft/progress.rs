@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::{Instant as _, RaftMetrics};
 use proto::limits;
 
-use crate::raft::types::TypeConfig;
+use storage::raft::types::TypeConfig;
 
 /// Whether a member has responded to the leader within `silence_max`. `metrics` are the leader's,
 /// and the leader itself always counts as responding. False if this member is not the leader.

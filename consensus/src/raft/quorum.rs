@@ -4,7 +4,7 @@ use proto::MemberId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::raft::types::Membership;
+use storage::raft::types::Membership;
 
 /// The sets of voters: one, or two during a joint membership. A quorum is a majority of each.
 /// Without a membership there is no quorum.

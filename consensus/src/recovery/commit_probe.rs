@@ -21,10 +21,10 @@ use proto::limits::COMMIT_PROBE_TIMEOUT;
 use tokio::time::Instant;
 
 use crate::raft::quorum::VoterSets;
-use crate::raft::types::LogId;
-#[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs;
 use crate::timeouts::AdaptiveTimeouts;
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs;
+use storage::raft::types::LogId;
 
 /// What the peers have answered since this member's start. Clones share it.
 #[derive(Clone, Debug)]
@@ -134,7 +134,7 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
-    use crate::ElectionTimeouts;
+    use runtime::ElectionTimeouts;
 
     const SYNC_LIMIT: Duration = Duration::from_secs(10);
 

@@ -24,10 +24,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::ClusterId;
 
 use crate::NotReadyReason;
-use crate::membership::incarnations::Incarnation;
 use crate::recovery::{Disk, RecoveryAssessment, assess};
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::incarnations::Incarnation;
 
 /// Everything that the decision depends on.
 #[derive(Clone, Debug, Default)]

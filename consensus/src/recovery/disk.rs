@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use proto::{ClusterId, MemberId};
 
-use crate::membership::incarnations::{Incarnation, IncarnationTable};
-use crate::raft::types::LogId;
-use crate::raft::types::is_bootstrap_log;
 use crate::recovery::PeerLogState;
+use storage::incarnations::{Incarnation, IncarnationTable};
+use storage::raft::types::LogId;
+use storage::raft::types::is_bootstrap_log;
 
 /// What a member says about its disk.
 #[derive(Clone, Debug, Default)]

@@ -27,7 +27,7 @@
 //! 4. When it has caught up with the leader, the restrictions end.
 //!
 //! `model` checks the decision in every state that three members can reach. A log that has diverged
-//! from the others is detected later, on each request ([`lineage`](crate::lineage)).
+//! from the others is detected later, on each request ([`lineage`](storage::lineage)).
 
 mod assessment;
 pub(crate) mod close_terms;

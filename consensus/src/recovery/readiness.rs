@@ -1,7 +1,7 @@
 //! Explains why a member does not serve or vote, in its log, `corral status` and `corral health`.
 
-use crate::Restart;
 use proto::MemberId;
+use storage::offline::Restart;
 
 /// The part of the status that follows from the disks of the peers.
 #[derive(Clone, Debug)]

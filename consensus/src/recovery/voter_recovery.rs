@@ -34,11 +34,11 @@ use tracing::{info, warn};
 use super::assessment::RecoveryAssessment;
 use super::close_terms::close_terms;
 use crate::apply::Raft;
-use crate::log::LogStore;
-use crate::raft::types::{LogId, TypeConfig, is_bootstrap_log};
-#[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::timeouts::AdaptiveTimeouts;
+#[cfg(any(test, feature = "simulation"))]
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::log::LogStore;
+use storage::raft::types::{LogId, TypeConfig, is_bootstrap_log};
 
 /// How long to wait for a change of Raft's metrics before the time is checked again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -11,10 +11,11 @@ use proto::{SessionId, Zxid};
 use tokio::sync::mpsc;
 
 use super::builds::LEVELS_RAISED;
+use crate::ApplyListener;
 use crate::apply::Raft;
 use crate::lifecycle::Member;
-use crate::runtime::invariant_checker::InvariantChecker;
-use crate::{ApplyListener, state};
+use runtime::invariant_checker::InvariantChecker;
+use storage::state;
 
 /// Number of log entries between two digests of the whole state.
 const DIGEST_INTERVAL: u64 = 64;

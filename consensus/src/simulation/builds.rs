@@ -1,6 +1,7 @@
 //! Simulates rolling upgrades by choosing the build that a member runs each time it starts.
 //!
-//! A member runs either the current build, or the previous one, which lacks the newest feature level.
+//! A member runs either the current build, or the previous one, which lacks the newest feature
+//! level.
 
 use std::time::Duration;
 
@@ -8,9 +9,9 @@ use machine::{FeatureLevel, Machine};
 use parking_lot::Mutex;
 
 use super::cluster::SimCluster;
-use crate::FeatureLevelConfig;
-use crate::runtime::injected_bugs::Bug;
-use crate::runtime::rng::SimRng;
+use runtime::FeatureLevelConfig;
+use runtime::injected_bugs::Bug;
+use runtime::rng::SimRng;
 
 /// Name of the event that a member has applied a raise beyond the previous build.
 pub(super) const LEVELS_RAISED: &str = "feature levels raised";

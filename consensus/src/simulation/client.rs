@@ -27,8 +27,8 @@ use super::cluster::{RunningMember, SimCluster};
 use super::configuration::draw_session_timeout;
 use super::requests::{create, delete, multi_operation, read_children, read_number, set};
 use crate::Proposal;
-use crate::runtime::injected_bugs::Bug;
-use crate::runtime::rng::SimRng;
+use runtime::injected_bugs::Bug;
+use runtime::rng::SimRng;
 
 /// The writes of a client and their known outcomes.
 #[derive(Default)]

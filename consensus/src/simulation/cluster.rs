@@ -29,15 +29,17 @@ use crate::lifecycle::Member;
 use crate::lifecycle::reconcile::is_log_old;
 use crate::lifecycle::resources;
 use crate::lifecycle::resources::Resources;
-use crate::membership::cluster_id::check_same_cluster;
 use crate::peer::simulated::{NetworkFaults, SimNetwork};
-use crate::runtime::injected_bugs::Bug;
-use crate::runtime::invariant_checker::InvariantChecker;
-use crate::runtime::rng::SimRng;
-use crate::runtime::sim_process::SimProcess;
-use crate::runtime::spawn_unowned;
-use crate::server_list::parse_member_line;
-use crate::{Config, Consensus, ContainerCleanup, ElectionTimeouts, Fault, LogRetention, Role, log, state};
+use crate::{Consensus, Role};
+use proto::server_list::parse_member_line;
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::SimRng;
+use runtime::sim_process::SimProcess;
+use runtime::spawn_unowned;
+use runtime::{Config, ContainerCleanup, ElectionTimeouts, Fault, LogRetention};
+use storage::cluster_id::check_same_cluster;
+use storage::{log, state};
 
 /// The election timeouts of most seeds.
 const TIMING: ElectionTimeouts = ElectionTimeouts {
@@ -67,7 +69,7 @@ pub(crate) struct SimCluster {
     pub(super) tick: Duration,
     pub(super) sync_limit: Duration,
     pub(super) distances: Distances,
-    /// Whether the members have small limits. See [`crate::runtime::tiny_stores`].
+    /// Whether the members have small limits. See [`runtime::tiny_stores`].
     pub(super) has_tiny_stores: bool,
     /// What another crate runs on top of the members.
     pub(super) workload: Arc<dyn Workload>,
@@ -127,7 +129,7 @@ impl SimCluster {
             id,
             edited_file: None,
             log: log::simulated::SimLogDisk::new(bug == Some(Bug::AcknowledgedBeforeSync)),
-            state: state::simulated::SimStateDisk::new(),
+            state: state::simulated::SimStateDisk::default(),
             is_damaged: false,
             has_unrelated_volumes: false,
             build: MemberBuild::default(),

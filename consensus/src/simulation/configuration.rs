@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::cluster::SimCluster;
-use crate::ElectionTimeouts;
 use crate::peer::simulated::NetworkFaults;
-use crate::runtime::rng::SimRng;
+use runtime::ElectionTimeouts;
+use runtime::rng::SimRng;
 
 /// The network round-trip times without faults.
 #[derive(Clone, Copy, Debug, Default)]

@@ -11,10 +11,10 @@ use proto::MemberId;
 use tokio::time::sleep;
 
 use super::cluster::{RunningMember, SimCluster};
-use crate::Restart;
-use crate::log::simulated::SimLogDisk;
-use crate::raft::invariants::lowest_term;
-use crate::state::simulated::SimStateDisk;
+use storage::log::simulated::SimLogDisk;
+use storage::offline::Restart;
+use storage::raft::invariants::lowest_term;
+use storage::state::simulated::SimStateDisk;
 
 /// The interval at which the logs of serving members are compared.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -37,8 +37,12 @@ impl SimCluster {
             (member.id, member.has_unrelated_volumes)
         };
 
-        let copy =
-            DiskCopy { id, has_unrelated_volumes, log: SimLogDisk::new(false), state: SimStateDisk::new() };
+        let copy = DiskCopy {
+            id,
+            has_unrelated_volumes,
+            log: SimLogDisk::new(false),
+            state: SimStateDisk::default(),
+        };
         copy.log.copy_from(&self.log(machine));
         copy.state.copy_from(&self.state(machine));
         copy

@@ -11,9 +11,9 @@ use tokio::time::sleep;
 use super::cluster::SimCluster;
 use super::run::{SimResult, record_run, supervise};
 use super::workload::{SimContext, Workload};
-use crate::ElectionTimeouts;
-use crate::runtime::injected_bugs::Bug;
-use crate::runtime::rng::SimRng;
+use runtime::ElectionTimeouts;
+use runtime::injected_bugs::Bug;
+use runtime::rng::SimRng;
 
 /// Bugs that `make simulate-sessions SIMULATION=recurring` finds: a session ends too early, or too
 /// late.

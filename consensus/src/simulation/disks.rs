@@ -2,7 +2,7 @@
 
 use super::cluster::SimCluster;
 use super::member::SimMember;
-use crate::{log, state};
+use storage::{log, state};
 
 impl SimCluster {
     /// Whether the ensemble tolerates the loss of this member's disk. The voters that do not have

@@ -15,10 +15,10 @@ use tokio::time::{Instant, sleep};
 use super::cluster::SimCluster;
 use super::link_faults;
 use crate::peer::simulated::NetworkFaults;
-use crate::runtime::injected_bugs::Bug;
-use crate::runtime::rng::SimRng;
-use crate::runtime::sim_process::TaskGroup;
-use crate::runtime::spawn_unowned;
+use runtime::injected_bugs::Bug;
+use runtime::rng::SimRng;
+use runtime::sim_process::TaskGroup;
+use runtime::spawn_unowned;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

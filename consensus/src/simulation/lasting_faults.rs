@@ -20,7 +20,7 @@ use super::client_connection::SessionClient;
 use super::cluster::{RunningMember, SimCluster};
 use super::faults::end_faults;
 use super::lock_holders::{LockHolders, MOVING_TIMEOUT, STAYING_TIMEOUT};
-use crate::runtime::sim_process::TaskGroup;
+use runtime::sim_process::TaskGroup;
 
 /// The time that the ensemble gets to adapt to a fault, for example by electing another leader. A
 /// majority must answer a write within this time plus `syncLimit` and [`snapshot_time`].

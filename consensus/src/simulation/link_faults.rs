@@ -14,7 +14,7 @@ use super::cluster::SimCluster;
 use super::view_oracles::check_read_index;
 use crate::Role;
 use crate::peer::simulated::Lookups;
-use crate::runtime::spawn_unowned;
+use runtime::spawn_unowned;
 
 /// How long replies are held at most. After two seconds their connections would be closed.
 const HOLD_MAX: Duration = Duration::from_millis(1_700);

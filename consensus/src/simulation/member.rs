@@ -6,8 +6,9 @@ use std::time::Duration;
 use super::apply_recorder::ApplyRecorder;
 use super::builds::MemberBuild;
 use super::operator::files::SimFile;
-use crate::runtime::sim_process::SimProcess;
-use crate::{Consensus, log, state};
+use crate::Consensus;
+use runtime::sim_process::SimProcess;
+use storage::{log, state};
 
 /// How long a member may need after a pause to notice what it has missed.
 const WAKE_UP_TIME: Duration = Duration::from_millis(500);

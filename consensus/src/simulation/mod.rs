@@ -47,15 +47,15 @@ mod seed_runner;
 mod view_oracles;
 mod workload;
 
-pub use crate::runtime::tiny_stores::has_tiny_stores;
 pub use configuration::draw_session_timeout;
 pub use directed::{
     Configuration, Controls, LEASE_BUGS, LINEARIZABILITY_BUGS, SESSION_CLOCK_BUGS, run_directed,
 };
 pub use run::{CACHE_BUGS, SESSION_BUGS, SimResult, run_with_workload};
+pub use runtime::tiny_stores::has_tiny_stores;
 pub use scenarios::Scenario;
 pub use seed_runner::{run_seed, run_seeds, selected_bug};
 pub use workload::{MemberHandle, SimContext, Workload};
 
-pub use crate::runtime::injected_bugs::Bug;
-pub use crate::runtime::rng::SimRng;
+pub use runtime::injected_bugs::Bug;
+pub use runtime::rng::SimRng;

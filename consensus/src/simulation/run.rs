@@ -19,11 +19,11 @@ use super::lasting_faults;
 use super::operator::{membership_changes, rolling_edit};
 use super::view_oracles;
 use super::workload::{NoWorkload, SimContext, Workload};
-use crate::runtime::injected_bugs::Bug;
-use crate::runtime::invariant_checker::{EventCounts, InvariantChecker};
-use crate::runtime::rng::SimRng;
-use crate::runtime::spawn_unowned;
-use crate::runtime::tiny_stores::has_tiny_stores;
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::{EventCounts, InvariantChecker};
+use runtime::rng::SimRng;
+use runtime::spawn_unowned;
+use runtime::tiny_stores::has_tiny_stores;
 
 /// How long the ensemble may take to recover after the last fault.
 const RECOVERY_MAX: Duration = Duration::from_secs(40);
@@ -52,7 +52,7 @@ pub struct SimResult {
 
 /// Creates a runtime whose clock advances only when all tasks wait.
 pub(super) fn runtime() -> tokio::runtime::Runtime {
-    crate::runtime::sim_process::mark_thread();
+    runtime::sim_process::mark_thread();
     tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
@@ -103,7 +103,7 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     unstarted.draw_configuration();
     if bug == Some(Bug::LagIgnored) {
         // With longer limits, a member may be stale for longer than any fault lasts.
-        unstarted.timeouts = crate::ElectionTimeouts::default();
+        unstarted.timeouts = runtime::ElectionTimeouts::default();
         unstarted.sync_limit = Duration::from_secs(1);
     }
 

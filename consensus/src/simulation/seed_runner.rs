@@ -20,10 +20,10 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::run::SimResult;
-use crate::runtime::injected_bugs::Bug;
-use crate::runtime::invariant_checker;
-use crate::runtime::invariant_checker::EventCounts;
-use crate::runtime::lower_priority;
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker;
+use runtime::invariant_checker::EventCounts;
+use runtime::lower_priority;
 
 /// The interval between two progress reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);

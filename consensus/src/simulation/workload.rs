@@ -13,9 +13,9 @@ use proto::{MemberId, Zxid};
 use tokio::task::JoinHandle;
 
 use super::cluster::SimCluster;
-use crate::runtime::rng::SimRng;
-use crate::runtime::sim_process::{SimProcess, TaskGroup};
 use crate::{ApplyListener, Consensus, Measurement};
+use runtime::rng::SimRng;
+use runtime::sim_process::{SimProcess, TaskGroup};
 
 /// A workload on the members of one simulation.
 pub trait Workload: Send + Sync {

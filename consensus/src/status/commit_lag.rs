@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::raft::progress::Pace;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
 
 /// Tracks the position up to which this member has applied the log.
 ///

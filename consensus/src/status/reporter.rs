@@ -24,22 +24,22 @@ use super::commit_lag::CommitLag;
 use super::follower_progress::FollowerProgress;
 use super::leader_log::{KnownLeader, LeaderLog, NoLeader};
 use super::{Role, Status};
-use crate::Restart;
 use crate::apply::{ApplyFailure, Raft};
 use crate::election::Election;
 use crate::election::leadership::RoleChanges;
 use crate::election::quorum_view::QuorumView;
-use crate::lineage::Differences;
-use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::feature_levels::FeatureLevels;
 use crate::membership::logged_nodes;
 use crate::raft::progress::Pace;
-use crate::raft::types::{LogId, StoredMembership, TypeConfig};
 use crate::recovery::Readiness;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::watch_channel;
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::watch_channel;
+use storage::lineage::Differences;
+use storage::log::LogStore;
+use storage::offline::Restart;
+use storage::raft::types::{LogId, StoredMembership, TypeConfig};
 
 type Metrics = RaftMetrics<TypeConfig>;
 

@@ -11,7 +11,7 @@ use machine::{Action, CONFIG, QUOTAS};
 use proto::SessionId;
 use proto::request::{Create, KeeperWrite, List, Read, Write};
 
-use crate::entry;
+use storage::entry;
 
 /// The most ending sessions of one entry whose ephemeral znodes each read looks up. With more, the
 /// entry touches every read.

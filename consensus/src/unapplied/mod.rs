@@ -37,10 +37,10 @@ use proto::request::Read;
 use tokio::time::Instant;
 
 use self::footprint::Footprint;
-use crate::log::LogView;
-use crate::raft::types::{LogId, Payload};
-use crate::runtime::read_barrier::ReadBarrier;
 use crate::timeouts::AdaptiveTimeouts;
+use runtime::read_barrier::ReadBarrier;
+use storage::log::LogView;
+use storage::raft::types::{LogId, Payload};
 
 /// The entries whose writes a client of another member may have seen. Clones share them.
 #[derive(Clone, Debug)]

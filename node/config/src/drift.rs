@@ -2,7 +2,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use consensus::ServerList;
+use proto::server_list::ServerList;
 
 use super::host::HostEnvironment;
 use super::settings::Settings;

@@ -187,7 +187,7 @@ pub struct Config {
     /// Authentication schemes and super users.
     pub auth: AuthConfig,
     /// Configuration of the consensus layer: members, directories and election timeouts.
-    pub consensus: consensus::Config,
+    pub consensus: runtime::Config,
     /// The ensemble as configured in ZooKeeper's terms; `None` for a standalone server.
     pub ensemble: Option<EnsembleConfig>,
 }

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use consensus::ServerList;
 use proto::MemberId;
 use proto::server_line::{ServerLine, is_wildcard};
+use proto::server_list::ServerList;
 
 use super::host::HostEnvironment;
 use super::listen_address::is_same_host;

@@ -65,7 +65,7 @@ pub fn replace_file(file: &Path, text: &str) -> io::Result<()> {
         new.write_all(text.as_bytes())?;
         fchown(&new, Some(before.uid()), Some(before.gid()))?;
         new.set_permissions(before.permissions())?;
-        consensus::durable::rename(&staging_file, &file)
+        runtime::durable::rename(&staging_file, &file)
     };
     let Err(error) = replace() else { return Ok(()) };
     let _ = fs::remove_file(&staging_file);

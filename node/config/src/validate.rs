@@ -12,11 +12,12 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use consensus::{ContainerCleanup, ElectionTimeouts, FeatureLevelConfig, LogRetention, ServerList};
 use machine::EntryFlags;
 use proto::Code;
 use proto::limits;
 use proto::server_line::{ServerLine, with_brackets};
+use proto::server_list::ServerList;
+use runtime::{ContainerCleanup, ElectionTimeouts, FeatureLevelConfig, LogRetention};
 
 use super::drift::shared_keys;
 use super::error::ConfigError;
@@ -161,7 +162,7 @@ pub(super) fn validate(
             .map_or(limits::RECORDER_BYTES, |mebibytes| mebibytes << 20) as usize,
         metrics_total_suffix: settings.flag("corral.metricsTotalSuffix")?.unwrap_or(false),
         auth,
-        consensus: consensus::Config {
+        consensus: runtime::Config {
             member,
             boot: rand::random(),
             servers: lines,

@@ -4,10 +4,12 @@
 //! the parts of the apply listener are built first.
 use std::sync::Arc;
 
-use consensus::offline::DataDirs;
-use consensus::{Consensus, LogLimiter, watch_channel};
+use consensus::Consensus;
 use futures_util::future::BoxFuture;
 use node_config::Config;
+use runtime::log_limiter::LogLimiter;
+use runtime::watch_channel;
+use storage::offline::DataDirs;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -22,6 +24,7 @@ use crate::serving::{Serving, ServingMonitor};
 use crate::session::Registry;
 use crate::session::drain::Drain;
 use crate::watch::{IdleWatchers, UpdatePace, WatchManager, WatchMemory};
+use consensus::{Role, Status};
 use node_security::audit::AuditLog;
 use node_security::auth::TicketChecker;
 use node_telemetry::metrics::Metrics;
@@ -29,6 +32,7 @@ use node_telemetry::recorder::{Recorder, saved};
 use node_telemetry::stats::Stats;
 use node_telemetry::stats::leadership::LeadershipMetrics;
 use node_telemetry::stats::quota::QuotaLog;
+use runtime::watch_channel::Receiver;
 
 /// The parts that exist before consensus has started.
 pub struct ServerBuilder {
@@ -56,7 +60,7 @@ impl ServerBuilder {
     /// Like [`Self::new`], with the given memory for the buffers of connections and for watches.
     pub(crate) fn with_memory(config: Config, budget: ClientBudget, watch_memory: WatchMemory) -> Self {
         let metrics = Arc::new(Metrics::default());
-        let recorder = Arc::new(Recorder::new(config.recorder_bytes, consensus::wall()));
+        let recorder = Arc::new(Recorder::new(config.recorder_bytes, runtime::wall()));
         Self {
             watches: Arc::new(WatchManager::new(watch_memory, metrics.clone())),
             registry: Arc::new(Registry::new(config.member, config.consensus.boot)),
@@ -83,7 +87,10 @@ impl ServerBuilder {
             quota_log: QuotaLog::default(),
             stats: self.stats.clone(),
             recorder: self.recorder.clone(),
-            records_file: saved::file_of(&DataDirs::of(&self.config.consensus)),
+            records_file: saved::file_of(
+                &DataDirs::of(&self.config.consensus).state,
+                self.config.consensus.member,
+            ),
             metrics: self.metrics.clone(),
             slow_sync_threshold: self.config.slow_sync_threshold,
             unreplicated_watch_log: LogLimiter::default(),
@@ -108,7 +115,8 @@ impl ServerBuilder {
         });
 
         let leadership = Arc::new(LeadershipMetrics::default());
-        let measuring_leadership = leadership.clone().run(consensus.status(), metrics.clone());
+        let measuring_leadership =
+            measure_leadership(consensus.status(), leadership.clone(), metrics.clone());
         consensus.read(|machine| self.watches.follow(machine));
 
         let shutdown = CancellationToken::new();
@@ -152,5 +160,23 @@ impl ServerBuilder {
             }
         };
         (context, Box::pin(background_tasks))
+    }
+}
+
+/// Records the metrics of elections until the consensus layer stops.
+async fn measure_leadership(
+    mut status: Receiver<Status>,
+    leadership: Arc<LeadershipMetrics>,
+    metrics: Arc<Metrics>,
+) {
+    loop {
+        let Status { role, leader, leaderless_since, .. } = *status.borrow_and_update();
+        let leaderless_since =
+            leader.is_none().then(|| leaderless_since.unwrap_or_else(std::time::Instant::now));
+        leadership.update(role == Role::Leader, leaderless_since, &metrics);
+
+        if status.changed().await.is_err() {
+            return;
+        }
     }
 }

@@ -3,10 +3,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{Consensus, watch_channel};
+use consensus::Consensus;
 use futures_util::future::BoxFuture;
 use machine::Identities;
 use node_config::Config;
+use runtime::watch_channel;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -74,11 +75,11 @@ pub struct ServerContext {
     /// Permits for client connections, one for each file descriptor that nothing else needs.
     pub(crate) connection_permits: Arc<Semaphore>,
     /// Limits the lines about refused SASL logins, by cause and address.
-    pub(crate) failed_sasl_log: consensus::LogLimiter<(String, proto::Text)>,
+    pub(crate) failed_sasl_log: runtime::log_limiter::LogLimiter<(String, proto::Text)>,
     /// Limits the lines about connections that close because no leader confirms their sessions.
-    pub(crate) lost_lease_log: consensus::LogLimiter<()>,
+    pub(crate) lost_lease_log: runtime::log_limiter::LogLimiter<()>,
     /// Limits the lines about each limit that clients reach.
-    pub(crate) client_limit_log: consensus::LogLimiter<&'static str>,
+    pub(crate) client_limit_log: runtime::log_limiter::LogLimiter<&'static str>,
     /// How long this member has been the leader.
     pub leadership: Arc<LeadershipMetrics>,
     /// Which requests this member serves.
@@ -98,7 +99,7 @@ impl ServerContext {
     /// The context for a session report that this member makes now.
     pub fn report_context(&self) -> ReportContext {
         let applied = self.consensus.read(Moment::of);
-        ReportContext { boot: self.config.consensus.boot, applied, now: consensus::wall() }
+        ReportContext { boot: self.config.consensus.boot, applied, now: runtime::wall() }
     }
 
     /// Transfers leadership to a successor, and records why.
@@ -110,7 +111,7 @@ impl ServerContext {
         successor: proto::MemberId,
         cause: HandOver,
     ) -> Result<(), consensus::TransferRefusal> {
-        let event = MemberEvent { time: consensus::wall(), kind: MemberEventKind::HandsOver(cause) };
+        let event = MemberEvent { time: runtime::wall(), kind: MemberEventKind::HandsOver(cause) };
         self.consensus.transfer_leadership_to(successor).await.map(|()| self.recorder.add_member_event(event))
     }
 

@@ -10,9 +10,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::watch_channel::RecvError;
-use consensus::{Status, Work, watch_channel};
+use consensus::{Status, Work};
 use proto::limits::{READ_ONLY_MODE_DELAY, STALL_TIMEOUT};
+use runtime::watch_channel;
+use runtime::watch_channel::RecvError;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::session::Registry;

@@ -119,7 +119,7 @@ pub fn samples(context: &ServerContext) -> Vec<Sample> {
 
 /// Logs when work becomes overdue, and when it has ended. Runs until it is cancelled.
 pub async fn log_changes(context: Arc<ServerContext>) {
-    let limiter = consensus::LogLimiter::default();
+    let limiter = runtime::log_limiter::LogLimiter::default();
     let mut reported = BTreeSet::new();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;

@@ -42,20 +42,20 @@ pub async fn copy_peer_seconds(context: &ServerContext) {
 /// Of an observer, this keeps only the time of its answer.
 async fn copy_seconds_of(context: &ServerContext, peer: MemberId, is_voter: bool) -> Option<()> {
     let newest = context.recorder.series().peers.get(&peer).and_then(|ring| Some(ring.iter().last()?.time));
-    let earliest = consensus::wall() - COPY_SPAN_MAX;
+    let earliest = runtime::wall() - COPY_SPAN_MAX;
     let since = if is_voter { newest.map_or(earliest, |time| earliest.max(time + 1)) } else { Millis::MAX };
 
     let question = Question::Series { since, step: 1, wants_copies: false };
     let reply = context.consensus.inspect(peer, question.encode()).await.ok()?;
     let copy: MemberSeries = serde_json::from_slice(&reply).ok()?;
     let mut series = context.recorder.series();
-    series.last_answers.insert(peer, consensus::wall());
+    series.last_answers.insert(peer, runtime::wall());
     is_voter.then(|| series.add_peer_seconds(peer, copy.steps))
 }
 
 /// Checks each expiry once, [`STALE_CLIENT_DELAY`] after it, and archives the stale clients.
 pub async fn record_stale_clients(context: &Arc<ServerContext>) {
-    let due = || consensus::wall() - STALE_CLIENT_DELAY.as_millis() as i64;
+    let due = || runtime::wall() - STALE_CLIENT_DELAY.as_millis() as i64;
     let mut checked_until = due();
     loop {
         tokio::time::sleep(Duration::from_secs(STALE_CLIENT_CHECK_SECONDS)).await;
@@ -70,7 +70,7 @@ pub async fn record_stale_clients(context: &Arc<ServerContext>) {
             let found = find_stale_clients(&context, since..until);
             let count = found.len() as u64;
             let records = found.into_iter().map(|client| Record::StaleClient(Box::new(client)));
-            context.recorder.archive.settle(records.collect(), consensus::wall());
+            context.recorder.archive.settle(records.collect(), runtime::wall());
             context.metrics.stale_clients.inc_by(count);
         })
         .await;

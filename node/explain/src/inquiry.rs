@@ -81,7 +81,7 @@ impl<'a> Inquiry<'a> {
             respond,
             hidden_until: Zxid::ZERO,
             omissions: Vec::new(),
-            now: consensus::wall(),
+            now: runtime::wall(),
             missing: BTreeMap::new(),
             is_partial: false,
             is_current: true,
@@ -97,7 +97,7 @@ impl<'a> Inquiry<'a> {
             async { tokio::time::timeout(INSPECT_TIMEOUT, consensus.wait_for_read_index()).await };
         self.is_current = leaderless_since.is_none_or(|since| since.elapsed() < INSPECT_TIMEOUT)
             && matches!(tokio::runtime::Handle::current().block_on(confirmation), Ok(Ok(())));
-        self.now = consensus::wall();
+        self.now = runtime::wall();
     }
 
     /// The age of this member's state, unless it is current.

@@ -52,7 +52,7 @@ impl MemberLoad {
     /// cover only the time that it has. A restart does not shorten the window, because the member
     /// had no clients while it was down.
     pub(super) fn of(context: &ServerContext, since: Millis, by: &str, depth: usize) -> Self {
-        let now = consensus::wall();
+        let now = runtime::wall();
         // The seconds that a ring covers, given the time at which it begins. At least 100 ms.
         let seconds_since =
             |ring_start: Option<Millis>| (now - since.max(ring_start.unwrap_or(since))).max(100) as f32 / 1e3;

@@ -17,11 +17,11 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use consensus::durable;
-use consensus::offline::DataDirs;
 use node_config::Config;
+use runtime::durable;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use storage::offline::DataDirs;
 
 use super::record::MigrationRecord;
 use super::report::{Phase, Report, Request};

@@ -18,11 +18,11 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use consensus::durable;
-use consensus::offline::{self, LogPosition};
 use machine::{Machine, StateStats};
 use node_config::{Config, RolloutStage, ZooKeeperConfig};
 use proto::Zxid;
+use runtime::durable;
+use storage::offline::{self, LogPosition};
 use zookeeper_data::directory::DIRECTORY;
 use zookeeper_data::export::{self, write_snapshot};
 use zookeeper_data::session_password;
@@ -158,7 +158,7 @@ pub(super) fn install(server: &ZooKeeperConfig, export: &Export, snapshot: &[u8]
     }
 
     // Keep the old directories under another name.
-    let aside = format!("{DIRECTORY}.aside-{}", consensus::wall());
+    let aside = format!("{DIRECTORY}.aside-{}", runtime::wall());
     for parent in [&server.log_dir, &server.data_dir] {
         if parent.join(DIRECTORY).exists() {
             durable::rename(&parent.join(DIRECTORY), &parent.join(&aside))?;

@@ -13,11 +13,11 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
-use consensus::durable;
-use consensus::offline::DataDirs;
 use node_config::Config;
 use proto::Zxid;
+use runtime::durable;
 use serde::{Deserialize, Serialize};
+use storage::offline::DataDirs;
 use tracing::warn;
 use zookeeper_data::directory::DIRECTORY;
 use zookeeper_data::later_writes::{LaterWrite, ServerFiles};
@@ -58,7 +58,7 @@ pub(crate) fn record(state_dir: &Path, zxid: Zxid) -> Result<()> {
 
 /// Creates the record for a started member that has none. Such a member may be new, or may have its
 /// data from a backup, from other members or from an older build.
-pub fn record_present_files(config: &consensus::Config) {
+pub fn record_present_files(config: &runtime::Config) {
     let state_dir = DataDirs::of(config).state;
     if SeenData::load(&state_dir).is_some() {
         return;
@@ -107,7 +107,7 @@ pub(crate) fn check(config: &Config) -> Result<()> {
 
 /// Searches ZooKeeper's files for a write after those in `seen`, unless they were searched before.
 fn find_unseen_write(
-    config: &consensus::Config,
+    config: &runtime::Config,
     seen: &SeenData,
     state_dir: &Path,
 ) -> Result<Option<LaterWrite>> {

@@ -9,9 +9,9 @@
 use std::fs::File;
 use std::time::Duration;
 
-use consensus::LogLimiter;
 use node_server::server::Server;
 use proto::ClusterId;
+use runtime::log_limiter::LogLimiter;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{error, info};

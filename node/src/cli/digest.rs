@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
-use consensus::offline::{self, ComparedMember, Comparison, DataDirs, MemberData, StateAtPosition};
 use serde_json::{Value, json};
+use storage::offline::{self, ComparedMember, Comparison, DataDirs, MemberData, StateAtPosition};
 use tokio::time::timeout;
 
 use super::admin_client::{authorization, get, read_json};

@@ -5,8 +5,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use consensus::offline::DataDirs;
 use node_config::Config;
+use storage::offline::DataDirs;
 
 /// The service's state directory. It outlives ZooKeeper's package and any `dataDir` elsewhere.
 const SERVICE_DIR: &str = "/var/lib/corral";

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use clap::{Args, Subcommand};
-use consensus::ServerList;
 use node_remote::explain_error;
 use proto::jute::reply;
 use proto::server_line::ServerLine;
+use proto::server_list::ServerList;
 use proto::{Code, Op};
 use serde_json::{Value, json};
 

@@ -11,7 +11,7 @@
 //! | the client protocol ([`session`]) | [`znode`], [`member`], `compare` |
 //! | many connections of its own | [`mod@bench`] |
 //! | the AdminServer ([`admin_client`]) | [`ask`], [`backup`], [`level`], [`digest`] |
-//! | a member's files (`consensus::offline`) | `restore`, [`recover`], [`inspect`], [`digest`] |
+//! | a member's files (`storage::offline`) | `restore`, [`recover`], [`inspect`], [`digest`] |
 //! | ZooKeeper's files and peer protocol ([`migration`]) | `import`, `export`, `migrate` |
 //!
 //! [`servers`] finds the members, using the user's [`defaults`]. Results go to standard output and

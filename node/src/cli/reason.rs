@@ -49,7 +49,7 @@ impl Reason {
     pub(super) fn of(error: &anyhow::Error) -> Self {
         match (error.downcast_ref::<Failure>(), error.downcast_ref()) {
             (Some(failure), _) => failure.reason,
-            (_, Some(consensus::Fault::Damaged(_))) => Self::Damaged,
+            (_, Some(runtime::Fault::Damaged(_))) => Self::Damaged,
             _ => Self::Other,
         }
     }

@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use consensus::offline::{self, NewEnsemble, Recovered, Survivor};
 use proto::ClusterId;
+use storage::offline::{self, NewEnsemble, Recovered, Survivor};
 
 use super::container::advice;
 use super::load_config::load_config;

@@ -12,13 +12,13 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use consensus::offline::{self, DataDirs};
 use futures_util::future::OptionFuture;
 use machine::Machine;
 use node_config::{Config, ConfigError, LoadedConfig, Note, NoteKind};
 use node_migration::{Prepared, Source, Supervision};
 use node_server::server::Server;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use storage::offline::{self, DataDirs};
 use tokio::io::AsyncReadExt as _;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -179,7 +179,7 @@ fn restart() -> ExitCode {
 }
 
 /// Moves the data of a stopped member aside and restarts it, so that it gets the leader's data.
-fn restart_without_data(config: &consensus::Config, cause: consensus::Restart) -> ExitCode {
+fn restart_without_data(config: &runtime::Config, cause: offline::Restart) -> ExitCode {
     match offline::set_aside(config, cause) {
         Ok(directories) => {
             tracing::warn!(

@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use consensus::{Consensus, ServerList};
+use consensus::Consensus;
 use node_config::{Config, Note, NoteKind};
+use proto::server_list::ServerList;
 use tokio::signal::unix::Signal;
 use tokio::sync::Notify;
 use tracing::{info, warn};

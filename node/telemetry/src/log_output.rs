@@ -8,9 +8,9 @@ use std::io::{self, Write};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use consensus::WorkClock;
 use parking_lot::{Condvar, Mutex};
 use proto::limits::{LOG_OUTPUT_BYTES_MAX, STALL_TIMEOUT};
+use runtime::work_clock::WorkClock;
 
 /// The queue of this process, once it is started.
 static QUEUE: OnceLock<LineQueue> = OnceLock::new();

@@ -16,7 +16,7 @@ use crate::bounds::assert_memory_limit;
 /// This function and the next one panic if the decoder breaks its promise.
 pub fn entries(data: &[u8]) {
     let entry = Bytes::copy_from_slice(data);
-    assert_memory_limit(data.len(), || drop(consensus::count_transactions(&entry)));
+    assert_memory_limit(data.len(), || drop(storage::entry::count_transactions(&entry)));
 }
 
 /// Loads a configuration. The input is a `zoo.cfg`, the flags for Java, the file named by

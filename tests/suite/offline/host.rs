@@ -9,13 +9,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::BufMut;
-use consensus::{
-    ApplyListener, Config, Consensus, ContainerCleanup, ElectionTimeouts, Fault, FeatureLevelConfig,
-    LogRetention, Measurement, Proposal, ServerList,
-};
+use consensus::{ApplyListener, Consensus, Measurement, Proposal};
 use machine::{Applied, Command, ConnectionId, EntryFlags, FeatureLevel, Machine, Outcome};
 use proto::jute::write::Writer;
+use proto::server_list::ServerList;
 use proto::{Attachment, MemberId, OpCode, Seq, SessionId, Text};
+use runtime::{Config, ContainerCleanup, ElectionTimeouts, Fault, FeatureLevelConfig, LogRetention};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};

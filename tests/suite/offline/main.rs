@@ -9,10 +9,11 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use consensus::{LogRetention, offline};
 use host::{Host, wait_until};
 use machine::{Action, ChangeKind, Machine};
 use proto::{ClusterId, MemberId, Zxid};
+use runtime::LogRetention;
+use storage::offline;
 use tokio::time::timeout;
 
 /// Creates the files of a stopped member with this many znodes. Its cluster id is 1.

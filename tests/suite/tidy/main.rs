@@ -24,9 +24,14 @@ use source::{files, only_code, read, root, rust_files, without_tests};
 use style::{check_head, leftovers, wide_comments};
 
 /// Crates that a crate must not use, neither in its sources nor in its manifest.
-const FORBIDDEN: [(&str, &[&str]); 6] = [
+const FORBIDDEN: [(&str, &[&str]); 11] = [
     ("proto", &["tokio", "machine", "consensus"]),
     ("machine", &["tokio", "tonic", "tracing", "rand", "consensus"]),
+    ("runtime", &["storage", "consensus"]),
+    ("storage", &["tonic", "consensus"]),
+    ("node_config", &["storage", "consensus"]),
+    ("node_telemetry", &["storage", "consensus"]),
+    ("node_security", &["storage", "consensus"]),
     ("bench", &["tokio", "machine", "consensus"]),
     ("zookeeper_data", &["tokio", "consensus"]),
     ("node_remote", &["consensus"]),
@@ -34,7 +39,7 @@ const FORBIDDEN: [(&str, &[&str]); 6] = [
 ];
 
 /// Crates that are a single subsystem, and so have no layers.
-const SUBSYSTEMS: [&str; 3] = ["node_config", "node_migration", "node_remote"];
+const SUBSYSTEMS: [&str; 4] = ["runtime", "node_config", "node_migration", "node_remote"];
 
 /// Modules of `std` that the state machine must not use, because members would get different
 /// results.
@@ -87,8 +92,12 @@ fn crates_use_only_allowed_crates() {
     for (name, directory) in crates() {
         let forbidden =
             FORBIDDEN.iter().find(|(krate, _)| *krate == name).map_or(&[][..], |(_, names)| names);
-        let forbidden =
-            [forbidden, if name == "consensus" { &[] } else { &["openraft", "rocksdb"] }].concat();
+        let libraries: &[&str] = match name {
+            "storage" => &[],
+            "consensus" => &["rocksdb"],
+            _ => &["openraft", "rocksdb"],
+        };
+        let forbidden = [forbidden, libraries].concat();
 
         let manifest = read(&format!("{directory}/Cargo.toml"));
         for file in rust_files(&root().join(directory).join("src")) {
@@ -245,10 +254,12 @@ fn assert_none(violations: &[String]) {
 }
 
 /// The crates of the server, with their directories.
-fn crates() -> [(&'static str, &'static str); 14] {
+fn crates() -> [(&'static str, &'static str); 16] {
     [
         ("proto", "proto"),
         ("machine", "consensus/machine"),
+        ("runtime", "consensus/runtime"),
+        ("storage", "consensus/storage"),
         ("consensus", "consensus"),
         ("bench", "node/bench"),
         ("zookeeper_data", "node/zookeeper_data"),

@@ -18,13 +18,13 @@ use tracing::{error, info};
 
 use super::plan::{MemberView, Step};
 use super::{ReconfigError, Reconfigurer};
-use crate::entry;
 use crate::membership::logged_nodes::{has_server_lines, nodes_of};
 use crate::node::RaftNode;
-use crate::raft::convert;
 use crate::raft::progress::is_responding;
-use crate::raft::types::StoredMembership;
-use crate::server_list::ServerList;
+use proto::server_list::ServerList;
+use storage::entry;
+use storage::raft::convert;
+use storage::raft::types::StoredMembership;
 
 /// How often the leader plans again without an announcement, because members catch up or vanish.
 const PLAN_INTERVAL: Duration = Duration::from_millis(200);

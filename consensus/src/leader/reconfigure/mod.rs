@@ -38,16 +38,16 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
 use crate::election::leadership::while_leading;
-use crate::entry;
 use crate::leader::reconfig_requested::ReconfigRequested;
 use crate::leader::{FeatureLevelRaise, Sequencer, transfer};
 use crate::membership::logged_nodes;
 use crate::membership::logged_nodes::has_server_lines;
 use crate::node::RaftNode;
-use crate::raft::types::{LogId, Membership, TypeConfig};
+use proto::server_list::ServerList;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::server_list::ServerList;
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::entry;
+use storage::raft::types::{LogId, Membership, TypeConfig};
 
 /// How often the leader checks whether members are in sync, or an earlier membership change is
 /// complete.

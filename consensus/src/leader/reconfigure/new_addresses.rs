@@ -15,7 +15,7 @@ use proto::server_line::ServerLine;
 use super::plan::{MemberView, Step};
 use crate::membership::file_edits::has_same_addresses;
 use crate::membership::logged_nodes::{LoggedNodes, logged_address, parse_node};
-use crate::server_list::ServerList;
+use proto::server_list::ServerList;
 
 /// What an edited file says about one member.
 #[derive(Clone, Copy)]
@@ -140,7 +140,7 @@ impl MemberView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::types::member_ids;
+    use storage::raft::types::member_ids;
 
     /// Parses `a b c` as the hosts of the members 1, 2 and 3. `*` is the wildcard.
     fn list(hosts: &str) -> ServerList {

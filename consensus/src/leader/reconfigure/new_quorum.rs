@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{CHECK_INTERVAL, ReconfigError, Reconfigurer};
 use crate::raft::progress::is_responding;
-use crate::raft::types::Membership;
+use storage::raft::types::Membership;
 
 impl Reconfigurer {
     /// Whether a majority of the current voters is reachable at the new addresses. The old

@@ -21,7 +21,7 @@ use proto::server_line::ServerLine;
 
 use crate::membership::change_obstacle::ChangeObstacle;
 use crate::membership::logged_nodes::LoggedNodes;
-use crate::server_list::ServerList;
+use proto::server_list::ServerList;
 
 /// The leader's view of the members.
 #[derive(Clone, Debug, Default)]
@@ -187,7 +187,7 @@ impl MemberView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::types::member_ids;
+    use storage::raft::types::member_ids;
 
     /// Parses `1 2 3o`, where `o` marks an observer.
     fn list(members: &str) -> ServerList {

@@ -25,14 +25,15 @@ use tokio::time::Instant;
 
 use super::last_seen::{LastSeenTracker, Process, Seen};
 use super::session_clock::{ServiceRecord, expires_at};
+use crate::Status;
 use crate::election::Election;
 use crate::election::quorum_view::QuorumView;
-use crate::raft::convert::{decode_age, encode_millis};
-use crate::replica::ApplyHook;
+use runtime::Config;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::watch_channel;
-use crate::{Config, Status};
+use runtime::injected_bugs::{Bug, is_injected};
+use runtime::watch_channel;
+use storage::raft::convert::{decode_age, encode_millis};
+use storage::replica::ApplyHook;
 
 /// The longest interval between a member's reports. They also show the leader who can reach it.
 const TOUCH_INTERVAL_MAX: Duration = Duration::from_millis(250);

@@ -25,9 +25,9 @@ use tokio::time::Instant;
 
 use super::{SessionClock, SessionClocks};
 use crate::leader::session_clock::expires_at;
-use crate::raft::convert::encode_millis;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::raft::convert::encode_millis;
 
 impl SessionClocks {
     /// Renews a session. Returns `None` if it is expiring, or if the time that can be promised is

@@ -25,9 +25,9 @@ use crate::election::early_commit::EarlyCommit;
 use crate::peer::fence::IncarnationFence;
 use crate::peer::message::{self, AnnouncedEntries};
 use crate::peer::replication_progress::ReplicationProgress;
-use crate::raft::types::{LogId, TypeConfig, Vote, term_of};
-use crate::runtime::watch_channel;
 use crate::unapplied::UnappliedEntries;
+use runtime::watch_channel;
+use storage::raft::types::{LogId, TypeConfig, Vote, term_of};
 
 type Append = AppendEntriesRequest<TypeConfig>;
 

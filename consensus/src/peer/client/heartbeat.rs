@@ -12,7 +12,7 @@ use tonic::Status;
 use super::{PeerClient, RpcError, with_deadline};
 use crate::peer::call_stream::CallStream;
 use crate::peer::message;
-use crate::raft::types::TypeConfig;
+use storage::raft::types::TypeConfig;
 
 impl PeerClient {
     /// Sends a heartbeat, and records its answer. A late answer counts too: it shows a slow link.

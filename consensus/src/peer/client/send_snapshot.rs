@@ -3,7 +3,7 @@
 use proto::MemberId;
 use proto::peer::{SnapshotHead, SnapshotPart, SnapshotTail, snapshot_part};
 
-use crate::snapshot::{Checksum, SnapshotHandle, TransferLog};
+use storage::snapshot::{Checksum, SnapshotHandle, TransferLog};
 
 /// Sends a snapshot in parts. A closed receiver is not an error here, because the reply has the
 /// reason.

@@ -19,9 +19,10 @@ use tokio::time::{sleep, timeout};
 use tonic::transport::server::Connected;
 use tracing::warn;
 
-use super::{AcceptedPeer, HostNames, PeerHandshake, PeerStream, within_time_limit};
-use crate::ListeningSockets;
-use crate::runtime::log_limiter::LogLimiter;
+use super::{AcceptedPeer, PeerHandshake, PeerStream, within_time_limit};
+use runtime::log_limiter::LogLimiter;
+use runtime::socket::HostNames;
+use runtime::socket::ListeningSockets;
 
 /// A connection that tonic serves.
 pub(crate) struct IncomingPeer {

@@ -9,6 +9,7 @@ use std::{fmt, io};
 
 use futures_util::future::BoxFuture;
 use proto::limits::PEER_HANDSHAKE_TIMEOUT;
+use runtime::socket::HostNames;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -43,12 +44,6 @@ pub struct AcceptedPeer {
     /// The names in the caller's verified certificate. It may act only as a member with such a
     /// host. With `None` it may act as any member.
     pub names: Option<Arc<dyn HostNames>>,
-}
-
-/// The hosts for which a certificate is valid.
-pub trait HostNames: fmt::Display + Send + Sync {
-    /// Whether this name or address is among them.
-    fn contains(&self, host: &str) -> bool;
 }
 
 async fn within_time_limit<T>(handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {

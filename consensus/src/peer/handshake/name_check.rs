@@ -11,7 +11,7 @@ use tracing::warn;
 use super::incoming::Caller;
 use crate::membership::addresses::PeerAddresses;
 use crate::peer::identity::caller_id;
-use crate::runtime::log_limiter::LogLimiter;
+use runtime::log_limiter::LogLimiter;
 
 /// Checks the names in a certificate. A valid signature is not enough, because the CA usually signs
 /// for clients and other services too.

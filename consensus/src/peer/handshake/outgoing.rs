@@ -13,8 +13,7 @@ use tracing::warn;
 use super::{PeerHandshake, PeerStream, within_time_limit};
 use crate::peer::connection_failure::ConnectionFailure;
 use crate::peer::tcp_connector::TcpConnector;
-use crate::runtime;
-use crate::runtime::log_limiter::LogLimiter;
+use runtime::log_limiter::LogLimiter;
 
 /// Opens a connection whenever tonic needs one.
 #[derive(Clone)]

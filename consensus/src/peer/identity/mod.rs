@@ -8,7 +8,7 @@
 //! |---|---|
 //! | member ids | a call for another member, or from this member's own id |
 //! | cluster id | a member of another ensemble |
-//! | version and feature levels | a build that is too old for this one, or for the ensemble's rules |
+//! | version, feature levels | a build that is too old for this one or for the ensemble |
 //! | incarnations, which order a member's logs | a machine whose log a newer one has replaced |
 //! | process id | a second process that runs on a copy of the caller's disk |
 
@@ -21,13 +21,13 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
 use tracing::warn;
 
-use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::{FeatureLevels, ReportedLevels};
-use crate::membership::incarnations::{Incarnation, Incarnations};
 use crate::membership::processes::{ProcessId, Processes};
 use crate::peer::fence::IncarnationFence;
 use crate::peer::transport::PeerChannel;
-use crate::runtime::log_limiter::LogLimiter;
+use runtime::log_limiter::LogLimiter;
+use storage::cluster_id::KnownClusterId;
+use storage::incarnations::{Incarnation, Incarnations};
 
 /// A connection that adds the caller's identity to each call.
 pub(crate) type IdentifiedChannel = InterceptedService<PeerChannel, CallIdentity>;

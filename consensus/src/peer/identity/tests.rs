@@ -4,14 +4,14 @@ use machine::Machine;
 use tonic::Code;
 
 use super::*;
-use crate::membership::incarnations::IncarnationTable;
+use storage::incarnations::IncarnationTable;
 
 /// A member of this build whose state is at level 0. It knows no cluster id if `cluster` is 0.
 fn member(id: u64, cluster: u64) -> MemberIdentity {
     MemberIdentity {
         member: MemberId::new(id),
         cluster_id: KnownClusterId::new(ClusterId::new(cluster)),
-        feature_levels: FeatureLevels::new(crate::FeatureLevelConfig::default(), &Machine::new()),
+        feature_levels: FeatureLevels::new(runtime::FeatureLevelConfig::default(), &Machine::new()),
         incarnations: Incarnations::new(IncarnationTable::new()),
         processes: Processes::new(id),
     }
@@ -69,13 +69,13 @@ fn cluster_id_in_the_log_identifies_a_caller() {
     use openraft::entry::RaftEntry;
 
     let cluster = ClusterId::new(7).unwrap();
-    let batch = crate::entry::encode_batch(
+    let batch = storage::entry::encode_batch(
         1,
         machine::EntryFlags::default(),
-        vec![crate::entry::encode_cluster_id(cluster)],
+        vec![storage::entry::encode_cluster_id(cluster)],
     );
-    let payload = openraft::EntryPayload::Normal(crate::raft::types::Batch(batch));
-    let entry = RaftEntry::new(crate::raft::types::LogId::new_term_index(1, 1), payload);
+    let payload = openraft::EntryPayload::Normal(storage::raft::types::Batch(batch));
+    let entry = RaftEntry::new(storage::raft::types::LogId::new_term_index(1, 1), payload);
 
     let new = member(1, 0);
     new.cluster_id.search([&entry]);

@@ -19,7 +19,7 @@ use tonic::Status;
 
 use super::{PeerService, raft_stopped};
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
 
 /// How often a held acknowledgement checks whether this member still abstains.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);

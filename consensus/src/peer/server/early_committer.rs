@@ -18,9 +18,9 @@ use crate::election::Election;
 use crate::election::early_commit::EarlyCommit;
 use crate::peer::fence::IncarnationFence;
 use crate::peer::message::{self, AnnouncedEntries};
-use crate::raft::types::{LogId, TypeConfig, Vote};
-use crate::runtime::watch_channel;
 use crate::unapplied::UnappliedEntries;
+use runtime::watch_channel;
+use storage::raft::types::{LogId, TypeConfig, Vote};
 
 type Append = AppendEntriesRequest<TypeConfig>;
 

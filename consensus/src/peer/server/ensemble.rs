@@ -15,7 +15,7 @@ use super::{PeerService, raft_stopped};
 use crate::election::stall::UnfinishedWork;
 use crate::leader;
 use crate::peer::message;
-use crate::state::digest::Marker;
+use storage::state::digest::Marker;
 
 #[tonic::async_trait]
 impl Ensemble for PeerService {

@@ -28,10 +28,10 @@ use crate::peer::coalesce::{coalesce, skip_repeated};
 use crate::peer::divergence_check::DivergenceCheck;
 use crate::peer::identity::caller_id;
 use crate::peer::message::{self, AnnouncedEntries};
-use crate::raft::convert;
-use crate::raft::types::TypeConfig;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::raft::convert;
+use storage::raft::types::TypeConfig;
 
 /// What the requests and the replies of one stream share.
 struct AppendCall {

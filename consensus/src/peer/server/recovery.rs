@@ -11,12 +11,12 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 
 use super::{PeerService, PeerServiceParts, raft_stopped};
-use crate::membership::incarnations::Incarnation;
 use crate::node::RaftNode;
 use crate::peer::identity::{caller_id, cluster_id_of};
 use crate::peer::log_state_reply;
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::incarnations::Incarnation;
 
 #[tonic::async_trait]
 impl Recollection for PeerService {

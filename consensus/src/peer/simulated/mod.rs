@@ -33,11 +33,11 @@ use transport::SimTransport;
 
 use super::resolver::Resolver;
 use super::transport::Transport;
-use crate::runtime::invariant_checker::InvariantChecker;
-use crate::runtime::rng::{SimRng, sleep_unless_zero};
-use crate::runtime::sim_process::SimProcess;
-use crate::runtime::spawn_unowned;
-use crate::runtime::watch_channel;
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::{SimRng, sleep_unless_zero};
+use runtime::sim_process::SimProcess;
+use runtime::spawn_unowned;
+use runtime::watch_channel;
 
 /// The largest message that passes a link with a wrong MTU: an append request without entries.
 const SMALL_MESSAGE_BYTES: usize = 104;

@@ -18,13 +18,13 @@ use tonic::codegen::{Service, StdError, http};
 use tonic::service::Routes;
 
 use super::{ConnectionClosed, OneWayConnection, SimNetwork, StreamKind};
-use crate::Fault;
 use crate::peer::resolver::Resolver;
 use crate::peer::transport::{PeerChannel, PeerConnection, Request, Response, Transport};
-use crate::runtime::rng::sleep_unless_zero;
-use crate::runtime::spawn_unowned;
-use crate::runtime::tasks::Tasks;
-use crate::runtime::{invariant_checker, sim_process};
+use runtime::Fault;
+use runtime::rng::sleep_unless_zero;
+use runtime::spawn_unowned;
+use runtime::tasks::Tasks;
+use runtime::{invariant_checker, sim_process};
 
 /// The network interface of one member process.
 #[derive(Clone)]
@@ -134,7 +134,7 @@ async fn call(connection: OneWayConnection, request: Request) -> Result<Response
     let body = if let Some(kind) = stream_kind(&head.uri) {
         let guard = requests_ended.clone().drop_guard();
         let run = |transmission: BoxFuture<'static, ()>| {
-            drop(crate::runtime::spawn(transmission.map(|()| drop(guard))));
+            drop(runtime::spawn(transmission.map(|()| drop(guard))));
         };
         let at_once = CancellationToken::new();
         at_once.cancel();

@@ -16,10 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::peer::NewLog;
 
-use crate::raft::types::is_bootstrap_log;
-use crate::raft::types::{LogId, term_of};
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
+use runtime::injected_bugs::{Bug, is_injected};
+use storage::raft::types::is_bootstrap_log;
+use storage::raft::types::{LogId, term_of};
 
 /// What a member says about its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

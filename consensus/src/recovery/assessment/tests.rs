@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::raft::types::member_ids;
+use storage::raft::types::member_ids;
 
 /// Member 1 with an empty disk.
 const EMPTY: (MemberId, PeerLogState) = (

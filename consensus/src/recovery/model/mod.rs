@@ -21,7 +21,7 @@ use self::search::search;
 use self::state::{Member, ModelState, Volume};
 use super::Disk;
 use super::decision::{Decision, Situation, Step, decide};
-use crate::membership::incarnations::Incarnation;
+use storage::incarnations::Incarnation;
 
 /// Three voters with each combination of disks.
 fn any_three() -> Vec<ModelState> {

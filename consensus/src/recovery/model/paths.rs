@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use super::state::{File, ModelState, Volume};
 use crate::NotReadyReason;
 use crate::recovery::decision::decide;
-use crate::runtime::rng::SimRng;
+use runtime::rng::SimRng;
 
 /// Returns one line: the initial disks, the operator's actions, and the possible outcomes.
 pub(super) fn draw(seed: u64) -> String {

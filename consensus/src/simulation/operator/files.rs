@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::server_list::ServerList;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::requests::server_line_at;
+use proto::server_list::ServerList;
 
 /// The server lines of one `zoo.cfg`, by member id.
 pub(in crate::simulation) type SimFile = BTreeMap<u64, SimLine>;

@@ -4,8 +4,8 @@
 //! catch it.
 
 use super::{copies, newest_data, seeds};
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::{CACHE_BUGS, LEASE_BUGS, LINEARIZABILITY_BUGS, SESSION_BUGS, SESSION_CLOCK_BUGS};
+use runtime::injected_bugs::Bug;
 
 scenarios![each_chapter_names_bugs_that_its_simulation_finds];
 

@@ -21,10 +21,6 @@ use super::steps::{
     start_at_newest_level, start_voters, status, wait_for_status, write,
 };
 use crate::NotReadyReason;
-use crate::runtime::injected_bugs::Bug;
-use crate::runtime::invariant_checker::InvariantChecker;
-use crate::runtime::rng::SimRng;
-use crate::runtime::spawn_unowned;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::copies::{DiskCopy, check_no_divergence};
@@ -33,6 +29,10 @@ use crate::simulation::run::{SimResult, record_run, runtime, supervise};
 use crate::simulation::seed_runner::{run_seed, run_seeds, selected_bug};
 use crate::simulation::view_oracles::check_read_indexes;
 use crate::simulation::workload::NoWorkload;
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::SimRng;
+use runtime::spawn_unowned;
 
 scenarios![
     log_of_the_majority_prevails_even_over_a_later_term,

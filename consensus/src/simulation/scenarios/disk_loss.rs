@@ -8,9 +8,9 @@ use super::steps::{
     all_serve, all_votes_recovered, leader, others, start, start_voters, three_members, wait_for, write,
 };
 use crate::Role;
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::run::runtime;
+use runtime::injected_bugs::Bug;
 
 scenarios![
     leader_refills_a_follower_that_lost_its_disk,

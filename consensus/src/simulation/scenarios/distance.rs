@@ -10,11 +10,12 @@ use tokio::time::{Instant, sleep, timeout};
 use super::steps::{
     all_serve, all_votes_recovered, create, ensemble, fill_log, leader, others, start, status, write,
 };
-use crate::runtime::injected_bugs::Bug;
+use crate::Status;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
-use crate::{ElectionTimeouts, Status};
+use runtime::ElectionTimeouts;
+use runtime::injected_bugs::Bug;
 
 scenarios![
     distant_members_elect_a_leader_and_keep_it,

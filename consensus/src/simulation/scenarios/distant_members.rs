@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::steps::{all_votes_recovered, leader, start_at_newest_level, with_defaults};
 use crate::peer::simulated::NetworkFaults;
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
+use runtime::injected_bugs::Bug;
 
 pub(super) const ROUND_TRIP: Duration = Duration::from_millis(40);
 

@@ -9,8 +9,8 @@ use super::steps::{
     all_serve, all_votes_recovered, leader, others, start, status, three_members, wait_for, write,
 };
 use crate::peer::simulated::NetworkFaults;
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::run::runtime;
+use runtime::injected_bugs::Bug;
 
 scenarios![candidate_waits_for_a_slow_vote, simultaneous_pre_votes_elect_a_leader];
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use crate::runtime::invariant_checker::InvariantChecker;
-use crate::runtime::rng::SimRng;
-use crate::runtime::spawn_unowned;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::run::runtime;
 use crate::simulation::workload::NoWorkload;
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::SimRng;
+use runtime::spawn_unowned;
 
 scenarios![member_with_failed_disk_stops_and_answers_read_indexes];
 

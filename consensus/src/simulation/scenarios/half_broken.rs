@@ -16,9 +16,9 @@ use super::steps::{
     all_serve, commits_within, connect, ensemble, fill_log, others, propose_create, start_at_newest_level,
     start_voters, status, with_defaults,
 };
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::lasting_faults::LastingFault;
 use crate::simulation::run::runtime;
+use runtime::injected_bugs::Bug;
 
 scenarios![
     leader_that_cannot_work_is_replaced_in_time,

@@ -15,11 +15,11 @@ use super::membership::{lines, reconfigure};
 use super::steps::{
     all_serve, all_votes_recovered, ensemble, start, start_at_newest_level, status, wait_for, write,
 };
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::operator::files::SimLine;
 use crate::simulation::requests::server_line_at;
 use crate::simulation::run::runtime;
+use runtime::injected_bugs::Bug;
 
 scenarios![copies_leave_the_original_alone, moved_ensemble_has_its_new_addresses_in_the_log];
 

@@ -13,15 +13,15 @@ use super::copies::wait_for_service_or_advice;
 use super::steps::{
     all_serve, all_votes_recovered, leader, start, start_at_newest_level, start_voters, with_defaults, write,
 };
-use crate::lineage::{HashedLogId, Lineage};
-use crate::runtime::injected_bugs::Bug;
-use crate::runtime::invariant_checker::InvariantChecker;
-use crate::runtime::rng::SimRng;
-use crate::runtime::spawn_unowned;
 use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::run::{SimResult, record_run, runtime, supervise};
 use crate::simulation::seed_runner::{run_seed, run_seeds, selected_bug};
 use crate::simulation::workload::NoWorkload;
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::SimRng;
+use runtime::spawn_unowned;
+use storage::lineage::{HashedLogId, Lineage};
 
 scenarios![
     no_restore_loses_a_write_that_a_running_voter_knows,

@@ -12,10 +12,10 @@ use tokio::time::sleep;
 use super::steps::{
     all_serve, fill_log, others, start, start_voters, status, wait_for, wait_for_status, with_defaults,
 };
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
+use runtime::injected_bugs::Bug;
 
 scenarios![
     sessions_outlive_a_catch_up,

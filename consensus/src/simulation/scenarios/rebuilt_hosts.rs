@@ -17,10 +17,10 @@ use super::steps::{
     all_serve, all_votes_recovered, commits_within, ensemble, leader, start, start_at_newest_level, status,
     wait_for_status, write,
 };
-use crate::LogRetention;
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
+use runtime::LogRetention;
+use runtime::injected_bugs::Bug;
 
 scenarios![
     voter_without_its_vote_serves_and_counts_for_no_quorum,

@@ -8,11 +8,11 @@ use tokio::time::{Instant, sleep};
 use super::steps::{
     all_serve, all_votes_recovered, leader, others, start, three_and_spare_members, wait_for, write,
 };
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::RunningMember;
 use crate::simulation::operator::membership_changes::reconfigure;
 use crate::simulation::run::runtime;
+use runtime::injected_bugs::Bug;
 
 scenarios![
     new_leader_keeps_a_change_that_it_has_not_applied,

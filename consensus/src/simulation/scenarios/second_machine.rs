@@ -15,15 +15,15 @@ use super::steps::{
     all_serve, all_votes_recovered, leader, others, start, start_at_newest_level, three_and_spare_members,
     wait_for, write,
 };
-use crate::runtime::injected_bugs::Bug;
-use crate::runtime::invariant_checker::InvariantChecker;
-use crate::runtime::rng::SimRng;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::faults::{FaultSchedule, end_faults};
 use crate::simulation::run::{record_run, runtime, start_clients, supervise};
 use crate::simulation::seed_runner::{run_seed, run_seeds};
 use crate::simulation::workload::NoWorkload;
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::SimRng;
 
 scenarios![
     replaced_machine_forms_no_quorum_when_it_returns,

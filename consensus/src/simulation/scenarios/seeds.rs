@@ -2,10 +2,10 @@
 
 use std::{env, fs};
 
-use crate::runtime::injected_bugs::Bug;
-use crate::runtime::lower_priority;
 use crate::simulation::run::{SimResult, run};
 use crate::simulation::seed_runner::{self, env_number, selected_bug};
+use runtime::injected_bugs::Bug;
+use runtime::lower_priority;
 
 scenarios![no_fault_loses_acknowledged_writes, same_seed_repeats_the_run, injected_bugs_are_found];
 

@@ -9,10 +9,10 @@ use tokio::time::{sleep, timeout};
 use super::steps::{
     all_serve, all_votes_recovered, ensemble, leader, others, start, start_voters, three_members,
 };
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
+use runtime::injected_bugs::Bug;
 
 scenarios![reattached_session_survives_a_pending_expiry, single_member_expires_sessions];
 

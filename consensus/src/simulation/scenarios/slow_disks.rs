@@ -9,9 +9,9 @@ use super::steps::{
     commits_within, connect, create, others, start_voters, status, wait_for_status, with_defaults,
 };
 use crate::Work;
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
+use runtime::injected_bugs::Bug;
 
 scenarios![
     leader_is_elected_after_the_disks_became_slow,

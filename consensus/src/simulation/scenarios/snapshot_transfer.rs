@@ -9,10 +9,10 @@ use proto::Zxid;
 use tokio::time::sleep;
 
 use super::steps::{all_serve, leader, others, start, three_members, wait_for, write};
-use crate::ElectionTimeouts;
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::run::runtime;
+use runtime::ElectionTimeouts;
+use runtime::injected_bugs::Bug;
 
 scenarios![
     returning_member_receives_one_snapshot_under_load,

@@ -10,10 +10,10 @@ use super::steps::{
     TIMEOUT, all_serve, commits_within, five_members, leader, others, start_voters, three_members, wait_for,
     write,
 };
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::{SYNC_LIMIT, SimCluster};
 use crate::simulation::link_faults::deliver_replies_late;
 use crate::simulation::run::runtime;
+use runtime::injected_bugs::Bug;
 
 scenarios![
     deposed_leader_confirms_no_read_index_with_late_replies,

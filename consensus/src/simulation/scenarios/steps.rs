@@ -12,15 +12,16 @@ use machine::{FeatureLevel, Machine, Outcome};
 use proto::{Code, OpCode, Reply};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::Status;
 use crate::peer::simulated::NetworkFaults;
-use crate::runtime::injected_bugs::Bug;
-use crate::runtime::invariant_checker::InvariantChecker;
-use crate::runtime::rng::SimRng;
 use crate::simulation::client_connection::{ClientConnection, SessionClient};
 use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::requests;
 use crate::simulation::workload::NoWorkload;
-use crate::{ElectionTimeouts, LogRetention, Status};
+use runtime::injected_bugs::Bug;
+use runtime::invariant_checker::InvariantChecker;
+use runtime::rng::SimRng;
+use runtime::{ElectionTimeouts, LogRetention};
 
 /// Time limit for everything that a scenario waits for.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(20);

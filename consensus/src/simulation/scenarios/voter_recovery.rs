@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep};
 
 use super::steps;
 use super::steps::{all_serve, all_votes_recovered, leader, others, start, wait_for, write};
-use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
+use runtime::injected_bugs::Bug;
 
 scenarios![
     emptied_member_does_not_confirm_a_deposed_leader,

@@ -109,7 +109,7 @@ impl ApplyListener {
             }
             Measurement::StateFlushed { took, zxid } => {
                 summaries.snapshottime.record_duration(took);
-                self.stats.record_flush(Flush { zxid, wall: consensus::wall() });
+                self.stats.record_flush(Flush { zxid, wall: runtime::wall() });
             }
             Measurement::SnapshotInstalled(took) => {
                 counts.snap_count.inc();

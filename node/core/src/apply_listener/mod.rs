@@ -9,9 +9,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::{LogLimiter, Measurement};
+use consensus::Measurement;
 use machine::{Action, Applied, Command, Machine, Outcome};
 use proto::{Attachment, Code, Reply};
+use runtime::log_limiter::LogLimiter;
 
 use crate::overload::budget::PinnedValues;
 use crate::overload::throttle::full_disks::FullDisks;

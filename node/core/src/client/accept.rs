@@ -85,7 +85,7 @@ async fn connect(
     };
 
     let arrived = Instant::now();
-    let mut traffic = context.stats.add_connection(peer, consensus::wall());
+    let mut traffic = context.stats.add_connection(peer, runtime::wall());
     traffic.set_uses_tls(incoming.uses_tls);
     traffic.packet_received(request_bytes);
     context.metrics.counts.connection_request_count.inc();

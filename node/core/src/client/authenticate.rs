@@ -6,11 +6,11 @@ use std::ops::ControlFlow;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use consensus::random::secret;
 use kerberos::protocol::Refusal;
 use node_config::AuthConfig;
 use proto::request::Auth;
 use proto::{Code, Reply, Text};
+use runtime::random::secret;
 
 use super::client_state::ClientState;
 use crate::context::ServerContext;

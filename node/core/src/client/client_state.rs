@@ -7,11 +7,11 @@
 
 use std::sync::Arc;
 
-use consensus::LogLimiter;
 use machine::{Identities, Machine, WatchKind};
 use node_config::AuthConfig;
 use proto::request::{ConnectRequest, WatcherType};
 use proto::{Id, SessionId, Text, Zxid};
+use runtime::log_limiter::LogLimiter;
 
 use super::catch_up::{CatchUpState, ResumePoint};
 use super::incoming::IncomingConnection;

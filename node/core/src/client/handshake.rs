@@ -14,13 +14,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use consensus::random::secret;
 use consensus::{Proposal, Unavailable};
 use machine::{ConnectionId, PASSWORD_BYTES};
 use node_config::{RolloutStage, SessionConfig};
 use proto::jute::connect;
 use proto::request::ConnectRequest;
 use proto::{SessionId, Text, Zxid, lease};
+use runtime::random::secret;
 use subtle::ConstantTimeEq;
 use zookeeper_data::session_password;
 

@@ -3,7 +3,6 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use consensus::LogLimiter;
 use futures_util::future::{BoxFuture, OptionFuture};
 use hashbrown::HashMap;
 use node_config::{ClientLimits, ListenAddress};
@@ -12,6 +11,7 @@ use proto::limits::{
     ACCEPT_RETRY_DELAY, ADMIN_REQUEST_TIMEOUT, CLIENT_UNSENT_BYTES_MAX, CONNECT_TIMEOUT, LEADER_WAIT_TIMEOUT,
     RESERVED_FILES,
 };
+use runtime::log_limiter::LogLimiter;
 use rustix::process::{Resource, getrlimit};
 use socket2::SockRef;
 use tokio::io::AsyncReadExt;
@@ -47,7 +47,7 @@ pub trait WordHandler: Send + Sync {
 
 /// A socket that accepts clients.
 pub struct ClientListener {
-    listener: consensus::ListeningSockets,
+    listener: runtime::socket::ListeningSockets,
     mode: ListenMode,
     /// Whether its clients speak the dialect of ClickHouse Keeper.
     is_keeper: bool,
@@ -71,7 +71,7 @@ impl ClientListener {
     /// # Errors
     /// If the name cannot be resolved, or none of its addresses can be bound.
     pub async fn bind(listen: &ListenAddress, backlog: u32) -> io::Result<Self> {
-        let listener = consensus::listen((listen.host.as_str(), listen.port), backlog).await?;
+        let listener = runtime::socket::listen((listen.host.as_str(), listen.port), backlog).await?;
         Ok(Self { listener, mode: ListenMode::Plain, is_keeper: false })
     }
 

@@ -3,7 +3,7 @@
 //! Refusals use ZooKeeper's wording, because existing alerts search for it.
 use std::net::{IpAddr, SocketAddr};
 
-use consensus::LogLimiter;
+use runtime::log_limiter::LogLimiter;
 use tracing::{debug, error, warn};
 
 use super::close::ConnectionEnd;

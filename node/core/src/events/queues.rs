@@ -9,11 +9,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use consensus::random::Hashing;
 use machine::{EventId, IncrementalMap, LargestFirst, PackedEvents, WatchEvent, WatchKind};
 use parking_lot::Mutex;
 use proto::Zxid;
 use proto::path::ancestors;
+use runtime::random::Hashing;
 
 use super::WatcherSet;
 use super::dispatcher::{Cursor, Dispatcher, ReaderId};

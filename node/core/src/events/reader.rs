@@ -12,10 +12,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::task::Waker;
 
-use consensus::random::Hashing;
 use hashbrown::HashMap;
 use machine::{EventId, WatchEvent};
 use proto::{EventKind, Id, Zxid};
+use runtime::random::Hashing;
 
 use super::dispatcher::{Cursor, NewCursors, ReaderId};
 use super::queues::{Chunk, Found};

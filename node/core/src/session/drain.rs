@@ -8,13 +8,14 @@
 //! and may stay.
 use std::time::Duration;
 
-use consensus::random::Hashing;
-use consensus::{Consensus, watch_channel};
+use consensus::Consensus;
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use machine::Session;
 use parking_lot::Mutex;
 use proto::{Attachment, MemberId, SessionId};
+use runtime::random::Hashing;
+use runtime::watch_channel;
 use tokio::time::Instant;
 
 /// How long a session is turned away. Java clients come back to an address after one to two

@@ -7,12 +7,12 @@
 
 use std::sync::{Arc, Weak};
 
-use consensus::random::{Hashing, secret};
 use hashbrown::{HashMap, HashSet};
 use machine::{ConnectionId, Machine, Session};
 use parking_lot::Mutex;
 use proto::request::SetWatches;
 use proto::{Attachment, Code, MemberId, Reply, Seq, SessionId, Zxid};
+use runtime::random::{Hashing, secret};
 
 use super::read_only::ReadOnlyPeriod;
 use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox, WaitingReads, WatchNotice};

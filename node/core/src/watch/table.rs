@@ -4,8 +4,8 @@
 //! through the [queues](crate::events).
 use std::sync::Arc;
 
-use consensus::random::Hashing;
 use machine::{IncrementalMap, WatchKind};
+use runtime::random::Hashing;
 
 use crate::events::WatcherSet;
 use crate::session::mailbox::WatcherId;

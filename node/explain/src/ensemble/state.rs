@@ -142,7 +142,7 @@ impl MemberState {
 
         let series = context.recorder.series();
         let seconds: Vec<Second> = series.seconds.iter().copied().collect();
-        let recently = consensus::wall() - 1_000 * (RECENT_SECONDS as i64 + 1);
+        let recently = runtime::wall() - 1_000 * (RECENT_SECONDS as i64 + 1);
         let leaders =
             series.events.iter().filter(|event| matches!(event.kind, MemberEventKind::Leader { .. }));
         // The first leader after a start is not a change.
@@ -151,7 +151,7 @@ impl MemberState {
             leaders.filter(|event| event.time >= started).skip(1).any(|event| event.time >= recently);
         let events = series.events.iter().rev().take(MEMBER_EVENTS_SHOWN).copied().collect();
         let answer_ages =
-            series.last_answers.iter().map(|(id, time)| (*id, consensus::wall() - time)).collect();
+            series.last_answers.iter().map(|(id, time)| (*id, runtime::wall() - time)).collect();
         drop(series);
 
         let lines = consensus.lines();

@@ -213,7 +213,7 @@ impl ModelEnsemble {
             log: Vec::new(),
             random: Rng::with_seed(seed),
             // An archive search drops records that are a week older than the real clock.
-            now: consensus::wall(),
+            now: runtime::wall(),
             commands: Vec::new(),
             members: BTreeMap::new(),
             recorder_bytes: losses.recorder_bytes,

@@ -18,8 +18,8 @@ use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use consensus::offline::{self, DataDirs};
 use node_config::{Config, LocalHost, RolloutStage, container, load, rewrite};
+use storage::offline::{self, DataDirs};
 
 use self::own_files::OwnFiles;
 use self::service::Service;
@@ -176,7 +176,7 @@ fn move_member(
     // Rename the old directories, so that nobody starts a second copy of the data by mistake.
     for (old, new) in [(&old.state, &new.state), (&old.log, &new.log)] {
         if fs::canonicalize(old)? != fs::canonicalize(new)? {
-            fs::rename(old, old.with_added_extension(format!("aside-{}", consensus::wall() / 1_000)))?;
+            fs::rename(old, old.with_added_extension(format!("aside-{}", runtime::wall() / 1_000)))?;
             print(&format!("moved       {} is now {}", old.display(), new.display()));
         }
     }

@@ -15,9 +15,9 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use consensus::offline::DataDirs;
 use node_config::container::ZOOKEEPER_LINK;
 use node_config::{LocalHost, rewrite};
+use storage::offline::DataDirs;
 
 use super::final_value;
 use crate::control::ignore_missing;
@@ -166,7 +166,7 @@ fn create_file(file: &Path, bytes: &[u8], (user, group): (u32, u32)) -> std::io:
     new.write_all(bytes)?;
     fchown(&new, Some(user), Some(group))?;
     new.set_permissions(fs::Permissions::from_mode(0o640))?;
-    consensus::durable::rename(&staged, file)
+    runtime::durable::rename(&staged, file)
 }
 
 #[cfg(test)]

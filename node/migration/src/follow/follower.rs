@@ -19,10 +19,10 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use consensus::LogLimiter;
 use node_config::{Config, ConfigError, ServerLine};
 use parking_lot::Mutex;
 use proto::Zxid;
+use runtime::log_limiter::LogLimiter;
 use tokio::runtime::Handle;
 use zookeeper_data::learner::{self, LeaderMessage, Learner};
 use zookeeper_data::{InvalidPath, Mirror};

@@ -19,12 +19,12 @@ use std::thread;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use consensus::offline::{DataDirs, NewMember};
 use machine::{Machine, MachineBuilder};
 use node_config::ListenAddress;
 use node_server::server::Server;
 use parking_lot::Mutex;
 use proto::ClusterId;
+use storage::offline::{DataDirs, NewMember};
 use zookeeper_data::convert::epoch_of;
 use zookeeper_data::later_writes::end_of_epoch;
 
@@ -315,7 +315,7 @@ impl Supervisor<'_> {
         member: NewMember,
         builder: MachineBuilder,
     ) -> Result<Option<Machine>> {
-        let now = UNIX_EPOCH + Duration::from_millis(consensus::wall().try_into().unwrap_or_default());
+        let now = UNIX_EPOCH + Duration::from_millis(runtime::wall().try_into().unwrap_or_default());
         let at = humantime::format_rfc3339_seconds(now).to_string();
         let process = &mut self.process;
         progress.has_ended = true;

@@ -16,14 +16,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use consensus::offline::{DataDirs, NewMember};
-use consensus::{ClusterProbe, ImportPeer, LogLimiter, durable};
+use consensus::{ClusterProbe, ImportPeer};
 use indicatif::ProgressBar;
 use node_config::Config;
 use node_server::server::Server;
 use proto::peer::ImportPosition;
 use proto::{ClusterId, MemberId};
+use runtime::durable;
+use runtime::log_limiter::LogLimiter;
 use serde::{Deserialize, Serialize};
+use storage::offline::{DataDirs, NewMember};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;

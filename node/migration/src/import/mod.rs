@@ -18,10 +18,10 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use consensus::offline::{DataDirs, NewMember};
 use indicatif::ProgressBar;
 use machine::Machine;
 use node_config::{Config, LocalHost, ZooKeeperConfig, container};
+use storage::offline::{DataDirs, NewMember};
 use zookeeper_data::directory::{self, DIRECTORY, ServerData};
 
 use self::deferred::PendingImport;

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use consensus::{LogLimiter, WorkClock};
 pub use event::AuditResult;
 use event::{Actor, AuditEvent};
 use file::AuditFile;
@@ -21,6 +20,8 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use proto::limits::AUDIT_BUFFER_BYTES_MAX;
 use proto::{Id, MemberId, SessionId, Text};
+use runtime::log_limiter::LogLimiter;
+use runtime::work_clock::WorkClock;
 use tokio::task::spawn_blocking;
 
 use crate::auth;
@@ -84,7 +85,7 @@ impl AuditLog {
             auth: config.auth.clone(),
             system_user: std::env::var("USER")
                 .unwrap_or_else(|_| rustix::process::getuid().as_raw().to_string()),
-            recorded_until: file.modified().unwrap_or_else(consensus::wall) - CRASH_MARGIN,
+            recorded_until: file.modified().unwrap_or_else(runtime::wall) - CRASH_MARGIN,
             pending: Mutex::default(),
             file: Mutex::new(file),
             writes: WorkClock::default(),
@@ -140,7 +141,7 @@ impl AuditLog {
             AdminCommand::EndSession(session) => ("endSession", None, Some(session)),
         };
         let operator = self.actor(session, address, authenticated);
-        self.record(consensus::wall(), &operator, [AuditEvent::new(operation, result).concerning(member)]);
+        self.record(runtime::wall(), &operator, [AuditEvent::new(operation, result).concerning(member)]);
     }
 
     /// Records an applied command.
@@ -193,7 +194,7 @@ impl AuditLog {
 
     async fn record_own(self: &Arc<Self>, event: AuditEvent<'_>) {
         self.record(
-            consensus::wall(),
+            runtime::wall(),
             &Actor { session: None, user: self.system_user.clone(), ip: None },
             [event],
         );

@@ -2,8 +2,8 @@
 use std::io;
 use std::sync::Arc;
 
-use consensus::HostNames as _;
 use node_config::{ClientAuth, KeyStoreConfig};
+use runtime::socket::HostNames as _;
 use rustls::client::Resumption;
 use rustls::crypto::ring;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};

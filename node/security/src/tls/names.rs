@@ -7,11 +7,11 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use consensus::HostNames;
 use der::Decode as _;
 use der::oid::db::rfc5280::ID_CE_NAME_CONSTRAINTS;
 use openssl::nid::Nid;
 use openssl::x509::{GeneralNameRef, X509, X509Ref};
+use runtime::socket::HostNames;
 use rustls::CommonState;
 use tokio::net::lookup_host;
 use x509_cert::certificate::{CertificateInner, Raw};

@@ -8,7 +8,7 @@
 //! are its issuers. An *anchor* is a certificate in the trust store.
 use std::net::IpAddr;
 
-use consensus::HostNames as _;
+use runtime::socket::HostNames as _;
 use rustls::CertificateError;
 use rustls_pki_types::UnixTime;
 

@@ -27,7 +27,7 @@ impl BackupAge {
         let known = read(SINCE_FILE);
         *metrics.last_backup.lock() = read(SAVED_FILE);
 
-        let since_ms = known.unwrap_or_else(consensus::wall);
+        let since_ms = known.unwrap_or_else(runtime::wall);
         let age = Self { directory: directory.to_owned(), since_ms: since_ms.into(), metrics };
         if known.is_none() {
             age.write(&[SINCE_FILE], since_ms);
@@ -38,12 +38,12 @@ impl BackupAge {
 
     /// The age in seconds. If the clock was set back, a timestamp in the future also counts as old.
     pub(super) fn seconds(&self) -> u64 {
-        consensus::wall().abs_diff(self.since_ms.load(Relaxed)) / 1_000
+        runtime::wall().abs_diff(self.since_ms.load(Relaxed)) / 1_000
     }
 
     /// Records that a backup has just been saved. Does not wait for the disk.
     pub(super) fn reset(&self) {
-        let now = consensus::wall();
+        let now = runtime::wall();
         self.since_ms.store(now, Relaxed);
         *self.metrics.last_backup.lock() = Some(now);
         self.write(&[SINCE_FILE, SAVED_FILE], now);

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use consensus::{DiskStatus, Role, ServerList, Status};
+use consensus::{DiskStatus, Role, Status};
 use machine::StateStats;
 use node_config::Config;
 use node_core::context::ServerContext;
@@ -12,6 +12,7 @@ use node_core::stuck_work;
 use node_telemetry::metrics::{Sample, round_trips};
 use node_telemetry::stats::{ConnectionStats, Flush, Sizes, quota};
 use proto::server_line::ServerLine;
+use proto::server_list::ServerList;
 use proto::{MemberId, Zxid};
 
 use super::host::HostStats;

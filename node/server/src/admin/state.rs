@@ -5,11 +5,11 @@ use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use consensus::LogLimiter;
-use consensus::offline::DataDirs;
 use node_core::context::ServerContext;
 use parking_lot::Mutex;
 use proto::limits::{CONCURRENT_BACKUPS_MAX, CONCURRENT_LISTINGS_MAX};
+use runtime::log_limiter::LogLimiter;
+use storage::offline::DataDirs;
 use tokio::sync::Semaphore;
 
 use super::action::TRACE_MASK;

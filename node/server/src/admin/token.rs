@@ -38,7 +38,7 @@ impl AdminToken {
 
     /// Writes a new token for the AdminServer that listens on `addresses`.
     pub(super) fn create(directory: &Path, addresses: &[SocketAddr]) -> io::Result<Self> {
-        let secret = u128::from_be_bytes(consensus::random::secret());
+        let secret = u128::from_be_bytes(runtime::random::secret());
         let addresses = Vec::from_iter(addresses.iter().map(SocketAddr::to_string));
         let text = format!("{secret:032x}@{}", addresses.join(","));
         let file = std::path::absolute(directory.join(Self::FILE_NAME))?;

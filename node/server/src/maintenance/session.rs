@@ -59,7 +59,7 @@ pub(crate) async fn request_end(context: &ServerContext, id: SessionId, operator
 
 /// Handles [`request_end`] on the leader.
 pub(super) async fn propose_end(context: &ServerContext, id: SessionId, operator: String) -> bool {
-    context.recorder.operator_ends(id, &operator, consensus::wall());
+    context.recorder.operator_ends(id, &operator, runtime::wall());
     let is_proposed = context.consensus.expire_session(id).await;
     if is_proposed {
         context.recorder.notice(id, NoticeKind::EndedByOperator { operator });

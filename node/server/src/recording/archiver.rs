@@ -5,13 +5,13 @@
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
-use consensus::offline::DataDirs;
 use node_core::context::ServerContext;
 use node_telemetry::recorder::archive::Archive;
 use node_telemetry::recorder::archive::file::ArchiveFile;
 use node_telemetry::recorder::saved;
 use node_telemetry::recorder::sessions::SessionEvent;
 use proto::limits::{ARCHIVE_CLOSE_TIMEOUT, ARCHIVE_INTERVAL, ARCHIVE_RETRY_DELAY, RECORDS_SAVE_TIMEOUT};
+use storage::offline::DataDirs;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -28,7 +28,8 @@ pub(crate) async fn run(context: Arc<ServerContext>) {
     let (wake, woken) = mpsc::sync_channel(1);
     let (done, is_done) = oneshot::channel::<()>();
     let recorder = context.recorder.clone();
-    let file = ArchiveFile::of(&DataDirs::of(&context.config.consensus));
+    let file =
+        ArchiveFile::of(&DataDirs::of(&context.config.consensus).state, context.config.consensus.member);
     // Not a runtime thread: if the disk hangs, the process would wait for such a thread at exit.
     let started = std::thread::Builder::new().name("archive".to_owned()).spawn(move || {
         keep_file(file, &recorder.archive, &woken);
@@ -68,7 +69,7 @@ pub(crate) async fn save_records(context: &ServerContext) {
 
     let config = &context.config.consensus;
     let records = context.consensus.read(|machine| context.recorder.take_records(machine, config.boot));
-    let file = saved::file_of(&DataDirs::of(config));
+    let file = saved::file_of(&DataDirs::of(config).state, config.member);
     let (done, is_done) = oneshot::channel();
     // If the thread does not start, `done` is dropped. If the disk hangs, the process exits anyway.
     drop(

@@ -52,7 +52,7 @@ async fn sample_seconds(context: &ServerContext) {
 
         let second = Second {
             cpu_wait: cpu_wait_nanos.unwrap_or(0) as f32 / 1e3,
-            time: consensus::wall(),
+            time: runtime::wall(),
             rejected: rejected as f32 / seconds,
             memory: context.consensus.read(Machine::state_bytes) as f32,
             stages: context.recorder.stages.take_means(),
@@ -102,6 +102,6 @@ async fn record_silent_members(context: &ServerContext) {
     let silent_of = |status: &consensus::Status| (status.role == Role::Leader).then(|| status.silent.clone());
     while let Ok(current) = status.wait_for(|now| silent_of(now) != known).await.map(|now| silent_of(&now)) {
         known = current;
-        context.recorder.set_silent_members(known.as_ref(), consensus::wall());
+        context.recorder.set_silent_members(known.as_ref(), runtime::wall());
     }
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::Status;
-use consensus::offline::DataDirs;
 use node_core::context::ServerContext;
+use storage::offline::DataDirs;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 

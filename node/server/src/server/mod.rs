@@ -25,7 +25,7 @@ use std::sync::Arc;
 use crate::recording::{archiver, sampler};
 use anyhow::Context;
 use axum::Router;
-use consensus::{ClusterProbe, Consensus, watch_channel};
+use consensus::{ClusterProbe, Consensus};
 use futures_util::future::OptionFuture;
 use machine::Machine;
 use node_config::{Config, ListenAddress, TlsConfig, version, with_brackets};
@@ -41,6 +41,7 @@ use node_security::auth::TicketChecker;
 use node_security::tls::{Audience, ClientTls, ReloadingTls};
 use node_telemetry::recorder::series::{HandOver, MemberEventKind};
 use proto::limits::{CLOSE_TIMEOUT, SHUTDOWN_TIMEOUT};
+use runtime::watch_channel;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 

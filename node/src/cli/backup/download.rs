@@ -13,13 +13,13 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use consensus::offline::{self, BackupDescription};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::{Response, StatusCode};
 use indicatif::{ProgressBar, ProgressStyle};
 use node_server::admin::RefusalReason;
 use proto::limits::BACKUP_TIMEOUT;
+use storage::offline::{self, BackupDescription};
 use tokio::time::{sleep, timeout};
 
 use super::BackupOptions;
@@ -55,7 +55,7 @@ pub(super) async fn save(
 
     let member = download(options, staging_file, create).await?;
     let backup = offline::check_backup(staging_file)?;
-    consensus::durable::rename(staging_file, file)?;
+    runtime::durable::rename(staging_file, file)?;
     if !backup.stale {
         confirm(options, member).await;
     }

@@ -10,8 +10,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use consensus::offline::BackupDescription;
 pub(super) use restore::{RestoreOptions, restore};
+use storage::offline::BackupDescription;
 
 use super::output::{print, print_error, print_note};
 use super::{EXIT_FAILURE, small_runtime};

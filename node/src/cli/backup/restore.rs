@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use consensus::offline::{self, Restored};
+use storage::offline::{self, Restored};
 
 use super::print_backup;
 use crate::cli::load_config::load_config;

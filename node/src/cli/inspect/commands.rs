@@ -1,11 +1,11 @@
 //! Describes the commands of a log, as JSON and as lines of text.
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use consensus::offline::EntryContent;
 use machine::{Action, WatchChange, WatchKind};
 use node_remote::text::visible;
 use proto::Acl;
 use proto::request::{Create, KeeperWrite, Reconfig, Write};
 use serde_json::{Value, json};
+use storage::offline::EntryContent;
 
 use crate::cli::znode::masked;
 

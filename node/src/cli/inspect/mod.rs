@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use consensus::Fault;
-use consensus::offline::{
+use machine::Record;
+use runtime::Fault;
+use serde_json::{Value, json};
+use storage::offline::{
     EntryContent, EntryDescription, LogDescription, LogPosition, StateDescription, inspect_log, inspect_state,
 };
-use machine::Record;
-use serde_json::{Value, json};
 
 use super::EXIT_FAILURE;
 use super::output::{print_failure, print_or_exit};

@@ -6,11 +6,11 @@
 //! deletion of an expired znode, and `describe` an update of the member list.
 use std::path::Path;
 
-use consensus::Fault;
-use consensus::offline::{LogPosition, purged_position, read_commands, replay_log};
 use machine::{Action, Applied, Outcome};
 use proto::{Code, SessionId};
+use runtime::Fault;
 use serde_json::json;
+use storage::offline::{LogPosition, purged_position, read_commands, replay_log};
 
 use super::commands::{request_json, summary};
 use crate::cli::output::{print_note, print_or_exit};

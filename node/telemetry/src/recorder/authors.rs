@@ -7,12 +7,12 @@
 //! transaction: its zxid, its time and the number of its author.
 use std::sync::Arc;
 
-use consensus::random::Hashing;
 use hashbrown::HashMap;
 use machine::{Action, Applied, ChangeKind, Command, Machine, Millis, Operation, Outcome};
 use proto::limits::RECORDED_USERS_CHARS_MAX;
 use proto::request::Write;
 use proto::{Attachment, Id, SessionId, ZnodePath, Zxid};
+use runtime::random::Hashing;
 use serde::{Deserialize, Serialize};
 
 use super::Moment;

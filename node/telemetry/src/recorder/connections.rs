@@ -309,7 +309,7 @@ impl Recorder {
 
     /// Records a notice at the current time.
     pub fn notice(&self, session: SessionId, kind: NoticeKind) {
-        self.connections().notices.push(Notice { time: consensus::wall(), session, kind });
+        self.connections().notices.push(Notice { time: runtime::wall(), session, kind });
     }
 
     /// Records a read that has set no watch, because its znode is missing or its ACL denies it.
@@ -317,14 +317,14 @@ impl Recorder {
         if self.is_on
             && let Ok(path) = ZnodePath::parse(path)
         {
-            let failed = FailedWatch { time: consensus::wall(), session, path, kind, is_denied };
+            let failed = FailedWatch { time: runtime::wall(), session, path, kind, is_denied };
             self.connections().failed_watches.push(failed);
         }
     }
 
     /// Records a connection that got no session.
     pub fn refused(&self, address: IpAddr, reason: String) {
-        self.connections().refused.push(RefusedConnection { time: consensus::wall(), address, reason });
+        self.connections().refused.push(RefusedConnection { time: runtime::wall(), address, reason });
     }
 }
 

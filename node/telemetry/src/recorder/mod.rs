@@ -176,7 +176,7 @@ impl Recorder {
 
     /// Records an event of this member at the current time.
     pub fn member_event(&self, kind: MemberEventKind) {
-        self.add_member_event(MemberEvent { time: consensus::wall(), kind });
+        self.add_member_event(MemberEvent { time: runtime::wall(), kind });
     }
 
     /// Records an event of this member.

@@ -13,7 +13,6 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use consensus::offline::DataDirs;
 use machine::Machine;
 use proto::limits::SESSION_REPORT_RECORDS_MAX;
 use proto::{ClusterId, MemberId, Zxid};
@@ -63,8 +62,8 @@ pub struct SavedRecords {
 }
 
 /// The file of a member's records.
-pub fn file_of(dirs: &DataDirs) -> PathBuf {
-    dirs.state.join(format!("records-of-member-{}.v1", dirs.member))
+pub fn file_of(state_dir: &Path, member: MemberId) -> PathBuf {
+    state_dir.join(format!("records-of-member-{member}.v1"))
 }
 
 impl Recorder {

@@ -12,12 +12,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Range;
 
-use consensus::random::Hashing;
 use hashbrown::HashMap;
 use machine::Millis;
 use proto::limits::{ARCHIVE_INTERVAL, PAGE_ROWS_MAX, SESSION_REPORT_RECORDS_MAX, STALL_MIN};
 use proto::path::is_within;
 use proto::{MemberId, SessionId, ZnodePath};
+use runtime::random::Hashing;
 use serde::{Deserialize, Serialize};
 
 use super::archive::{Expiry, Record};

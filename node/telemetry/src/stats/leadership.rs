@@ -1,9 +1,7 @@
 //! Measures how long this member leads, and how long the ensemble has no leader.
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use consensus::{Role, Status, watch_channel};
 use parking_lot::Mutex;
 
 use crate::metrics::Metrics;
@@ -12,6 +10,8 @@ use crate::metrics::Metrics;
 #[derive(Debug, Default)]
 pub struct LeadershipMetrics {
     since: Mutex<Option<Instant>>,
+    /// When the search for a leader started, or `None` while one is known.
+    searching_since: Mutex<Option<Instant>>,
 }
 
 impl LeadershipMetrics {
@@ -20,32 +20,22 @@ impl LeadershipMetrics {
         self.since.lock().map(|since| since.elapsed())
     }
 
-    /// Records metrics until the consensus layer stops.
-    pub async fn run(self: Arc<Self>, mut status: watch_channel::Receiver<Status>, metrics: Arc<Metrics>) {
-        let mut search = LeaderSearch::default();
-        loop {
-            self.update(&status.borrow_and_update().clone(), &mut search, &metrics);
-            if status.changed().await.is_err() {
-                return;
-            }
-        }
-    }
-
-    fn update(&self, status: &Status, search: &mut LeaderSearch, metrics: &Metrics) {
-        let leads = status.role == Role::Leader;
+    /// Records whether this member `leads`, and since when it has had no leader, if it has none.
+    pub fn update(&self, leads: bool, leaderless_since: Option<Instant>, metrics: &Metrics) {
         metrics.is_leader.store(leads, Relaxed);
         let mut since = self.since.lock();
         *since = leads.then(|| since.unwrap_or_else(Instant::now));
 
-        if status.leader.is_none() {
-            if search.since.is_none() {
-                search.since = Some(status.leaderless_since.unwrap_or_else(Instant::now));
+        let mut searching_since = self.searching_since.lock();
+        if leaderless_since.is_some() {
+            if searching_since.is_none() {
+                *searching_since = leaderless_since;
                 metrics.counts.looking_count.inc();
             }
             return;
         }
 
-        let Some(started) = search.since.take() else { return };
+        let Some(started) = searching_since.take() else { return };
         let took = started.elapsed();
         let summaries = &metrics.summaries;
         summaries.election_time.record_duration(took);
@@ -56,17 +46,8 @@ impl LeadershipMetrics {
     }
 }
 
-/// A search for a leader.
-#[derive(Debug, Default)]
-struct LeaderSearch {
-    /// When the search started, or `None` while a leader is known.
-    since: Option<Instant>,
-}
-
 #[cfg(test)]
 mod tests {
-    use proto::MemberId;
-
     use super::*;
     use crate::metrics::Value;
 
@@ -83,22 +64,17 @@ mod tests {
     fn each_leader_search_is_recorded_once() {
         let leadership = LeadershipMetrics::default();
         let metrics = Metrics::default();
-        let mut search = LeaderSearch::default();
-        let status = |role, leader: Option<u64>| Status {
-            role,
-            leader: leader.map(MemberId::new),
-            ..Status::default()
-        };
-        let mut update = |role, leader| leadership.update(&status(role, leader), &mut search, &metrics);
+        let look = || leadership.update(false, Some(Instant::now()), &metrics);
+        let find = |leads| leadership.update(leads, None, &metrics);
 
-        update(Role::Looking, None);
-        update(Role::Looking, None);
-        update(Role::Follower, Some(2));
-        update(Role::Follower, Some(2));
+        look();
+        look();
+        find(false);
+        find(false);
         assert_eq!(leadership.uptime(), None);
 
-        update(Role::Looking, None);
-        update(Role::Leader, Some(1));
+        look();
+        find(true);
         assert!(leadership.uptime().is_some());
         for (name, times) in [
             ("looking_count", 2),
@@ -109,7 +85,7 @@ mod tests {
             assert_eq!(recorded(&metrics, name), times, "{name}");
         }
 
-        update(Role::Follower, Some(2));
+        find(false);
         assert_eq!(leadership.uptime(), None);
     }
 }

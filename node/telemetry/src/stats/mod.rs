@@ -21,11 +21,11 @@ pub use connection::ConnectionStats;
 pub use connection::SessionStats;
 pub use connection::{ConnectionTraffic, RequestInfo};
 use connection::{Kind, PublishedStats, UnpublishedTraffic};
-use consensus::random::Hashing;
 use hashbrown::HashMap;
 pub use namespaces::{Namespace, Namespaces};
 use parking_lot::Mutex;
 use proto::Zxid;
+use runtime::random::Hashing;
 
 use crate::metrics::{Detail, Distribution, Sample, Unit, Value, WindowedDistribution};
 use crate::recorder::Recorder;

@@ -1,10 +1,10 @@
 //! Counts the bytes read and written by top-level znode, as ZooKeeper does.
 use std::sync::Arc;
 
-use consensus::random::Hashing;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
 use proto::limits::{NAMESPACE_BYTES_MAX, NAMESPACES_MEASURED_MAX};
+use runtime::random::Hashing;
 
 use crate::metrics::Distribution;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use consensus::LogLimiter;
 use machine::{OverQuota, Quota, QuotaLimit};
 use proto::limits::{NAMESPACE_BYTES_MAX, QUOTA_METRICS_MAX};
+use runtime::log_limiter::LogLimiter;
 
 use crate::metrics::{Sample, Value};
 

@@ -38,7 +38,7 @@ pub(super) struct SecondTraffic {
 impl Trace {
     /// Adds the traffic of one pass of the connection's loop.
     pub(super) fn add(&mut self, traffic: &UnpublishedTraffic, recorder: &Recorder) {
-        let now = consensus::wall();
+        let now = runtime::wall();
         if traffic.has_heard {
             self.record.last_packet = now;
         }
@@ -80,7 +80,7 @@ impl Trace {
 impl ConnectionTraffic {
     /// Starts the record of the connection. `zxid` is this member's last zxid.
     pub fn begin_record(&self, session: SessionId, attachment: Attachment, peer: SocketAddr, zxid: Zxid) {
-        let now = consensus::wall();
+        let now = runtime::wall();
         let record = ConnectionRecord {
             session,
             attachment,
@@ -154,7 +154,7 @@ impl ConnectionTraffic {
                 .recorder
                 .connections()
                 .reads
-                .push(SampledRead { time: consensus::wall(), path: path.into() });
+                .push(SampledRead { time: runtime::wall(), path: path.into() });
         }
     }
 

@@ -8,7 +8,7 @@
 //! 3. The old log becomes `log.aside-…`, and the ready log takes its place.
 //! 4. The state is swapped in the same way, and `STATE-PENDING` is deleted.
 //!
-//! `consensus/src/offline/installation.rs` says who finishes an interrupted installation.
+//! `consensus/storage/src/offline/installation.rs` says who finishes an interrupted installation.
 
 use std::fs;
 use std::io::Write as _;

@@ -4,12 +4,12 @@
 //! kazoo, send no list because they have dropped their callbacks, and then discard the events. The
 //! member cannot tell which is the case, so it sends each event, and marks it in its record.
 
-use consensus::random::Hashing;
 use hashbrown::HashSet;
 use machine::WatchKind;
 use node_telemetry::recorder::connections::path_hash;
 use proto::EventKind;
 use proto::path::ancestors;
+use runtime::random::Hashing;
 
 use super::watch_list::normalized_kind;
 

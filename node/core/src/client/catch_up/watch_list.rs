@@ -19,12 +19,12 @@
 //! of the whole list arrive in one order. That is the case if the request is full (Go), or if the
 //! replicated watches that it leaves out would fill another request (Java).
 
-use consensus::random::Hashing;
 use hashbrown::HashSet;
 use machine::WatchKind;
 use proto::limits::FULL_WATCH_LIST_BYTES;
 use proto::request::SetWatches;
 use proto::{OpCode, ZnodePath};
+use runtime::random::Hashing;
 
 /// The kinds of watches that a client's lists cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

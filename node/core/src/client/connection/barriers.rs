@@ -13,10 +13,10 @@
 use std::collections::VecDeque;
 use std::task::Context;
 
-use consensus::ReadBarrier;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use proto::{Request, SessionId};
+use runtime::read_barrier::ReadBarrier;
 
 use crate::context::ServerContext;
 

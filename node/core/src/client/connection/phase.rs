@@ -92,7 +92,7 @@ impl Connection<'_> {
     pub(super) fn record_end(&mut self, end: &ConnectionEnd, has_unread_bytes: bool) {
         self.context.consensus.disconnected(self.client.session, self.session.attachment);
         self.traffic.set_end(Disconnect {
-            time: consensus::wall(),
+            time: runtime::wall(),
             cause: end.cause(),
             reason: end.to_string(),
             has_unread_bytes,

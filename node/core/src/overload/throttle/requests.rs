@@ -5,9 +5,9 @@
 use std::sync::atomic::AtomicUsize;
 use std::time::Instant;
 
-use consensus::random;
 use node_config::ThrottleConfig;
 use parking_lot::Mutex;
+use runtime::random;
 
 use super::connections::{ConnectionThrottle, Decision};
 use node_telemetry::metrics::Metrics;

@@ -56,7 +56,7 @@ impl SessionDump {
     /// Collects the data. Holds the replica's lock for a limited number of znodes at a time, as
     /// [`super::watch_listing`] does.
     pub(crate) fn collect(context: &ServerContext) -> Self {
-        let wall = consensus::wall();
+        let wall = runtime::wall();
         let mut timeouts: Vec<(SessionId, u32)> = Vec::new();
         context.consensus.read(|machine| {
             timeouts.extend(machine.sessions().map(|session| (session.id, session.timeout_ms)));

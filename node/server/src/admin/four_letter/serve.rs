@@ -32,7 +32,7 @@ impl WordHandler for FourLetterWords {
         let word = FourLetterWord::from_bytes(bytes)?;
         Some(Box::pin(async move {
             // As in ZooKeeper, this connection is listed with the others while it is open.
-            let mut traffic = context.stats.add_connection(peer, consensus::wall());
+            let mut traffic = context.stats.add_connection(peer, runtime::wall());
             traffic.four_letter_word_received();
             let result = write_answer(context, word, &mut stream).await;
             traffic.other_packet_sent();

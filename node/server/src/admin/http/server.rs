@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::{Extension, Router, middleware};
-use consensus::LogLimiter;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
@@ -19,6 +18,7 @@ use proto::limits::{
     ACCEPT_RETRY_DELAY, ADMIN_BUFFER_BYTES_MAX, ADMIN_HEAD_TIMEOUT, ADMIN_REQUEST_TIMEOUT, BACKUP_TIMEOUT,
     LISTEN_BACKLOG,
 };
+use runtime::log_limiter::LogLimiter;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::server::TlsStream;
@@ -33,7 +33,7 @@ const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6
 
 /// A listening socket with its HTTP routes.
 pub(crate) struct HttpServer {
-    listener: consensus::ListeningSockets,
+    listener: runtime::socket::ListeningSockets,
     routes: Router,
     tls: Option<Arc<ReloadingTls>>,
 }
@@ -50,7 +50,7 @@ impl HttpServer {
         routes: Router,
         tls: Option<Arc<ReloadingTls>>,
     ) -> io::Result<Self> {
-        let listener = consensus::listen((listen.host.as_str(), listen.port), LISTEN_BACKLOG).await?;
+        let listener = runtime::socket::listen((listen.host.as_str(), listen.port), LISTEN_BACKLOG).await?;
         Ok(Self { listener, routes, tls })
     }
 

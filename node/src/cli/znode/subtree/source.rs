@@ -8,10 +8,10 @@ use std::io::{self, BufReader, Read};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use consensus::offline;
 use machine::{Record, ZnodeKind};
 use node_remote::text::rfc3339;
 use proto::request::Lifetime;
+use storage::offline;
 
 use super::counters::counter_of;
 use super::image::{Image, ImageZnode, Origin, SharedAcls};
@@ -31,7 +31,7 @@ const BACKUP_START: &[u8] = b"corral backup\n";
 /// Reads a subtree from a server.
 pub(super) async fn read_server(client: &mut Client, path: &str, skips_unreadable: bool) -> Result<Image> {
     let root = client.full_path(path);
-    let time = rfc3339(consensus::wall());
+    let time = rfc3339(runtime::wall());
     let mut znodes = Vec::new();
     let mut acls = SharedAcls::default();
     let mut masked = Vec::new();

@@ -11,11 +11,11 @@
 //! a copied disk ignores it.
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use consensus::durable;
-use consensus::offline::DataDirs;
+use proto::MemberId;
+use runtime::durable;
 
 use super::record::Record;
 use super::thinning::{Entry, thin};
@@ -33,16 +33,16 @@ pub struct ArchiveFile {
 
 impl ArchiveFile {
     /// The file of a member. This does not touch the disk.
-    pub fn of(dirs: &DataDirs) -> Self {
+    pub fn of(state_dir: &Path, member: MemberId) -> Self {
         Self {
-            path: dirs.state.join(format!("archive-of-member-{}.v1", dirs.member)),
+            path: state_dir.join(format!("archive-of-member-{member}.v1")),
             is_read: false,
             saved_up_to: None,
         }
     }
 
     /// The path of the file.
-    pub fn path(&self) -> &std::path::Path {
+    pub fn path(&self) -> &Path {
         &self.path
     }
 
@@ -128,7 +128,7 @@ fn read_entries(file: File, bytes_max: usize) -> io::Result<FileContent> {
 
         // The file may come from a run with a larger archive.
         if bytes > 2 * bytes_max {
-            thin(&mut content.entries, bytes_max, consensus::wall());
+            thin(&mut content.entries, bytes_max, runtime::wall());
             bytes = bytes_max;
             content.matches_file = false;
         }

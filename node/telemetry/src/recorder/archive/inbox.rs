@@ -11,10 +11,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use consensus::random::Hashing;
 use hashbrown::{HashMap, HashSet};
 use proto::limits::ARCHIVE_FREQUENT_RECORDS_MAX;
 use proto::{SessionId, ZnodePath};
+use runtime::random::Hashing;
 
 use super::record::{Groups, RareChange, Record, SOURCE_DEPTH, groups_of_change};
 use crate::recorder::Moment;

@@ -90,7 +90,7 @@ impl Archive {
     /// Returns up to `count` values that `select` extracts from the records, newest first. It
     /// blocks. After a crash, a record may occur twice.
     pub fn search<T>(&self, count: usize, mut select: impl FnMut(&Record) -> Option<T>) -> Vec<T> {
-        self.settle(Vec::new(), consensus::wall());
+        self.settle(Vec::new(), runtime::wall());
         self.kept.lock().entries.iter().rev().filter_map(|entry| select(&entry.record)).take(count).collect()
     }
 

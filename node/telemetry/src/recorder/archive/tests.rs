@@ -2,7 +2,6 @@
 use std::fs;
 use std::path::Path;
 
-use consensus::offline::DataDirs;
 use proto::limits::ARCHIVE_AGE;
 use proto::{MemberId, SessionId, ZnodePath, Zxid};
 
@@ -25,7 +24,7 @@ fn delete_at(archive: &Archive, time: Millis, path: &str, address: &str) {
 }
 
 fn delete(archive: &Archive, path: &str) {
-    delete_at(archive, consensus::wall(), path, "10.0.0.1");
+    delete_at(archive, runtime::wall(), path, "10.0.0.1");
 }
 
 /// The paths of all changes, oldest first.
@@ -37,11 +36,7 @@ fn paths(archive: &Archive) -> Vec<String> {
 }
 
 fn file_in(directory: &Path) -> ArchiveFile {
-    ArchiveFile::of(&DataDirs {
-        member: MemberId::new(1),
-        log: directory.to_owned(),
-        state: directory.to_owned(),
-    })
+    ArchiveFile::of(directory, MemberId::new(1))
 }
 
 fn read(directory: &Path) -> (Archive, ArchiveFile) {
@@ -69,10 +64,10 @@ fn no_flood_displaces_rare_records_or_exceeds_the_space() {
     for (case, flood) in floods.into_iter().enumerate() {
         let archive = Archive::new(SHARE);
         let election = MemberEventKind::Leader { leader: MemberId::new(1), term: 2 };
-        archive.inbox().add_member_event(MemberEvent { time: consensus::wall(), kind: election });
+        archive.inbox().add_member_event(MemberEvent { time: runtime::wall(), kind: election });
         delete(&archive, "/app/config");
         // An operator deletes what the application also deletes all day.
-        delete_at(&archive, consensus::wall(), "/app/task-0000000007", "10.0.0.9");
+        delete_at(&archive, runtime::wall(), "/app/task-0000000007", "10.0.0.9");
 
         for number in 100..40_000 {
             delete(&archive, &flood(number));
@@ -81,7 +76,7 @@ fn no_flood_displaces_rare_records_or_exceeds_the_space() {
             }
             // First a steady rate, and then bursts that overflow the inbox.
             if number % if number < 30_000 { 100 } else { 2_000 } == 0 {
-                archive.settle(Vec::new(), consensus::wall());
+                archive.settle(Vec::new(), runtime::wall());
                 assert!(archive.kept.lock().bytes <= archive.bytes_max);
             }
         }
@@ -113,13 +108,13 @@ fn frequent_changes_cost_few_records() {
 #[test]
 fn top_of_a_large_subtree_stays_and_a_week_makes_room() {
     let archive = Archive::new(SHARE);
-    delete_at(&archive, consensus::wall() - ARCHIVE_AGE.as_millis() as Millis - 1_000, "/old", "10.0.0.1");
+    delete_at(&archive, runtime::wall() - ARCHIVE_AGE.as_millis() as Millis - 1_000, "/old", "10.0.0.1");
     assert_eq!(paths(&archive), ["/old"]);
 
     for tenant in 0..100 {
         (0..100).for_each(|number| delete(&archive, &format!("/app/tenants/t{tenant}/{number}")));
         delete(&archive, &format!("/app/tenants/t{tenant}"));
-        archive.settle(Vec::new(), consensus::wall());
+        archive.settle(Vec::new(), runtime::wall());
     }
     (0..10_000).for_each(|number| delete(&archive, &format!("/app/tenants/u{number}")));
     delete(&archive, "/app/tenants");
