@@ -5,23 +5,19 @@
 //! reply with the oldest request in flight and records its latency.
 
 use std::collections::VecDeque;
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{self, ErrorKind};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use bytes::{Buf, BytesMut};
 use proto::op::flags::PERSISTENT;
-use proto::{Op, Version, Xid};
+use proto::{Op, Version};
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::connection::{self, ServerMessage};
+use crate::connection::{Connection, ServerMessage};
 use crate::measurements::Measurements;
 use crate::mix::{Mix, SampleKind};
 use crate::znodes::Znodes;
-
-/// Session timeout that the clients request.
-pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Time without a request after which a client sends a ping.
 const PING_INTERVAL: Duration = Duration::from_secs(8);
@@ -62,13 +58,8 @@ struct RequestInFlight {
 #[derive(Debug)]
 pub(crate) struct Client {
     number: u32,
-    stream: TcpStream,
-    /// Received bytes that are not a complete message yet.
-    received: BytesMut,
-    /// Encoded requests that the socket has not accepted yet.
-    out: BytesMut,
+    connection: Connection,
     in_flight: VecDeque<RequestInFlight>,
-    next_xid: i32,
     rng: SmallRng,
     /// Numbers of the znodes that the client has created and not deleted, oldest first.
     created: VecDeque<u64>,
@@ -78,24 +69,16 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Connects to a server and opens a session.
-    pub(crate) fn open(number: u32, server: SocketAddr, seed: u64) -> io::Result<Self> {
-        Self::new(number, connection::open(server, SESSION_TIMEOUT)?, seed)
-    }
-
     /// Creates the client of a connection whose session is open.
-    pub(crate) fn new(number: u32, stream: TcpStream, seed: u64) -> io::Result<Self> {
-        stream.set_nonblocking(true)?;
+    pub(crate) fn new(number: u32, connection: Connection, seed: u64) -> io::Result<Self> {
+        connection.socket().set_nonblocking(true)?;
         // Give each client its own random sequence.
         let seed = seed ^ u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
 
         Ok(Self {
             number,
-            stream,
-            received: BytesMut::new(),
-            out: BytesMut::new(),
+            connection,
             in_flight: VecDeque::new(),
-            next_xid: 1,
             rng: SmallRng::seed_from_u64(seed),
             created: VecDeque::new(),
             next_created: 0,
@@ -119,19 +102,15 @@ impl Client {
         count
     }
 
-    /// Connects to a server again, with a new session.
-    pub(crate) fn reconnect(&mut self, server: SocketAddr) -> io::Result<()> {
-        let stream = connection::open(server, SESSION_TIMEOUT)?;
-        stream.set_nonblocking(true)?;
-        self.stream = stream;
-        self.received.clear();
-        self.out.clear();
-        Ok(())
+    /// Continues on another connection, with its new session.
+    pub(crate) fn reconnect(&mut self, connection: Connection) -> io::Result<()> {
+        self.connection = connection;
+        self.socket().set_nonblocking(true)
     }
 
     /// Returns the socket, for registration with epoll.
-    pub(crate) const fn stream(&self) -> &TcpStream {
-        &self.stream
+    pub(crate) const fn socket(&self) -> &TcpStream {
+        self.connection.socket()
     }
 
     /// Returns this client's number, which is unique across threads.
@@ -146,7 +125,7 @@ impl Client {
 
     /// Whether encoded requests are still waiting to be written to the socket.
     pub(crate) fn has_unsent_bytes(&self) -> bool {
-        !self.out.is_empty()
+        self.connection.has_unsent_bytes()
     }
 
     /// Returns the paths that the client has created and not deleted.
@@ -166,9 +145,7 @@ impl Client {
 
     /// Encodes this request.
     pub(crate) fn queue(&mut self, kind: SampleKind, request: &Op, since: Instant) {
-        let xid = self.next_xid;
-        self.next_xid = self.next_xid.checked_add(1).unwrap_or(1);
-        request.put(&mut self.out, xid);
+        let xid = self.connection.queue(request);
         self.in_flight.push_back(RequestInFlight { kind, xid, since });
     }
 
@@ -207,23 +184,18 @@ impl Client {
     /// Writes as many of the encoded requests as the socket accepts. An idle client sends a ping
     /// instead.
     pub(crate) fn send(&mut self, now: Instant) -> io::Result<()> {
-        if self.out.is_empty() {
+        if !self.has_unsent_bytes() {
             if now.saturating_duration_since(self.last_sent) < PING_INTERVAL {
                 return Ok(());
             }
-            Op::ping().put(&mut self.out, Xid::PING.get());
+            self.connection.queue_ping();
         }
 
         self.last_sent = now;
-        while !self.out.is_empty() {
-            match self.stream.write(&self.out) {
-                Ok(0) => return Err(ErrorKind::WriteZero.into()),
-                Ok(count) => self.out.advance(count),
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
-                Err(error) => return Err(error),
-            }
+        match self.connection.send() {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(()),
+            result => result,
         }
-        Ok(())
     }
 
     /// Reads and records all available replies and watch events. `buffer` is a [`read_buffer`].
@@ -236,18 +208,16 @@ impl Client {
         let mut replies = 0;
         let mut events = 0;
         loop {
-            let count = match self.stream.read(buffer) {
-                Ok(0) => return Err(connection::closed(&self.stream)),
+            let count = match self.connection.receive(buffer) {
                 Ok(count) => count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok((replies, events)),
                 Err(error) => return Err(error),
             };
 
             let now = Instant::now();
-            self.received.extend_from_slice(&buffer[..count]);
-            while let Some(message) = connection::next_message(&mut self.received)? {
+            while let Some(message) = self.connection.next_message()? {
                 match message {
-                    ServerMessage::Reply { xid, code } => {
+                    ServerMessage::Reply { xid, code, .. } => {
                         let request = self.in_flight.pop_front().filter(|request| request.xid == xid);
                         let request = request
                             .ok_or_else(|| io::Error::other("the server sent replies in the wrong order"))?;
@@ -265,13 +235,9 @@ impl Client {
         }
     }
 
-    /// Closes the session without waiting for the requests in flight.
-    pub(crate) fn close(mut self) {
-        // If this fails, the server expires the session.
-        let _closed = self.stream.set_nonblocking(false).and_then(|()| {
-            Op::close_session().put(&mut self.out, self.next_xid);
-            self.stream.write_all(&self.out)
-        });
+    /// Asks the server to close the session, without waiting for the requests in flight.
+    pub(crate) fn request_close(self) -> Connection {
+        self.connection.request_close()
     }
 }
 

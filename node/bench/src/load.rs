@@ -8,9 +8,7 @@
 //! that reads replies, sends the requests that are due, and reconnects after a failure.
 
 use std::io;
-use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::event::epoll::{self, EventData, EventFlags};
@@ -18,8 +16,10 @@ use rustix::time::Timespec;
 
 use crate::client::{Client, ClientSettings, read_buffer};
 use crate::measurements::Measurements;
-use crate::open::{self, server};
-use crate::options::BenchOptions;
+use crate::open;
+use crate::options::{BenchOptions, Workload};
+use crate::progress::Progress;
+use crate::servers::Servers;
 
 /// Limit on the requests in flight per connection at a fixed rate. Once the server is this far
 /// behind, further requests are not sent, and count as unanswered.
@@ -61,7 +61,7 @@ impl LoadParameters {
     pub(crate) fn of(options: &BenchOptions, connections: u32) -> Self {
         Self {
             connections,
-            depth: options.depth,
+            depth: if options.workload == Workload::Idle { 0 } else { options.depth },
             rate: options.rate.map(|rate| rate / f64::from(connections)),
             warmup: options.warmup,
             seconds: options.seconds,
@@ -70,20 +70,20 @@ impl LoadParameters {
     }
 }
 
-/// Runs the load. Adds the number of replies to `done`, for a progress display.
+/// Runs the load.
 pub(crate) fn run(
-    servers: &[SocketAddr],
+    servers: &Servers,
     parameters: LoadParameters,
     settings: &ClientSettings,
-    done: &AtomicU64,
+    progress: &Progress,
 ) -> io::Result<LoadResult> {
     let mut groups: Vec<Vec<Client>> = (0..parameters.threads).map(|_| Vec::new()).collect();
     for client in open::clients(servers, parameters.connections, parameters.threads, settings.seed)? {
         groups[(client.number() % parameters.threads) as usize].push(client);
     }
 
-    let start = Instant::now() + parameters.warmup;
-    let drive = |clients| Driver::new(servers, parameters, settings, clients, start)?.run(done);
+    let start = progress.start_after(parameters.warmup);
+    let drive = |clients| Driver::new(servers, parameters, settings, clients, start)?.run(progress);
     let outcomes: Vec<io::Result<LoadResult>> = std::thread::scope(|scope| {
         let threads: Vec<_> = groups.into_iter().map(|clients| scope.spawn(move || drive(clients))).collect();
         threads
@@ -108,7 +108,7 @@ pub(crate) fn run(
 
 /// One thread and its connections.
 struct Driver<'a> {
-    servers: &'a [SocketAddr],
+    servers: &'a Servers,
     parameters: LoadParameters,
     settings: &'a ClientSettings,
     epoll: OwnedFd,
@@ -134,7 +134,7 @@ struct Slot {
 
 impl<'a> Driver<'a> {
     fn new(
-        servers: &'a [SocketAddr],
+        servers: &'a Servers,
         parameters: LoadParameters,
         settings: &'a ClientSettings,
         clients: Vec<Client>,
@@ -145,7 +145,7 @@ impl<'a> Driver<'a> {
         let count = clients.len().max(1) as f64;
         let mut slots = Vec::new();
         for (index, client) in clients.into_iter().enumerate() {
-            epoll::add(&epoll, client.stream(), EventData::new_u64(index as u64), EventFlags::IN)?;
+            epoll::add(&epoll, client.socket(), EventData::new_u64(index as u64), EventFlags::IN)?;
             // Spread the first requests over one interval.
             let due = now
                 + parameters.rate.map_or(Duration::ZERO, |rate| interval(rate).mul_f64(index as f64 / count));
@@ -164,9 +164,9 @@ impl<'a> Driver<'a> {
         })
     }
 
-    fn run(mut self, done: &AtomicU64) -> io::Result<LoadResult> {
+    fn run(mut self, progress: &Progress) -> io::Result<LoadResult> {
         let mut events = Vec::with_capacity(self.slots.len().max(1));
-        self.handle_all(done);
+        self.handle_all(progress);
         let mut checked_at = Instant::now();
 
         loop {
@@ -184,7 +184,7 @@ impl<'a> Driver<'a> {
             for event in &events {
                 let data = event.data;
                 let is_readable = true;
-                self.handle(usize::try_from(data.u64()).unwrap_or_default(), done, is_readable);
+                self.handle(usize::try_from(data.u64()).unwrap_or_default(), progress, is_readable);
             }
 
             // A broken connection produces no events, and on a busy thread the wait may never time
@@ -193,7 +193,7 @@ impl<'a> Driver<'a> {
                 || events.is_empty()
                 || checked_at.elapsed() >= RECONNECT_INTERVAL;
             if should_poll_all {
-                self.handle_all(done);
+                self.handle_all(progress);
                 checked_at = Instant::now();
             }
         }
@@ -204,7 +204,7 @@ impl<'a> Driver<'a> {
             self.measurements.unanswered +=
                 slot.client.in_flight_count() as u64 + slot.unsent(self.parameters, self.end);
         }
-        self.slots.into_iter().for_each(|slot| slot.client.close());
+        self.slots.into_iter().for_each(|slot| drop(slot.client.request_close()));
         Ok(LoadResult { measurements: self.measurements, left_paths })
     }
 
@@ -229,16 +229,16 @@ impl<'a> Driver<'a> {
     }
 
     /// Lets every slot reconnect and send, without reading from its socket.
-    fn handle_all(&mut self, done: &AtomicU64) {
+    fn handle_all(&mut self, progress: &Progress) {
         let is_readable = false;
         for index in 0..self.slots.len() {
-            self.handle(index, done, is_readable);
+            self.handle(index, progress, is_readable);
         }
     }
 
     /// Does the work of one slot: reconnects if necessary, receives and sends, and then updates its
     /// registration with epoll.
-    fn handle(&mut self, index: usize, done: &AtomicU64, is_readable: bool) {
+    fn handle(&mut self, index: usize, progress: &Progress, is_readable: bool) {
         if self.slots.get(index).is_some_and(Slot::is_broken) {
             self.reconnect(index);
         }
@@ -246,12 +246,12 @@ impl<'a> Driver<'a> {
             return;
         }
 
-        let result = self.receive_and_send(index, done, is_readable);
+        let result = self.receive_and_send(index, progress, is_readable);
 
         let slot = &mut self.slots[index];
         let has_unsent_bytes = slot.client.has_unsent_bytes();
         if result.is_err() {
-            let _deleted = epoll::delete(&self.epoll, slot.client.stream());
+            let _deleted = epoll::delete(&self.epoll, slot.client.socket());
             self.measurements.broken_connections += 1;
             self.measurements.unanswered += slot.client.abandon_requests() as u64;
             slot.broken_since = Some(Instant::now());
@@ -259,17 +259,17 @@ impl<'a> Driver<'a> {
             slot.waits_to_send = has_unsent_bytes;
             let flags = if has_unsent_bytes { EventFlags::IN | EventFlags::OUT } else { EventFlags::IN };
             let _modified =
-                epoll::modify(&self.epoll, slot.client.stream(), EventData::new_u64(index as u64), flags);
+                epoll::modify(&self.epoll, slot.client.socket(), EventData::new_u64(index as u64), flags);
         }
     }
 
     /// Reads the replies of a slot if its socket is readable, and sends the requests that are due.
-    fn receive_and_send(&mut self, index: usize, done: &AtomicU64, is_readable: bool) -> io::Result<()> {
+    fn receive_and_send(&mut self, index: usize, progress: &Progress, is_readable: bool) -> io::Result<()> {
         let slot = &mut self.slots[index];
         if is_readable {
             let (replies, events) = slot.client.receive(&mut self.read_buffer, &mut self.measurements)?;
             self.measurements.events += events;
-            done.fetch_add(replies, Ordering::Relaxed);
+            progress.add(replies);
         }
 
         let now = Instant::now();
@@ -292,9 +292,10 @@ impl<'a> Driver<'a> {
 
         slot.reconnects += 1;
         let number = slot.client.number() + slot.reconnects;
-        let opened = slot.client.reconnect(server(self.servers, number)).and_then(|()| {
+        let opened = self.servers.open(number).and_then(|connection| {
+            slot.client.reconnect(connection)?;
             let data = EventData::new_u64(index as u64);
-            Ok(epoll::add(&self.epoll, slot.client.stream(), data, EventFlags::IN)?)
+            Ok(epoll::add(&self.epoll, slot.client.socket(), data, EventFlags::IN)?)
         });
         slot.broken_since = opened.is_err().then_some(now);
         slot.waits_to_send = false;

@@ -4,27 +4,17 @@
 //! already open send pings in the meantime.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
+use crate::servers::Servers;
 
 /// Interval between checks for clients whose ping is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the server of the client with this number.
-pub(crate) fn server(servers: &[SocketAddr], number: u32) -> SocketAddr {
-    servers[number as usize % servers.len()]
-}
-
 /// Opens `count` sessions, `threads` at a time. Returns the clients in the order of their numbers.
-pub(crate) fn clients(
-    servers: &[SocketAddr],
-    count: u32,
-    threads: u32,
-    seed: u64,
-) -> io::Result<Vec<Client>> {
+pub(crate) fn clients(servers: &Servers, count: u32, threads: u32, seed: u64) -> io::Result<Vec<Client>> {
     // The channel holds at most `count` clients. An error drops the receiver, which ends all
     // threads.
     let (sender, opened) = mpsc::channel();
@@ -32,7 +22,8 @@ pub(crate) fn clients(
         for (first, sender) in (0..).zip(std::iter::repeat_n(sender, threads as usize)) {
             scope.spawn(move || {
                 for number in (first..count).step_by(threads as usize) {
-                    let client = Client::open(number, server(servers, number), seed);
+                    let client =
+                        servers.open(number).and_then(|connection| Client::new(number, connection, seed));
                     let has_failed = client.is_err();
                     if sender.send(client).is_err() || has_failed {
                         break;
@@ -78,13 +69,17 @@ mod tests {
     use proto::{Op, Xid};
 
     use super::*;
-    use crate::client::SESSION_TIMEOUT;
+    use crate::connection::{Connection, SESSION_TIMEOUT};
+    use crate::stream::Stream;
 
     #[test]
     fn first_session_pings_while_others_open() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let opened = (0..3).map(|number| Client::new(number, TcpStream::connect(address)?, 0));
+        let opened = (0..3).map(|number| {
+            let stream = Stream { socket: TcpStream::connect(address)?, tls: None };
+            Client::new(number, Connection::new(stream), 0)
+        });
         let mut now = Instant::now();
         let slow_clock = || {
             now += SESSION_TIMEOUT / 2;

@@ -14,13 +14,9 @@ pub struct BenchOptions {
     #[arg(value_enum, default_value = "mixed")]
     pub workload: Workload,
 
-    /// Client addresses that share the connections [default: $CORRAL_SERVER, or 127.0.0.1:2181]
-    #[arg(short, long, alias = "server", value_delimiter = ',')]
-    pub servers: Vec<String>,
-
     /// Number of connections, each with its own session [default: 32, and 1000 for the ladder]
     #[arg(short, long, value_parser = at_least_one())]
-    connections: Option<u32>,
+    pub connections: Option<u32>,
 
     /// Requests in flight on each connection
     #[arg(short, long, default_value_t = 1, value_parser = at_least_one())]

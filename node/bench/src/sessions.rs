@@ -1,26 +1,21 @@
 //! Measures opening and closing sessions.
 
 use std::io;
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use proto::Op;
-
-use crate::client::SESSION_TIMEOUT;
-use crate::connection;
 use crate::measurements::Measurements;
 use crate::mix::SampleKind;
-use crate::open::server;
 use crate::options::BenchOptions;
+use crate::progress::Progress;
+use crate::servers::Servers;
 
 /// Opens and closes sessions repeatedly, on one thread for each connection.
 pub(crate) fn run(
-    servers: &[SocketAddr],
+    servers: &Servers,
     options: &BenchOptions,
-    done: &AtomicU64,
+    progress: &Progress,
 ) -> io::Result<Measurements> {
-    let start = Instant::now() + options.warmup;
+    let start = progress.start_after(options.warmup);
     let end = start + options.seconds;
 
     let results: Vec<io::Result<Measurements>> = std::thread::scope(|scope| {
@@ -28,10 +23,9 @@ pub(crate) fn run(
             .map(|number| {
                 scope.spawn(move || {
                     let mut measurements = Measurements::new(start);
-                    let server = server(servers, number);
                     while Instant::now() < end {
-                        open_and_close(server, &mut measurements)?;
-                        done.fetch_add(2, Ordering::Relaxed);
+                        open_and_close(servers, number, &mut measurements)?;
+                        progress.add(2);
                     }
                     Ok(measurements)
                 })
@@ -50,13 +44,13 @@ pub(crate) fn run(
     Ok(all)
 }
 
-fn open_and_close(server: SocketAddr, measurements: &mut Measurements) -> io::Result<()> {
+fn open_and_close(servers: &Servers, number: u32, measurements: &mut Measurements) -> io::Result<()> {
     let started = Instant::now();
-    let mut stream = connection::open(server, SESSION_TIMEOUT)?;
+    let connection = servers.open(number)?;
     let opened = Instant::now();
     measurements.record_reply(SampleKind::Open, started, opened, 0);
 
-    let code = connection::call(&mut stream, &Op::close_session())?;
+    let code = connection.request_close().wait_until_closed()?;
     measurements.record_reply(SampleKind::Close, opened, Instant::now(), code);
     Ok(())
 }

@@ -10,9 +10,9 @@ use serde::Serialize;
 use crate::measurements::{Measurements, SLICE};
 use crate::mix::SampleKind;
 
-/// One row of the results, also in the JSON file.
+/// One row of the results, also in the JSON file. Latencies are in microseconds.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Row {
+pub struct Row {
     /// Request type, or `all`.
     pub(crate) kind: String,
     /// Number of open connections.
@@ -20,12 +20,13 @@ pub(crate) struct Row {
     /// Number of replies.
     pub(crate) answers: u64,
     /// Replies per second.
-    pub(crate) rate: f64,
-    /// Latencies in microseconds.
+    pub rate: f64,
     pub(crate) mean_us: f64,
-    pub(crate) p50_us: f64,
+    /// Median latency.
+    pub p50_us: f64,
     pub(crate) p90_us: f64,
-    pub(crate) p99_us: f64,
+    /// Latency that 99 % of the replies do not exceed.
+    pub p99_us: f64,
     pub(crate) p999_us: f64,
     pub(crate) max_us: f64,
 }

@@ -6,14 +6,15 @@
 //! ```
 
 use std::io;
-use std::net::SocketAddr;
-use std::time::Duration;
 
 use indicatif::ProgressBar;
 use proto::op::flags::PERSISTENT;
 use proto::{Code, Op};
+use rand::rngs::SmallRng;
+use rand::{RngExt as _, SeedableRng as _};
 
-use crate::connection::{call, exchange, open};
+use crate::connection::Connection;
+use crate::servers::Servers;
 
 /// Number of children of each parent.
 const CHILDREN_PER_PARENT: u32 = 100;
@@ -59,39 +60,30 @@ impl Znodes {
     /// Creates all znodes on the servers, with a parent for each client.
     pub(crate) fn create_all(
         &self,
-        server: SocketAddr,
+        servers: &Servers,
         clients: u32,
-        size: u32,
+        data: &[u8],
         progress: &ProgressBar,
     ) -> io::Result<()> {
-        let data = data(size);
         let create = |path: &str, data: &[u8]| Op::create(path, data, PERSISTENT);
         let root = std::iter::once(create(&self.root, b""));
         let client_parents = (0..clients).map(|client| create(&self.client_parent(client), b""));
         let parents = (0..self.znodes)
             .step_by(CHILDREN_PER_PARENT as usize)
             .map(|number| create(&self.parent(number), b""));
-        let znodes = (0..self.znodes).map(|number| create(&self.znode(number), &data));
+        let znodes = (0..self.znodes).map(|number| create(&self.znode(number), data));
 
         progress.set_length(
             1 + u64::from(clients) + u64::from(self.znodes.div_ceil(CHILDREN_PER_PARENT) + self.znodes),
         );
 
-        let mut stream = open(server, SESSION_TIMEOUT)?;
-        exchange(
-            &mut stream,
-            root.chain(client_parents).chain(parents).chain(znodes),
-            REQUESTS_IN_FLIGHT,
-            &[0],
-            progress,
-        )?;
-        call(&mut stream, &Op::close_session()).map(drop)
+        send_all(servers.open(0)?, root.chain(client_parents).chain(parents).chain(znodes), None, progress)
     }
 
     /// Deletes all znodes, including those that the clients have left behind.
     pub(crate) fn delete_all(
         &self,
-        servers: &[SocketAddr],
+        servers: &Servers,
         left_paths: &[String],
         clients: u32,
         progress: &ProgressBar,
@@ -115,29 +107,44 @@ impl Znodes {
 
 /// Deletes these znodes, at the first server that accepts a connection.
 pub(crate) fn delete(
-    servers: &[SocketAddr],
+    servers: &Servers,
     paths: impl Iterator<Item = String>,
     progress: &ProgressBar,
 ) -> io::Result<()> {
-    let mut opened = Err(io::Error::other("no server address given"));
-    for server in servers {
-        opened = open(*server, SESSION_TIMEOUT);
-        if opened.is_ok() {
-            break;
-        }
-    }
-
-    let mut stream = opened?;
     // Deletes that were in flight at the end of the measurement may have succeeded.
-    let accepted = [0, Code::NoNode.to_wire()];
-    exchange(&mut stream, paths.map(|path| Op::delete(&path)), REQUESTS_IN_FLIGHT, &accepted, progress)?;
-    call(&mut stream, &Op::close_session()).map(drop)
+    send_all(servers.open_any()?, paths.map(|path| Op::delete(&path)), Some(Code::NoNode), progress)
 }
 
-/// Session timeout for creating and deleting the znodes.
-const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Sends all requests in batches, and then closes the session. Fails on any error code except
+/// `accepted`.
+fn send_all(
+    mut connection: Connection,
+    mut requests: impl Iterator<Item = Op>,
+    accepted: Option<Code>,
+    progress: &ProgressBar,
+) -> io::Result<()> {
+    loop {
+        let batch =
+            Vec::from_iter(requests.by_ref().take(REQUESTS_IN_FLIGHT).map(|op| connection.queue(&op)));
+        if batch.is_empty() {
+            return connection.request_close().wait_until_closed().map(drop);
+        }
 
-/// Returns this many bytes of data.
+        connection.send()?;
+        for _ in &batch {
+            if let Err(code) = connection.wait_for_reply()?
+                && Some(code) != accepted.map(Code::to_wire)
+            {
+                return Err(io::Error::other(format!(
+                    "the server rejected a request with error code {code}"
+                )));
+            }
+        }
+        progress.inc(batch.len() as u64);
+    }
+}
+
+/// Returns this many random bytes, so that a server gains nothing by compressing a large value.
 pub(crate) fn data(size: u32) -> Vec<u8> {
-    (b'a'..=b'z').cycle().take(size as usize).collect()
+    SmallRng::seed_from_u64(0).random_iter().take(size as usize).collect()
 }

@@ -182,6 +182,12 @@ pub(super) async fn start_tls(
     address: &str,
     own_stores: fn(Config) -> Option<TlsConfig>,
 ) -> anyhow::Result<TlsStream<TcpStream>> {
+    let host = host_to_verify(address, stream.peer_addr()?);
+    load_connector(own_stores)?.connect(stream, host).await.context("TLS handshake failed")
+}
+
+/// Reads the stores for [`start_tls`].
+pub(super) fn load_connector(own_stores: fn(Config) -> Option<TlsConfig>) -> anyhow::Result<Connector> {
     let store = |name| {
         let password = Secret(defaults::get(&format!("{name}_PASSWORD")).unwrap_or_default());
         Some(KeyStoreConfig {
@@ -200,12 +206,14 @@ pub(super) async fn start_tls(
         }
     };
 
-    let connector = Connector::load(&trusted, identity.as_ref())?;
+    Connector::load(&trusted, identity.as_ref())
+}
+
+/// The host of `address`, which the certificate of `peer` must name. There is none on loopback:
+/// certificates rarely name that address, and no other host can answer there.
+pub(super) fn host_to_verify(address: &str, peer: SocketAddr) -> Option<&str> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    // Skip the name check on loopback: certificates rarely name that address, and no other host can
-    // answer there.
-    let is_loopback = stream.peer_addr()?.ip().to_canonical().is_loopback();
-    connector.connect(stream, (!is_loopback).then_some(host)).await.context("TLS handshake failed")
+    (!peer.ip().to_canonical().is_loopback()).then_some(host)
 }
 
 /// Appends the AdminServer's default port 8080 to an address without a port.

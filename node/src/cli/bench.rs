@@ -1,23 +1,39 @@
 //! Runs `corral bench` and prints its results.
 
-use std::collections::HashMap;
 use std::io;
-use std::net::ToSocketAddrs as _;
 use std::process::ExitCode;
 
-use bench::BenchOptions;
+use anyhow::Result;
+use bench::{BenchOptions, Servers};
+use clap::Args;
 use futures_util::FutureExt as _;
 
+use super::admin_client::{host_to_verify, load_connector};
 use super::four_letter::with_client_port;
 use super::login::{credentials, log_in};
 use super::output::{print, print_error};
 use super::serve::raise_file_limit;
 use super::servers::{ConnectString, is_tls_default, named};
+use super::session::LoginOptions;
 use super::{EXIT_FAILURE, EXIT_USAGE};
 
+/// Where to generate which load.
+#[derive(Debug, Args)]
+pub(super) struct BenchArguments {
+    /// Client addresses that share the connections [default: $CORRAL_SERVER, or 127.0.0.1:2181]
+    #[arg(short, long, alias = "server", value_delimiter = ',')]
+    servers: Vec<String>,
+
+    #[command(flatten)]
+    options: BenchOptions,
+
+    #[command(flatten)]
+    login: LoginOptions,
+}
+
 /// Runs the load and prints the measurements.
-pub(super) fn run(mut options: BenchOptions) -> ExitCode {
-    if options.servers.is_empty() {
+pub(super) fn run(BenchArguments { mut servers, options, login }: BenchArguments) -> ExitCode {
+    if servers.is_empty() {
         let found = ConnectString::parse(named(None).as_deref().unwrap_or("127.0.0.1"));
         if !found.chroot.is_empty() || found.addresses.is_empty() {
             print_error(
@@ -25,23 +41,11 @@ pub(super) fn run(mut options: BenchOptions) -> ExitCode {
             );
             return ExitCode::from(EXIT_USAGE);
         }
-        options.servers = found.addresses;
-    }
-
-    options.servers = options.servers.iter().map(|server| with_client_port(server.trim())).collect();
-
-    let auth = credentials(None, &options.servers);
-    if is_tls_default() && !auth.is_empty() {
-        print_error(
-            "this command has no TLS, and would send CORRAL_AUTH in plain text: set CORRAL_TLS=false to \
-             allow that",
-        );
-        return ExitCode::from(EXIT_FAILURE);
+        servers = found.addresses;
     }
 
     raise_file_limit();
-    use_login(auth, &options.servers);
-    match bench::run(&options, print) {
+    match resolve(&servers, &login).and_then(|servers| bench::run(&options, &servers, print)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             print_error(format_args!("{error:#}"));
@@ -50,17 +54,21 @@ pub(super) fn run(mut options: BenchOptions) -> ExitCode {
     }
 }
 
-/// Makes each connection of the benchmark log in with `auth`.
-fn use_login(auth: String, servers: &[String]) {
-    // Kerberos needs the name of a server.
-    let names: HashMap<_, _> = servers
-        .iter()
-        .flat_map(|name| name.to_socket_addrs().into_iter().flatten().map(|address| (address, name.clone())))
-        .collect();
-
-    bench::log_in_with(move |server, call| {
-        let name = names.get(&server).cloned().unwrap_or_else(|| server.to_string());
-        let result = log_in(&auth, &name, async |request| Ok(call(request)?)).now_or_never();
+/// Returns the servers, with the same TLS and login as the other commands have.
+fn resolve(addresses: &[String], login: &LoginOptions) -> Result<Servers> {
+    let addresses = Vec::from_iter(addresses.iter().map(|address| with_client_port(address.trim())));
+    let auth = credentials(login.auth.as_deref(), &addresses);
+    let servers = Servers::resolve(addresses)?.with_login(move |address, call| {
+        let result = log_in(&auth, address, async |request| Ok(call(request)?)).now_or_never();
         result.expect("these calls block").map_err(|error| io::Error::other(format!("{error:#}")))
     });
+    if !login.tls && !is_tls_default() {
+        return Ok(servers);
+    }
+
+    let connector = load_connector(|own| own.tls.map(|clients| clients.tls))?;
+    Ok(servers.with_tls(move |address, socket| {
+        let host = host_to_verify(address, socket.peer_addr()?);
+        connector.connect_blocking(socket, host)
+    }))
 }

@@ -183,8 +183,8 @@ certificate for it.")]
     Recover(recover::RecoverOptions),
     /// Print the log or the state in a data directory
     Inspect(inspect::InspectOptions),
-    /// Measure the throughput and latency of Corral or ZooKeeper
-    Bench(::bench::BenchOptions),
+    /// Measure the throughput and latency of Corral, ZooKeeper or ClickHouse Keeper
+    Bench(bench::BenchArguments),
     /// Print a completion script for a shell
     Completions {
         /// The shell

@@ -1,5 +1,6 @@
 //! Opens TLS connections to members and AdminServers.
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use node_config::{ClientAuth, KeyStoreConfig};
@@ -7,7 +8,7 @@ use runtime::socket::HostNames as _;
 use rustls::client::Resumption;
 use rustls::crypto::ring;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, ConfigBuilder, WantsVerifier};
+use rustls::{ClientConfig, ClientConnection, ConfigBuilder, WantsVerifier};
 use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -62,16 +63,41 @@ impl Connector {
     /// # Errors
     /// Network errors, and the reason why the certificate is rejected.
     pub async fn connect(&self, stream: TcpStream, host: Option<&str>) -> io::Result<TlsStream<TcpStream>> {
-        let host_name = host.and_then(|host| ServerName::try_from(host.to_owned()).ok());
-        let server_name = host_name.unwrap_or(stream.peer_addr()?.ip().into());
-        let stream = self.tls.connect(server_name, stream).await.map_err(with_explanation)?;
-
-        let names = CertificateNames::of_peer(stream.get_ref().1, &self.verifier.trust).unwrap_or_default();
-        if let Some(host) = host
-            && !names.contains(host)
-        {
-            return Err(io::Error::other(format!("the certificate names {names}, not {host}")));
-        }
+        let name = server_name(host, stream.peer_addr()?);
+        let stream = self.tls.connect(name, stream).await.map_err(with_explanation)?;
+        self.check_host(stream.get_ref().1, host)?;
         Ok(stream)
     }
+
+    /// Like [`Self::connect`], on a blocking socket.
+    ///
+    /// # Errors
+    /// As for [`Self::connect`].
+    pub fn connect_blocking(
+        &self,
+        socket: &mut std::net::TcpStream,
+        host: Option<&str>,
+    ) -> io::Result<ClientConnection> {
+        let name = server_name(host, socket.peer_addr()?);
+        let mut tls = ClientConnection::new(Arc::clone(self.tls.config()), name).map_err(io::Error::other)?;
+        while tls.is_handshaking() {
+            tls.complete_io(socket).map_err(with_explanation)?;
+        }
+        self.check_host(&tls, host)?;
+        Ok(tls)
+    }
+
+    fn check_host(&self, tls: &ClientConnection, host: Option<&str>) -> io::Result<()> {
+        let names = CertificateNames::of_peer(tls, &self.verifier.trust).unwrap_or_default();
+        match host {
+            Some(host) if !names.contains(host) => {
+                Err(io::Error::other(format!("the certificate names {names}, not {host}")))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn server_name(host: Option<&str>, peer: SocketAddr) -> ServerName<'static> {
+    host.and_then(|host| ServerName::try_from(host.to_owned()).ok()).unwrap_or(peer.ip().into())
 }

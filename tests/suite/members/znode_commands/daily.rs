@@ -141,6 +141,11 @@ fn one_connect_string_serves_all_commands_over_tls() {
         let (is_success, text) = run(line, "NOTHING");
         assert!(is_success, "{line}: {text}");
     }
+    // These values are larger than the buffers of TLS and of the socket.
+    for workload in ["mixed -d 8 --mix get=1,set=1 --size 500000", "fanout", "sessions"] {
+        let (is_success, text) = run(&format!("bench {workload} -c 2 -t 0.1 -w 0 --znodes 2"), "NOTHING");
+        assert!(is_success && text.contains("p99") && !text.contains("failed"), "{workload}: {text}");
+    }
     assert!(!ensemble.log(1).contains("handshake failed"));
 
     for (line, unset, cause) in [

@@ -123,7 +123,7 @@ fn bench_sends_no_password_in_plain_text_if_tls_is_asked_for() {
     let ensemble = start(1, "");
     let mut bench = harness::corral_command(&["bench", "read", "--servers", &ensemble.connect_string()]);
     let output = bench.envs([("CORRAL_TLS", "true"), ("CORRAL_AUTH", "digest:a:b")]).output().unwrap();
-    assert!(!output.status.success() && harness::output_text(&output).contains("plain text"), "{output:?}");
+    assert!(!output.status.success() && harness::output_text(&output).contains("TLS"), "{output:?}");
 }
 
 #[test]
