@@ -1,5 +1,5 @@
-# Runs three members of `$corral` on loopback, for the benchmark and PGO scripts that source this
-# file. They call `start_ensemble`, and the ensemble stops when they exit or call `end_ensemble`.
+# Runs three members of `$corral` on loopback, for the PGO script, which sources this file. It calls
+# `start_ensemble`, and the ensemble stops when it exits or calls `end_ensemble`.
 #
 # Sets `$servers` to the connect string, and `$directory` to a temporary directory that is deleted
 # on exit.

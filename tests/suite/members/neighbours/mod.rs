@@ -1,6 +1,6 @@
 //! Tests that a noisy neighbour, a client that misbehaves, is contained and named.
 //!
-//! These tests check outcomes. `make compare` measures the latencies.
+//! These tests check outcomes, and not latencies.
 
 mod cliffs;
 mod fairness;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use harness::{Ensemble, process};
+use harness::process;
 
 /// The members are idle when they use less than this many cores for one interval.
 const IDLE_CORES: f64 = 0.1;
@@ -17,9 +17,8 @@ pub(crate) struct Counters {
     members: Vec<CpuTimes>,
     /// Bytes that the members have sent to the disk.
     pub(crate) written_bytes: f64,
+    /// Resident memory of the largest member.
     pub(crate) resident_bytes: f64,
-    /// Sum of the largest resident memory that each member has had.
-    pub(crate) peak_resident_bytes: f64,
 }
 
 /// CPU time of a member in seconds.
@@ -33,15 +32,15 @@ struct CpuTimes {
 }
 
 impl Counters {
-    /// Reads the counters.
-    pub(crate) fn read(ensemble: &Ensemble) -> Result<Self> {
-        let mut counters =
-            Self { members: Vec::new(), written_bytes: 0.0, resident_bytes: 0.0, peak_resident_bytes: 0.0 };
-        for (id, pid) in ensemble.ids().filter_map(|id| Some((id, ensemble.pid(id)?))) {
-            counters.members.push(CpuTimes::read(pid).with_context(|| format!("member {id} has ended"))?);
-            counters.written_bytes += ensemble.process_figure(id, "io", "write_bytes") as f64;
-            counters.resident_bytes += (ensemble.process_figure(id, "status", "VmRSS") << 10) as f64;
-            counters.peak_resident_bytes += (ensemble.process_figure(id, "status", "VmHWM") << 10) as f64;
+    /// Reads the counters of these processes.
+    pub(crate) fn read(pids: &[u32]) -> Result<Self> {
+        let mut counters = Self { members: Vec::new(), written_bytes: 0.0, resident_bytes: 0.0 };
+        for &pid in pids {
+            let ended = || format!("process {pid} has ended");
+            let resident_kib = process::figure(pid, "status", "VmRSS").with_context(ended)?;
+            counters.resident_bytes = counters.resident_bytes.max((resident_kib << 10) as f64);
+            counters.written_bytes += process::figure(pid, "io", "write_bytes").with_context(ended)? as f64;
+            counters.members.push(CpuTimes::read(pid).with_context(ended)?);
         }
 
         Ok(counters)
@@ -49,13 +48,13 @@ impl Counters {
 
     /// Reads the counters when the members have finished the work that follows their replies, such
     /// as apply on the other members, compactions and garbage collections.
-    pub(crate) fn read_when_idle(ensemble: &Ensemble) -> Result<Self> {
+    pub(crate) fn read_when_idle(pids: &[u32]) -> Result<Self> {
         let deadline = Instant::now() + IDLE_WAIT_MAX;
-        let mut before = Self::read(ensemble)?;
+        let mut before = Self::read(pids)?;
 
         loop {
             std::thread::sleep(IDLE_INTERVAL);
-            let now = Self::read(ensemble)?;
+            let now = Self::read(pids)?;
             let cores = now.cpu_s_since(&before) / IDLE_INTERVAL.as_secs_f64();
             if cores < IDLE_CORES || Instant::now() >= deadline {
                 return Ok(now);

@@ -1,20 +1,16 @@
 //! Runs the main rows of the table of faults several times, and summarizes them.
 //!
-//! The trials are those of `make failover`, in `bench/fault_table`. They need root.
+//! The trials are those of `make fault-table`, in `bench/fault_table`. They need root.
 
-use std::fmt::Write as _;
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use harness::corral_binary;
-use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use crate::environment::Environment;
-use crate::labels::format_spread_with;
-use crate::results::{Measurement, Results, Side, read_json};
-use crate::store::ResultStore;
-use crate::summary::Spread;
-use crate::tables::table_head;
+use crate::figure::{Figure, Unit};
+use crate::results::{Run, Side, Spread, values};
+use crate::table::{MISSING, table_head};
 
 /// The name that selects all rows.
 pub(crate) const GROUP: &str = "gray-failures";
@@ -35,119 +31,103 @@ const SESSION_TIMEOUT_S: &str = "10";
 /// Trials that run at the same time. They mostly wait for timeouts.
 const JOBS: &str = "4";
 
-/// One turn of a row with one server.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Trial {
-    row: String,
-    side: Side,
-    outcome: Outcome,
-}
+/// The times of a trial: their names, and their fields in the `Result` of `trial.py`.
+const TIMES: [(&str, &str); 3] = [
+    ("pause of others", "pause_of_others"),
+    ("pause of all", "pause_of_all"),
+    ("dead client's lock", "dead_lock_of_all"),
+];
 
-impl Measurement for Trial {
-    const FILE: &str = "gray_failures.json";
+/// The same for its losses.
+const LOSSES: [(&str, &str); 2] =
+    [("lost writes", "lost"), ("living clients that lost their session", "expired")];
 
-    fn row(&self) -> &str {
-        &self.row
-    }
+const SIDES: [Side; 2] = [Side::ZooKeeper, Side::Corral];
 
-    fn side(&self) -> Side {
-        self.side
-    }
-}
-
-/// The fields of `Result` in `trial.py` that the table shows. Times are in seconds.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Outcome {
-    pause_of_others: f64,
-    pause_of_all: f64,
-    dead_lock_of_all: f64,
-    expired: u32,
-    lost: u32,
-}
-
-/// Measures all rows with both servers. The results file is updated after each turn.
-pub(crate) fn measure(about: Environment, store: &ResultStore) -> Result<Results<Trial>> {
+/// Measures all rows with both servers. A table in which Corral is too far behind is added to
+/// `failures`, but its figures are kept, so that a bad run does not vanish from the results.
+pub(crate) fn measure(times: u32, failures: &mut Vec<String>) -> Result<Vec<Run>> {
     let (programs, _) = harness::build_directory()?;
     let output = programs.with_file_name("fault-table");
     let names = ROWS.map(|(name, _)| name.replace('+', r"\+"));
     let pattern = format!("^({})$", names.join("|"));
 
-    let mut results = Results { about, takes: Vec::new(), failures: Vec::new() };
-    for turn in 1..=results.about.turns {
+    let mut runs = Vec::new();
+    for number in 1..=times {
         let status = Command::new(SCRIPT)
             .args(["--rows", &pattern, "--timeouts", SESSION_TIMEOUT_S, "--jobs", JOBS, "--output"])
             .arg(&output)
             .env("CORRAL_BIN", corral_binary()?)
             .status()
             .context("run the table of faults")?;
-        // The figures are kept even then, so that a bad turn does not vanish from the results.
         if !status.success() {
-            results.failures.push(format!("the table of faults, run {turn}: {status}"));
+            failures.push(format!("the table of faults, run {number}: {status}"));
         }
 
         for (row, _) in ROWS {
-            for side in [Side::ZooKeeper, Side::Corral] {
-                let server = side.name().to_lowercase();
-                match read_json(&output.join(format!("{row}.{SESSION_TIMEOUT_S}.{server}/result.json"))) {
-                    Ok(outcome) => results.takes.push(Trial { row: row.into(), side, outcome }),
-                    Err(error) => results.failures.push(format!("{row}, run {turn}: {error:#}")),
-                }
+            for side in SIDES {
+                let trial = format!("{row}.{SESSION_TIMEOUT_S}.{}", side.name().to_lowercase());
+                let result = std::fs::read(output.join(&trial).join("result.json"));
+                let figures = figures(&result.with_context(|| format!("read the result of {trial}"))?)?;
+                runs.push(Run { row: row.into(), side, figures });
             }
         }
-        store.save(&results)?;
     }
-    Ok(results)
+    Ok(runs)
 }
 
-/// Returns the medians as a table in Markdown, and then the harm that all trials have done.
-pub(crate) fn table(results: &Results<Trial>) -> String {
-    let mut out =
-        table_head(&["fault", "server"], &["pause of others", "pause of all", "dead client's lock"]);
+/// Parses the result of a trial.
+fn figures(json: &[u8]) -> Result<Vec<Figure>> {
+    let result: Value = serde_json::from_slice(json)?;
+    let figure = |(name, field): (&str, &str), unit| {
+        let value = result[field].as_f64().with_context(|| format!("{result} lacks {field}"))?;
+        Ok(Figure::new(name, unit, value))
+    };
+
+    let times = TIMES.into_iter().map(|time| figure(time, Unit::Seconds));
+    times.chain(LOSSES.into_iter().map(|loss| figure(loss, Unit::Count))).collect()
+}
+
+/// Returns the medians as a table in Markdown, and then the losses of all trials together.
+pub(crate) fn table(runs: &[Run]) -> String {
+    let mut out = table_head(&["fault", "server"], &TIMES.map(|(name, _)| name));
     for (row, description) in ROWS {
-        for (side, fault) in [(Side::ZooKeeper, description), (Side::Corral, "")] {
-            let cell = |figure: fn(&Outcome) -> f64| {
-                let trials = results.takes.iter().filter(|trial| trial.row == row && trial.side == side);
-                let spread = Spread::of(trials.map(|trial| figure(&trial.outcome)).collect());
-                spread
-                    .map_or("–".into(), |spread| format_spread_with(spread, |time| format!("{time:.1} s")))
-            };
-            let cells = [
-                cell(|outcome| outcome.pause_of_others),
-                cell(|outcome| outcome.pause_of_all),
-                cell(|outcome| outcome.dead_lock_of_all),
-            ];
-            let _written = writeln!(out, "| {fault} | {} | {} |", side.name(), cells.join(" | "));
+        for (side, fault) in SIDES.into_iter().zip([description, ""]) {
+            let cells = TIMES.map(|(name, _)| match Spread::of(values(runs, row, side, name)) {
+                Some(spread) => spread.format(|seconds| format!("{seconds:.1} s")),
+                None => MISSING.into(),
+            });
+            out += &format!("| {fault} | {} | {} |\n", side.name(), cells.join(" | "));
         }
     }
 
-    out.push('\n');
-    out.push_str(&table_head(
-        &["all trials together"],
-        &["lost writes", "living clients that lost their session"],
-    ));
-    for side in [Side::ZooKeeper, Side::Corral] {
-        let outcomes = results.takes.iter().filter(|trial| trial.side == side).map(|trial| trial.outcome);
-        let lost: u32 = outcomes.clone().map(|outcome| outcome.lost).sum();
-        let expired: u32 = outcomes.map(|outcome| outcome.expired).sum();
-        let _written = writeln!(out, "| {} | {lost} | {expired} |", side.name());
+    out += &format!("\n{}", table_head(&["all trials together"], &LOSSES.map(|(name, _)| name)));
+    for side in SIDES {
+        let sum = |name| ROWS.iter().flat_map(|(row, _)| values(runs, row, side, name)).sum::<f64>() as u64;
+        let cells = LOSSES.map(|(name, _)| sum(name).to_string());
+        out += &format!("| {} | {} |\n", side.name(), cells.join(" | "));
     }
     out
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
-    fn table_has_medians_of_times_and_sums_of_harm() {
-        let trial = |pause_of_all, expired| {
-            let outcome =
-                Outcome { pause_of_others: 0.3, pause_of_all, dead_lock_of_all: 14.0, expired, lost: 0 };
-            Trial { row: "frozen.leader".into(), side: Side::Corral, outcome }
-        };
-        let takes = vec![trial(9.0, 0), trial(6.0, 2), trial(7.0, 0)];
+    fn table_has_medians_of_times_and_sums_of_losses() {
+        let runs = [(9.0, 0), (6.0, 2), (7.0, 0)].map(|(pause, expired)| {
+            let result = json!({
+                "pause_of_others": 0.3, "pause_of_all": pause, "dead_lock_of_all": 14.0,
+                "expired": expired, "lost": 0,
+            });
+            let figures = figures(result.to_string().as_bytes()).unwrap();
+            Run { row: "frozen.leader".into(), side: Side::Corral, figures }
+        });
 
-        let table = table(&Results { about: Environment::default(), takes, failures: Vec::new() });
+        let table = table(&runs);
         assert!(table.contains("|  | Corral | 0.3 s | 7.0 s (6.0 s..9.0 s) | 14.0 s |"), "{table}");
         assert!(table.ends_with("| ZooKeeper | 0 | 0 |\n| Corral | 0 | 2 |\n"), "{table}");
     }

@@ -1,128 +1,94 @@
-//! Defines the results of the comparison, and reads and writes them as JSON files.
-//!
-//! A *row* is one load, a *side* one of the compared servers, and a *turn* one measurement of a row
-//! with a side.
+//! Defines the runs of the comparison, and computes their medians and ratios.
 
-use std::collections::BTreeMap;
-use std::path::Path;
-
-use anyhow::{Context as _, Result};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use crate::ensemble::LogSyncs;
-use crate::environment::Environment;
-use crate::resource_usage::MemberUsage;
-use crate::scenarios::Figure;
+use crate::figure::Figure;
 
-/// The results of the scenarios, of the loads of applications, or of the gray failures.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Results<T = Run> {
-    /// The machine, the builds and the options.
-    pub(crate) about: Environment,
-    /// All turns, in the order of measurement.
-    pub(crate) takes: Vec<T>,
-    /// Measurements that failed, with the errors.
-    pub(crate) failures: Vec<String>,
-}
-
-/// One turn of a row with one server.
-pub(crate) trait Measurement: Clone + Serialize + DeserializeOwned {
-    /// Name of the file with the results of this kind.
-    const FILE: &str;
-
-    fn row(&self) -> &str;
-    fn side(&self) -> Side;
-}
-
-/// One measurement of a scenario with one server.
+/// One measurement of a row with one server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Run {
     pub(crate) row: String,
-    /// Additional time of each fsync, in milliseconds.
-    pub(crate) delay_ms: f64,
-    /// Number of the run, beginning with 1.
-    pub(crate) turn: u32,
     pub(crate) side: Side,
-    #[serde(flatten)]
-    pub(crate) measured: Measured,
-}
-
-impl Measurement for Run {
-    const FILE: &str = "results.json";
-
-    fn row(&self) -> &str {
-        &self.row
-    }
-
-    fn side(&self) -> Side {
-        self.side
-    }
-}
-
-/// The measured values.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Measured {
-    pub(crate) figures: BTreeMap<Figure, f64>,
-    /// Resources that the members used.
-    pub(crate) members: Vec<MemberUsage>,
-    /// Number of log fsyncs of all members, including the preparation.
-    pub(crate) syncs: i64,
-    /// Mean duration of a log fsync, as the members report it.
-    pub(crate) sync_mean_ms: Option<f64>,
-    /// Complete output of the load generator, or other details.
-    pub(crate) raw: Value,
-}
-
-impl Measured {
-    /// Returns a measurement that has no details.
-    pub(crate) fn of(figures: BTreeMap<Figure, f64>, syncs: LogSyncs) -> Self {
-        Self { figures, syncs: syncs.count, sync_mean_ms: syncs.mean_ms(), ..Self::default() }
-    }
+    pub(crate) figures: Vec<Figure>,
 }
 
 /// The compared servers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[value(rename_all = "lower")]
 pub(crate) enum Side {
     ZooKeeper,
-    Etcd,
-    Corral,
+    /// The ClickHouse Keeper that `--keeper` names.
+    #[value(skip)]
+    Keeper,
     /// The build of Corral that `--other-build` names.
     #[value(skip)]
     OtherBuild,
-    /// Members that make only the necessary system calls.
-    Floor,
+    Corral,
 }
 
 impl Side {
-    /// In the order of their runs.
-    pub(crate) const ALL: [Self; 5] =
-        [Self::ZooKeeper, Self::Etcd, Self::Corral, Self::OtherBuild, Self::Floor];
+    /// In the order of their columns.
+    pub(crate) const ALL: [Self; 4] = [Self::ZooKeeper, Self::Keeper, Self::OtherBuild, Self::Corral];
 
-    /// Returns the name in reports.
+    /// Returns the name in tables.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::ZooKeeper => "ZooKeeper",
-            Self::Etcd => "etcd",
-            Self::Corral => "Corral",
+            Self::Keeper => "Keeper",
             Self::OtherBuild => "other build",
-            Self::Floor => "floor",
+            Self::Corral => "Corral",
         }
     }
 }
 
-/// Reads a results file.
-pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T> {
-    let bytes = std::fs::read(path).with_context(|| format!("read {}", path.display()))?;
-    serde_json::from_slice(&bytes).with_context(|| format!("parse {}", path.display()))
+/// Returns the values of one figure in all runs of a row with one server.
+pub(crate) fn values(runs: &[Run], row: &str, side: Side, name: &str) -> Vec<f64> {
+    let figures = runs.iter().filter(|run| run.row == row && run.side == side).flat_map(|run| &run.figures);
+    figures.filter(|figure| figure.name == name).map(|figure| figure.value).collect()
 }
 
-/// Replaces a results file atomically, so that an interruption leaves a complete one.
-pub(crate) fn write_json(results: &impl Serialize, path: &Path) -> Result<()> {
-    let text = serde_json::to_string(results).context("write the results as JSON")?;
-    let new = path.with_extension("new");
-    std::fs::write(&new, text).with_context(|| format!("write {}", new.display()))?;
-    std::fs::rename(&new, path).with_context(|| format!("replace {}", path.display()))
+/// Returns Corral's median of a figure, divided by that of `peer`.
+pub(crate) fn ratio(runs: &[Run], row: &str, peer: Side, name: &str) -> Option<f64> {
+    let median = |side| Some(Spread::of(values(runs, row, side, name))?.median);
+    Some(median(Side::Corral)? / median(peer).filter(|divisor| *divisor > 0.0)?)
+}
+
+/// Median and range of some values.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Spread {
+    pub(crate) median: f64,
+    pub(crate) min: f64,
+    pub(crate) max: f64,
+}
+
+impl Spread {
+    /// Returns `None` if there are no values.
+    pub(crate) fn of(mut values: Vec<f64>) -> Option<Self> {
+        values.sort_by(f64::total_cmp);
+        let min = *values.first()?;
+        let max = *values.last()?;
+
+        let half = values.len() / 2;
+        let is_even = values.len().is_multiple_of(2);
+        let median = if is_even { f64::midpoint(values[half - 1], values[half]) } else { values[half] };
+        Some(Self { median, min, max })
+    }
+
+    /// Formats the median, with minimum and maximum if they differ.
+    pub(crate) fn format(self, format: impl Fn(f64) -> String) -> String {
+        let [median, min, max] = [self.median, self.min, self.max].map(format);
+        if min == max { median } else { format!("{median} ({min}..{max})") }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn median_is_independent_of_order() {
+        assert_eq!(Spread::of(vec![9.0, 1.0, 4.0]), Some(Spread { median: 4.0, min: 1.0, max: 9.0 }));
+        assert_eq!(Spread::of(vec![4.0, 1.0, 2.0, 9.0]), Some(Spread { median: 3.0, min: 1.0, max: 9.0 }));
+        assert_eq!(Spread::of(Vec::new()), None);
+    }
 }

@@ -4,26 +4,24 @@ use anyhow::{Context as _, Result};
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
 
-use super::summary_of;
-use crate::applications::{self, ApplicationResults};
-use crate::results::{Results, Side};
-use crate::scenarios::Figure;
+use crate::results::{Run, Side, ratio};
 
-/// The label, the row and the figure of each bar that a scenario gives.
-const BARS: [(&str, &str, Figure); 13] = [
-    ("pause after a kill of the leader", "leader-kills", Figure::PauseMs),
-    ("reads, 512 in flight", "get-32x16", Figure::Rate),
-    ("reads over TLS, 512 in flight", "tls-get-32x16", Figure::Rate),
-    ("writes, 512 in flight", "set-32x16", Figure::Rate),
-    ("writes over TLS, 512 in flight", "tls-set-32x16", Figure::Rate),
-    ("writes, 32 in flight", "set-32", Figure::Rate),
-    ("writes, one at a time", "set-1", Figure::Rate),
-    ("write at a follower, 40 ms between members", "latency-40", Figure::FollowerWriteUs),
-    ("new sessions", "sessions-32", Figure::Rate),
-    ("one change for 1,000 watchers", "told-1000", Figure::P50Us),
-    ("1,000 watchers, with seven observers", "observers", Figure::P50Us),
-    ("memory for 1.46 million znodes", "tree", Figure::Resident),
-    ("CPU time of an idle ensemble", "idle-1", Figure::Cpus),
+/// The only figure for which more is better. All others are costs.
+const RATE: &str = "per second";
+
+/// The label, the row and the figure of each bar.
+const BARS: [(&str, &str, &str); 11] = [
+    ("pause after a kill of the leader", "leader-kills", "median pause at the other members"),
+    ("reads, 512 in flight", "get-32x16", RATE),
+    ("writes, 512 in flight", "set-32x16", RATE),
+    ("writes, 32 in flight", "set-32", RATE),
+    ("writes, one at a time", "set-1", RATE),
+    ("write at a follower, 40 ms between members", "latency-40", "write at a follower"),
+    ("new sessions", "sessions-32", RATE),
+    ("one change for 1,000 watchers", "told-1000", "p50"),
+    ("1,000 watchers, with seven observers", "observers", "p50"),
+    ("memory for 1.46 million znodes", "tree", "memory, largest member"),
+    ("CPU time of an idle ensemble", "idle-1", "busy cores"),
 ];
 
 // All sizes are in pixels.
@@ -42,8 +40,8 @@ const WORSE: RGBColor = RGBColor(213, 94, 0);
 
 /// Returns the chart as SVG. Each bar is the factor by which one server beats the other, on a
 /// logarithmic scale.
-pub(super) fn draw(scenarios: &Results, loads: &ApplicationResults) -> Result<String> {
-    let bars = advantages(scenarios, loads)?;
+pub(super) fn draw(runs: &[Run]) -> Result<String> {
+    let bars = advantages(runs)?;
     let height = LINE_HEIGHT * (i32::try_from(bars.len())? + 2);
 
     let mut svg = String::new();
@@ -78,15 +76,12 @@ pub(super) fn draw(scenarios: &Results, loads: &ApplicationResults) -> Result<St
 }
 
 /// Returns the label of each bar, and how many times better Corral is, in descending order.
-fn advantages(scenarios: &Results, loads: &ApplicationResults) -> Result<Vec<(&'static str, f64)>> {
+fn advantages(runs: &[Run]) -> Result<Vec<(&'static str, f64)>> {
     let mut bars = Vec::new();
     for (label, row, figure) in BARS {
-        let ratio = summary_of(scenarios, row, figure).ratio(Side::ZooKeeper).context(row)?;
-        // All other figures are costs.
-        bars.push((label, if figure == Figure::Rate { ratio } else { ratio.recip() }));
+        let ratio = ratio(runs, row, Side::ZooKeeper, figure).context(row)?;
+        bars.push((label, if figure == RATE { ratio } else { ratio.recip() }));
     }
-    let large_writes = applications::time_ratio(loads, "set-1MB").context("set-1MB")?;
-    bars.push(("writes of 1 MB", large_writes.recip()));
 
     bars.sort_by(|one, other| other.1.total_cmp(&one.1));
     Ok(bars)

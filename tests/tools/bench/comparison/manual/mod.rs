@@ -1,126 +1,81 @@
 //! Tests that the manual and the README have the stored figures. `make bless` writes them.
 //!
-//! `make benchmarks` saves its results as JSON files in the repository. These tests format them as
-//! tables and as a [`chart`], and compare those with the marked blocks of the pages. A *row* is one
-//! load, and `takes` has all single measurements.
+//! `make benchmarks` saves its runs in the repository. These tests format them as tables and as a
+//! [`chart`], and compare those with the marked blocks of the pages.
 
 mod chart;
 
 use std::path::Path;
 
-use crate::applications::{self, Turn};
-use crate::environment::Environment;
-use crate::gray_failures::{self, Trial};
-use crate::labels::{format_value, thousands};
-use crate::results::{Measurement, Results, Run, Side};
-use crate::scenarios::{Figure, Scenario, Workload};
-use crate::selection::{PUBLISHED, Selection};
-use crate::store::{self, MANUAL_RESULTS};
-use crate::summary::{FigureSummary, summarize};
-use crate::tables::table;
+use crate::figure::Unit;
+use crate::gray_failures;
+use crate::results::{Side, Spread, values};
+use crate::rows::MANUAL_TABLES;
+use crate::store::{MANUAL_RESULTS, Results};
+use crate::table::table;
 
 #[test]
 fn manual_has_the_stored_figures() {
-    let scenarios = stored::<Run>();
+    let Results { setup, runs } = stored();
 
     check_page("docs/reference/benchmarks.md", |page| {
-        replace_block(page, "method", &method(&scenarios.about));
-        for name in ["throughput", "tls", "latency", "watchers", "memory", "failover"] {
-            replace_block(page, name, &scenario_table(&scenarios, name));
+        replace_block(page, "method", &setup.to_string());
+        for (block, rows, figures) in MANUAL_TABLES {
+            replace_block(page, block, &table(&runs, rows, |name| figures.contains(&name)));
         }
-        replace_block(page, "applications", &applications::table(&stored()));
-        replace_block(page, "gray failures", &gray_failures::table(&stored()));
+        replace_block(page, "gray failures", &gray_failures::table(&runs));
     });
-    check_page("docs/reference/benchmarks.svg", |page| *page = chart::draw(&scenarios, &stored()).unwrap());
+    check_page("docs/reference/benchmarks.svg", |page| *page = chart::draw(&runs).unwrap());
 }
 
 #[test]
 fn readme_has_the_stored_figures() {
-    let results = stored::<Run>();
-    let medians = |row, figure| {
-        let summary = summary_of(&results, row, figure);
-        [Side::ZooKeeper, Side::Corral].map(|side| summary.of_server(side).expect(row).median)
+    let runs = stored().runs;
+    let medians = |row, name| {
+        [Side::ZooKeeper, Side::Corral]
+            .map(|side| Spread::of(values(&runs, row, side, name)).expect(row).median)
     };
-    let formatted = |row, figure| medians(row, figure).map(|value| format_value(figure, value));
 
-    let pauses = medians("leader-kills", Figure::PauseMs).map(|millis| format!("{} ms", thousands(millis)));
-    let rates = medians("set-32x16", Figure::Rate).map(|rate| thousands((rate / 100.0).round() * 100.0));
+    let pauses = medians("leader-kills", "median pause at the other members");
+    let rates = medians("set-32x16", "per second");
+    let writes = medians("latency-40", "write at a follower");
+    let memory = medians("tree", "memory, largest member");
     check_page("README.md", |page| {
         for (label, [zookeeper, corral]) in [
-            ("| pause for writers after the leader is killed", pauses),
-            ("| writes per second, 512 in flight", rates),
+            ("| pause for writers after the leader is killed", pauses.map(|s| format!("{:.0} ms", s * 1e3))),
             (
-                "| write at a follower, 40 ms between members",
-                formatted("latency-40", Figure::FollowerWriteUs),
+                "| writes per second, 512 in flight",
+                rates.map(|rate| Unit::Count.format((rate / 100.0).round() * 100.0)),
             ),
-            ("| memory of a member with 1.46 million znodes", formatted("tree", Figure::Resident)),
+            ("| write at a follower, 40 ms between members", writes.map(|s| Unit::Seconds.format(s))),
+            ("| memory of a member with 1.46 million znodes", memory.map(|bytes| Unit::Bytes.format(bytes))),
         ] {
             replace_between(page, label, "\n", &format!(" | {zookeeper} | {corral} |"));
         }
     });
 }
 
-/// A row in which Corral is behind must not disappear because a run has left it out.
+/// A figure in which Corral is behind must not disappear because its run has failed.
 #[test]
-fn stored_results_compare_all_rows_of_one_build_with_a_warm_zookeeper() {
-    let scenarios = stored::<Run>();
-    let loads = stored::<Turn>();
-    let faults = stored::<Trial>();
-    assert_eq!([&loads.about.checksum, &faults.about.checksum], [&scenarios.about.checksum; 2]);
-    assert!(scenarios.about.is_quiet() && !scenarios.about.is_cold());
+fn stored_results_have_all_rows_and_figures_of_the_manual() {
+    let Results { setup, runs } = stored();
+    let rows = MANUAL_TABLES.iter().flat_map(|(_, rows, _)| rows.iter().copied());
 
-    let published = Selection::of(PUBLISHED);
-    let mut missing: Vec<&str> = published.scenarios.iter().map(|scenario| scenario.id).collect();
-    missing.extend(published.applications.iter().map(|row| row.id));
-    missing.extend(gray_failures::ROWS.map(|(name, _)| name));
-    missing.retain(|row| {
-        !is_compared(&scenarios, row) && !is_compared(&loads, row) && !is_compared(&faults, row)
-    });
-    assert!(missing.is_empty(), "the stored results lack {}: run `make benchmarks`", missing.join(", "));
-}
-
-fn is_compared<T: Measurement>(results: &Results<T>, row: &str) -> bool {
-    let has_run = |side| results.takes.iter().any(|take| take.row() == row && take.side() == side);
-    has_run(Side::ZooKeeper) && has_run(Side::Corral)
-}
-
-fn stored<T: Measurement>() -> Results<T> {
-    store::read(Path::new(MANUAL_RESULTS)).unwrap().expect("`make benchmarks` stores the results")
-}
-
-fn summary_of(results: &Results, row: &str, figure: Figure) -> FigureSummary {
-    let mut summaries = summarize(results, 0.0).into_iter();
-    summaries.find(|summary| summary.scenario.id == row && summary.figure == figure).expect(row)
-}
-
-fn table_of(scenario: &Scenario) -> &'static str {
-    match scenario.workload {
-        Workload::Bench { workload: "fanout", .. } | Workload::FanoutWithObservers { .. } => "watchers",
-        Workload::Bench { workload: "idle", .. } | Workload::LargeTree { .. } => "memory",
-        Workload::Tls(_) => "tls",
-        Workload::SingleWrites { .. } => "latency",
-        Workload::LeaderKills { .. } => "failover",
-        _ => "throughput",
+    for row in rows.chain(gray_failures::ROWS.map(|(row, _)| row)) {
+        for side in [Side::ZooKeeper, Side::Corral] {
+            let count = runs.iter().filter(|run| run.row == row && run.side == side).count();
+            assert_eq!(count, setup.runs as usize, "runs of {row} with {side:?}: run `make benchmarks`");
+        }
+    }
+    for (_, rows, figures) in MANUAL_TABLES {
+        for name in figures {
+            assert!(rows.iter().any(|row| !values(&runs, row, Side::Corral, name).is_empty()), "{name}");
+        }
     }
 }
 
-fn scenario_table(results: &Results, name: &str) -> String {
-    let mut summaries = summarize(results, 0.0);
-    summaries.retain(|summary| table_of(summary.scenario) == name);
-    summaries.retain(|summary| summary.scenario.figures.contains(&summary.figure));
-    table(&summaries)
-}
-
-fn method(about: &Environment) -> String {
-    let Environment { processor, cores, memory_gib, turns, seconds, warmup, .. } = about;
-    let zookeeper = about.zookeeper.split('-').next().unwrap_or_default();
-    format!(
-        "* The machine has {cores} cores ({processor}) and {memory_gib:.1} GiB of memory.\n\
-         * The servers take turns. Each figure is the median of {turns} turns, with their range in \
-         parentheses.\n\
-         * A turn under load lasts {seconds} s. ZooKeeper {zookeeper} runs with `-Xmx2g`, and is warmed \
-         up for {warmup} s first.\n"
-    )
+fn stored() -> Results {
+    Results::read(Path::new(MANUAL_RESULTS)).expect("`make benchmarks` stores the results")
 }
 
 fn replace_block(page: &mut String, name: &str, text: &str) {

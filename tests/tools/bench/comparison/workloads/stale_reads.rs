@@ -3,8 +3,6 @@
 //! A client writes, and then tells the clients of the three other members, which read without
 //! `sync`. Its message crosses the same distance as those between the members.
 
-use std::collections::BTreeMap;
-use std::fmt::{self, Display, Formatter};
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
@@ -13,73 +11,20 @@ use anyhow::{Result, ensure};
 use harness::disk_faults::DiskFault;
 use harness::relay::Relay;
 use harness::{Connection, Ensemble, Op};
-use serde::{Deserialize, Serialize};
 
 use crate::ensemble;
-use crate::measure::Scale;
-use crate::results::Measured;
-use crate::scenarios::Figure;
+use crate::figure::{Figure, Unit};
+use crate::scale::Scale;
 
-/// The members, in the order of their numbers in a [`Pair`].
+/// The members, in the order of their clients.
 const ROLES: [&str; 4] = ["the leader", "a follower", "a slower follower", "an observer"];
 
 /// How much longer each fsync of the slower follower takes.
 const SLOWER_BY: Duration = Duration::from_millis(10);
 
-/// The member of the writer and that of the reader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(into = "String", try_from = "String")]
-pub(crate) struct Pair(usize, usize);
-
-impl Pair {
-    /// All pairs of different members.
-    const ALL: [Self; 12] = {
-        let mut all = [Self(0, 0); 12];
-        let mut number = 0;
-        while number < all.len() {
-            let (writer, other) = (number / 3, number % 3);
-            all[number] = Self(writer, if other < writer { other } else { other + 1 });
-            number += 1;
-        }
-        all
-    };
-
-    /// The figures of all pairs.
-    pub(crate) const FIGURES: [Figure; 12] = {
-        let mut figures = [Figure::Rate; 12];
-        let mut number = 0;
-        while number < figures.len() {
-            figures[number] = Figure::Stale(Self::ALL[number]);
-            number += 1;
-        }
-        figures
-    };
-}
-
-impl Display for Pair {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "write at {}, read at {}", ROLES[self.0], ROLES[self.1])
-    }
-}
-
-impl From<Pair> for String {
-    fn from(pair: Pair) -> Self {
-        pair.to_string()
-    }
-}
-
-impl TryFrom<String> for Pair {
-    type Error = String;
-
-    fn try_from(name: String) -> Result<Self, String> {
-        Self::ALL.into_iter().find(|pair| pair.to_string() == name).ok_or(name)
-    }
-}
-
 /// Measures three voters and an observer. Unless `round_trip` is zero, they must be connected
 /// through relays.
-pub(crate) fn measure(ensemble: &Ensemble, round_trip: Duration, scale: Scale) -> Result<Measured> {
-    let before = ensemble::log_syncs(ensemble)?;
+pub(crate) fn measure(ensemble: &Ensemble, round_trip: Duration, scale: Scale) -> Result<Vec<Figure>> {
     let leader = ensemble.wait_for_leader();
     let slower = (leader + 1) % 3 + 1;
     let mut clients = [leader, leader % 3 + 1, slower, 4].map(|id| ensemble.open(id));
@@ -92,7 +37,7 @@ pub(crate) fn measure(ensemble: &Ensemble, round_trip: Duration, scale: Scale) -
 
     ensemble::set_distance(ensemble, round_trip);
     ensemble.set_disk_fault(slower, Some((DiskFault::SlowSync(SLOWER_BY), "")));
-    let mut figures = BTreeMap::new();
+    let mut figures = Vec::new();
     for writer in 0..ROLES.len() {
         figures.extend(stale_shares(&mut clients, writer, &mut messenger, scale.seconds)?);
     }
@@ -102,7 +47,7 @@ pub(crate) fn measure(ensemble: &Ensemble, round_trip: Duration, scale: Scale) -
     for mut client in clients {
         client.call(&Op::close_session());
     }
-    Ok(Measured::of(figures, ensemble::log_syncs(ensemble)?.since(before)))
+    Ok(figures)
 }
 
 /// Lets one client write for this time. Returns the fraction of stale reads at each other member.
@@ -111,7 +56,7 @@ fn stale_shares(
     writer: usize,
     messenger: &mut Messenger,
     time: Duration,
-) -> Result<Vec<(Figure, f64)>> {
+) -> Result<Vec<Figure>> {
     let mut readers =
         Vec::from_iter((0..clients.len()).filter(|reader| *reader != writer).map(|reader| (reader, 0)));
     let started_at = Instant::now();
@@ -132,7 +77,11 @@ fn stale_shares(
         }
     }
 
-    let share = |(reader, stale)| (Figure::Stale(Pair(writer, reader)), f64::from(stale) / f64::from(writes));
+    readers.sort_unstable();
+    let share = |(reader, stale): (usize, i32)| {
+        let name = format!("write at {}, read at {}", ROLES[writer], ROLES[reader]);
+        Figure::new(name, Unit::Fraction, f64::from(stale) / f64::from(writes))
+    };
     Ok(readers.into_iter().map(share).collect())
 }
 
