@@ -2,8 +2,13 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use tempfile::TempDir;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::scratch_directory;
 
@@ -149,6 +154,31 @@ impl Certificates {
         lines.map(|line| line.replacen("ssl.", "ssl.quorum.", 1) + "\n").collect()
     }
 
+    /// A TLS client that trusts the authority. The PEM file `identity` has its certificate and key.
+    pub fn client_config(&self, identity: Option<&Path>) -> Arc<ClientConfig> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(CertificateDer::from_pem_file(self.file("authority.pem")));
+        let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        let builder = builder.expect("the provider has the default versions").with_root_certificates(roots);
+
+        Arc::new(match identity.map(read_identity) {
+            Some((chain, key)) => builder.with_client_auth_cert(chain, key).expect("the key is valid"),
+            None => builder.with_no_client_auth(),
+        })
+    }
+
+    /// A TLS server that presents `server.pem`, and asks its clients for no certificate.
+    pub fn server_config(&self) -> Arc<ServerConfig> {
+        let (chain, key) = read_identity(&self.file("server.pem"));
+        let builder = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        let builder = builder.expect("the provider has the default versions").with_no_client_auth();
+
+        let mut config = builder.with_single_cert(chain, key).expect("the key is valid");
+        // From a relay, tickets would be records that its member has not sent.
+        config.send_tls13_tickets = 0;
+        Arc::new(config)
+    }
+
     /// Runs `openssl` in this directory.
     #[track_caller]
     pub fn openssl(&self, arguments: &str) {
@@ -174,4 +204,17 @@ impl Default for Certificates {
     fn default() -> Self {
         Self::new()
     }
+}
+
+fn provider() -> Arc<CryptoProvider> {
+    #[expect(deprecated, reason = "the server uses this provider")]
+    Arc::new(ring::default_provider())
+}
+
+fn read_identity(file: &Path) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
+    let chain = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
+    (
+        chain.expect("the file has certificates"),
+        PrivateKeyDer::from_pem_file(file).expect("the file has a key"),
+    )
 }

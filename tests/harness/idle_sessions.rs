@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -17,6 +17,7 @@ use crate::connection::{
     ConnectRequest, FrameStream, PING_XID, Packet, Reply, decode_connect_response, decode_packet,
     encode_connect_request, encode_request,
 };
+use crate::lock;
 use crate::op::flags;
 use crate::session::SessionLost;
 use crate::{Op, wait};
@@ -135,7 +136,7 @@ impl IdleSessions {
 
     /// Longest time that a session was disconnected since the last call.
     pub fn longest_disconnect(&self) -> Duration {
-        std::mem::take(&mut *self.shared.longest_disconnect.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *lock(&self.shared.longest_disconnect))
     }
 
     /// Waits until all sessions are connected.
@@ -216,7 +217,7 @@ impl IdleSession {
             };
 
             {
-                let mut longest = shared.longest_disconnect.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut longest = lock(&shared.longest_disconnect);
                 *longest = disconnected_at.elapsed().max(*longest);
             }
 

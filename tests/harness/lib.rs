@@ -78,6 +78,8 @@ pub mod watcher;
 pub mod watches;
 pub mod wire;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 pub use build_once::build_once;
 pub use c_client::c_client_flags;
 pub use connection::{ConnectResponse, Connection, Packet};
@@ -99,3 +101,8 @@ pub use signals::send_signal;
 pub use size::size;
 pub use stalls::unless_stalled;
 pub use watcher::Watcher;
+
+/// Locks a mutex even if its last holder has panicked. That panic fails the test by itself.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

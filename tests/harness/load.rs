@@ -19,11 +19,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crate::codes::NODE_EXISTS;
+use crate::lock;
 use crate::op::flags;
 use crate::session::{CallOutcome, Session, SessionLost};
 use crate::{Op, wait};
@@ -156,7 +157,7 @@ impl Load {
 
                 let shared = Arc::new(WorkerState::default());
                 {
-                    let mut record = shared.record.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut record = lock(&shared.record);
                     record.number = number;
                     record.session = session.id();
                 }
@@ -188,8 +189,7 @@ impl Load {
             let condition = format!("a session had {more} more acknowledged writes");
             wait::until(&condition, || {
                 let ended = worker.shared.has_ended.load(Ordering::SeqCst);
-                let violations =
-                    &worker.shared.record.lock().unwrap_or_else(PoisonError::into_inner).violations;
+                let violations = &lock(&worker.shared.record).violations;
                 assert!(!ended, "a session of the load ended unexpectedly: {violations:?}");
                 (count(worker) >= worker.shared.awaited.load(Ordering::SeqCst)).then_some(())
             });
@@ -235,8 +235,7 @@ impl Load {
 
     /// Records of all sessions so far.
     pub fn records(&self) -> Vec<WriteRecord> {
-        let record =
-            |worker: &Worker| worker.shared.record.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let record = |worker: &Worker| lock(&worker.shared.record).clone();
         self.workers.iter().map(record).collect()
     }
 }
@@ -282,7 +281,7 @@ impl LoadWriter {
     }
 
     fn update_record(&mut self, write: impl FnOnce(&mut WriteRecord, &Session)) {
-        write(&mut self.shared.record.lock().unwrap_or_else(PoisonError::into_inner), &self.session);
+        write(&mut lock(&self.shared.record), &self.session);
     }
 
     fn ping_while_paused(&mut self) -> Result<(), SessionLost> {

@@ -8,7 +8,7 @@
 use std::cell::RefCell;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use proto::jute::frame;
@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::connection::{PING_XID, encode_request};
 use crate::idle_sessions::take_all_file_descriptors;
+use crate::lock;
 use crate::{Connection, Op};
 
 /// The mode of `addWatch` for a recursive watch.
@@ -112,10 +113,6 @@ impl PersistentWatchers {
         }
         report
     }
-}
-
-fn lock(progress: &Mutex<Progress>) -> MutexGuard<'_, Progress> {
-    progress.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Hashes a path. The hash is squared, so that a lost event and a repeated one hardly ever cancel

@@ -1,6 +1,7 @@
 //! Measures stalls of the whole machine, so that tests can tell a stall from a fault.
 
-use std::sync::{Mutex, Once, PoisonError};
+use crate::lock;
+use std::sync::{Mutex, Once};
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -39,7 +40,7 @@ pub(crate) fn start_measuring() {
 /// Adds the gap since the last call. Readers call it too, since they may wake before the thread.
 fn measure() -> Stalls {
     start_measuring();
-    let mut stalls = STALLS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut stalls = lock(&STALLS);
     let now = Instant::now();
     let stalls = stalls.get_or_insert(Stalls {
         measured_at: now,

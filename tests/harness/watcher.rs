@@ -3,10 +3,11 @@
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use crate::lock;
 use crate::watches::{ReconnectBehavior, Watch};
 use crate::{Op, Packet, Session};
 
@@ -62,7 +63,7 @@ impl Watcher {
     #[track_caller]
     pub fn events(&self) -> Vec<ReceivedEvent> {
         assert!(!self.thread.as_ref().is_some_and(JoinHandle::is_finished), "the watcher has failed");
-        self.shared.events.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.shared.events).clone()
     }
 }
 
@@ -113,7 +114,7 @@ impl WatcherTask {
                 Some(Packet::Reply(reply)) => assert_eq!(reply.err, 0, "{reply:?}"),
                 Some(Packet::Event { zxid, kind, path }) => {
                     let event = ReceivedEvent { connection: self.session.connections_lost, zxid, kind, path };
-                    self.shared.events.lock().unwrap_or_else(PoisonError::into_inner).push(event);
+                    lock(&self.shared.events).push(event);
                 }
                 None if last_message_at.elapsed() < self.session.silence_limit() => continue,
                 None => return Err(ErrorKind::TimedOut.into()),

@@ -1,18 +1,17 @@
 //! Injects the fault of one round of the client audit.
 //!
 //! In a round, writers change the znodes that the client programs watch, and one fault is injected
-//! meanwhile. The programs reach each member through a proxy, which can hold back their traffic.
+//! meanwhile. The programs reach each member through a relay, which can hold back their traffic.
 
 use std::thread::sleep;
 use std::time::Duration;
 
 use fastrand::Rng;
 use harness::Ensemble;
-use harness::relay::Direction;
+use harness::relay::{Direction, Relay};
 use rustix::process::Signal;
 
 use super::library::{Program, SESSION_TIMEOUT_MS};
-use super::proxy::Proxy;
 
 /// What goes wrong in a round. No fault is long enough to end a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -21,13 +20,13 @@ pub enum Fault {
     RollingRestart,
     /// A member is killed.
     Kill,
-    /// The proxies pass nothing to the clients, and then close the connections.
+    /// The relays pass nothing to the clients, and then close the connections.
     StallEvents,
-    /// The proxies pass nothing to the members, and then close the connections.
+    /// The relays pass nothing to the members, and then close the connections.
     StallRequests,
-    /// A proxy passes nothing to its clients, and its member stops meanwhile.
+    /// A relay passes nothing to its clients, and its member stops meanwhile.
     StallAndStop,
-    /// The proxies pass nothing to the clients, until these time out.
+    /// The relays pass nothing to the clients, until these time out.
     StallUntilTimeout,
     /// The programs are frozen, and lose their connections meanwhile.
     FreezeClients,
@@ -38,13 +37,13 @@ impl Fault {
     pub(super) fn inject(
         self,
         ensemble: &mut Ensemble,
-        proxies: &[Proxy],
+        relays: &[Relay],
         programs: &[Program],
         rng: &mut Rng,
         at_worst: impl FnOnce(),
     ) {
-        let member = rng.usize(1..=proxies.len());
-        let stall_all = |direction| proxies.iter().for_each(|proxy| proxy.stall(direction));
+        let member = rng.usize(1..=relays.len());
+        let stall_all = |direction| relays.iter().for_each(|relay| relay.stall(direction));
         let signal_all = |signal| programs.iter().for_each(|program| program.signal(signal));
         let pause = Duration::from_millis(rng.u64(300..1_500));
 
@@ -61,7 +60,7 @@ impl Fault {
             Self::StallEvents => stall_all(Direction::Backward),
             Self::StallRequests => stall_all(Direction::Forward),
             Self::StallAndStop => {
-                proxies[member - 1].stall(Direction::Backward);
+                relays[member - 1].stall(Direction::Backward);
                 sleep(pause);
                 ensemble.stop(member);
             }
@@ -79,7 +78,7 @@ impl Fault {
         sleep(pause);
         at_worst();
 
-        proxies.iter().for_each(Proxy::cut_stalled);
+        relays.iter().for_each(Relay::reset_stalled);
         signal_all(Signal::CONT);
         if ensemble.pid(member).is_none() {
             restart(ensemble, member);

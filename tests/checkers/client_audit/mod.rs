@@ -1,7 +1,7 @@
 //! Checks that applications on real client libraries miss no change when members or links fail.
 //!
 //! Each [`Library`] runs twice, as a program of `tests/external/clients/audit`: without credentials
-//! on an open tree, and with credentials on a private one. All connect through a proxy in front of
+//! on an open tree, and with credentials on a private one. All connect through a relay in front of
 //! each member. Their callbacks are slow on purpose: they pause for 0.7 s after each connect, and
 //! for 0.1 s on every 500th event.
 //!
@@ -30,7 +30,6 @@
 mod application;
 mod fault;
 mod library;
-mod proxy;
 mod report;
 mod run;
 mod writer;

@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use fastrand::Rng;
+use harness::relay::{Relay, RelayOptions};
 use harness::{Ensemble, Op, wait};
 
 use super::application::Leaves;
 use super::library::Program;
-use super::proxy::Proxy;
 use super::writer::{DIRECTORIES, LEAVES, Tree, Writer, leaf_path};
 use super::{Fault, Library, Report};
 
@@ -30,12 +30,12 @@ const WRITE_PAUSE: Duration = Duration::from_millis(4);
 /// leaves time for a client to time out and reconnect.
 const STALE_AFTER: Duration = Duration::from_secs(30);
 
-/// The programs, proxies and writers of an audit.
+/// The programs, relays and writers of an audit.
 #[derive(Debug)]
 pub struct Audit<'a> {
     ensemble: &'a mut Ensemble,
     programs: Vec<Program>,
-    proxies: Vec<Proxy>,
+    relays: Vec<Relay>,
     writers: Vec<Writer>,
     rng: Rng,
     report: Report,
@@ -48,9 +48,11 @@ impl<'a> Audit<'a> {
     /// If a program cannot be built or started.
     pub fn start(ensemble: &'a mut Ensemble, seed: u64) -> Result<Self> {
         let mut rng = Rng::with_seed(seed);
-        let proxies = ensemble.addresses().into_iter().map(|member| Proxy::to(member, rng.u64(..)));
-        let proxies = proxies.collect::<Result<Vec<_>, _>>()?;
-        let servers = proxies.iter().map(|proxy| proxy.address.to_string()).collect::<Vec<_>>().join(",");
+        let relays = ensemble.addresses().into_iter().map(|member| {
+            Relay::start(member, RelayOptions { pause_seed: Some(rng.u64(..)), ..RelayOptions::default() })
+        });
+        let relays = relays.collect::<Result<Vec<_>, _>>()?;
+        let servers = relays.iter().map(|relay| relay.address().to_string()).collect::<Vec<_>>().join(",");
 
         // These writers only create the directories. Their sessions would expire while the programs
         // are installed and built.
@@ -72,7 +74,7 @@ impl<'a> Audit<'a> {
 
         let writers = (0..DIRECTORIES).map(|directory| Writer::open(ensemble, directory, rng.fork()));
         let writers = writers.collect::<Result<_>>()?;
-        Ok(Self { ensemble, programs, proxies, writers, rng, report: Report::default() })
+        Ok(Self { ensemble, programs, relays, writers, rng, report: Report::default() })
     }
 
     /// Injects a fault under load, and checks all caches. Returns a line for each stale one.
@@ -82,7 +84,7 @@ impl<'a> Audit<'a> {
     pub fn run_round(&mut self, fault: Fault) -> Result<Vec<String>> {
         let (events_before, repeated_before) = self.listener_counts();
 
-        let Self { ensemble, programs, proxies, writers, rng, .. } = self;
+        let Self { ensemble, programs, relays, writers, rng, .. } = self;
         let stop = AtomicBool::new(false);
         scope(|scope| {
             let _stopping = wait::StopOnDrop(&stop);
@@ -99,7 +101,7 @@ impl<'a> Audit<'a> {
             sleep(Duration::from_secs(2));
             // The writes either stop during the fault, or continue while the clients reconnect.
             let stops_early = rng.bool();
-            fault.inject(ensemble, proxies, programs, rng, || stop.store(stops_early, Ordering::SeqCst));
+            fault.inject(ensemble, relays, programs, rng, || stop.store(stops_early, Ordering::SeqCst));
             if !stops_early {
                 sleep(Duration::from_millis(rng.u64(..2_500)));
             }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 
-use super::{EnsembleRelays, RelayTls};
+use super::EnsembleRelays;
 use crate::certificates::Certificates;
 use crate::{Ensemble, EnsembleOptions, java_class_path};
 
@@ -64,8 +64,7 @@ impl ClientSetup {
     /// If the certificates cannot be read.
     pub fn relays(&self, ensemble: &Ensemble) -> EnsembleRelays {
         let Self::TlsWithSasl(files) = self else { return EnsembleRelays::plain(ensemble) };
-        let tls = RelayTls::new(files, &files.file("client.pem")).expect("the certificates are valid");
-        EnsembleRelays::tls_with_sasl(ensemble, &tls)
+        EnsembleRelays::tls_with_sasl(ensemble, files)
     }
 
     /// The variables that `clients/kazoo/client_setup.py` and `clients/c/client_setup.h` read.

@@ -2,29 +2,38 @@
 
 use std::net::SocketAddr;
 
-use super::{CheckingRelay, RelayTls};
 use crate::Ensemble;
+use crate::certificates::Certificates;
+use crate::relay::{Relay, RelayOptions};
 
-/// One [`CheckingRelay`] for each member. They outlast restarts of the members.
+/// One [checking relay](Relay::checking) for each member. They outlast restarts of the members.
 #[derive(Debug)]
 pub struct EnsembleRelays {
-    /// In the order of the member ids.
-    relays: Vec<CheckingRelay>,
+    relays: Vec<Relay>,
     expects_sasl: bool,
 }
 
 impl EnsembleRelays {
     /// Relays plain text to the members' client ports.
     pub fn plain(ensemble: &Ensemble) -> Self {
-        Self {
-            relays: ensemble.addresses().into_iter().map(CheckingRelay::plain).collect(),
-            expects_sasl: false,
-        }
+        Self { relays: ensemble.addresses().into_iter().map(Relay::checking).collect(), expects_sasl: false }
     }
 
-    pub(super) fn tls_with_sasl(ensemble: &Ensemble, tls: &RelayTls) -> Self {
-        let relays = ensemble.ids().map(|id| CheckingRelay::tls(ensemble.secure_address(id), tls));
-        Self { relays: relays.collect(), expects_sasl: true }
+    /// The library sees the certificate `server.pem`, and the member sees `client.pem`.
+    pub(super) fn tls_with_sasl(ensemble: &Ensemble, files: &Certificates) -> Self {
+        let options = RelayOptions {
+            client_tls: Some(files.server_config()),
+            target_tls: Some(files.client_config(Some(&files.file("client.pem")))),
+            is_checked: true,
+            ..RelayOptions::default()
+        };
+        let start = |id| Relay::start(ensemble.secure_address(id), options.clone()).expect("a free port");
+        Self { relays: ensemble.ids().map(start).collect(), expects_sasl: true }
+    }
+
+    /// The relays, in the order of the member ids.
+    pub fn all(&self) -> &[Relay] {
+        &self.relays
     }
 
     /// Address at which a library reaches this member.
@@ -34,7 +43,7 @@ impl EnsembleRelays {
 
     /// Addresses of all relays, in the order of the member ids.
     pub fn addresses(&self) -> Vec<SocketAddr> {
-        self.relays.iter().map(CheckingRelay::address).collect()
+        self.relays.iter().map(Relay::address).collect()
     }
 
     /// The addresses as a ZooKeeper connect string.
@@ -71,7 +80,7 @@ impl EnsembleRelays {
     /// If not.
     #[track_caller]
     pub fn assert_used(&self) {
-        let findings = Vec::from_iter(self.relays.iter().map(CheckingRelay::findings));
+        let findings = Vec::from_iter(self.relays.iter().map(Relay::findings));
         assert!(self.is_used(), "the relays have seen no packet, or no SASL login: {findings:?}");
     }
 }

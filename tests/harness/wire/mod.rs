@@ -4,8 +4,9 @@
 //! different ones. A test client that tolerates a deviation would hide it. So every connection of
 //! a test passes its bytes to a [`WireChecker`], whatever else the test is about.
 //!
-//! A third-party library has no checker, so it connects to a [`CheckingRelay`] in front of each
-//! member. Only the relay sees TLS records, so it also checks that none holds bytes of two packets.
+//! A third-party library has no checker, so it connects to a
+//! [checking relay](crate::relay::Relay::checking) in front of each member. Only the relay sees TLS
+//! records, so it also checks that none holds bytes of two packets.
 //! A [`ClientSetup`] configures the members, the relays and the library:
 //!
 //! ```no_run
@@ -25,15 +26,7 @@ mod checker;
 mod checker_tests;
 mod client_setup;
 mod ensemble_relays;
-mod relay;
-#[cfg(test)]
-mod relay_tests;
-mod relay_tls;
-mod stream_checker;
 
 pub use checker::{WireChecker, WireViolation};
 pub use client_setup::{ClientSetup, java_class_path_with_netty};
 pub use ensemble_relays::EnsembleRelays;
-pub use relay::CheckingRelay;
-pub use relay_tls::RelayTls;
-pub use stream_checker::Findings;

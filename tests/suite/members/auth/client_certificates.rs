@@ -15,7 +15,7 @@ use super::tls::{tunnel_to, unified_port_options};
 
 fn is_accepted(ensemble: &Ensemble, certificates: &Certificates, identity: &Path) -> bool {
     let tunnel = tunnel_to(ensemble, 1, certificates, Some(identity));
-    Connection::try_connect(tunnel.address, &ConnectRequest::new(TIMEOUT_MS), wait::TIMEOUT).is_ok()
+    Connection::try_connect(tunnel.address(), &ConnectRequest::new(TIMEOUT_MS), wait::TIMEOUT).is_ok()
 }
 
 fn certificate_metric(ensemble: &Ensemble, name: &str, port: &str) -> i64 {
@@ -54,7 +54,7 @@ fn renewal_keeps_connections_and_survives_unusable_files() {
     let ensemble =
         Ensemble::start(&unified_port_options(3, &certificates).with_admin().with_config_line(&lines));
     let tunnel = tunnel_to(&ensemble, 1, &certificates, Some(&alice));
-    let (mut connected, _) = Connection::open(tunnel.address, 60_000);
+    let (mut connected, _) = Connection::open(tunnel.address(), 60_000);
     ensemble.wait_for_line(1, &["expires within 7 days"]);
 
     // The certificate does not match the key.
@@ -167,7 +167,8 @@ fn connections_lists_clients_with_and_without_tls_apart() {
     let certificates = Certificates::new();
     let ensemble = Ensemble::start(&unified_port_options(1, &certificates).with_admin());
     let tunnel = tunnel_to(&ensemble, 1, &certificates, Some(&certificates.issue("alice", "/CN=alice")));
-    let clients = [ensemble.address(1), tunnel.address].map(|address| Connection::open(address, TIMEOUT_MS));
+    let clients =
+        [ensemble.address(1), tunnel.address()].map(|address| Connection::open(address, TIMEOUT_MS));
 
     let lists = ensemble.page(1, "/commands/connections");
     let lists: serde_json::Value = serde_json::from_str(&lists).unwrap();

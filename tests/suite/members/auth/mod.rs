@@ -17,7 +17,6 @@ mod stalled_disks;
 mod tls;
 mod tls_reconnect;
 mod tls_records;
-mod tunnel;
 
 use std::io::Write;
 

@@ -12,9 +12,8 @@ use harness::certificates::{Certificates, PASSWORD};
 use harness::containers::run_successfully;
 use harness::load_check::check_load;
 use harness::op::flags::PERSISTENT;
+use harness::relay::Relay;
 use harness::{Ensemble, EnsembleOptions, Load, Op, wait};
-
-use super::tunnel::Tunnel;
 
 const REJECTED: &str = "rejected a connection to the peer port";
 
@@ -196,8 +195,8 @@ fn connections_without_a_call_of_a_member_are_closed() {
     for line in ["sslQuorum=true", "sslQuorum=false"] {
         let mut ensemble = Ensemble::start(&with_stores(&certificates).with_config_line(line));
         let peer_port = SocketAddr::from(([127, 0, 0, 1], ensemble.peer_ports().0));
-        let tunnel = Tunnel::new(peer_port, &certificates.file("authority.pem"), Some(&application));
-        let address = if line.ends_with("true") { tunnel.address } else { peer_port };
+        let tunnel = Relay::tunnel(peer_port, certificates.client_config(Some(&application)));
+        let address = if line.ends_with("true") { tunnel.address() } else { peer_port };
 
         drop(TcpStream::connect(peer_port));
         let idle: Vec<_> = (0..200).map(|_| TcpStream::connect(address).unwrap()).collect();

@@ -1,6 +1,6 @@
 //! Tests TLS connections and authentication by certificate.
 //!
-//! The test client has no TLS, so it connects through a local [`Tunnel`] that presents the
+//! The test client has no TLS, so it connects through a [tunnel](Relay::tunnel) that presents the
 //! certificate.
 
 use std::io::{Read as _, Write as _};
@@ -13,9 +13,9 @@ use harness::codes::{AUTH_REQUIRED, DATA_CHANGED, INVALID_ACL, NO_AUTH};
 use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
 use harness::ports::PortRange;
+use harness::relay::Relay;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, corral_command, output_text, wait};
 
-use super::tunnel::Tunnel;
 use super::{ALL, TIMEOUT_MS, with_property};
 
 /// ZooKeeper speaks TLS only with Netty.
@@ -38,8 +38,8 @@ pub(crate) fn tunnel_to(
     member: usize,
     certificates: &Certificates,
     identity: Option<&Path>,
-) -> Tunnel {
-    Tunnel::new(ensemble.address(member), &certificates.file("authority.pem"), identity)
+) -> Relay {
+    Relay::tunnel(ensemble.address(member), certificates.client_config(identity))
 }
 
 #[track_caller]
@@ -61,10 +61,10 @@ fn certificate_identity_applies_on_every_member() {
         "zookeeper.X509AuthenticationProvider.superUser",
         admins_name,
     ));
-    let tunnels: Vec<Tunnel> =
+    let tunnels: Vec<Relay> =
         ensemble.ids().map(|id| tunnel_to(&ensemble, id, &certificates, Some(&alice))).collect();
 
-    let (mut first, response) = Connection::open(tunnels[0].address, TIMEOUT_MS);
+    let (mut first, response) = Connection::open(tunnels[0].address(), TIMEOUT_MS);
     let identities = first.call(&Op::who_am_i()).identities();
     assert_eq!(identities, ["ip:127.0.0.1".to_owned(), format!("x509:{alices_name}")]);
     assert_eq!(first.call(&Op::create_with_acl("/mine", ALL, "auth", "")).err, 0);
@@ -74,7 +74,7 @@ fn certificate_identity_applies_on_every_member() {
     assert_eq!(first.call(&Op::create_with_acl("/no", ALL, "x509", "bob")).err, INVALID_ACL);
 
     let admin_tunnel = tunnel_to(&ensemble, 2, &certificates, Some(&admin));
-    let mut super_user = open_at(admin_tunnel.address);
+    let mut super_user = open_at(admin_tunnel.address());
     let identities = super_user.call(&Op::who_am_i()).identities();
     let expected = ["ip:127.0.0.1".to_owned(), format!("super:{admins_name}"), format!("x509:{admins_name}")];
     assert_eq!(identities, expected);
@@ -88,7 +88,7 @@ fn certificate_identity_applies_on_every_member() {
         plain.call(&Op::sync("/"));
         assert_eq!(plain.call(&Op::get_data("/mine", false)).err, NO_AUTH, "member {id}");
         assert_eq!(plain.call(&Op::set_data("/mine", b"", -1)).err, NO_AUTH, "member {id}");
-        let mut alice = open_at(tunnels[id - 1].address);
+        let mut alice = open_at(tunnels[id - 1].address());
         alice.call(&Op::sync("/"));
         let codes = ["/mine", "/admins", "/bobs"].map(|path| alice.call(&Op::set_data(path, b"", -1)).err);
         assert_eq!(codes, [0, NO_AUTH, NO_AUTH], "member {id}");
@@ -100,7 +100,7 @@ fn certificate_identity_applies_on_every_member() {
     ensemble.kill(1);
     ensemble.wait_until_serving();
     let (mut moved, again) =
-        Connection::connect(tunnels[1].address, &ConnectRequest::resume(&response, seen));
+        Connection::connect(tunnels[1].address(), &ConnectRequest::resume(&response, seen));
     assert_eq!(again.session, response.session);
     assert_eq!(moved.call(&Op::set_data("/mine", b"moved", -1)).err, 0);
 
@@ -127,7 +127,7 @@ fn client_auth_setting_decides_about_missing_and_untrusted_certificates() {
             [(None, accepts_none), (Some(&untrusted), accepts_untrusted), (Some(&good), true)]
         {
             let tunnel = tunnel_to(&ensemble, 1, &certificates, identity.map(std::path::PathBuf::as_path));
-            let mut connection = Connection::dial(tunnel.address).unwrap();
+            let mut connection = Connection::dial(tunnel.address()).unwrap();
             let response = connection.handshake(&ConnectRequest::new(TIMEOUT_MS));
             assert_eq!(response.is_ok(), is_accepted, "{client_auth}, {identity:?}: {response:?}");
             if is_accepted {
@@ -156,11 +156,14 @@ fn self_signed_certificate_is_accepted_if_trusted() {
     let ensemble = Ensemble::start(&unified_port_options(1, &certificates));
 
     let trusted = tunnel_to(&ensemble, 1, &certificates, Some(&own));
-    assert_eq!(open_at(trusted.address).call(&Op::who_am_i()).identities(), ["ip:127.0.0.1", "x509:CN=own"]);
+    assert_eq!(
+        open_at(trusted.address()).call(&Op::who_am_i()).identities(),
+        ["ip:127.0.0.1", "x509:CN=own"]
+    );
 
     let untrusted = tunnel_to(&ensemble, 1, &certificates, Some(&foreign));
     assert!(
-        Connection::dial(untrusted.address).unwrap().handshake(&ConnectRequest::new(TIMEOUT_MS)).is_err()
+        Connection::dial(untrusted.address()).unwrap().handshake(&ConnectRequest::new(TIMEOUT_MS)).is_err()
     );
 }
 
@@ -181,13 +184,13 @@ fn secure_port_accepts_only_tls() {
     let ensemble = Ensemble::start(&options);
     let secure = SocketAddr::from(([127, 0, 0, 1], port));
 
-    let tunnel = Tunnel::new(secure, &certificates.file("authority.pem"), Some(&alice));
-    let mut connection = open_at(tunnel.address);
+    let tunnel = Relay::tunnel(secure, certificates.client_config(Some(&alice)));
+    let mut connection = open_at(tunnel.address());
     // `enforce.auth.schemes` enables the scheme without its provider class.
     assert_eq!(connection.call(&Op::create_with_acl("/mine", ALL, "auth", "")).err, 0);
     // Four-letter words are answered over TLS too.
-    assert_eq!(harness::ensemble::four_letter(tunnel.address, "ruok").unwrap(), "imok");
-    let conf = harness::ensemble::four_letter(tunnel.address, "conf").unwrap();
+    assert_eq!(harness::ensemble::four_letter(tunnel.address(), "ruok").unwrap(), "imok");
+    let conf = harness::ensemble::four_letter(tunnel.address(), "conf").unwrap();
     assert!(conf.contains(&format!("\nsecureClientPort={port}\n")), "{conf}");
 
     let mut plain = Connection::dial(secure).unwrap();
@@ -230,8 +233,8 @@ fn keeper_port_accepts_what_the_client_ports_accept_at_its_address() {
         let keeper = ensemble.keeper_address(1);
         wait::until("the member listened", || Connection::dial(keeper).ok());
 
-        let tunnel = Tunnel::new(keeper, &certificates.file("authority.pem"), Some(&alice));
-        let mut secure = open_at(tunnel.address);
+        let tunnel = Relay::tunnel(keeper, certificates.client_config(Some(&alice)));
+        let mut secure = open_at(tunnel.address());
         assert_eq!(secure.call(&Op::who_am_i()).identities(), ["ip:127.0.0.1", "x509:CN=alice"]);
         assert_eq!(secure.call(&Op::get_data("/keeper/feature_flags", false)).err, 0);
         let plain = Connection::dial(keeper).unwrap().handshake(&ConnectRequest::new(TIMEOUT_MS));
@@ -245,7 +248,7 @@ fn large_replies_and_single_events_arrive_over_tls() {
     let alice = certificates.issue("alice", "/CN=alice");
     let ensemble = Ensemble::start(&unified_port_options(1, &certificates));
     let tunnel = tunnel_to(&ensemble, 1, &certificates, Some(&alice));
-    let mut reader = open_at(tunnel.address);
+    let mut reader = open_at(tunnel.address());
     let data: Vec<u8> = (0..900_000_u32).map(|byte| (byte % 251) as u8).collect();
     assert_eq!(reader.call(&Op::create("/large", &data, PERSISTENT)).err, 0);
 
@@ -273,7 +276,6 @@ fn key_stores_open_in_every_supported_format() {
     let certificates = Certificates::new();
     let alice = certificates.issue("alice", "/CN=alice");
     certificates.write("password", &format!("{PASSWORD}\n"));
-    let authority = certificates.file("authority.pem");
 
     // A hand-edited file: a byte order mark, the issuer first, CRLF line ends and indentation.
     let [issuer, key, own] = ["authority.pem", "server.key", "server.crt"]
@@ -306,8 +308,8 @@ fn key_stores_open_in_every_supported_format() {
         let options = options.with_jvm_flag(NETTY);
         let ensemble = Ensemble::start(&options);
 
-        let tunnel = Tunnel::new(ensemble.address(1), &authority, Some(&alice));
-        let identities = open_at(tunnel.address).call(&Op::who_am_i()).identities();
+        let tunnel = tunnel_to(&ensemble, 1, &certificates, Some(&alice));
+        let identities = open_at(tunnel.address()).call(&Op::who_am_i()).identities();
         assert_eq!(identities, ["ip:127.0.0.1", "x509:CN=alice"], "{lines:?}");
     }
 }
@@ -372,14 +374,14 @@ fn incomplete_handshake_does_not_block_other_clients() {
         unified_port_options(1, &certificates).with_config_line("netty.server.outstandingHandshake.limit=1");
     let ensemble = Ensemble::start(&options);
     let tunnel = tunnel_to(&ensemble, 1, &certificates, Some(&alice));
-    let mut healthy = open_at(tunnel.address);
+    let mut healthy = open_at(tunnel.address());
 
     // The limit is one handshake at a time, so a second client has to wait. Plain connections are
     // not limited. Either client may get the slot first, so this may take several attempts.
     let incomplete = wait::until("the incomplete handshake held the only slot", || {
         let mut incomplete = Connection::dial(ensemble.address(1)).ok()?;
         incomplete.write(&[0x16, 3, 1, 2, 0, 1]).ok()?;
-        let mut second = Connection::dial(tunnel.address).ok()?;
+        let mut second = Connection::dial(tunnel.address()).ok()?;
         second
             .handshake_within(&ConnectRequest::new(TIMEOUT_MS), Duration::from_secs(2))
             .err()
@@ -391,7 +393,7 @@ fn incomplete_handshake_does_not_block_other_clients() {
 
     drop(incomplete);
     wait::until("another handshake was accepted", || {
-        let mut second = Connection::dial(tunnel.address).ok()?;
+        let mut second = Connection::dial(tunnel.address()).ok()?;
         second.handshake_within(&ConnectRequest::new(TIMEOUT_MS), Duration::from_secs(2)).ok()
     });
 

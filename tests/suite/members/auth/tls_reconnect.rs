@@ -9,7 +9,7 @@
 //! documented number of clients, which abandon a slow connection as ZooKeeper's clients do.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -20,7 +20,6 @@ use harness::connection::{
 };
 use harness::idle_sessions::take_all_file_descriptors;
 use harness::{ConnectResponse, Ensemble, Op, ServerKind, wait};
-use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::time::{sleep, timeout};
@@ -28,7 +27,6 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::tls::unified_port_options;
-use super::tunnel;
 
 /// Long enough for every session to survive the restart.
 const SESSION_TIMEOUT_MS: i32 = 40_000;
@@ -63,7 +61,7 @@ fn clients_that_return_together_shake_hands_once() {
     let identity = certificates.issue("client", "/CN=client");
     let options = unified_port_options(1, &certificates).with_config_line("maxClientCnxns=0");
     let mut ensemble = Ensemble::start(&options);
-    let config = Arc::new(tunnel::config(&certificates.file("authority.pem"), Some(&identity)));
+    let config = certificates.client_config(Some(&identity));
 
     let runtime = Runtime::new().unwrap();
     let counts = Arc::new(Counts::default());
@@ -120,8 +118,7 @@ impl Client {
         let stream = TcpStream::connect(server).await?;
         stream.set_nodelay(true)?;
         self.counts.handshakes.fetch_add(1, Ordering::SeqCst);
-        let name = ServerName::from(std::net::IpAddr::from(Ipv4Addr::LOCALHOST));
-        let mut connection = FrameStream::new(self.connector.connect(name, stream).await?);
+        let mut connection = FrameStream::new(self.connector.connect(server.ip().into(), stream).await?);
 
         let request = match &self.session {
             None => ConnectRequest::new(SESSION_TIMEOUT_MS),

@@ -1,16 +1,15 @@
 //! Tests that no TLS record holds bytes of two packets.
 //!
 //! This is one of the rules of the wire in `proto/protocol.md`. The client's requests pass through
-//! a tunnel, which adds TLS, and a relay, which inspects the records of the member.
+//! a relay, which adds TLS and inspects the records of the member.
 
 use harness::certificates::Certificates;
 use harness::op::flags::PERSISTENT;
-use harness::wire::{CheckingRelay, RelayTls};
+use harness::relay::{Relay, RelayOptions};
 use harness::{Connection, Ensemble, Op, Packet};
 
 use super::TIMEOUT_MS;
 use super::tls::unified_port_options;
-use super::tunnel::Tunnel;
 
 /// A reply with the third value fills a record exactly. The last three are sent in chunks.
 const VALUE_BYTES: [usize; 7] = [0, 1_000, 16_292, 16_293, 33_000, 100_000, 900_000];
@@ -22,10 +21,10 @@ const SMALL_READS: usize = 200;
 fn pipelined_replies_and_events_of_all_sizes_have_records_of_their_own() {
     let certificates = Certificates::new();
     let ensemble = Ensemble::start(&unified_port_options(1, &certificates));
-    let tls = RelayTls::new(&certificates, &certificates.issue("client", "/CN=client")).unwrap();
-    let relay = CheckingRelay::tls(ensemble.address(1), &tls);
-    let tunnel = Tunnel::new(relay.address(), &certificates.file("authority.pem"), None);
-    let (mut client, _) = Connection::open(tunnel.address, TIMEOUT_MS);
+    let target_tls = Some(certificates.client_config(Some(&certificates.issue("client", "/CN=client"))));
+    let options = RelayOptions { target_tls, is_checked: true, ..RelayOptions::default() };
+    let relay = Relay::start(ensemble.address(1), options).unwrap();
+    let (mut client, _) = Connection::open(relay.address(), TIMEOUT_MS);
 
     for bytes in VALUE_BYTES {
         let value = vec![7; bytes];

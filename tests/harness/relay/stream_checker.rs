@@ -9,8 +9,8 @@ use bytes::BytesMut;
 use proto::OpCode;
 use proto::jute::frame;
 
-use super::relay::lock;
-use super::{WireChecker, WireViolation};
+use crate::lock;
+use crate::wire::{WireChecker, WireViolation};
 
 /// No packet is longer. The first four bytes of any text read as a greater length.
 const PACKET_BYTES_MAX: usize = 128 << 20;

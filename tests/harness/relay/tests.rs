@@ -1,24 +1,99 @@
-//! Tests the checking relay between a mock member and a mock library.
+//! Tests the relay between a mock member and a mock library.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::{
-    ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection, Stream,
-};
+use tokio_rustls::rustls::{ClientConnection, ServerConnection, Stream};
 
-use super::relay_tls::provider;
-use super::{CheckingRelay, RelayTls};
+use super::{Direction, Relay, RelayOptions};
 use crate::certificates::Certificates;
 use crate::ports::PortRange;
 
 const GET_DATA: i32 = 4;
 const SASL: i32 = 102;
+
+#[test]
+fn blocked_relay_delivers_data_and_connections_after_it_is_restored() {
+    let (listener, address) = listen();
+    let relay = Relay::to(address).unwrap();
+    let (mut client, mut server) = connect(&relay, &listener);
+    pass(&mut client, &mut server, b"a");
+
+    relay.block_direction(Direction::Forward);
+    client.write_all(b"b").unwrap();
+    pass(&mut server, &mut client, b"c");
+    relay.block();
+    server.write_all(b"d").unwrap();
+    let mut late = TcpStream::connect(relay.address()).unwrap();
+    assert!(is_silent(&mut client) && is_silent(&mut server));
+    listener.set_nonblocking(true).unwrap();
+    assert!(listener.accept().is_err(), "a blocked relay opened a connection");
+    listener.set_nonblocking(false).unwrap();
+
+    relay.restore();
+    expect(&mut server, b"b");
+    expect(&mut client, b"d");
+    drop(listener.accept().unwrap());
+    assert!(is_closed(&mut late));
+}
+
+#[test]
+fn disconnected_relay_closes_both_ends_and_refuses_connections() {
+    let (listener, address) = listen();
+    let relay = Relay::to(address).unwrap();
+    let (mut client, mut server) = connect(&relay, &listener);
+
+    relay.disconnect();
+    assert!(is_closed(&mut client) && is_closed(&mut server));
+    assert!(is_closed(&mut TcpStream::connect(relay.address()).unwrap()));
+
+    relay.restore();
+    let (mut client, mut server) = connect(&relay, &listener);
+    pass(&mut client, &mut server, b"a");
+    drop(relay);
+    assert!(is_closed(&mut client));
+}
+
+#[test]
+fn stall_spares_later_connections_and_loses_its_data() {
+    let (listener, address) = listen();
+    let relay = Relay::to(address).unwrap();
+    let (mut stalled, mut server) = connect(&relay, &listener);
+    pass(&mut stalled, &mut server, b"a");
+
+    relay.stall(Direction::Backward);
+    server.write_all(b"b").unwrap();
+    assert!(is_silent(&mut stalled));
+    let (mut later, mut server) = connect(&relay, &listener);
+
+    relay.reset_stalled();
+    assert!(is_closed(&mut stalled));
+    pass(&mut server, &mut later, b"c");
+}
+
+#[test]
+fn delayed_relay_delivers_data_later_and_not_more_slowly() {
+    const ROUND_TRIP: Duration = Duration::from_millis(200);
+    const PIECES: u32 = 50;
+    let (listener, address) = listen();
+    let relay = Relay::to(address).unwrap();
+    relay.set_round_trip(ROUND_TRIP);
+    let (mut client, server) = connect(&relay, &listener);
+    thread::spawn(move || std::io::copy(&mut &server, &mut &server));
+
+    let begun = Instant::now();
+    for _ in 0..PIECES {
+        client.write_all(b"a").unwrap();
+        thread::sleep(Duration::from_millis(1));
+    }
+    expect(&mut client, &[b'a'; PIECES as usize]);
+
+    let took = begun.elapsed();
+    assert!(took >= ROUND_TRIP, "{took:?}");
+    assert!(took < ROUND_TRIP * PIECES / 2, "the pieces were delivered one after the other: {took:?}");
+}
 
 #[test]
 fn records_with_one_packet_pass_although_they_share_a_write() {
@@ -82,7 +157,7 @@ fn answer_to_a_four_letter_word_passes_after_a_half_close() {
 #[test]
 fn connection_to_a_dead_member_is_closed() {
     let mut ports = PortRange::reserve().unwrap();
-    let relay = CheckingRelay::plain((Ipv4Addr::LOCALHOST, ports.take().unwrap()).into());
+    let relay = Relay::checking((Ipv4Addr::LOCALHOST, ports.take().unwrap()).into());
     assert_eq!(TcpStream::connect(relay.address()).unwrap().read(&mut [0]).unwrap(), 0);
 }
 
@@ -121,27 +196,52 @@ fn listen() -> (TcpListener, SocketAddr) {
     (listener, address)
 }
 
-/// Returns a relay, and the sockets of the library and of the member.
-fn connect_plain() -> (CheckingRelay, TcpStream, TcpStream) {
+/// Returns a checking relay, and the sockets of the library and of the member.
+fn connect_plain() -> (Relay, TcpStream, TcpStream) {
     let (listener, address) = listen();
-    let relay = CheckingRelay::plain(address);
-    let library = TcpStream::connect(relay.address()).unwrap();
-    (relay, library, listener.accept().unwrap().0)
+    let relay = Relay::checking(address);
+    let (library, member) = connect(&relay, &listener);
+    (relay, library, member)
+}
+
+/// Returns both ends of a new connection.
+fn connect(relay: &Relay, target: &TcpListener) -> (TcpStream, TcpStream) {
+    (TcpStream::connect(relay.address()).unwrap(), target.accept().unwrap().0)
+}
+
+fn is_silent(end: &mut TcpStream) -> bool {
+    end.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
+    let read = end.read(&mut [0]);
+    end.set_read_timeout(None).unwrap();
+    read.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+}
+
+fn is_closed(end: &mut TcpStream) -> bool {
+    !matches!(end.read(&mut [0]), Ok(1))
 }
 
 fn pass(from: &mut TcpStream, to: &mut TcpStream, bytes: &[u8]) {
     from.write_all(bytes).unwrap();
+    expect(to, bytes);
+}
+
+fn expect(end: &mut TcpStream, bytes: &[u8]) {
     let mut received = vec![0; bytes.len()];
-    to.read_exact(&mut received).unwrap();
+    end.read_exact(&mut received).unwrap();
     assert_eq!(received, bytes);
 }
 
 /// A member answers two requests with these records. Returns the records that the library receives.
-fn relay_records(records: &[&[u8]]) -> (CheckingRelay, Vec<Vec<u8>>) {
+fn relay_records(records: &[&[u8]]) -> (Relay, Vec<Vec<u8>>) {
     let certificates = Certificates::new();
     let (listener, address) = listen();
-    let tls = RelayTls::new(&certificates, &certificates.file("server.pem")).unwrap();
-    let relay = CheckingRelay::tls(address, &tls);
+    let options = RelayOptions {
+        client_tls: Some(certificates.server_config()),
+        target_tls: Some(certificates.client_config(None)),
+        is_checked: true,
+        ..RelayOptions::default()
+    };
+    let relay = Relay::start(address, options).unwrap();
 
     let requests = [handshake(), request(1, GET_DATA), request(2, GET_DATA)].concat();
     let received = thread::scope(|scope| {
@@ -153,17 +253,7 @@ fn relay_records(records: &[&[u8]]) -> (CheckingRelay, Vec<Vec<u8>>) {
 
 /// Awaits the requests, and sends all records in one system call.
 fn serve(listener: &TcpListener, certificates: &Certificates, request_bytes: usize, records: &[&[u8]]) {
-    let file = certificates.file("server.pem");
-    let chain = vec![CertificateDer::from_pem_file(&file).unwrap()];
-    let key = PrivateKeyDer::from_pem_file(&file).unwrap();
-    let config = ServerConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(chain, key)
-        .unwrap();
-
-    let mut tls = ServerConnection::new(Arc::new(config)).unwrap();
+    let mut tls = ServerConnection::new(certificates.server_config()).unwrap();
     let (mut socket, _) = listener.accept().unwrap();
     Stream::new(&mut tls, &mut socket).read_exact(&mut vec![0; request_bytes]).unwrap();
 
@@ -180,15 +270,7 @@ fn serve(listener: &TcpListener, certificates: &Certificates, request_bytes: usi
 
 /// Sends the requests, and decrypts each record by itself until the relay closes the connection.
 fn receive_records(relay: SocketAddr, certificates: &Certificates, requests: &[u8]) -> Vec<Vec<u8>> {
-    let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(certificates.file("authority.pem")).unwrap()).unwrap();
-    let config = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-
-    let mut tls = ClientConnection::new(Arc::new(config), relay.ip().into()).unwrap();
+    let mut tls = ClientConnection::new(certificates.client_config(None), relay.ip().into()).unwrap();
     let mut socket = TcpStream::connect(relay).unwrap();
     Stream::new(&mut tls, &mut socket).write_all(requests).unwrap();
 
