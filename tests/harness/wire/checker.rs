@@ -104,7 +104,6 @@ pub struct WireChecker {
 
 #[derive(Clone, Copy, Debug)]
 struct OpenRequest {
-    /// The xid that its reply must have.
     xid: i32,
     kind: RequestKind,
 }
@@ -185,7 +184,6 @@ impl WireChecker {
             _ => RequestKind::Other,
         };
 
-        let xid = if kind == RequestKind::Ping { PING_XID } else { xid };
         self.open_requests.push_back(OpenRequest { xid, kind });
         self.has_left_login |= kind != RequestKind::Login;
 
@@ -198,9 +196,14 @@ impl WireChecker {
         Ok(())
     }
 
-    fn check_reply(&mut self, &Reply { xid, zxid, .. }: &Reply) -> Result<(), WireViolation> {
-        let oldest = self.open_requests.front().map_or(xid, |request| request.xid);
-        let position = self.open_requests.iter().position(|request| request.xid == xid);
+    fn check_reply(&mut self, &Reply { xid, zxid, err, .. }: &Reply) -> Result<(), WireViolation> {
+        // The reply to a ping has the reserved xid, unless the server has rejected the ping.
+        let reply_xid = |request: &OpenRequest| match request.kind {
+            RequestKind::Ping if err == 0 => PING_XID,
+            _ => request.xid,
+        };
+        let oldest = self.open_requests.front().map_or(xid, reply_xid);
+        let position = self.open_requests.iter().position(|request| reply_xid(request) == xid);
         let Some(request) = position.and_then(|position| self.open_requests.remove(position)) else {
             return Err(WireViolation::UnsolicitedReply { xid });
         };

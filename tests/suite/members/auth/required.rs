@@ -47,7 +47,10 @@ fn unauthenticated_client_is_disconnected_after_any_request() {
     // The `ip` scheme does not satisfy the requirement.
     let mut connection = ensemble.open(1);
     assert_eq!(connection.call(&Op::auth("ip", b"")).err, 0);
-    assert_eq!(connection.call(&Op::ping()).err, AUTH_REQUIRED);
+    // Unlike an accepted ping, a rejected one keeps its xid.
+    connection.send_as(7, &Op::ping()).unwrap();
+    let reply = connection.expect_reply();
+    assert_eq!((reply.xid, reply.err), (7, AUTH_REQUIRED));
     connection.expect_disconnect();
 
     let mut connection = ensemble.open(1);
@@ -63,7 +66,10 @@ fn session_survives_a_rejected_connection_without_authentication() {
     let (options, _jaas) = options_with_users(3);
     let ensemble = Ensemble::start(&options.with_config_line("sessionRequireClientSASLAuth=true"));
     let (mut connection, response) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    assert_eq!(connection.call(&Op::ping()).err, AUTH_REQUIRED);
+    // Unlike an accepted ping, a rejected one keeps its xid.
+    connection.send_as(7, &Op::ping()).unwrap();
+    let reply = connection.expect_reply();
+    assert_eq!((reply.xid, reply.err), (7, AUTH_REQUIRED));
     connection.expect_disconnect();
 
     let (mut connection, again) =
